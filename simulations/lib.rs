@@ -1,8 +1,8 @@
-//! The scenarios that are built into `chisme-sim` and the playground: the files of this folder at build time.
+//! The scenario files in this folder, embedded at build time for `chisme-sim` and the playground.
 //!
 //! The folder is a crate because a package can only contain files below its manifest.
 
-/// Lists paths, each with the text of its file.
+/// Expands to a slice of `(path, file contents)` pairs.
 macro_rules! scenarios {
     ($($name:literal,)*) => {
         &[$(($name, include_str!(concat!($name, ".toml"))),)*]

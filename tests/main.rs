@@ -4,7 +4,7 @@
 //! network namespaces need root, `ip`, `nft` and `dnsmasq`. Where these are missing, the tests
 //! print that they are skipped. With `CHISME_REQUIRE_NETNS=1` they fail instead.
 
-// Some helpers serve only the tests that need Linux.
+// Some helpers are only used by Linux-only tests.
 #[cfg_attr(not(target_os = "linux"), allow(dead_code, unused_imports))]
 mod harness;
 
@@ -24,7 +24,7 @@ mod linux {
     mod networks;
 }
 
-/// The rest of this folder is a program of its own, in Python.
+/// Runs the unit tests of the chaos suite, which is otherwise a standalone Python program.
 mod chaos {
     mod checkers;
 }

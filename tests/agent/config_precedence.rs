@@ -13,7 +13,7 @@ fn name(agent: &Agent) -> String {
 }
 
 #[test]
-fn flag_precedes_environment_and_file() {
+fn flag_overrides_environment_and_file() {
     let loopback = Loopback::new();
     let dir = TempDir::new().expect("a directory");
     let path = dir.path().join("chisme.toml");
@@ -54,14 +54,15 @@ fn empty_variable_counts_as_unset() {
         spec = spec.env(&format!("CHISME_{key}"), "");
     }
     assert_eq!(name(&spec.start_ready()), "n1@chisme.test");
-    // Here an empty variable selects the default runtime directory, where other agents may run.
+    // The empty variable selects the default runtime directory. Unrelated agents may be running
+    // there, so ask for a node that does not exist.
     let mut command = Command::new(CHISME);
     clean(&mut command).env("CHISME_RUNTIME_DIR", "").env("CHISME_NODE", "");
     let run = Run::of(command.args(["nodes", "--node", "nobody-of-that-name"]));
     assert!(run.stderr.contains("no agent"), "{run}");
 }
 
-/// Each value of the configuration file, the environment and the command line is shown with its origin.
+/// `chisme check` shows whether each value came from the file, the environment or a flag.
 #[test]
 fn check_shows_settings_with_their_origins() {
     let dir = tempfile::tempdir().expect("made");

@@ -1,4 +1,4 @@
-//! The Unix socket of an agent: a client that misbehaves does not affect the agent or other clients.
+//! Tests that a misbehaving client on the Unix socket affects neither the agent nor other clients.
 
 use std::io::{Read as _, Write as _};
 use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
@@ -71,7 +71,7 @@ fn client_that_never_reads_blocks_nothing() {
 }
 
 #[test]
-fn agent_replaces_socket_of_crashed_one() {
+fn agent_replaces_stale_socket_after_a_crash() {
     let dir = TempDir::new().expect("a directory");
     let loopback = Loopback::new();
     let spec = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(dir.path());

@@ -1,4 +1,4 @@
-//! The HTTP API of an agent: its OpenAPI schema, write access, readiness and event stream.
+//! Tests the agent's HTTP API: OpenAPI schema, write access, health probes and event stream.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -9,7 +9,7 @@ use crate::harness::http::Api;
 use crate::harness::http_agent::{agent, sidecar};
 use crate::harness::{Loopback, Program, Run};
 
-/// Checks that an answer has the fields that are described, and no others.
+/// Asserts that `answer` matches the OpenAPI schema and has no undocumented fields.
 #[track_caller]
 fn expect_schema(description: &Value, schema: &Value, answer: &Value) {
     let mut schema = schema.clone();
@@ -24,7 +24,8 @@ fn expect_schema(description: &Value, schema: &Value, answer: &Value) {
     }
 }
 
-/// The description allows more fields, because later versions may add them.
+/// Makes a schema reject unknown fields, which the published schema allows for forward
+/// compatibility.
 fn forbid_other_fields(schema: &mut Value) {
     match schema {
         Value::Object(keys) => {
@@ -39,7 +40,7 @@ fn forbid_other_fields(schema: &mut Value) {
 }
 
 #[test]
-fn answers_match_their_description() {
+fn responses_match_the_openapi_schema() {
     let loopback = Loopback::new();
     let (n1, _) = agent(&loopback, 1, &[]);
     let (_n2, _) = agent(&loopback, 2, &[]);
@@ -79,7 +80,7 @@ fn answers_match_their_description() {
             assert_eq!(answer.status, 200, "{path}: {answer:?}");
             expect_schema(&description, &schema, &answer.json());
         }
-        // An unknown method is answered with those that exist.
+        // Send an unsupported method, and compare the `Allow` header with the documented methods.
         let answer = api.send("TRACE", &path.replace("{name}", "x").replace("{key}", "x"), "", "");
         let allowed =
             answer.head.lines().find_map(|line| line.strip_prefix("allow: ")).expect("a list");
@@ -104,7 +105,7 @@ fn answers_match_their_description() {
 }
 
 #[test]
-fn address_is_read_only_unless_allowed() {
+fn tcp_listener_is_read_only_by_default() {
     let loopback = Loopback::new();
     let (mut n1, read) = agent(&loopback, 1, &[]);
     let (mut n2, write) = agent(&loopback, 2, &["--http-write", "true"]);
@@ -117,7 +118,7 @@ fn address_is_read_only_unless_allowed() {
     assert_eq!(write.send("PUT", "/v1/services/a", "", command).status, 403);
     assert_eq!(write.send("POST", "/v1/block", "", r#"{"addrs": []}"#).status, 403);
     assert_eq!(write.send("DELETE", "/v1/keys/8157f998", "", "").status, 403);
-    // A web page whose name leads to this host.
+    // Simulate DNS rebinding: a request with a foreign `Host` header must be refused.
     let Api::Tcp(addr) = &read else { unreachable!("it has an address") };
     let mut curl = Command::new("curl");
     let answer =
@@ -128,7 +129,7 @@ fn address_is_read_only_unless_allowed() {
 }
 
 #[test]
-fn load_balancer_gets_the_answers_that_it_expects() {
+fn head_and_options_probes_succeed() {
     let loopback = Loopback::new();
     let (_n1, api) = agent(&loopback, 1, &[]);
     for (method, path, status) in
@@ -140,7 +141,7 @@ fn load_balancer_gets_the_answers_that_it_expects() {
 }
 
 #[test]
-fn client_continues_after_its_last_event() {
+fn event_stream_resumes_from_last_event_id() {
     let loopback = Loopback::new();
     let (n1, api) = agent(&loopback, 1, &[]);
     let Api::Tcp(addr) = &api else { unreachable!("it has an address") };

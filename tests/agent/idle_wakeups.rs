@@ -1,7 +1,7 @@
 //! An idle agent wakes for datagrams and probes only, and still notices changes on its host.
 //!
-//! The tests count events, not CPU time. Load can add wake-ups to an observation, so they repeat it until one is quiet. Code
-//! that polls never passes.
+//! The tests count events rather than CPU time. System load can cause extra wake-ups, so each
+//! measurement is retried until it passes. An agent that polls would fail every attempt.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,13 +13,14 @@ use tempfile::TempDir;
 use crate::harness::cli::chisme_json;
 use crate::harness::{Agent, Loopback, Net, Spec, chisme, needs, secs, until};
 
-/// The length of one observation. It covers several probe periods.
+/// The duration of one measurement, which spans several probe periods.
 const OBSERVATION: Duration = secs(6);
 
-/// Less than the interval at which an agent reads its runtime directory without an event.
+/// A time limit shorter than the agent's fallback poll interval for its runtime directory.
 const WITHOUT_POLL: Duration = secs(30);
 
-/// Waits for a condition that the agent's slow poll would also bring about, but later.
+/// Waits for `condition`, and fails if it takes so long that the agent's fallback poll could be the
+/// cause.
 #[track_caller]
 fn before_next_poll(what: &str, condition: impl FnMut() -> bool) {
     let started = Instant::now();
@@ -27,7 +28,7 @@ fn before_next_poll(what: &str, condition: impl FnMut() -> bool) {
     assert!(started.elapsed() < WITHOUT_POLL, "only a poll has found that {what}");
 }
 
-/// The line of `/proc/PID/status` that counts how often a thread has gone to sleep.
+/// The `/proc/PID/status` field that counts how often a thread has gone to sleep.
 const SLEEPS: &str = "voluntary_ctxt_switches:";
 
 /// Returns how often each thread has gone to sleep, by thread id.
@@ -53,7 +54,7 @@ fn field(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name))?.trim().parse().ok()
 }
 
-/// Observes an agent. Returns the wake-ups of each thread that had any.
+/// Watches an agent for `OBSERVATION`, and returns the wake-up count of each thread that woke.
 fn observe(agent: &Agent) -> Vec<u64> {
     let before = sleeps(agent);
     std::thread::sleep(OBSERVATION);
@@ -65,7 +66,8 @@ fn observe(agent: &Agent) -> Vec<u64> {
     wake_ups
 }
 
-/// Observes a process. Returns whether its main thread has slept throughout. The node has another thread.
+/// Returns whether the process's main thread stays asleep for `OBSERVATION`. The node runs on a
+/// separate thread.
 pub(crate) fn main_thread_sleeps(process: Pid) -> bool {
     let path = format!("/proc/{}/status", process.as_raw_nonzero());
     let before = field(&fs::read_to_string(&path).expect("it runs"), SLEEPS);
@@ -73,7 +75,7 @@ pub(crate) fn main_thread_sleeps(process: Pid) -> bool {
     before == field(&fs::read_to_string(&path).expect("it runs"), SLEEPS)
 }
 
-/// Returns how many reasons to wake up the protocol has given the agent.
+/// Returns the number of protocol events so far that justify a wake-up.
 fn protocol_events(agent: &Agent) -> u64 {
     let status = chisme_json(agent.dir(), &["status", "--json", "--node", &agent.name]);
     let names = ["datagrams_received", "probes_sent", "probes_repeated", "sync_rounds"];
@@ -93,7 +95,7 @@ fn idle_agent_wakes_only_for_datagrams_and_probes() {
     agent.expect_view(&["n2@chisme.test"]);
     until("only the node's thread wakes, and only for the protocol", || {
         let before = protocol_events(agent);
-        // The agent may still be closing the connection of the command.
+        // Let the agent finish closing the status command's connection before measuring.
         std::thread::sleep(Duration::from_millis(100));
         let wake_ups = observe(agent);
         let events = protocol_events(agent) - before;
@@ -107,16 +109,19 @@ fn idle_agent_polls_neither_files_nor_addresses() {
     if !rustix::process::getuid().is_root() {
         return needs::say_skipped("only root can count the reads of an agent");
     }
-    // A host of their own: on the real one, containers that start and stop rightly wake the agents.
+    // Use a separate network namespace, because containers starting and stopping on the real host
+    // would legitimately wake the agents.
     let Some(net) = Net::build(1) else { return };
     let host = net.host(1);
-    // With these settings, the agent follows the addresses of its host. Without seeds, it sends nothing.
+    // Both configurations make the agent watch for address changes. Neither has seeds, so the
+    // agents send nothing.
     let guessing = Spec::named("n1").on(host).no_seeds().bind("0.0.0.0:4747").start_ready();
     let following = Spec::named("n2").on(host).no_seeds().bind("127.0.0.1:0");
     let following = following.args(&["--advertise", "127.0.0.0/8"]).start_ready();
     until("they read nothing, and n2 sleeps", || {
         let before = [reads(&guessing), reads(&following)];
-        // A node checks its addresses when it is awake anyway.
+        // Wake n1 with a datagram, because a node checks its addresses only when it is already
+        // awake.
         let sent = host.command("bash").args(["-c", "echo >/dev/udp/127.0.0.1/4747"]).status();
         assert!(sent.expect("bash starts").success());
         let has_slept = main_thread_sleeps(following.pid());
@@ -127,7 +132,7 @@ fn idle_agent_polls_neither_files_nor_addresses() {
 }
 
 #[test]
-fn sleeping_agent_notices_changes_of_its_runtime_directory() {
+fn idle_agent_detects_runtime_directory_changes() {
     let (loopback, dir) = (Loopback::with_own_addresses(), TempDir::new().expect("a directory"));
     let run = dir.path().join("run");
     let first = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(&run).start_ready();
@@ -135,7 +140,8 @@ fn sleeping_agent_notices_changes_of_its_runtime_directory() {
     fs::rename(&run, dir.path().join("gone")).expect("it is there");
     before_next_poll("it has a new socket", || chisme(&run, &["status"]).succeeded());
 
-    // The new directory is watched, too: n1 tells a caller the port of a sibling that starts later.
+    // Check that n1 also watches the new directory: it must give a caller the port of a sibling
+    // agent that starts later.
     until("it sleeps again", || main_thread_sleeps(first.pid()));
     let name = format!("n2@{}", loopback.ip(1));
     let sibling =

@@ -1,4 +1,5 @@
-//! The metrics of an agent suit Prometheus and the Grafana dashboard.
+//! Tests that the agent's metrics are valid for Prometheus and cover the Grafana dashboard's
+//! queries.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -11,7 +12,7 @@ use crate::harness::packaging::read;
 use crate::harness::{Loopback, Run, Spec, needs, until};
 
 #[test]
-fn metrics_suit_prometheus_and_dashboard() {
+fn metrics_pass_promtool_and_cover_the_dashboard() {
     let loopback = Loopback::new();
     let n1 = Spec::named("n1").bind(&loopback.at(1)).no_seeds().start_ready();
     let n2 = Spec::named("n2").bind(&loopback.at(2)).seeds(&[&loopback.at(1)]).start_ready();
@@ -34,7 +35,7 @@ fn metrics_suit_prometheus_and_dashboard() {
         };
         asked.iter().all(has)
     });
-    // Prometheus sees the first Down only if its series began with 0.
+    // Every down counter must start at 0, or Prometheus would miss its first increment.
     let text = api.get("/metrics").body;
     for reason in ["no_response", "process_exited", "frozen", "restarted"] {
         for detected_by in ["self", "peer"] {

@@ -1,4 +1,4 @@
-//! One agent as a daemon: its configuration, signals, sockets and HTTP API.
+//! Tests the agent as a daemon: configuration, signals, sockets and HTTP API.
 
 mod config_precedence;
 mod control_socket;
@@ -10,7 +10,7 @@ mod reload_on_sighup;
 mod stop_signals;
 mod systemd_notify;
 
-/// These tests need namespaces or `/proc`.
+/// Linux only, because these tests need namespaces or `/proc`.
 #[cfg(target_os = "linux")]
 #[path = "."]
 mod linux {

@@ -1,4 +1,5 @@
-//! A requested port that is in use is an error, and a default port is skipped.
+//! Tests port conflicts: the agent fails if an explicit port is taken, but skips a taken default
+//! port.
 
 use std::net::{SocketAddr, UdpSocket};
 

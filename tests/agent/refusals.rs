@@ -1,4 +1,5 @@
-//! The operator sees refused requests and DNS queries, and who has stopped an agent.
+//! Tests that operators can see refused HTTP requests and DNS queries, and which client stopped an
+//! agent.
 
 use std::net::UdpSocket;
 use std::process::Command;
@@ -44,7 +45,7 @@ fn refusals_are_in_the_status_the_metrics_and_the_log() {
 }
 
 #[test]
-fn refusal_does_not_show_the_secrets_of_a_request() {
+fn refusal_does_not_leak_request_secrets() {
     let loopback = Loopback::new();
     let (n1, api) = agent(&loopback, 1, &["--http-write", "true"]);
     for body in [

@@ -13,7 +13,7 @@ use crate::harness::wait::until_some;
 use crate::harness::{Loopback, Spec, chisme, until, write_private as write};
 
 #[test]
-fn sighup_reads_the_seeds_again() {
+fn sighup_reloads_seeds() {
     let loopback = Loopback::new();
     let dir = TempDir::new().expect("a directory");
     let path = dir.path().join("chisme.toml");
@@ -45,7 +45,8 @@ fn sighup_changes_cookie_without_losing_members() {
     let agents = [start(1), start(2), start(3)];
     until("they see each other", || agents.iter().all(|agent| agent.view().len() == 2));
 
-    // In production, all nodes would accept the new cookie first. Here all change at the same time.
+    // Switch all nodes at once. In production, they would first be configured to accept the new
+    // cookie.
     write(&path, "the cookie of tomorrow");
     for agent in &agents {
         agent.signal(Signal::HUP);
@@ -58,9 +59,9 @@ fn sighup_changes_cookie_without_losing_members() {
     }
 }
 
-/// Somebody may still be writing the file. An attacker would be glad if the defaults counted meanwhile.
+/// A partially written file must not reset settings such as `encrypt` to less secure defaults.
 #[test]
-fn sighup_refuses_half_a_file() {
+fn sighup_rejects_a_truncated_file() {
     let loopback = Loopback::new();
     let dir = TempDir::new().expect("a directory");
     let path = dir.path().join("chisme.toml");
@@ -92,7 +93,7 @@ fn sighup_refuses_half_a_file() {
     agent.expect_log(&["no longer encrypted"]);
 }
 
-/// A copy over a slow connection writes the file in parts, and the signal comes in between.
+/// Simulates a slow copy: the file is written in stages, and SIGHUP arrives partway through.
 #[test]
 fn sighup_waits_until_the_file_is_written() {
     let loopback = Loopback::new();
@@ -101,7 +102,8 @@ fn sighup_waits_until_the_file_is_written() {
     let first = format!("bind = '{}'\nconnect = 'none'\ntags = {{ zone = 'a' }}\n", loopback.at(1));
     let second = first.replace("'a'", "'b'");
     let service = "[[service]]\nname = 'job'\nport = 8000\n";
-    // The agent reads a file that has not changed for 300 ms. If a busy machine delays the writer so long, the test tries again.
+    // The agent reads the file once it has been unchanged for 300 ms, so retry if a busy machine
+    // stalls the writer for nearly that long.
     let agent = until_some("the file is written without a long gap", || {
         write(&path, &format!("{first}{service}"));
         let agent = Spec::named("n1").args(&["--config", path.to_str().expect("text")]);
@@ -125,9 +127,9 @@ fn sighup_waits_until_the_file_is_written() {
     assert!(agent.run(&["services"]).expect_success().contains("job"));
 }
 
-/// An agent with its cookie in a variable cannot save another one.
+/// The cookie comes from an environment variable, so the agent cannot persist the rotated one.
 #[test]
-fn sighup_does_not_return_to_the_cookie_before_a_rotation() {
+fn sighup_does_not_undo_a_key_rotation() {
     let loopback = Loopback::new();
     let dir = TempDir::new().expect("a directory");
     let (path, further) = (dir.path().join("chisme.toml"), dir.path().join("further"));
@@ -153,7 +155,7 @@ fn sighup_does_not_return_to_the_cookie_before_a_rotation() {
 }
 
 #[test]
-fn sighup_applies_only_changes_of_file() {
+fn sighup_applies_only_changed_entries() {
     let dir = TempDir::new().expect("a directory");
     let path = dir.path().join("chisme.toml");
     let write = |text: &str| {
@@ -166,8 +168,8 @@ fn sighup_applies_only_changes_of_file() {
     assert!(chisme(pair.dir(0), &["tags", "set", "owner=me"]).succeeded());
     assert!(chisme(pair.dir(0), &["services", "register", "mail", "--port", "25"]).succeeded());
 
-    // Changes at run time stay if the file does not change the same entry. The reload must not fail
-    // because `billing` is already removed.
+    // Run-time changes survive a reload unless the file changes the same entry. The reload must
+    // also tolerate that `billing` has already been removed.
     assert!(chisme(pair.dir(0), &["tags", "set", "rack=2"]).succeeded());
     assert!(chisme(pair.dir(0), &["services", "deregister", "billing"]).succeeded());
     write(&format!("[tags]\nzone = 'b'\nrack = '1'\n{}", service("search", 90)));
@@ -182,8 +184,8 @@ fn sighup_applies_only_changes_of_file() {
             && names(&row) == ["mail", "search"]
     });
 
-    // Tags and services share the limit of 64 KiB. Only the result of the whole reload must be
-    // within it.
+    // Tags and services share a 64 KiB limit, which applies only to the final result of a reload.
+    // Replacing large tags with large metadata must therefore succeed.
     let long = "x".repeat(16_000);
     let four = |what: &str| (1..=4).map(|n| format!("{what}{n} = '{long}'\n")).collect::<String>();
     write(&format!("[tags]\nzone = 'b'\n{}", four("t")));

@@ -1,4 +1,5 @@
-//! The default runtime directory, on a host with other users. Each test has its own `/run` and temporary directory.
+//! Tests the default runtime directory on a multi-user host. Each test has its own `/run` and
+//! temporary directory.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, lchown, symlink};
@@ -14,7 +15,7 @@ use crate::harness::{Agent, Program, Run, Spec, needs, until};
 
 const NOBODY: u32 = 65_534;
 
-/// The directories of a host on which root has no login session.
+/// The `/run` and `/tmp` of a simulated host on which root has no login session.
 struct Directories(TempDir);
 
 impl Directories {
@@ -34,7 +35,7 @@ impl Directories {
         self.0.path().join(path)
     }
 
-    /// Returns a command of root without `--runtime-dir`.
+    /// Returns a `chisme` command that runs as root in these directories, without `--runtime-dir`.
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("unshare");
         clean(&mut command).env_remove("XDG_RUNTIME_DIR").env("TMPDIR", self.path("tmp"));
@@ -47,7 +48,7 @@ impl Directories {
         Run::of(&mut self.command(&["status"]))
     }
 
-    /// Starts an agent of root without `--runtime-dir`, and waits until commands reach it.
+    /// Starts an agent as root without `--runtime-dir`, and waits until commands can reach it.
     fn start_agent(&self) -> Program {
         let arguments = ["agent", "--sname", "own", "--connect", "none", "--bind", "127.0.0.1:0"];
         let agent = Program::start(self.command(&arguments).env("CHISME_COOKIE", "5a".repeat(32)));
@@ -56,7 +57,7 @@ impl Directories {
     }
 }
 
-/// Starts an agent in a directory, and gives the directory to another user.
+/// Starts an agent in `dir`, then changes the directory's owner to `nobody`.
 fn agent_of_another_user(name: &str, dir: &Path) -> Agent {
     let agent = Spec::named(name).no_seeds().bind("127.0.0.1:0").runtime_dir(dir).start_ready();
     lchown(dir, Some(NOBODY), Some(NOBODY)).expect("root may do that");
@@ -72,9 +73,10 @@ fn foreign_directory_blocks_neither_agent_nor_commands() {
     assert!(nobody.status == Some(1) && nobody.stderr.contains("no agent is running"), "{nobody}");
 
     let _agent = host.start_agent();
-    // The traps run as root. Unlike another user, they would create a directory of root in place of the one that goes.
+    // Stop the trap agents first. They actually run as root, so they would recreate the renamed
+    // directory with root as its owner, which another user could not do.
     drop(traps);
-    // The agent stays in reach when the other user gives the name up.
+    // The agent must stay reachable after the other user frees the default directory name.
     fs::rename(host.path("tmp/chisme-0"), host.path("tmp/other")).expect("it is there");
     assert!(host.status().expect_success().contains("own@"));
 }
@@ -96,7 +98,7 @@ fn root_finds_the_system_agent_despite_other_directories() {
     let _trap = agent_of_another_user("trap", &host.path("tmp/chisme-0"));
     assert!(host.status().expect_success().contains("system@"));
 
-    // An agent of root comes first, but the directory that it leaves behind does not.
+    // Root's own agent takes precedence while it runs, but its leftover directory must not.
     drop(host.start_agent());
     assert!(host.status().expect_success().contains("system@"));
 }

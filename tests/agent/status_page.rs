@@ -1,4 +1,4 @@
-//! The status page of an agent, in a real browser.
+//! Tests the agent's status page in a real browser.
 
 use serde_json::Value;
 

@@ -1,4 +1,4 @@
-//! The signals that stop an agent: Ctrl-C, and the hangup of its terminal.
+//! Tests stopping an agent with Ctrl-C, a terminal hangup or a closed stdin.
 
 use std::time::Duration;
 
@@ -8,12 +8,13 @@ use crate::harness::cli::{CHISME, chisme_json};
 use crate::harness::terminal::Terminal;
 use crate::harness::{Loopback, Spec, until};
 
-/// Sends SIGINT to an agent, and again `pause` after it has begun to leave. Returns its exit status.
+/// Sends SIGINT to an agent, waits for `pause` once it starts leaving, and sends SIGINT again.
+/// Returns the exit status.
 fn interrupt_twice(loopback: &Loopback, pause: Duration) -> Option<i32> {
     let mut one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
     let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start_ready();
     one.expect_view(&[&two.name]);
-    // A node that leaves waits a second for the answer of this one.
+    // Freeze the peer to slow down the leave: n1 waits a second for its acknowledgement.
     two.freeze();
     one.signal(Signal::INT);
     one.expect_log(&["leaving the cluster"]);
@@ -22,17 +23,18 @@ fn interrupt_twice(loopback: &Loopback, pause: Duration) -> Option<i32> {
     one.expect_end()
 }
 
-/// On a busy machine the second signal may come after the agent has left. Then the test tries again.
+/// The test retries, because on a busy machine the second signal may arrive after the agent has
+/// left.
 #[test]
-fn second_ctrl_c_ends_agent_at_once() {
+fn second_ctrl_c_exits_immediately() {
     let loopback = Loopback::new();
     until("a second Ctrl-C ends an agent", || {
         interrupt_twice(&loopback, Duration::from_millis(200)) == Some(130)
     });
 }
 
-/// `timeout` signals the process, and then its group. On a busy machine the signals may be too far apart. Then the test tries
-/// again.
+/// The `timeout` command signals the process and then its group, so the agent gets two signals. The
+/// test retries, because a busy machine may space them too far apart.
 #[test]
 fn signals_in_quick_succession_count_as_one() {
     let loopback = Loopback::new();
@@ -55,7 +57,8 @@ fn agent_leaves_when_its_terminal_closes() {
     n1.expect("left", "n2@chisme.test");
 }
 
-/// Becomes the program in its arguments, which SIGALRM ends if a failed test leaves it behind. macOS has no `timeout`.
+/// A Python script that execs its arguments under a SIGALRM time limit, so that a failed test does
+/// not leak the process. macOS has no `timeout` command.
 const WITH_TIME_LIMIT: &str =
     "import os, signal, sys; signal.alarm(120); os.execv(sys.argv[1], sys.argv[1:])";
 
@@ -63,7 +66,8 @@ const WITH_TIME_LIMIT: &str =
 fn background_agent_outlives_its_shell_and_reloads() {
     let n1 = Spec::named("n1").bind("127.0.0.1:0").no_seeds().start_ready();
     let log = n1.dir().join("log");
-    // With job control, the agent is not in the foreground, so it gets no SIGHUP when the shell exits.
+    // `set -m` puts the agent in a background process group, so it gets no SIGHUP when the shell
+    // exits.
     let command = format!(
         "set -m; python3 -c '{WITH_TIME_LIMIT}' {CHISME} agent --name n2@chisme.test \
          --bind 127.0.0.1:0 --connect none --cookie secret 2>{} & read line",
@@ -82,9 +86,9 @@ fn background_agent_outlives_its_shell_and_reloads() {
 }
 
 #[test]
-fn agent_leaves_when_its_stdin_closes_if_it_is_told_to() {
+fn agent_leaves_on_stdin_close_only_if_configured() {
     let loopback = Loopback::new();
-    // The harness gives each agent an empty standard input.
+    // The harness gives each agent an empty stdin, so both agents see EOF immediately.
     let mut stays = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
     let spec = Spec::named("n2").no_seeds().bind(&loopback.at(2));
     let ended = spec.args(&["--exit-on-stdin-close", "true"]).run();

@@ -1,4 +1,4 @@
-//! An agent reports its state to systemd.
+//! Tests that the agent reports its state to systemd.
 
 use std::os::unix::net::UnixDatagram;
 
@@ -8,7 +8,7 @@ use crate::harness::wait::DEADLINE;
 use crate::harness::{Loopback, Spec, until};
 
 #[test]
-fn systemd_learns_state_of_agent() {
+fn agent_notifies_systemd_of_its_state() {
     let loopback = Loopback::new();
     let dir = tempfile::tempdir().expect("made");
     let path = dir.path().join("notify");

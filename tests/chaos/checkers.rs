@@ -1,5 +1,6 @@
-//! Runs the unit tests of the chaos test: each checker can fail, and each promise is still on the
-//! guarantees page. The chaos test itself takes minutes and needs root: see `chaos/README.md`.
+//! Runs the chaos suite's unit tests, which verify that each checker can fail and that each promise
+//! is still on the guarantees page. The chaos test itself takes minutes and needs root: see
+//! `chaos/README.md`.
 
 use std::process::Command;
 
@@ -15,6 +16,6 @@ fn checkers_detect_broken_promises_and_quote_the_guarantees() {
         .expect("Python starts");
     let report = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{report}");
-    // Before Python 3.12, finding no tests counts as success.
+    // Check that tests ran: before Python 3.12, unittest succeeds even if it finds none.
     assert!(!report.contains("Ran 0 tests"), "{report}");
 }

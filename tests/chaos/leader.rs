@@ -2,9 +2,9 @@
 //!
 //! Usage: `chaos_leader NAME NODES BIND SEED...`, with the cookie in `CHISME_COOKIE`.
 //!
-//! While it leads, it checks that 40 times a second, and prints `yes BEFORE AFTER` each
-//! time: the monotonic clock, in seconds, before and after the evaluation. When it stops leading,
-//! it prints `no`.
+//! While it is the leader, the program checks its lease 40 times a second and prints `yes BEFORE
+//! AFTER`, with the monotonic time in seconds before and after the check. It prints `no` when it
+//! loses leadership.
 
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ async fn report_terms(cluster: &Cluster, nodes: usize) -> anyhow::Result<()> {
     }
 }
 
-/// Reads the clock that all processes share. An `Instant` cannot be compared between processes.
+/// Reads the system-wide monotonic clock, because an `Instant` cannot be compared across processes.
 #[cfg(unix)]
 fn monotonic_seconds() -> f64 {
     use rustix::time::{ClockId, clock_gettime};
@@ -60,7 +60,7 @@ fn monotonic_seconds() -> f64 {
     now.tv_sec as f64 + now.tv_nsec as f64 / 1e9
 }
 
-/// Lets the examples of the library compile on Windows.
+/// A stub, so that the library's examples compile on Windows.
 #[cfg(not(unix))]
 fn monotonic_seconds() -> f64 {
     unimplemented!("the chaos test runs only on Linux")

@@ -1,4 +1,4 @@
-"""Finds what a run needs: privileges, tools, and the programs under test."""
+"""Checks a run's prerequisites: privileges, tools, and the programs under test."""
 
 import json
 import os
@@ -10,7 +10,7 @@ from lab.options import Programs
 from lab.sandbox import UNSHARE
 from promises.promise import REPOSITORY
 
-# Each tool, and the Debian package that has it.
+# Maps each required tool to the Debian package that provides it.
 TOOLS = {
     "ip": "iproute2",
     "ss": "iproute2",
@@ -25,13 +25,13 @@ BUILD_LEADER = ["cargo", "build", "--workspace", "--example", LEADER]
 
 
 class CannotRun(Exception):
-    """Says what is missing, and how to get it."""
+    """A prerequisite is missing. The message explains how to get it."""
 
 
 def check_system() -> None:
     if os.geteuid() != 0:
         raise CannotRun("this test creates network namespaces: run it as root")
-    # These folders are not in everybody's PATH.
+    # Some tools live in sbin, which is not on every user's PATH.
     os.environ["PATH"] += ":/usr/sbin:/sbin"
     for tool, package in TOOLS.items():
         if shutil.which(tool) is None:
@@ -59,7 +59,8 @@ def _from_environment(variable: str) -> Path | None:
 
 
 def _find_leader() -> Path:
-    # Under sudo, cargo would leave files in `target` that their owner cannot replace.
+    # Build only as the repository's owner: under sudo, cargo would leave root-owned files in
+    # `target`.
     if shutil.which("cargo") and REPOSITORY.stat().st_uid == os.geteuid():
         return _build_leader()
     target = REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target")

@@ -1,4 +1,4 @@
-"""Presents verdicts: as text for people, and as figures for programs."""
+"""Formats verdicts as a text report or as machine-readable figures."""
 
 import statistics
 import textwrap
@@ -25,7 +25,7 @@ def as_text(verdicts: list[Verdict], histories: list[History]) -> str:
 
 
 def as_figures(verdicts: list[Verdict], histories: list[History]) -> dict[str, float]:
-    """A figure is absent if the run has no sample for it."""
+    """Returns the run's figures, omitting any that have no samples."""
     statuses = Counter(verdict.status for verdict in verdicts)
     findings = [finding for verdict in verdicts for finding in verdict.findings]
     rounds = [round_ for history in histories for round_ in history.rounds]
@@ -68,7 +68,7 @@ def _count_missed(histories: list[History]) -> int:
 
 
 def _count_missed_in(history: History, round_: Round) -> int:
-    """Counts the `missed` events of a round, at one reader of each agent."""
+    """Counts a round's `missed` events, using one reader per agent."""
     times = [time for node in history.nodes for time in history.missed_at(Reader(node, CACHE))]
     return sum(round_.contains(time) for time in times)
 

@@ -1,4 +1,4 @@
-//! Commands with a closed or full output, and commands that follow an agent until it stops.
+//! How commands exit when their output is closed or full, or when the agent they follow stops.
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;

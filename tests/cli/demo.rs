@@ -1,4 +1,4 @@
-//! The demo runs all its steps, and stops its agents however it ends.
+//! The demo runs all its steps, and always stops its agents on exit.
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
@@ -12,7 +12,7 @@ use crate::harness::run::clean;
 use crate::harness::wait::until_some;
 use crate::harness::{Run, secs, until};
 
-/// The demo fails by itself after 85 s, so one that succeeds has ended within the 90 s of the README.
+/// The demo enforces its own 85 s timeout, so this test only checks the minimum duration.
 #[test]
 fn demo_shows_a_table_and_a_result_for_each_step() {
     let started = Instant::now();
@@ -47,9 +47,9 @@ fn demo_shows_a_table_and_a_result_for_each_step() {
 struct Running {
     demo: Child,
     agents: Vec<u32>,
-    /// The rest of the output is not read, but the pipe stays open.
+    /// Keeps the stdout pipe open, because the demo exits when the pipe closes.
     _story: BufReader<ChildStdout>,
-    /// The directory for its temporary files, which the demo cannot remove if it is killed.
+    /// Cleans up the temporary files that a killed demo leaves behind.
     _dir: TempDir,
 }
 
@@ -76,7 +76,7 @@ impl Running {
         kill_process(pid, signal).expect("it runs");
     }
 
-    /// Waits until the demo and all its agents have ended.
+    /// Waits for the demo and all its agents to exit.
     fn expect_end(mut self) -> ExitStatus {
         let status =
             until_some("the demo has ended", || self.demo.try_wait().expect("it is our child"));
@@ -87,13 +87,13 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // It may have ended already.
+        // Ignore errors, because the demo may have exited already.
         let _ = self.demo.kill();
         let _ = self.demo.wait();
     }
 }
 
-/// Returns whether a process runs. A zombie does not count.
+/// Returns whether the process exists and is not a zombie.
 fn lives(pid: u32) -> bool {
     let state = Run::of(Command::new("ps").args(["-o", "stat=", "-p", &pid.to_string()])).stdout;
     state.trim().chars().next().is_some_and(|state| state != 'Z')

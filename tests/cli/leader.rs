@@ -1,6 +1,7 @@
 //! `chisme run --leader` runs a program on one node at a time.
 //!
-//! The program and its child ignore SIGTERM, and hold a lock. A program that finds the lock taken has started too early.
+//! The test program and its child ignore SIGTERM and hold a file lock. If a new leader's program
+//! finds the lock taken, two terms have overlapped.
 
 use std::fs::File;
 
@@ -12,7 +13,8 @@ use crate::harness::http_agent::agent;
 use crate::harness::wait::until_some;
 use crate::harness::{Agent, Loopback, Program, until};
 
-/// The arguments are the folder, the number of the node, and a statement that the child executes first.
+/// The leader's program. Takes a directory, the node's index, and a Python statement for the forked
+/// child to execute.
 const PROGRAM: &str = "
 import fcntl, os, signal, sys, time
 signal.signal(signal.SIGTERM, signal.SIG_IGN)
@@ -31,14 +33,14 @@ if os.fork() == 0:
 time.sleep(600)
 ";
 
-/// The statement for a child that stays in the process group of the program.
+/// A no-op statement, which leaves the child in the program's process group.
 const STAY_IN_GROUP: &str = "pass";
 
 /// What `chisme run` prints when a term begins.
 const ELECTED: &str = "is the leader in term";
 
-/// Flags for a frequent check that fails only by its exit status. The default timeout is half the
-/// interval, which a shell exceeds on a busy machine.
+/// Flags for a frequent health check with a generous timeout. The default timeout is half the
+/// interval, too short to start a shell on a busy machine.
 const FREQUENT_CHECK: &[&str] = &["--interval", "100ms", "--check-timeout", "20s"];
 
 struct Election {
@@ -64,7 +66,7 @@ impl Election {
         Self { commands, agents, dir, _loopback: loopback }
     }
 
-    /// Waits until a node other than `old` has started the program last, and returns its index.
+    /// Waits for a node other than `old` to start the program, and returns that node's index.
     #[track_caller]
     fn leader_after(&self, old: Option<usize>) -> usize {
         until_some("another node leads", || {
@@ -80,7 +82,7 @@ impl Election {
 }
 
 #[test]
-fn program_is_gone_before_its_successor_starts() {
+fn program_exits_before_its_successor_starts() {
     expect_no_overlap_after_faults(STAY_IN_GROUP);
 }
 
@@ -128,7 +130,7 @@ fn expect_stop_without_a_majority(in_child: &str) {
     for other in (0..3).filter(|other| *other != leader) {
         election.agents[other].crash();
     }
-    // On a busy machine, the leader may have lost an earlier term, too.
+    // Only look at the latest term, because a busy machine may have ended earlier terms too.
     until("the last term is lost", || {
         let lines = election.commands[leader].lines();
         let mut since_election = lines.iter().rev().take_while(|line| !line.contains(ELECTED));
@@ -143,7 +145,7 @@ fn expect_stop_without_a_majority(in_child: &str) {
 }
 
 #[test]
-fn command_ends_with_the_status_of_its_program() {
+fn command_propagates_the_program_exit_status() {
     let loopback = Loopback::new();
     let (agent, _) = agent(&loopback, 1, &[]);
     let run =
@@ -159,16 +161,15 @@ fn command_ends_with_the_status_of_its_program() {
     assert!(!no_job.stderr.contains("--service"), "{no_job}");
 }
 
-/// Starts the only candidate of a job. Its shell script runs in `dir`, and first appends its term
-/// to the file `terms`.
+/// Starts a job's only candidate. When elected, it appends its term to the file `terms` and runs
+/// `script`, both in `dir`.
 fn single_candidate(agent: &Agent, dir: &TempDir, flags: &[&str], script: &str) -> Program {
     let script = format!("cd {}; echo $CHISME_LEADER_TERM >>terms; {script}", dir.path().display());
     let run = ["run", "--leader", "job", "--max-candidates", "1", "--lease", "3s"];
     cli::start(agent.dir(), &[&run, flags, &["--", "sh", "-c", &script]].concat())
 }
 
-/// Waits until the program of `single_candidate` has started more often than `seen`, and returns
-/// its terms.
+/// Waits until [`single_candidate`] has logged more than `seen` terms, and returns them all.
 #[track_caller]
 fn terms_after(seen: usize, dir: &TempDir) -> Vec<u64> {
     until_some("the program starts", || {
@@ -218,7 +219,7 @@ fn leader_resigns_when_a_check_that_has_passed_fails() {
     std::fs::write(&healthy, "").expect("written");
     until("the check passes", || status_is("running"));
     assert!(!command.lines().iter().any(|line| line.contains("health check has failed")));
-    // The check counts whatever status an operator has set.
+    // A failed check must end the term even if an operator has drained the service.
     agent.run(&["services", "drain", "db"]);
     let seen = terms_after(0, &dir).len();
     std::fs::remove_file(&healthy).expect("removed");
@@ -243,7 +244,7 @@ fn check_that_fails_during_a_graceful_stop_does_not_cut_it_short() {
     assert_eq!(command.expect_end(), Some(7));
 }
 
-/// Only on Linux can `chisme run` end a child that has left the process group.
+/// `chisme run` needs Linux to kill a child that has left the process group.
 #[cfg(target_os = "linux")]
 mod linux {
     use super::{expect_no_overlap_after_faults, expect_stop_without_a_majority};
@@ -251,7 +252,7 @@ mod linux {
     const LEAVE_GROUP: &str = "os.setsid()";
 
     #[test]
-    fn detached_child_is_gone_before_its_successor_starts() {
+    fn detached_child_exits_before_its_successor_starts() {
         expect_no_overlap_after_faults(LEAVE_GROUP);
     }
 

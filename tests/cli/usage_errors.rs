@@ -1,5 +1,5 @@
-//! Bad input: a single error that quotes it and says what is allowed, exit status 2, and nothing is
-//! started.
+//! Invalid input starts nothing and exits with status 2. A single error quotes the input and says
+//! what is allowed.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -25,9 +25,9 @@ fn unknown_flags_and_commands_are_rejected() {
     chisme(dir.path(), &["frobnicate"]).expect_refused(&["frobnicate"]);
 }
 
-/// Users of Erlang, Serf and Consul know these.
+/// Covers flags and commands that users of Erlang, Serf or Consul are likely to try.
 #[test]
-fn habits_from_similar_programs_get_a_tip() {
+fn syntax_from_similar_tools_gets_a_hint() {
     with_cookie(&["-sname", "n1"]).run().expect_refused(&["write --sname"]);
     with_cookie(&["--sname", "n1", "-setcookie", "x"]).run().expect_refused(&["write --cookie"]);
     let dir = TempDir::new().expect("a directory");
@@ -124,7 +124,7 @@ fn invalid_configuration_file_is_rejected() {
 fn invalid_cookies_are_rejected() {
     bare(&["--sname", "n1", "--cookie", ""]).run().expect_refused(&["empty"]);
     bare(&["--sname", "n1"]).cookie("").run().expect_refused(&["empty"]);
-    // These tests have a home directory that does not exist.
+    // The harness sets `HOME` to `/nonexistent`, so there is no default cookie file.
     let options = "/nonexistent does not exist, so run `chisme cookie --output FILE`";
     bare(&["--sname", "n1"]).run().expect_refused(&[options]);
 

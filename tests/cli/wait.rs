@@ -1,14 +1,14 @@
-//! `chisme wait` ends when the cluster is complete.
+//! `chisme wait` blocks until the expected members and services are up.
 
 use crate::harness::http_agent::agent;
 use crate::harness::{Loopback, chisme, until};
 
 #[test]
-fn wait_ends_when_the_cluster_is_complete() {
+fn wait_blocks_until_members_and_services_are_up() {
     let loopback = Loopback::new();
     let (n1, _) = agent(&loopback, 1, &[]);
     let args = ["wait", "--members", "2", "--service", "billing", "--timeout"];
-    // On a busy machine the time may be up before the agent has answered.
+    // Retry, because on a busy machine the command may time out before the agent responds.
     until("the command tells what is missing", || {
         let early = chisme(n1.dir(), &[&args[..], &["300ms"]].concat());
         assert_eq!(early.status, Some(1), "{early}");

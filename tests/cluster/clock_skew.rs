@@ -1,9 +1,8 @@
-//! Wrong clocks: membership does not depend on the time of day.
+//! Membership tolerates wall-clock skew.
 
 use crate::harness::{Agent, Loopback, Spec, needs, secs, whenever_until};
 
-/// Returns the arguments for an agent with a clock that is off by `by`. None if libfaketime is
-/// missing.
+/// Shifts the agent's wall clock by the offset `by`. Returns `None` if libfaketime is missing.
 fn displaced(spec: Spec, by: &str) -> Option<Spec> {
     let library = needs::faketime()?;
     let spec = spec.env("LD_PRELOAD", library.to_str().expect("a plain path"));
@@ -50,7 +49,7 @@ fn clock_off_by_year_has_no_effect() {
     past.expect("left", &future.name);
 }
 
-/// The agent is a day behind the command, as if the clock had been stepped since the agent started.
+/// The agent's clock is a day behind the CLI's, as if it had been stepped after the agent started.
 #[test]
 fn key_change_expects_restarting_member_after_clock_step() {
     let loopback = Loopback::new();
@@ -70,7 +69,7 @@ fn key_change_expects_restarting_member_after_clock_step() {
     assert!(run.stderr.contains(&two.name), "{run}");
 }
 
-/// Checks that libfaketime works. Otherwise the test would prove nothing.
+/// Asserts that the agent's clock is in the past, which proves that libfaketime took effect.
 #[track_caller]
 fn expect_lives_in(agent: &Agent, when: &str) {
     let now =

@@ -1,4 +1,4 @@
-//! Two agents connect, or report why they cannot. The cases are those of Malla's guide.
+//! Two agents connect, or report why they cannot. The cases follow the Malla framework's guide.
 
 use tempfile::TempDir;
 
@@ -6,7 +6,7 @@ use crate::harness::loopback::default_port;
 use crate::harness::spec::short_hostname;
 use crate::harness::{Agent, Dns, Loopback, Spec, chisme, until};
 
-/// Two terminals, no ports, and the cookie of the guide on the command line.
+/// Follows Malla's guide: two terminals, default ports, and a cookie on the command line.
 #[test]
 fn two_agents_on_one_host_connect() {
     let _port = default_port();
@@ -125,7 +125,7 @@ fn expect_different_cookies_to_fail(loopback: &Loopback) {
 }
 
 #[test]
-fn unanswered_node_logs_likely_reason() {
+fn node_logs_likely_reason_for_silent_seeds() {
     let loopback = Loopback::new();
     let one = Spec::named("n1").cookie("the first of two secrets").no_seeds();
     let one = one.bind(&loopback.at(1)).start_ready();
@@ -144,7 +144,7 @@ fn cluster_dns_name_joins_through_aaaa_records() {
     let loopback = Loopback::new();
     let Some(dns) = Dns::on_loopback(&loopback) else { return };
     dns.publish(&[("six.test", &[std::net::Ipv6Addr::LOCALHOST])]);
-    // Without an address they would take the port of other tests that run at the same time.
+    // Bind explicit addresses, because a wildcard bind could collide with concurrent tests.
     let start = |name: &str, bind: &str| {
         let spec = Spec::named(name).cookie("for the test of AAAA records").dns(&dns).bind(bind);
         spec.env("CLUSTER_DNS_NAME", "six.test").start_ready()
@@ -179,7 +179,7 @@ fn connect_resolves_a_and_srv_records() {
     assert_eq!((run.stdout.as_str(), run.status), ("false\n", Some(1)), "{run}");
     assert!(run.stderr.contains("nothing.default.test"), "{run}");
 
-    // The flag `--connect` also accepts an SRV name.
+    // `--connect` also accepts an SRV name.
     let seeded = Spec::named("n4").dns(&dns).seeds(&["dnssrv+_malla._tcp.default.test"]);
     let seeded = seeded.bind(&loopback.at(4)).start_ready();
     seeded.expect_view(&[&by_a.name, &by_srv.name, &third.name]);
@@ -218,7 +218,7 @@ mod linux {
                 .bind(&format!("{}:4747", loopback.ip(host)));
             spec.env("CLUSTER_DNS_NAME", "svc.test").start_ready()
         };
-        // The first agent starts before its peer and before the DNS record exist.
+        // Start the first agent before either its peer or the DNS record exists.
         let first = start(1);
         first.expect_log(&["svc.test"]);
         dns.publish(&[("svc.test", &[loopback.ip(1), loopback.ip(2)])]);

@@ -46,8 +46,8 @@ fn nodes_join_when_dns_name_appears() {
 fn wrong_dns_addresses_do_no_harm() {
     let Some(net) = Net::build(4) else { return };
     let dns = Dns::start(&net);
-    // The addresses of a node of another cluster, of no host, of the name server, multicast, and
-    // the node itself.
+    // Mix one valid seed (host 1) with useless addresses: another cluster's node, an unused
+    // address, the name server, and special-purpose addresses.
     let stranger = Cluster::spec(&net, &dns, 4).args(&["--cluster", "elsewhere"]).start_ready();
     let lies = [
         net.host(4).ip(),

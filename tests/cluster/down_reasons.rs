@@ -1,4 +1,4 @@
-//! An agent says why a member is down, wherever an operator looks.
+//! The log, CLI, HTTP API and metrics all show why a member is down.
 
 use serde_json::Value;
 
@@ -7,7 +7,7 @@ use crate::harness::http::Api;
 use crate::harness::terminal::Terminal;
 use crate::harness::{Agent, Loopback, Spec, until};
 
-/// Starts agents, and waits until each has a lifeline to each other one.
+/// Starts `N` agents, and waits until they have a full mesh of lifelines.
 fn agents<const N: usize>(loopback: &Loopback) -> [Agent; N] {
     let agents: [Agent; N] = std::array::from_fn(|index| {
         let number = u8::try_from(index + 1).expect("a few agents");
@@ -20,7 +20,7 @@ fn agents<const N: usize>(loopback: &Loopback) -> [Agent; N] {
     agents
 }
 
-/// Returns the cause of `name` in a list of members, or null.
+/// Returns the `down_cause` of the member `name`, or null if it has none.
 fn cause_of(members: &Value, name: &str) -> Value {
     let members = members.as_array().expect("a list");
     let member = members.iter().find(|member| member["name"] == name).expect("a member");
@@ -28,7 +28,7 @@ fn cause_of(members: &Value, name: &str) -> Value {
 }
 
 #[test]
-fn killed_process_is_explained_everywhere() {
+fn down_reason_appears_in_log_cli_api_and_metrics() {
     let loopback = Loopback::new();
     let [survivor, mut victim] = agents(&loopback);
     assert!(!survivor.run(&["members"]).expect_success().contains("REASON"));
@@ -72,8 +72,8 @@ fn agent_names_the_member_that_detected_the_failure() {
     bystander.expect_view(&[&detector.name, &victim.name]);
     detector.expect_view(&[&victim.name, &bystander.name]);
 
-    // The bystander has no lifelines and sends no probes while it is frozen. So it hears of the
-    // crash before it can detect it.
+    // Freeze the bystander, which has no lifelines, so that it learns of the crash by gossip
+    // instead of through its own probes.
     bystander.freeze();
     victim.crash();
     detector.expect("down", &victim.name);

@@ -1,8 +1,9 @@
-//! What the tests of partitions and packet loss share.
+//! Helpers for the partition and packet loss tests.
 
 use crate::harness::{Cluster, secs, whenever_until};
 
-/// Checks that nobody comes or goes again. Members may return to the address that they name first, which an `updated` tells.
+/// Asserts that membership stays stable for 5 s. Allows `updated` events, because a member may
+/// switch back to its preferred address.
 #[track_caller]
 pub(crate) fn stays_complete(cluster: &Cluster) {
     let marks = cluster.marks();

@@ -1,10 +1,10 @@
-//! A frozen process is suspect, and later down. A short pause changes nothing.
+//! A frozen process becomes suspect, and eventually down. A short freeze causes no down event.
 
 use std::time::Instant;
 
 use crate::harness::{Cluster, Dns, Net, secs, whenever_until};
 
-/// Its host lives, and the others ask that.
+/// The frozen node's kernel still answers host probes, which extends the suspicion timeout.
 #[test]
 fn frozen_node_stays_suspect_for_8_seconds() {
     let Some(net) = Net::build(5) else { return };
@@ -13,9 +13,9 @@ fn frozen_node_stays_suspect_for_8_seconds() {
     let sleeper = cluster[4].name.clone();
 
     let marks = cluster.marks();
-    // Each member first learns that the host answers. If an answer is lost, it asks again after five seconds.
+    // Check that the cluster is stable before the freeze.
     whenever_until("nobody is down", secs(12), || cluster.is_unchanged_since(&marks));
-    // A busy machine may have caused a suspicion meanwhile.
+    // Take new marks, to skip any suspicions that a busy machine has caused so far.
     let before_pause = cluster.marks();
     cluster[4].freeze();
     cluster.expect_all("suspect", &sleeper, &before_pause);
@@ -26,7 +26,7 @@ fn frozen_node_stays_suspect_for_8_seconds() {
     cluster.expect_all("recovered", &sleeper, &before_pause);
     whenever_until("nobody is down", secs(3), || cluster.is_unchanged_since(&marks));
 
-    // A slow machine can only make this take longer.
+    // Only assert a lower bound on the detection time, which also holds on a slow machine.
     let frozen = Instant::now();
     cluster[4].freeze();
     cluster.expect_all("down", &sleeper, &marks);

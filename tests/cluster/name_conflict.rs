@@ -1,4 +1,4 @@
-//! A name belongs to one live node only.
+//! Only one live node can hold a given name.
 
 use crate::harness::{Loopback, Spec, secs, until, whenever_until};
 
@@ -30,7 +30,7 @@ fn newcomer_with_name_in_use_is_rejected() {
 }
 
 #[test]
-fn older_node_gives_way_until_the_name_is_free() {
+fn older_node_yields_until_the_name_is_free() {
     let loopback = Loopback::new();
     let a = named(&loopback, "a", 1).start_ready();
     let older = Spec::named("twin").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start_ready();

@@ -1,4 +1,4 @@
-//! Partitions and broken links, and the recovery after them.
+//! Detection of and recovery from partitions and broken links.
 
 use super::fixtures::stays_complete;
 use crate::harness::cluster::Marks;
@@ -61,7 +61,7 @@ fn indirect_probes_bridge_broken_link() {
     stays_complete(&cluster);
 }
 
-/// The node receives datagrams, but none of its own arrive.
+/// The node still receives datagrams, but everything it sends is dropped.
 #[test]
 fn node_that_cannot_send_is_down() {
     let Some(net) = Net::build(5) else { return };
@@ -84,7 +84,7 @@ fn names(cluster: &Cluster, numbers: std::ops::RangeInclusive<usize>) -> Vec<Str
     numbers.map(|number| cluster[number].name.clone()).collect()
 }
 
-/// Checks that all other agents reported only one down and one up of `peer`.
+/// Asserts that every other agent reported exactly two changes: `peer` down, then `peer` up.
 #[track_caller]
 fn only_concerns(cluster: &Cluster, marks: &Marks, peer: &str) {
     for (name, changes) in cluster.changes_since(marks) {

@@ -17,7 +17,7 @@ fn agent_with_silent_seeds_is_first_unless_it_requires_them() {
     let loopback = Loopback::new();
     let spec = |host| Spec::named(&format!("n{host}")).bind(&loopback.at(host));
     let seed = loopback.at(9);
-    // A closed port would be an answer.
+    // Keep the seed's TCP port open but silent. A closed port would prove that no node runs there.
     let silent = TcpListener::bind(&seed).expect("the address is ours");
     let strict = spec(1).seeds(&[&seed]).args(&["--require-seeds", "true"]).start_ready();
     let lenient = spec(2).seeds(&[&seed]).start_ready();
@@ -30,9 +30,9 @@ fn agent_with_silent_seeds_is_first_unless_it_requires_them() {
     until("the strict agent has joined", || readiness(&strict).0);
 }
 
-/// A pod whose agent does not start is in DNS too.
+/// In Kubernetes, the seed's DNS records also include pods whose agent has failed to start.
 #[test]
-fn seed_with_a_closed_port_blocks_no_agent() {
+fn seed_with_a_closed_port_does_not_block_readiness() {
     let loopback = Loopback::new();
     let spec = Spec::named("n1").bind(&loopback.at(1)).seeds(&[&loopback.at(9)]);
     let agent = spec.args(&["--require-seeds", "true"]).start_ready();
@@ -78,9 +78,9 @@ fn two_agents_with_the_same_wrong_cookie_stay_unready() {
     until("a good agent is ready", || readiness(&newcomer).0);
 }
 
-/// The proxy of a service mesh accepts each connection, even to a host that does not exist.
+/// A service mesh proxy accepts every connection, even to a host that does not exist.
 #[test]
-fn open_tcp_port_without_a_greeting_is_no_node() {
+fn open_tcp_port_without_a_greeting_is_not_a_node() {
     let loopback = Loopback::new();
     let _proxy = TcpListener::bind(loopback.at(2)).expect("the address is ours");
     let agent = Spec::named("n1").bind(&loopback.at(1)).seeds(&[&loopback.at(2)]).start_ready();
@@ -92,9 +92,10 @@ fn open_tcp_port_without_a_greeting_is_no_node() {
     });
 }
 
-/// Otherwise one broken pod of a rollout would take the only working pod out of service.
+/// If the first node became unready, one broken pod in a rollout would take the only working pod
+/// out of service.
 #[test]
-fn founder_stays_ready_when_a_stranger_appears_among_its_seeds() {
+fn first_node_stays_ready_when_an_unresponsive_seed_is_added() {
     let loopback = Loopback::new();
     let dir = tempfile::tempdir().expect("made");
     let config = dir.path().join("agent.toml");
@@ -118,7 +119,7 @@ mod linux {
     use crate::harness::{Dns, Net, Spec, until};
 
     #[test]
-    fn other_address_of_the_own_host_is_this_node() {
+    fn node_recognizes_its_other_local_addresses_as_itself() {
         let Some(net) = Net::build(1) else { return };
         let seeds = ["10.77.0.1".to_owned(), format!("[{}]", net.host(1).ip6())];
         let spec = Spec::named("n1").on(net.host(1)).seeds(&[&seeds[0], &seeds[1]]);
@@ -127,7 +128,7 @@ mod linux {
     }
 
     #[test]
-    fn lifelines_through_a_local_proxy_pass_allow() {
+    fn allow_list_accepts_lifelines_through_a_local_proxy() {
         let Some(net) = Net::build(2) else { return };
         net.host(1).nft(
             "add table ip mesh; add chain ip mesh in { type nat hook input priority 100; }; \

@@ -2,7 +2,7 @@
 
 use crate::harness::{Cluster, Dns, Net};
 
-/// A crash followed by a restart, without waiting until the failure is detected.
+/// Restarts the agent right after the crash, without waiting for its peers to detect the failure.
 #[test]
 fn restart_replaces_old_process() {
     let Some(net) = Net::build(4) else { return };

@@ -1,4 +1,4 @@
-//! Tags and services, changed on the command line and seen by another agent.
+//! Changes to tags and services propagate to other agents.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -15,7 +15,7 @@ use crate::harness::run::clean;
 use crate::harness::{Loopback, Spec, chisme, until};
 
 #[test]
-fn service_of_file_survives_the_program_that_offers_it() {
+fn configured_service_outlives_chisme_run_with_the_same_name() {
     let file = tempfile::NamedTempFile::new().expect("made");
     let pair = Pair::new(&["--config", file.path().to_str().expect("text")]);
     let run = ["run", "--service", "billing:80", "--check", "tcp://127.0.0.1:80", "--"];
@@ -73,7 +73,7 @@ fn register_drain_and_remove(pair: &Pair) {
     let table = chisme(pair.dir(1), &["services"]).expect_success();
     assert!(table.contains("billing") && table.contains("proto=grpc"), "{table}");
 
-    // The instance on the agent's own node comes first.
+    // The local instance is listed first.
     chisme(pair.dir(1), &["services", "register", "billing", "--port", "9090"]).expect_success();
     let local = pair.loopback.ip(2);
     assert_eq!(pair.instances(1), [format!("{local}:9090"), format!("{host}:8080")]);
@@ -90,7 +90,7 @@ fn register_drain_and_remove(pair: &Pair) {
 }
 
 #[test]
-fn instances_watch_follows_their_member() {
+fn instances_watch_reports_registration_and_leave() {
     let mut pair = Pair::new(&[]);
     let mut watch = Command::new(CHISME);
     clean(&mut watch).env("CHISME_RUNTIME_DIR", pair.dir(1)).stdin(Stdio::null());
@@ -183,7 +183,7 @@ fn records_beyond_the_memory_limit_are_reported() {
     let loopback = Loopback::new();
     let first = Spec::named("n1").no_seeds().bind(&loopback.at(1));
     let first = first.args(&["--max-record-memory", "1"]).start_ready();
-    // Each of these records takes about 0.7 MiB of memory.
+    // A record with 3,000 services takes about 0.7 MiB, so three records exceed the 1 MiB limit.
     let config = tempfile::NamedTempFile::new().expect("made");
     let services = (0..3_000).map(|number| format!("[[service]]\nname = 's{number}'\nport = 1\n"));
     fs::write(config.path(), services.collect::<String>()).expect("written");
@@ -230,7 +230,7 @@ fn invalid_tag_or_service_is_rejected() {
     assert_eq!(pair.seen()["tags"], json!({}));
 }
 
-/// Only with several loopback addresses can a test tell whose address it sees.
+/// This test needs a separate loopback address for each agent.
 #[cfg(target_os = "linux")]
 mod linux {
     use super::register_drain_and_remove;

@@ -1,4 +1,4 @@
-//! Clients of Consul find the services of the cluster.
+//! Service discovery through the Consul-compatible API.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -86,7 +86,7 @@ fn consul_client_waits_for_changes() {
     assert_eq!(rows(&first), 1);
     let wait = |time: &str| format!("{path}&index={}&wait={time}", index(&first));
 
-    // A change of another service does not matter.
+    // A change to a different service must not wake the blocking query.
     let started = Instant::now();
     let same = thread::spawn({
         let (api, path) = (api.clone(), wait("500ms"));
@@ -109,14 +109,14 @@ fn consul_client_waits_for_changes() {
     assert!(after > before, "the index must grow");
 }
 
-/// Only with several loopback addresses can a test tell whose address it sees.
+/// This test needs a separate loopback address for each agent.
 #[cfg(target_os = "linux")]
 mod linux {
     use super::expect_to_find_services;
     use crate::harness::Loopback;
 
     #[test]
-    fn consul_client_gets_the_address_of_the_owner() {
+    fn consul_client_gets_the_owning_node_address() {
         expect_to_find_services(&Loopback::with_own_addresses());
     }
 }

@@ -1,4 +1,4 @@
-//! Clients of Consul register services and checks.
+//! Service and health check registration through the Consul-compatible API.
 
 use std::net::TcpListener;
 
@@ -59,7 +59,7 @@ fn service_fails_when_its_ttl_runs_out() {
 }
 
 #[test]
-fn checks_survive_a_crash_of_the_agent() {
+fn checks_survive_an_agent_crash() {
     let place = AgentFixture::new();
     let mut agent = place.start(&[]);
     let listener = TcpListener::bind(place.loopback.service(1)).expect("a free port");
@@ -87,7 +87,7 @@ fn writes_and_scripts_are_refused_where_they_are_not_allowed() {
 }
 
 #[test]
-fn missing_parts_of_consul_do_not_look_empty() {
+fn unsupported_consul_endpoints_return_501() {
     let loopback = Loopback::new();
     let (_agent, api) = agent(&loopback, 1, &[]);
     for path in ["kv/a", "session/list", "acl/tokens", "connect/intentions", "query"] {
@@ -98,7 +98,7 @@ fn missing_parts_of_consul_do_not_look_empty() {
 }
 
 #[test]
-fn checks_take_services_out_and_never_put_them_in() {
+fn ending_maintenance_does_not_resume_a_paused_service() {
     let place = AgentFixture::new();
     let mut agent = place.start(&[]);
     let api = Api::of(place.path());
@@ -117,7 +117,7 @@ fn checks_take_services_out_and_never_put_them_in() {
 }
 
 #[test]
-fn checks_end_with_their_service() {
+fn deregistering_a_service_removes_its_checks() {
     let place = AgentFixture::new();
     let agent = place.start(&[]);
     let api = Api::of(place.path());

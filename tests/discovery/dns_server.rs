@@ -1,4 +1,4 @@
-//! DNS answers of an agent, as programs get them that know nothing of chisme.
+//! The agent's DNS server, tested with third-party clients.
 
 use std::net::UdpSocket;
 
@@ -48,10 +48,10 @@ mod linux {
 
     const BILLING: &str = "billing.service.chisme.internal";
 
-    /// The port of the service at each instance.
+    /// The port on which every `billing` instance listens.
     const SERVICE_PORT: u16 = 9000;
 
-    /// Three agents. The first one answers by DNS, and the others offer the service `billing`.
+    /// Three agents: n1 serves DNS, and n2 and n3 each register a `billing` instance.
     struct DnsFixture {
         loopback: Loopback,
         agents: Vec<Agent>,
@@ -77,7 +77,7 @@ mod linux {
             place
         }
 
-        /// Returns how many addresses DNS has for the service.
+        /// Queries the agent for `billing`, and returns the number of A records.
         #[track_caller]
         fn instances(&self) -> u8 {
             let mut question = vec![0, 7, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
@@ -139,13 +139,13 @@ mod linux {
             assert_eq!(dig(&at, port, &["_billing._tcp.service.chisme.internal", "SRV"]), targets);
             assert_eq!(dig(&at, port, &["n2.node.chisme.internal"]), [place.ip(2)]);
         }
-        // dnsmasq must not remember the answer.
+        // A drain must take effect at once, so dnsmasq must not have cached the earlier answer.
         place.agents[1].run(&["services", "drain", "billing"]).expect_success();
         until("the agent knows it", || place.instances() == 1);
         assert_eq!(dig(&place.ip(9), 5353, &[BILLING]), [place.ip(3)]);
     }
 
-    /// The C library asks only port 53, so this needs root.
+    /// Needs root, because the libc resolver only queries port 53.
     #[test]
     fn c_library_finds_services() {
         if !needs::namespaces() {
@@ -162,7 +162,7 @@ mod linux {
         assert!(found.contains(&place.ip(2)) && found.contains(&place.ip(3)), "{found}");
     }
 
-    /// The configuration is that of the guide.
+    /// Uses the HAProxy configuration from the book.
     #[test]
     fn haproxy_follows_a_service() {
         let Some(haproxy) = needs::tool("haproxy") else { return };
@@ -187,7 +187,7 @@ mod linux {
         let defaults = "defaults\n    mode tcp\n    timeout connect 1s\n    timeout client 5s\n    timeout server 5s\n\n";
         fs::write(&config, format!("{defaults}{recipe}")).expect("written");
         let _haproxy = Program::start(Command::new(haproxy).arg("-db").arg("-f").arg(&config));
-        // Returns the host that has answered.
+        // Connects through HAProxy, and returns the backend's host number.
         let call = || {
             let mut answer = [0];
             let mut client = TcpStream::connect((place.loopback.ip(9), 80)).ok()?;
@@ -202,9 +202,9 @@ mod linux {
         until("only the other one gets requests", || (0..8).all(|_| call() == Some(3)));
     }
 
-    /// `tests/bench/dns.py` measures how soon.
+    /// `tests/bench/dns.py` measures how quickly instances are removed.
     #[test]
-    fn instances_that_have_ended_are_not_in_answers() {
+    fn crashed_and_failing_instances_are_removed_from_dns() {
         let mut place = DnsFixture::start(8600);
         let sign = TempDir::new().expect("a directory");
         let check = format!("exec:test -e {}", sign.path().display());

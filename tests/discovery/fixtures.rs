@@ -1,4 +1,4 @@
-//! Agents with services, and a web server, for the tests of this folder.
+//! Agents, a web server and query helpers for the discovery tests.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -10,7 +10,7 @@ use crate::harness::cli::chisme_json;
 use crate::harness::http::Api;
 use crate::harness::{Agent, Loopback, Run, Spec};
 
-/// An agent in a runtime directory that outlives it.
+/// The ports and runtime directory for one agent, kept across agent restarts.
 pub(crate) struct AgentFixture {
     pub(crate) loopback: Loopback,
     pub(crate) dir: tempfile::TempDir,
@@ -30,7 +30,7 @@ impl AgentFixture {
         spec.runtime_dir(self.path()).args(more).start_ready()
     }
 
-    /// Returns the names of the agent's services with their states and versions.
+    /// Returns the agent's services, each formatted as `NAME STATUS [VERSION]`.
     pub(crate) fn services(&self) -> Vec<String> {
         let rows = chisme_json(self.path(), &["services", "--json"]);
         let rows = rows.as_array().expect("a list").iter();
@@ -47,7 +47,7 @@ impl AgentFixture {
     }
 }
 
-/// Returns the arguments of a web server in Python at a port of 127.0.0.1.
+/// Returns the command line for a Python web server on `127.0.0.1:port`.
 pub(crate) fn web(port: &str) -> [&str; 6] {
     ["python3", "-m", "http.server", "--bind", "127.0.0.1", port]
 }
@@ -73,7 +73,7 @@ pub(crate) fn put(agent: &Agent, path: &str, body: &Value) {
     assert_eq!(answer.status, 200, "{answer:?}");
 }
 
-/// Returns the response code of a DNS query to `server`, and the data of its answers, sorted.
+/// Queries `server` with `dig`, and returns the response code and the sorted record data.
 #[track_caller]
 pub(crate) fn resolve(server: SocketAddr, name: &str, kind: &str) -> (String, Vec<String>) {
     let mut command = Command::new("dig");
@@ -89,7 +89,7 @@ pub(crate) fn resolve(server: SocketAddr, name: &str, kind: &str) -> (String, Ve
     (code.expect("a response").to_owned(), answers)
 }
 
-/// Returns the id of each instance in a response of `/v1/health/service`, and whether all its checks pass.
+/// Queries `/v1/health/service`, and returns each instance's id and whether all its checks pass.
 #[track_caller]
 pub(crate) fn health(api: &Api, path: &str) -> Vec<(String, bool)> {
     let rows = api.get(&format!("/v1/health/service/{path}")).json();

@@ -12,8 +12,8 @@ use crate::harness::http::Api;
 use crate::harness::http_agent::agent;
 use crate::harness::{Dns, Loopback, needs, until};
 
-/// A web server that records its requests. `/status/N` answers with this status, `/redirect/N/URL`
-/// redirects with it, and any other path answers with [`WebServer::status`].
+/// A web server that records its requests. `/status/N` responds with status N, `/redirect/N/URL`
+/// redirects to URL with status N, and any other path responds with [`WebServer::status`].
 struct WebServer {
     addr: SocketAddr,
     status: Arc<Mutex<u16>>,
@@ -45,7 +45,7 @@ impl WebServer {
         *self.status.lock().expect("not poisoned") = status;
     }
 
-    /// Returns the first request with this request line.
+    /// Returns the first recorded request that begins with `start`.
     fn request(&self, start: &str) -> Option<String> {
         let requests = self.requests.lock().expect("not poisoned");
         requests.iter().find(|request| request.starts_with(start)).cloned()
@@ -75,12 +75,12 @@ fn response_head(request: &str, default_status: u16) -> String {
     }
 }
 
-/// Returns a check that a busy machine cannot fail.
+/// Returns a health check whose timeout is long enough for a busy machine.
 fn check(url: &str) -> Value {
     json!({ "target": url, "interval": "400ms", "timeout": "1m" })
 }
 
-/// Waits until the service has this status, and a reason that contains this text.
+/// Waits until service `id` has the given status, and its check output contains `reason`.
 #[track_caller]
 fn expect_status(api: &Api, id: &str, status: &str, reason: &str) {
     until(&format!("{id} is {status}: {reason}"), || {
@@ -93,7 +93,7 @@ fn expect_status(api: &Api, id: &str, status: &str, reason: &str) {
 }
 
 #[test]
-fn file_and_both_apis_send_method_headers_and_body_and_keep_them_secret() {
+fn http_checks_send_method_headers_and_body_without_leaking_them() {
     let place = AgentFixture::new();
     let server = WebServer::start(&place.loopback);
     let config = place.path().join("agent.toml");
@@ -198,7 +198,7 @@ fn redirects_are_followed_only_to_the_same_server() {
 }
 
 #[test]
-fn checks_resolve_names_at_the_dns_server_of_the_agent() {
+fn checks_use_the_configured_dns_server() {
     let place = AgentFixture::new();
     let Some(dns) = Dns::on_loopback(&place.loopback) else { return };
     let server = WebServer::start(&place.loopback);
@@ -247,20 +247,21 @@ mod linux {
         assert_eq!(api.send("PUT", "/v1/tags", "", r#"{"zone": "a"}"#).status, 200);
     }
 
-    /// Prints a line for each connection.
+    /// A TCP server that prints a line for each connection.
     const COUNTING_SERVER: &str = "
 import socket
 server = socket.create_server(('', 9000))
 while True: print(server.accept()[0].close(), flush=True)
 ";
 
-    /// On loopback, the random source ports of so many DNS queries would take those of other tests.
+    /// Runs in a network namespace, because on loopback the random source ports of so many DNS
+    /// queries would collide with other tests.
     #[test]
-    fn names_without_an_answer_do_not_delay_the_checks_of_other_names() {
+    fn slow_dns_lookups_do_not_delay_other_checks() {
         let Some(net) = Net::build(2) else { return };
         let dns = Dns::start(&net);
         dns.publish(&[("web.chisme.test", &[net.host(1).ip()])]);
-        // This second server never answers, so a name that the first one lacks takes 5 s.
+        // Add an unreachable second name server, so that looking up an unknown name takes 5 s.
         net.partition(&[1], &[2]);
         let silent = format!("{}:53", net.host(2).ip());
         let spec = Spec::named("n1").on(net.host(1)).no_seeds();
@@ -273,15 +274,15 @@ while True: print(server.accept()[0].close(), flush=True)
 
         let dead: Vec<_> = (0..300).map(|n| check(&format!("http://n{n}.chisme.test/"))).collect();
         put(&agent, "/v1/services/dead", &json!({ "port": 81, "checks": dead }));
-        // If each run waited for its turn behind the dead names, these would take over ten minutes.
+        // These 20 checks would take over ten minutes if they queued behind the failing lookups.
         let before = server.lines().len();
         until("the healthy service is still checked", || server.lines().len() > before + 20);
     }
 
     #[test]
-    fn dns_outage_takes_few_threads_and_spares_checks_of_localhost() {
+    fn dns_outage_uses_few_threads_and_does_not_block_localhost_checks() {
         let Some(net) = Net::build(1) else { return };
-        // Queries to the system's name server, even one on loopback, get no answer.
+        // Drop all DNS queries, even if the system's name server is on loopback.
         net.host(1).nft(
             "add table inet dns; add chain inet dns queries { type filter hook input priority 0; }; \
              add rule inet dns queries udp dport 53 drop",

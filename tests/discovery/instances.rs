@@ -1,4 +1,4 @@
-//! An instance has an id, an address and tags of its own.
+//! Each service instance has its own id, address and tags.
 
 use crate::discovery::fixtures::{health, resolve};
 use crate::harness::http_agent::agent;

@@ -1,4 +1,4 @@
-//! What a proxy hears from an agent that is joining or cut off, and after a member has crashed.
+//! Discovery results while the agent is joining or cut off, and after a member crashes.
 
 use serde_json::json;
 
@@ -7,7 +7,8 @@ use crate::harness::http::Api;
 use crate::harness::http_agent::agent;
 use crate::harness::{Agent, Loopback, Spec, needs, until};
 
-/// Starts three agents. The first one has DNS and the flags in `more`, and the others offer `web` with their names as ids.
+/// Starts three agents. n1 serves DNS and takes the extra flags in `more`. n2 and n3 each register
+/// a `web` instance, with the node's name as its id.
 fn cluster(loopback: &Loopback, more: &[&str]) -> (Vec<Agent>, Api) {
     let dns = loopback.dns(1).to_string();
     let (first, api) = agent(loopback, 1, &[&["--dns", &dns], more].concat());
@@ -59,7 +60,7 @@ fn joining_agent_answers_with_errors() {
 }
 
 #[test]
-fn last_view_ends_with_the_stale_timeout() {
+fn last_view_expires_after_the_stale_timeout() {
     let loopback = Loopback::new();
     let (agents, api) = cluster(&loopback, &["--stale-timeout", "1s"]);
     agents[1].freeze();
@@ -86,14 +87,14 @@ fn expect_critical_instance_after_crash(loopback: &Loopback) {
 }
 
 #[test]
-fn critical_instances_end_with_the_down_retention() {
+fn critical_instances_are_removed_after_the_down_retention() {
     let loopback = Loopback::new();
     let (mut agents, api) = cluster(&loopback, &["--down-retention", "1s"]);
     agents[2].crash();
     until("it is gone", || health(&api, "web") == [("n2".to_owned(), true)]);
 }
 
-/// Only with several loopback addresses can a test tell whose address it sees.
+/// These tests need a separate loopback address for each agent.
 #[cfg(target_os = "linux")]
 mod linux {
     use super::{cluster, expect_critical_instance_after_crash, instances};
@@ -111,7 +112,8 @@ mod linux {
         agents[1].freeze();
         agents[2].freeze();
         until("both are down", || {
-            // The first suspect is left out, until the second suspicion follows.
+            // One instance may drop out until both members are suspect, but the list must never be
+            // empty.
             assert_ne!(health(&api, "web?passing"), [], "all instances were dropped");
             agents[0].view().is_empty()
         });

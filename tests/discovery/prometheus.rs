@@ -13,12 +13,12 @@ use crate::harness::http::Api;
 use crate::harness::wait::until_some;
 use crate::harness::{Loopback, Program, needs, until};
 
-/// Returns the labels of the targets that a program scrapes, by their addresses.
+/// Returns the labels of the scraper's healthy targets, keyed by address.
 fn targets(program: &Api) -> BTreeMap<String, Value> {
     let answer = program.get("/api/v1/targets?state=active");
     let mut targets = BTreeMap::new();
     if answer.status != 200 {
-        // Prometheus listens before it is ready.
+        // Prometheus accepts requests before it is ready, so treat an error as no targets yet.
         return targets;
     }
     let answer = answer.json();
@@ -31,8 +31,10 @@ fn targets(program: &Api) -> BTreeMap<String, Value> {
     targets
 }
 
-/// Runs a program with the recipe of the guide that contains `way`. It has to find five agents, and to notice that one crashes.
-/// In its arguments, DIR stands for a directory and ADDR for its address. Returns the labels of the second agent.
+/// Runs a scraper with the book's configuration snippet that contains `way`, and asserts that it
+/// discovers five agents and notices a crash. Returns the second agent's labels.
+///
+/// In `arguments`, `DIR` expands to a temporary directory and `ADDR` to the listen address.
 #[track_caller]
 fn follow_agents(program: &Path, way: &str, arguments: &[&str]) -> Value {
     let loopback = Loopback::new();
@@ -76,7 +78,7 @@ fn follow_agents(program: &Path, way: &str, arguments: &[&str]) -> Value {
 }
 
 #[test]
-fn prometheus_follows_agents() {
+fn prometheus_discovers_agents() {
     let Some(program) = needs::tool("prometheus") else { return };
     let arguments = [
         "--config.file=DIR/scrape.yml",
@@ -87,13 +89,14 @@ fn prometheus_follows_agents() {
     assert_eq!((&labels["job"], &labels["zone"]), (&json!("agent"), &json!("eu-1")));
 }
 
-/// Debian's Prometheus is built without `consul_sd_configs`. VictoriaMetrics has the same setting.
+/// Uses VictoriaMetrics, because Debian's Prometheus is built without `consul_sd_configs`.
 #[test]
-fn victoria_metrics_follows_agents_as_in_consul() {
+fn victoria_metrics_discovers_agents_through_the_consul_api() {
     let Some(program) = needs::tool("victoria-metrics") else { return };
     let arguments = [
         "-promscrape.config=DIR/scrape.yml",
-        // It takes the interval from the command line, and refuses `refresh_interval` otherwise.
+        // VictoriaMetrics takes the interval as a flag, and strict parsing rejects
+        // `refresh_interval`.
         "-promscrape.config.strictParse=false",
         "-promscrape.consulSDCheckInterval=1s",
         "-storageDataPath=DIR/data",

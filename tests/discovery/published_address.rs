@@ -1,4 +1,4 @@
-//! A health check tests the address that clients get, with the protocol and the timeout that the user has asked for.
+//! Health checks probe a service's published address, with the configured protocol and timeout.
 
 use std::process::Command;
 
@@ -17,7 +17,8 @@ fn row_when(agent: &Agent, what: &str, condition: impl Fn(&Value) -> bool) -> Va
     })
 }
 
-/// Answers over TLS after 1.5 s, which is longer than the default timeout. The arguments are a directory, an address and a port.
+/// An HTTPS server that takes 1.5 s to respond, longer than the default check timeout. Takes the
+/// certificate directory, an address and a port.
 const SLOW_HTTPS_SERVER: &str = "
 import http.server, ssl, sys, time
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -77,7 +78,8 @@ mod linux {
     use crate::harness::{Host, Net, Program, Spec};
 
     fn web_server(host: &Host, bind: &str) -> Program {
-        // `python3 -m http.server` would first look its own name up, and these hosts have no name server.
+        // Avoid `python3 -m http.server`, which resolves its own host name: these hosts have no
+        // DNS.
         let script = "import http.server, socketserver, sys\n\
                   socketserver.TCPServer.allow_reuse_address = True\n\
                   socketserver.TCPServer((sys.argv[1], 9002), http.server.SimpleHTTPRequestHandler).serve_forever()";

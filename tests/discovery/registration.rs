@@ -1,4 +1,4 @@
-//! Programs register services through the HTTP API, with a lease or as owners.
+//! Service registration through the HTTP API, including leases and shared ownership.
 
 use std::time::Instant;
 
@@ -10,9 +10,8 @@ use crate::harness::http::Api;
 use crate::harness::http_agent::{SIDECAR, agent, sidecar};
 use crate::harness::{Loopback, Spec, chisme, secs, until};
 
-/// Registers by lease, and stops to renew it.
 #[test]
-fn service_ends_with_its_lease() {
+fn service_is_deregistered_when_its_lease_expires() {
     let loopback = Loopback::new();
     let (n1, api) = agent(&loopback, 1, &["--http-write", "true"]);
     let (n2, other) = agent(&loopback, 2, &[]);
@@ -29,14 +28,14 @@ fn service_ends_with_its_lease() {
     let renewed = Instant::now();
     assert_eq!(put(short_lease), 200);
     until("the service is gone", || count(&api) == Some(0));
-    // A slow machine can only make this take longer.
+    // Only assert a lower bound, which also holds on a slow machine.
     assert!(renewed.elapsed() >= secs(2), "the lease counts from its renewal");
     until("the service is gone from the other node", || count(&other) == Some(0));
 }
 
-/// Programs with the same service, one of which dies without a word.
+/// Two owners register the same service. Neither can drain or remove it while the other is serving.
 #[test]
-fn service_ends_with_its_last_owner() {
+fn service_stays_registered_until_its_last_owner_deregisters() {
     let loopback = Loopback::new();
     let (n1, _) = agent(&loopback, 1, &[]);
     let api = Api::of(n1.dir());
@@ -60,7 +59,7 @@ fn service_ends_with_its_last_owner() {
 }
 
 #[test]
-fn second_program_leaves_service_of_first() {
+fn conflicting_program_does_not_disturb_the_registered_service() {
     let loopback = Loopback::new();
     let (n1, api) = agent(&loopback, 1, &[]);
     let status = || api.get("/v1/services").json()[0]["service"]["status"].clone();
@@ -89,7 +88,7 @@ fn second_program_leaves_service_of_first() {
 }
 
 #[test]
-fn service_returns_to_restarted_agent() {
+fn held_service_is_registered_again_after_an_agent_restart() {
     let loopback = Loopback::new();
     let dir = tempfile::tempdir().expect("made");
     let start_agent = |number: u8| {
@@ -111,7 +110,7 @@ fn service_returns_to_restarted_agent() {
 }
 
 #[test]
-fn failing_service_leaves_full_record() {
+fn service_is_marked_failing_even_if_the_record_is_full() {
     let loopback = Loopback::new();
     let (n1, _) = agent(&loopback, 1, &[]);
     let api = Api::of(n1.dir());
@@ -121,7 +120,7 @@ fn failing_service_leaves_full_record() {
     let offer = json!({ "port": 80, "check": check }).to_string();
     assert_eq!(api.send("PUT", "/v1/services/job", "", &offer).status, 200);
     until("it runs", || status() == "running");
-    // Tags fill the record, so it has no room for the reason.
+    // Fill the record with tags, leaving no room for the check's failure reason.
     let (mut tags, mut size) = (0, 4096);
     while size > 0 {
         let tag = json!({ format!("t{tags}"): "x".repeat(size) }).to_string();
@@ -135,7 +134,7 @@ fn failing_service_leaves_full_record() {
 }
 
 #[test]
-fn python_service_is_found_and_gone_after_its_death() {
+fn python_service_is_discovered_and_removed_when_killed() {
     let loopback = Loopback::new();
     let (n1, api) = agent(&loopback, 1, &["--http-write", "true"]);
     let (n2, other) = agent(&loopback, 2, &["--http-write", "true"]);
@@ -165,7 +164,8 @@ mod linux {
     use crate::harness::http::Api;
     use crate::harness::turn;
 
-    /// Each change has its own copy of all services. The events must not keep these copies.
+    /// Every change copies the whole service list, so stored events must not keep those copies
+    /// alive.
     #[test]
     fn many_registrations_take_little_memory() {
         turn::take();

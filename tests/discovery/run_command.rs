@@ -1,4 +1,5 @@
-//! `chisme run` registers a service while a program runs, and drains the service before the program stops.
+//! `chisme run` registers a service while a program runs, and drains the service before the program
+//! stops.
 
 use std::fs;
 use std::net::TcpStream;
@@ -20,7 +21,7 @@ fn answers(port: u16) -> bool {
 }
 
 #[test]
-fn upgrade_at_one_port_keeps_an_instance() {
+fn upgrade_on_a_shared_port_keeps_the_service_registered() {
     let place = AgentFixture::new();
     let _agent = place.start(&[]);
     let server = "import socket; s = socket.socket(); \
@@ -35,7 +36,7 @@ fn upgrade_at_one_port_keeps_an_instance() {
     until("the first version runs", || place.has(&["web running 1"]));
     let mut second = version("2");
     until("others see the second version", || place.has(&["web running 2"]));
-    // The first one renews its lease every 3 s.
+    // Version 1 renews its lease every 3 s, which must not overwrite version 2.
     whenever_until("nothing changes", secs(7), || place.has(&["web running 2"]));
     second.signal(Signal::TERM);
     second.expect_end();
@@ -45,7 +46,7 @@ fn upgrade_at_one_port_keeps_an_instance() {
     assert!(place.has(&[]));
 }
 
-/// Prints whether its service drains when it gets SIGTERM.
+/// A server that, on SIGTERM, prints whether its service is already draining.
 const REPORTS_SIGNALS: &str = "
 import signal, socket, sys, time
 def report(*_):
@@ -59,7 +60,7 @@ print('ready', flush=True)
 while True: time.sleep(1)
 ";
 
-/// As `timeout` and the terminal do, and systemd with `KillMode=mixed` does not.
+/// `timeout` and terminals signal the whole process group, unlike systemd with `KillMode=mixed`.
 #[test]
 fn signal_to_whole_group_arrives_once_after_drain() {
     let place = AgentFixture::new();
@@ -82,7 +83,7 @@ fn signal_to_whole_group_arrives_once_after_drain() {
 }
 
 #[test]
-fn program_below_a_shell_ends_with_chisme_run() {
+fn program_started_by_a_shell_exits_with_chisme_run() {
     let place = AgentFixture::new();
     let _agent = place.start(&[]);
     for signal in [Signal::TERM, Signal::KILL] {
@@ -99,7 +100,7 @@ fn program_below_a_shell_ends_with_chisme_run() {
     }
 }
 
-/// SIGTERM closes the port, and open requests end later.
+/// A web server that closes its port on SIGTERM, and exits 2 s later.
 const CLOSES_PORT: &str = "
 import http.server, signal, threading, time
 server = http.server.ThreadingHTTPServer(('127.0.0.1', 19066), http.server.SimpleHTTPRequestHandler)
@@ -108,9 +109,9 @@ print('ready', flush=True)
 server.serve_forever(); server.socket.close(); time.sleep(2)
 ";
 
-/// Ends the service as Kubernetes ends a pod of `sidecar.yaml`: first all hooks at once, then SIGTERM.
+/// Mimics how Kubernetes terminates a `sidecar.yaml` pod: first the `preStop` hooks, then SIGTERM.
 #[test]
-fn end_of_a_pod_refuses_no_request() {
+fn pod_termination_drops_no_requests() {
     let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/kubernetes/sidecar.yaml");
     let manifest = fs::read_to_string(manifest).expect("it is there");
     let deployment = manifest.split("\n---\n").last().expect("a document");
@@ -135,7 +136,8 @@ fn end_of_a_pod_refuses_no_request() {
     let other = Spec::named("n2").bind(&place.loopback.at(2)).seeds(&[&place.loopback.at(1)]);
     let other = other.start_ready();
     let api = Api::of(other.dir());
-    // Returns whether there was an instance. Each of them must answer.
+    // Returns whether an instance is listed, and asserts that a listed instance accepts
+    // connections.
     let call = || {
         let found = api.get("/v1/instances/billing").json().get(0).is_some();
         assert!(!found || answers(19066), "a request was refused");
@@ -160,7 +162,7 @@ fn service_is_registered_while_a_command_runs() {
     let mut hold =
         start(&["--node", "n1", "services", "register", "job", "--port", "80", "--hold"]);
     until("it is registered", || status() == "running");
-    // A second agent does not confuse the command.
+    // Deregistration must still work once a second agent shares the runtime directory.
     let second =
         Spec::named("n2").bind(&loopback.at(2)).runtime_dir(n1.dir()).no_seeds().start_ready();
     hold.signal(Signal::TERM);
@@ -168,7 +170,7 @@ fn service_is_registered_while_a_command_runs() {
     assert_eq!(status(), Value::Null);
     drop(second);
 
-    // Without --check, the service runs as soon as its port is open.
+    // Without `--check`, the service counts as running as soon as its port is open.
     let slow = r#"trap 'while [ -e "$0" ]; do sleep 0.1; done; kill $!; exit 3' TERM
         python3 -m http.server --bind 127.0.0.1 19043 & wait"#;
     let open_request = tempfile::NamedTempFile::new().expect("made").into_temp_path();
@@ -194,7 +196,7 @@ http.server.HTTPServer((sys.argv[1].split(':')[0], int(sys.argv[1].split(':')[1]
 ";
 
 #[test]
-fn program_is_registered_while_it_works() {
+fn service_status_follows_the_program_health_check() {
     let loopback = Loopback::new();
     let (n1, api) = agent(&loopback, 1, &[]);
     let (n2, other) = agent(&loopback, 2, &[]);
@@ -238,7 +240,7 @@ while True:
     time.sleep(0.05)  # a signal just before signal.pause() would wait for the next one
 ";
 
-/// The terminal sends Ctrl-C to the program, too. Other signals are passed on.
+/// The terminal delivers Ctrl-C to the program directly, so `chisme run` must not forward it again.
 #[test]
 fn program_gets_each_signal_once() {
     expect_each_signal_once(&[]);
@@ -253,7 +255,6 @@ fn expect_each_signal_once(interrupts: &[Signal]) {
     let script = NamedTempFile::new().expect("made");
     std::fs::write(script.path(), SURVIVOR).expect("written");
     let run = format!("{CHISME} run --service job:80 --check exec:true --fall 100");
-    // The first line on the terminal is the command itself, which must not contain what is expected.
     let run = format!("echo 'pid'=$$.; exec {run} -- python3 {}", script.path().display());
     let mut terminal = Terminal::run(&run, &n1);
     let pid = terminal.expect("pid=");
@@ -267,7 +268,7 @@ fn expect_each_signal_once(interrupts: &[Signal]) {
     assert_eq!(status(), "running", "the program goes on");
     let mut words = ["second", "third"].into_iter();
     for signal in interrupts {
-        // The kernel merges a signal with one of the same number that is still pending.
+        // Wait first, because the kernel coalesces identical pending signals.
         until("`chisme run` has received the last signal", || !has_pending_signal(pid));
         kill_process(pid, *signal).expect("it runs");
         terminal.expect(words.next().expect("a word for each"));
@@ -290,7 +291,7 @@ fn has_pending_signal(process: Pid) -> bool {
     children.split_whitespace().map(parse_pid).any(has_pending_signal)
 }
 
-/// A shell that prints the id of its parent, and then waits for a web server on `port`.
+/// Returns a shell script that prints its parent's PID, and then runs a web server on `port`.
 fn shell_with_server(port: u16) -> String {
     format!("echo supervisor=$PPID; {}; echo ended", web(&port.to_string()).join(" "))
 }
@@ -322,7 +323,8 @@ fn program_on_a_terminal_ends_when_chisme_run_is_killed() {
     let loopback = Loopback::new();
     let (agent, _) = agent(&loopback, 1, &[]);
     let port = loopback.service(1).port();
-    // The terminal closes with `chisme run`, which must not be what ends the server.
+    // Ignore SIGHUP, or the closing terminal would kill the server and the test would prove
+    // nothing.
     let script = format!("trap \"\" HUP; {}", shell_with_server(port));
     let run = format!("echo 'pid'=$$.; exec {CHISME} run --service web:80 -- sh -c '{script}'");
     let terminal = Terminal::run(&run, &agent);
@@ -332,7 +334,7 @@ fn program_on_a_terminal_ends_when_chisme_run_is_killed() {
     until("the server has ended", || !answers(port));
 }
 
-/// The entry point of a container may start the agent, and then become `chisme run`.
+/// A container's entry point may start the agent in the background, and then exec `chisme run`.
 #[test]
 fn earlier_child_of_chisme_run_keeps_running() {
     let loopback = Loopback::new();
@@ -350,7 +352,8 @@ fn earlier_child_of_chisme_run_keeps_running() {
     kill_process(server, Signal::KILL).expect("it still runs");
 }
 
-/// Only on Linux can `chisme run` find a process that has left the process group, and tell `kill -INT` from Ctrl-C.
+/// `chisme run` needs Linux to find a process that has left the process group, and to distinguish
+/// `kill -INT` from Ctrl-C.
 #[cfg(target_os = "linux")]
 mod linux {
     use crate::discovery::fixtures::AgentFixture;
@@ -365,7 +368,7 @@ mod linux {
     fn program_that_goes_to_the_background_is_reported() {
         let place = AgentFixture::new();
         let _agent = place.start(&[]);
-        // The daemon ends when the test removes its directory.
+        // The daemon exits when the test's directory is removed, so it cannot outlive the test.
         let daemon = r#"setsid sh -c 'while [ -e "$0" ]; do sleep 0.1; done' "$0" & exit 5"#;
         let dir = place.path().to_str().expect("text");
         let run = ["run", "--service", "web:80", "--", "sh", "-c", daemon, dir];

@@ -1,4 +1,4 @@
-//! Services and their drains outlast a restart of the agent, a logout of its user, and disk faults.
+//! Services and their drain state survive agent restarts, user logouts and disk faults.
 
 use std::fs;
 use std::process::Command;
@@ -76,7 +76,7 @@ fn drain_ends_when_the_service_is_registered_again() {
     agent.signal(Signal::HUP);
     until("the file is read", || place.services()[0].ends_with('2'));
     assert_eq!(place.services(), ["web draining 2"]);
-    // First a new version, and then the same offer again.
+    // The first pass registers a new version. The second pass repeats the same registration.
     for _ in 0..2 {
         let register = ["services", "register", "web", "--port", "80", "--version", "3"];
         run(&[&register[..], &["--check", "exec:true", "--fall", "100"]].concat());
@@ -86,9 +86,9 @@ fn drain_ends_when_the_service_is_registered_again() {
     }
 }
 
-/// The system removes the runtime directory of a user who has logged out.
+/// Simulates a logout, which makes the system delete the user's runtime directory.
 #[test]
-fn agent_stays_in_reach_after_logout() {
+fn agent_stays_reachable_after_logout() {
     let place = AgentFixture::new();
     let agent = place.start(&[]);
     let serve = [&["run", "--service", "web:19062", "--"][..], &web("19062")].concat();
@@ -96,13 +96,13 @@ fn agent_stays_in_reach_after_logout() {
     until("it runs", || place.has(&["web running"]));
     fs::remove_dir_all(place.path()).expect("it is there");
     agent.expect_log(&["the control socket was deleted"]);
-    // Longer than the lease of the service.
+    // Wait longer than the service's 10 s lease, to prove that renewals still reach the agent.
     whenever_until("the service is registered", secs(12), || place.has(&["web running"]));
 }
 
 const STATE_FILE: &str = "n1@chisme.test.services.saved";
 
-/// The agent writes here first, and then renames the file.
+/// The temporary file that the agent writes, and then renames to [`STATE_FILE`].
 const UNFINISHED_FILE: &str = "n1@chisme.test.services.new";
 
 fn with_ttl(name: &str, status: &str) -> Value {
@@ -116,7 +116,7 @@ fn leaving_agent_refuses_writes_and_keeps_its_services() {
     let api = Api::of(place.path());
     put(&agent, "/v1/tags", &json!({ "zone": "a" }));
     put(&agent, "/v1/agent/service/register", &with_ttl("web", "passing"));
-    // The agent does not finish its leave while a leader may still work.
+    // Hold a leadership term to prolong the shutdown: the agent waits for its leaders to stop.
     let candidacy = || api.send("PUT", "/v1/leaders/job?owner=a", "", r#"{"max_candidates": 1}"#);
     until("it leads", || candidacy().body.contains("leading"));
     agent.signal(Signal::TERM);
@@ -124,7 +124,7 @@ fn leaving_agent_refuses_writes_and_keeps_its_services() {
         let answer = api.try_send("PUT", "/v1/agent/check/pass/service:web", "", "");
         answer.map_or(Some(None), |answer| (answer.status != 200).then_some(Some(answer)))
     });
-    // A slow test may miss the moment in which the agent still answers.
+    // On a slow machine, the agent may exit before the test sees a refusal.
     if let Some(refusal) = refusal {
         assert!(refusal.status == 503 && refusal.body.contains("leaving"), "{refusal:?}");
     }
@@ -164,12 +164,12 @@ fn first_record_after_a_restart_has_the_saved_results() {
 }
 
 #[test]
-fn change_that_cannot_be_saved_takes_effect_fails_and_is_saved_later() {
+fn failed_save_applies_the_change_reports_an_error_and_is_retried() {
     let place = AgentFixture::new();
     let mut agent = place.start(&[]);
     put(&agent, "/v1/agent/service/register", &with_ttl("web", "passing"));
     put(&agent, "/v1/agent/service/register", &with_ttl("job", "passing"));
-    // A directory in this place fails each write, as a full disk does.
+    // Simulate a full disk: a directory at the temporary file's path makes every save fail.
     fs::create_dir(place.path().join(UNFINISHED_FILE)).expect("made");
     for _repetition in 0..2 {
         let drain = agent.run(&["services", "drain", "web"]);
@@ -211,7 +211,7 @@ fn slow_disk_delays_only_the_request_that_waits_for_it() {
     let agent = place.start(&[]);
     let api = Api::of(place.path());
     put(&agent, "/v1/agent/service/register", &with_ttl("job", "passing"));
-    // Opening a pipe blocks for as long as it has no reader.
+    // Simulate a hung disk: opening a FIFO for writing blocks until it has a reader.
     Run::of(Command::new("mkfifo").arg(place.path().join(UNFINISHED_FILE))).expect_success();
     let waited = api.send("PUT", "/v1/services/web", "", r#"{"port": 81}"#);
     assert!(waited.status == 507 && waited.body.contains("has taken effect"), "{waited:?}");
@@ -222,7 +222,7 @@ fn slow_disk_delays_only_the_request_that_waits_for_it() {
 }
 
 #[test]
-fn damaged_entry_costs_only_itself_and_is_reported() {
+fn corrupt_entry_is_skipped_and_reported() {
     let place = AgentFixture::new();
     let mut agent = place.start(&[]);
     put(&agent, "/v1/agent/service/register", &with_ttl("job", "passing"));
@@ -254,7 +254,7 @@ fn deleted_state_file_is_written_again_with_its_checks() {
 }
 
 #[test]
-fn reload_ends_neither_maintenance_nor_a_failure() {
+fn reload_preserves_maintenance_and_failing_checks() {
     let place = AgentFixture::new();
     let config = place.path().join("agent.toml");
     let service = |name: &str| format!("[[service]]\nname = '{name}'\nport = 80\n");
@@ -290,7 +290,7 @@ mod linux {
     use crate::harness::http::Api;
     use crate::harness::{needs, turn, until};
 
-    /// Returns how often the state file was replaced since the last call.
+    /// Returns how many times the state file was replaced since the last call.
     fn count_writes(watch: &OwnedFd) -> u64 {
         let mut buffer = [MaybeUninit::uninit(); 4_096];
         let mut events = inotify::Reader::new(watch, &mut buffer);
@@ -341,7 +341,7 @@ mod linux {
         let listener = TcpListener::bind(server).expect("the address is ours");
         std::thread::spawn(move || listener.incoming().for_each(drop));
         until("all checks pass", || count("passing") == 1_001);
-        // A slow machine spreads the results out, and then writes every 2 s.
+        // On a slow machine the results trickle in, so allow one more write every 2 s.
         let limit = 10.max(7 + started.elapsed().as_secs() / 2);
         agent.leave();
         let writes = count_writes(&watch);

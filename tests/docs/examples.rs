@@ -1,4 +1,4 @@
-//! The examples of all crates, started as their first lines say.
+//! Runs each crate's examples as their header comments describe.
 
 use std::process::Command;
 
@@ -11,7 +11,7 @@ use crate::harness::loopback::default_port;
 use crate::harness::wait::until_some;
 use crate::harness::{Program, Spec, until};
 
-/// The first node of each test takes this address. Nobody knows which node that is, so it is the seed of all.
+/// The default gossip address. Whichever node starts first binds it, so all nodes use it as a seed.
 const FIRST: &str = "127.0.0.1:4747";
 const COOKIE: &str = "a cookie of the tests";
 
@@ -42,7 +42,7 @@ fn job_moves_when_its_node_freezes() {
     let store = store.to_str().expect("a plain path");
     let nodes = ["a@127.0.0.1", "b@127.0.0.1", "c@127.0.0.1"];
     let nodes = nodes.map(|name| example("singleton", &[store, name, FIRST]));
-    // Returns the node that has worked with the highest token, and that token.
+    // Waits for a fencing token above `old`, and returns the newest leader and its token.
     let leader_after = |old: &str| {
         until_some("a leader with a higher token", || {
             let tokens = nodes.iter().flat_map(|node| {
@@ -69,7 +69,7 @@ fn job_moves_when_its_node_freezes() {
 }
 
 #[test]
-fn calls_go_on_when_an_instance_is_killed() {
+fn calls_fail_over_when_an_instance_is_killed() {
     let _port = default_port();
     let billing = example("calls", &["a@127.0.0.1", "billing:19011", "stock", FIRST]);
     let stock = ["b:19012", "c:19013"].map(|node| {
@@ -151,7 +151,7 @@ fn seeds_come_from_a_command() {
     first.expect("Up(");
 }
 
-/// The README starts the program with `cargo run`, which fails if it finds a second one.
+/// The README uses plain `cargo run`, which fails if the default members have several binaries.
 #[test]
 fn cargo_run_finds_one_program() {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
@@ -170,7 +170,7 @@ fn cargo_run_finds_one_program() {
 }
 
 #[test]
-fn cache_is_right_after_its_node_was_frozen() {
+fn cache_catches_up_after_a_freeze() {
     let _port = default_port();
     let folder = TempDir::new().expect("a folder for the store");
     let folder = folder.path().to_str().expect("a plain path");
@@ -185,7 +185,7 @@ fn cache_is_right_after_its_node_was_frozen() {
     c.expect_after(mark + 2, "has 3 values, 0 outdated");
 }
 
-/// Kubernetes, systemd and Docker end a service with SIGTERM.
+/// Kubernetes, systemd and Docker all stop services with SIGTERM.
 #[test]
 fn examples_leave_on_sigterm() {
     let _port = default_port();

@@ -1,4 +1,5 @@
-//! The commands of the book's first tutorial print what it shows. `.ci/nightly tutorials` runs the tutorials that need cargo.
+//! Runs the book's first tutorial, and checks its output. The tutorials that need cargo run in
+//! `.ci/nightly tutorials`.
 
 use std::path::Path;
 use std::process::Command;
@@ -16,7 +17,7 @@ const PAGE: &str =
 #[test]
 fn first_tutorial_works() {
     let (Some(python), Some(_)) = (needs::python(9), needs::tool("dig")) else { return };
-    // The tutorial has fixed ports.
+    // The tutorial uses the default port, so keep other tests off it.
     let _ports = default_port();
     let dir = TempDir::new().expect("made");
     let programs = Path::new(CHISME).parent().expect("a folder").display();

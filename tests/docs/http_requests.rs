@@ -7,7 +7,7 @@ use crate::harness::cli::CHISME;
 use crate::harness::{Loopback, Run, Spec};
 
 #[test]
-fn requests_of_the_guide_work() {
+fn documented_requests_succeed() {
     let loopback = Loopback::new();
     let n1 = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
     let guide = concat!(env!("CARGO_MANIFEST_DIR"), "/../chisme-book/src/reference/http-api.md");

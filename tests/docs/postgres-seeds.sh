@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs the PostgreSQL recipe of the book with three agents. `.ci/nightly postgres` starts this
-# script in namespaces of its own, which end with it.
+# Tests the book's PostgreSQL seed recipe with three agents. `.ci/nightly postgres` runs this script
+# in temporary namespaces.
 set -euo pipefail
 guide=$(realpath "$(dirname "$0")/../../crates/chisme-book/src/how-to/seeds-without-dns.md")
 recipe() { sed -n "/^$1/,/^\`\`\`/p" "$guide" | sed '$d'; }

@@ -1,9 +1,9 @@
-"""Runs tutorials of the book in one shell, in the current directory, as a reader would.
+"""Runs the book's tutorials in one shell, in the current directory, as a reader would.
 
 Usage: tutorial.py PAGE...
 
 - A line `$ COMMAND` in a `console` block is run, and must succeed.
-- If output follows it, the command is repeated until it prints those lines. `...` stands for any text.
+- If output follows it, the command is retried until it prints those lines. `...` matches any text.
 - A `rust` block whose first line is `// PATH` is written to that file.
 """
 
@@ -16,7 +16,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-# The deadline only ends a test that hangs.
+# Shell setup that runs before the tutorial. The 120 s deadline only guards against hangs.
 PRELUDE = r"""
 set -e
 trap 'echo "FAILED: $BASH_COMMAND" >&2; tail -n 20 ./*.log >&2' ERR
@@ -36,7 +36,7 @@ expect() {
 
 
 def pattern(line):
-    """Returns an extended regular expression for a line of output, with any spacing between its words."""
+    """Returns an extended regex that matches an output line, with any spacing between words."""
     words = [".*" if word == "..." else re.sub(r"([][(){}.*+?^$|\\])", r"\\\1", word) for word in line.split()]
     return "^" + " +".join(words) + " *$"
 
@@ -52,7 +52,7 @@ def statements(page):
             if output:
                 yield shlex.join(["expect", command, *map(pattern, output)])
             else:
-                # `set -e` alone would ignore a failure on the left of `&&`.
+                # Use `eval`, because `set -e` alone would ignore a failure on the left of `&&`.
                 yield command if command.endswith("&") else shlex.join(["eval", command])
 
 
@@ -62,7 +62,7 @@ def main():
     try:
         status = shell.wait()
     finally:
-        # A tutorial that fails leaves its background commands behind.
+        # Kill any background commands that a failed tutorial has left running.
         with contextlib.suppress(OSError):
             os.killpg(shell.pid, signal.SIGKILL)
     print(f"{len(script)} steps, exit status {status}")

@@ -1,5 +1,5 @@
-//! One `chisme agent` process: its event lines, its log and its exit status. It is killed at the
-//! end of the test.
+//! Runs a `chisme agent` process, and captures its events, log and exit status. The process is
+//! killed on drop.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,19 +17,19 @@ use super::run::Run;
 use super::wait::{DEADLINE, until, until_some};
 use super::{Spec, cli, needs};
 
-/// The events of a suspicion that does not end with a Down.
+/// The events that a transient suspicion produces.
 const SUSPICION: [&str; 3] = ["suspect", "busy", "recovered"];
 
-/// An event about a member, as an agent has printed it.
+/// A membership event from the agent's stdout.
 #[derive(Clone, Debug)]
 pub(crate) struct Change {
-    /// When the test read it.
+    /// When the test read the event.
     pub(crate) at: Instant,
-    /// The time given by the agent, in Unix nanoseconds.
+    /// The agent's timestamp, in Unix nanoseconds.
     pub(crate) t: u64,
-    /// `ready`, `up`, `suspect`, ...
+    /// The event type, such as `ready`, `up` or `suspect`.
     pub(crate) event: String,
-    /// The member that changed. The agent itself for `ready`.
+    /// The member that changed, or the agent itself for `ready`.
     pub(crate) peer: String,
     /// The number of members that are up, including the agent.
     pub(crate) n: u64,
@@ -37,9 +37,8 @@ pub(crate) struct Change {
 
 /// A running agent.
 pub(crate) struct Agent {
-    /// Its full name.
+    /// The full node name, as `name@host`.
     pub(crate) name: String,
-    /// When it was started.
     started: Instant,
     spec: Spec,
     child: Child,
@@ -72,7 +71,7 @@ impl Agent {
         Self { name, started, spec, child, dir, _own_dir: own_dir, changes, log }
     }
 
-    /// Waits for its `ready` line.
+    /// Waits for the `ready` event.
     #[track_caller]
     pub(crate) fn expect_ready(&mut self) {
         let end = Instant::now() + DEADLINE;
@@ -84,42 +83,43 @@ impl Agent {
         }
     }
 
-    /// Returns all its event lines so far.
+    /// Returns all events so far.
     pub(crate) fn changes(&self) -> Vec<Change> {
         self.changes.lock().expect("not poisoned").clone()
     }
 
-    /// Returns the number of event lines so far, as a mark for [`since`](Self::since).
+    /// Returns the number of events so far, as a mark for [`since`](Self::since).
     pub(crate) fn mark(&self) -> usize {
         self.changes.lock().expect("not poisoned").len()
     }
 
-    /// Returns the event lines after a mark, as `event peer`.
+    /// Returns the events after `mark`, each formatted as `EVENT PEER`.
     pub(crate) fn since(&self, mark: usize) -> Vec<String> {
         let changes = self.changes().into_iter().skip(mark);
         changes.map(|change| format!("{} {}", change.event, change.peer)).collect()
     }
 
-    /// Like [`since`](Self::since), but without suspicions, which a busy machine can cause at any time.
+    /// Like [`since`](Self::since), but without suspicions, which a busy machine can cause at any
+    /// time.
     pub(crate) fn since_without_suspicions(&self, mark: usize) -> Vec<String> {
         let mut lines = self.since(mark);
         lines.retain(|line| !SUSPICION.iter().any(|event| line.starts_with(event)));
         lines
     }
 
-    /// Returns how often it printed `event` for `peer`.
+    /// Returns how many times the agent has reported `event` for `peer`.
     pub(crate) fn count(&self, event: &str, peer: &str) -> usize {
         let changes = self.changes();
         changes.iter().filter(|change| change.event == event && change.peer == peer).count()
     }
 
-    /// Returns when it first printed `event` for `peer` after `mark`.
+    /// Returns when the agent first reported `event` for `peer` after `mark`.
     pub(crate) fn when(&self, event: &str, peer: &str, mark: usize) -> Option<Instant> {
         let mut later = self.changes().into_iter().skip(mark);
         later.find(|change| change.event == event && change.peer == peer).map(|change| change.at)
     }
 
-    /// Returns the names of the other members that are up, according to its event lines.
+    /// Replays the agent's events, and returns the names of the peers that are up.
     pub(crate) fn view(&self) -> BTreeSet<String> {
         let mut view = BTreeSet::new();
         let mut last_events = BTreeMap::new();
@@ -139,7 +139,7 @@ impl Agent {
         view
     }
 
-    /// Waits until exactly these members are up in its view.
+    /// Waits until the agent sees exactly these peers as up.
     #[track_caller]
     pub(crate) fn expect_view(&self, names: &[&str]) {
         let wanted: BTreeSet<_> = names.iter().map(|&name| name.to_owned()).collect();
@@ -158,19 +158,19 @@ impl Agent {
         }
     }
 
-    /// Waits for an event line.
+    /// Waits for the agent to report `event` for `peer`, and returns when the event arrived.
     #[track_caller]
     pub(crate) fn expect(&self, event: &str, peer: &str) -> Instant {
         let what = format!("{} prints {event} {peer}", self.name);
         until_some(&what, || self.when(event, peer, 0))
     }
 
-    /// Returns its log so far.
+    /// Returns the agent's stderr so far.
     pub(crate) fn log(&self) -> String {
         self.log.lock().expect("not poisoned").clone()
     }
 
-    /// Waits until its log contains all of `texts`.
+    /// Waits until the log contains all of `texts`.
     #[track_caller]
     pub(crate) fn expect_log(&self, texts: &[&str]) {
         let what = format!("the log of {} contains {texts:?}", self.name);
@@ -180,12 +180,12 @@ impl Agent {
         });
     }
 
-    /// Returns its runtime directory.
+    /// Returns the agent's runtime directory.
     pub(crate) fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// Runs a client command for this agent.
+    /// Runs a client command against this agent.
     pub(crate) fn run(&self, arguments: &[&str]) -> Run {
         cli::chisme(&self.dir, arguments)
     }
@@ -196,7 +196,7 @@ impl Agent {
         cli::chisme_json(&self.dir, &["status", "--json"])
     }
 
-    /// Returns one of its counters.
+    /// Returns a counter from `chisme status --json`.
     #[track_caller]
     pub(crate) fn counter(&self, name: &str) -> u64 {
         let status = self.status();
@@ -204,66 +204,63 @@ impl Agent {
         counter.unwrap_or_else(|| panic!("no counter {name} in {status}"))
     }
 
-    /// Returns its process id.
     pub(crate) fn pid(&self) -> Pid {
         Pid::from_child(&self.child)
     }
 
-    /// Sends it a signal.
     #[track_caller]
     pub(crate) fn signal(&self, signal: Signal) {
         kill_process(self.pid(), signal).expect("the process is there");
     }
 
-    /// Kills it with SIGKILL.
+    /// Kills the agent with SIGKILL.
     #[track_caller]
     pub(crate) fn crash(&mut self) {
         self.child.kill().expect("the process is there");
         self.child.wait().expect("it is our child");
     }
 
-    /// Stops it with SIGSTOP, and waits until each of its threads has stopped. One that runs on another processor may still answer
-    /// a datagram.
+    /// Sends SIGSTOP, and waits until every thread has stopped. Until then, a thread on another CPU
+    /// could still answer a datagram.
     pub(crate) fn freeze(&self) {
         self.signal(Signal::STOP);
-        // The kernel tells the parent when the last thread has stopped.
+        // `waitid` reports the stop only after the last thread has stopped.
         let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         until(&format!("{} has stopped", self.name), || {
             waitid(WaitId::Pid(self.pid()), options).expect("it is our child").is_some()
         });
     }
 
-    /// Resumes it with SIGCONT.
+    /// Resumes a frozen agent with SIGCONT.
     pub(crate) fn thaw(&self) {
         self.signal(Signal::CONT);
     }
 
-    /// Sends SIGTERM, so that it leaves the cluster, and waits until it has ended with status 0.
+    /// Triggers a graceful leave with SIGTERM, and waits for the agent to exit with status 0.
     #[track_caller]
     pub(crate) fn leave(&mut self) {
         self.signal(Signal::TERM);
         assert_eq!(self.expect_end(), Some(0), "a graceful end:\n{}", self.log());
     }
 
-    /// Waits until it has ended, and returns its exit status.
+    /// Waits for the agent to exit. Returns its exit code, or `None` if a signal killed it.
     #[track_caller]
     pub(crate) fn expect_end(&mut self) -> Option<i32> {
         self.ended().code()
     }
 
-    /// Waits until it has ended, and returns how.
+    /// Waits for the agent to exit, and returns its full exit status.
     #[track_caller]
     pub(crate) fn ended(&mut self) -> ExitStatus {
         let what = format!("{} has ended", self.name);
         until_some(&what, || self.child.try_wait().expect("it is our child"))
     }
 
-    /// Returns whether it still runs.
     pub(crate) fn is_running(&mut self) -> bool {
         self.child.try_wait().expect("it is our child").is_none()
     }
 
-    /// Returns the arguments of its start.
+    /// Returns the spec that the agent was started from.
     pub(crate) const fn spec(&self) -> &Spec {
         &self.spec
     }
@@ -304,7 +301,7 @@ fn read_changes(name: &str, pipe: impl Read + Send + 'static, changes: Arc<Mutex
             let change = parse_change(at, &line).unwrap_or_else(|| {
                 panic!("{name} printed a line that is not the promised interface: {line}")
             });
-            // Other events are about the agent itself.
+            // Skip events without a peer, which describe the agent's own state.
             if !change.peer.is_empty() {
                 changes.lock().expect("not poisoned").push(change);
             }
@@ -314,7 +311,7 @@ fn read_changes(name: &str, pipe: impl Read + Send + 'static, changes: Arc<Mutex
 
 fn parse_change(at: Instant, line: &str) -> Option<Change> {
     let value: Value = serde_json::from_str(line).ok()?;
-    // Each line names its agent.
+    // Require the `node` field, although its value is not needed here.
     value["node"].as_str()?;
     Some(Change {
         at,

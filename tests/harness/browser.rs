@@ -1,4 +1,4 @@
-//! Chromium without a window. Tests look at a page that changes, and use it.
+//! Drives headless Chromium, so that tests can inspect and interact with a live page.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -10,8 +10,8 @@ use tempfile::TempDir;
 use super::wait::until;
 use super::{needs, turn};
 
-/// A page in a browser of its own. It is controlled by the DevTools protocol: JSON messages, each with a zero byte at its
-/// end.
+/// A browser process with a single page, controlled over the DevTools protocol (NUL-terminated JSON
+/// messages).
 pub(crate) struct Browser {
     process: Child,
     requests: ChildStdin,
@@ -24,15 +24,15 @@ pub(crate) struct Browser {
 }
 
 impl Browser {
-    /// Opens a page in a browser that `shell` starts, which may run on a host of a test network. Returns none if no
-    /// browser is installed.
+    /// Launches a browser through `shell`, which may run in a network namespace, and opens `url`.
+    /// Returns `None` if no browser is installed.
     ///
-    /// A browser needs much CPU, so this waits for the [turn](turn::take) of the test.
+    /// Browsers are CPU-heavy, so this first waits for the test's [turn](turn::take).
     pub(crate) fn open(mut shell: Command, url: &str) -> Option<Self> {
         let program = needs::chromium()?;
         turn::take();
         let home = TempDir::new().expect("a folder for the profile");
-        // The browser reads requests from descriptor 3 and writes answers to 4.
+        // Chromium reads DevTools requests from fd 3 and responds on fd 4, so map stdio to those.
         let start = r#"exec "$0" --headless=new --no-sandbox --disable-gpu --no-first-run --disable-dev-shm-usage \
             --user-data-dir="$HOME" --window-size=1280,900 --remote-debugging-pipe 3<&0 4>&1 </dev/null 2>/dev/null"#;
         let mut process = shell
@@ -98,7 +98,7 @@ impl Browser {
         answer["result"]["value"].clone()
     }
 
-    /// Waits until the page contains a text that people see.
+    /// Waits until `text` is visible on the page.
     #[track_caller]
     pub(crate) fn expect(&mut self, text: &str) {
         until(&format!("the page shows {text:?}"), || {
@@ -107,41 +107,41 @@ impl Browser {
         });
     }
 
-    /// Shows the page as on a phone of 360 x 740 points.
+    /// Emulates a phone with a 360 x 740 viewport.
     pub(crate) fn become_phone(&mut self) {
         let screen = json!({ "width": 360, "height": 740, "deviceScaleFactor": 2, "mobile": true });
         self.call("Emulation.setDeviceMetricsOverride", screen);
     }
 
-    /// Shows the page as a system with dark colours does.
+    /// Emulates the system's dark mode.
     pub(crate) fn become_dark(&mut self) {
         let feature = json!({ "name": "prefers-color-scheme", "value": "dark" });
         self.call("Emulation.setEmulatedMedia", json!({ "features": [feature] }));
     }
 
-    /// Lets the page use the clipboard, for which it needs the focus.
+    /// Grants clipboard access, and emulates the focus that the clipboard API requires.
     pub(crate) fn allow_clipboard(&mut self) {
         let permissions = json!(["clipboardReadWrite", "clipboardSanitizedWrite"]);
         self.call("Browser.grantPermissions", json!({ "permissions": permissions }));
         self.call("Emulation.setFocusEmulationEnabled", json!({ "enabled": true }));
     }
 
-    /// Presses a key. `name` is that of `KeyboardEvent.key`.
+    /// Presses and releases a key. `name` is a `KeyboardEvent.key` value.
     pub(crate) fn press_key(&mut self, name: &str) {
         for kind in ["rawKeyDown", "keyUp"] {
             self.call("Input.dispatchKeyEvent", json!({ "type": kind, "key": name }));
         }
     }
 
-    /// Saves the files that the page offers in this directory.
+    /// Sets the download directory.
     pub(crate) fn save_files_in(&mut self, directory: &Path) {
         let params = json!({ "behavior": "allow", "downloadPath": directory });
         self.call("Browser.setDownloadBehavior", params);
     }
 
-    /// Returns the errors in the console of the page.
+    /// Returns the page's console errors.
     pub(crate) fn errors(&mut self) -> &[Value] {
-        // The browser reports errors before it answers the next call.
+        // Make a dummy call to collect any pending error notifications.
         self.ask("0");
         &self.errors
     }

@@ -1,4 +1,4 @@
-//! Runs client commands of `chisme`.
+//! Runs `chisme` client commands.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -12,7 +12,7 @@ use super::wait::until_some;
 /// The binary under test.
 pub(crate) const CHISME: &str = env!("CARGO_BIN_EXE_chisme");
 
-/// Runs a client command for the agents of one runtime directory.
+/// Runs a client command against the agents in `runtime_dir`.
 pub(crate) fn chisme(runtime_dir: &Path, arguments: &[&str]) -> Run {
     Run::of(clean(&mut Command::new(CHISME)).env("CHISME_RUNTIME_DIR", runtime_dir).args(arguments))
 }
@@ -31,7 +31,7 @@ pub(crate) struct Follower {
 }
 
 impl Follower {
-    /// Starts the command for the agent of a runtime directory.
+    /// Starts the command against the agent in `runtime_dir`.
     pub(crate) fn start(runtime_dir: &Path, arguments: &[&str]) -> Self {
         let mut command = Command::new(CHISME);
         clean(&mut command).env("CHISME_RUNTIME_DIR", runtime_dir).args(arguments);
@@ -56,7 +56,7 @@ impl Follower {
         until_some(&format!("a line contains {texts:?}"), || self.find(texts))
     }
 
-    /// Like [`expect`](Self::expect), among the lines that have come so far.
+    /// Like [`expect`](Self::expect), but returns `None` instead of waiting.
     pub(crate) fn find(&mut self, texts: &[&str]) -> Option<String> {
         self.lines.try_iter().find(|line| texts.iter().all(|text| line.contains(text)))
     }

@@ -1,4 +1,4 @@
-//! Several agents of one cluster: starts them and checks their views.
+//! Starts a cluster of agents, and checks their membership views.
 
 use std::collections::BTreeSet;
 use std::ops::{Index, IndexMut};
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::wait::{DEADLINE, until};
 use super::{Agent, Dns, Net, Spec};
 
-/// The DNS name with the addresses of the cluster's members.
+/// The DNS name that the agents use as their seed.
 pub(crate) const NAME: &str = "cluster.test";
 
 /// The agents `n1`, `n2`, ... of one cluster.
@@ -16,14 +16,14 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts one agent on each host from 1 to `n`. Their only seed is [`NAME`], which has the
-    /// addresses of all hosts.
+    /// Starts one agent on each host from 1 to `n`. Their only seed is [`NAME`], which resolves to
+    /// all `n` hosts.
     pub(crate) fn from_dns(net: &Net, dns: &Dns, n: u8) -> Self {
         Self::publish(net, dns, &(1..=n).collect::<Vec<_>>());
         Self { agents: (1..=n).map(|number| Self::spec(net, dns, number).start()).collect() }
     }
 
-    /// Like [`from_dns`](Self::from_dns), and waits until all agents see each other.
+    /// Like [`from_dns`](Self::from_dns), but also waits until all agents see each other.
     #[track_caller]
     pub(crate) fn complete_from_dns(net: &Net, dns: &Dns, n: u8) -> Self {
         let mut cluster = Self::from_dns(net, dns, n);
@@ -31,7 +31,7 @@ impl Cluster {
         cluster
     }
 
-    /// Returns the arguments for the agent on host `number`.
+    /// Returns the spec for the agent on host `number`.
     pub(crate) fn spec(net: &Net, dns: &Dns, number: u8) -> Spec {
         let host = net.host(number);
         Spec::named(&format!("n{number}")).on(host).dns(dns).seeds(&[NAME])
@@ -43,12 +43,12 @@ impl Cluster {
         dns.publish(&[(NAME, &addresses)]);
     }
 
-    /// Returns a cluster of running agents.
+    /// Wraps agents that are already running.
     pub(crate) const fn of(agents: Vec<Agent>) -> Self {
         Self { agents }
     }
 
-    /// Waits until each agent sees exactly all others.
+    /// Waits until all agents are ready and see each other, with no extra members.
     #[track_caller]
     pub(crate) fn expect_complete(&mut self) {
         for agent in &mut self.agents {
@@ -58,7 +58,7 @@ impl Cluster {
         self.expect_views(&names);
     }
 
-    /// Waits until each agent in `names` sees exactly the others in `names`, all at the same moment.
+    /// Waits until the agents in `names` simultaneously see each other and no other members.
     #[track_caller]
     pub(crate) fn expect_views(&self, names: &BTreeSet<String>) {
         let end = Instant::now() + DEADLINE;
@@ -85,7 +85,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until all other agents have printed `event` for `peer` after their marks.
+    /// Waits until every agent except `peer` has reported `event` for `peer` since `marks`.
     #[track_caller]
     pub(crate) fn expect_all(&self, event: &str, peer: &str, marks: &Marks) {
         for (agent, &mark) in self.agents.iter().zip(&marks.0) {
@@ -97,8 +97,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until all other agents report `peer` down, and checks that none has seen its host answer for it. That would
-    /// delay the report.
+    /// Waits until all other agents report `peer` down. Asserts that no agent reported it `busy`,
+    /// which would mean that a host probe was answered and detection was delayed.
     #[track_caller]
     pub(crate) fn expect_dead_host(&self, peer: &str, marks: &Marks) {
         self.expect_all("down", peer, marks);
@@ -107,12 +107,12 @@ impl Cluster {
         }
     }
 
-    /// Returns the current number of event lines of each agent.
+    /// Returns each agent's current position in its event stream.
     pub(crate) fn marks(&self) -> Marks {
         Marks(self.agents.iter().map(Agent::mark).collect())
     }
 
-    /// Returns the event lines of each agent after the marks, without suspicions.
+    /// Returns each agent's events since `marks`, excluding suspicions.
     pub(crate) fn changes_since(&self, marks: &Marks) -> Vec<(String, Vec<String>)> {
         let mut changes = Vec::new();
         for (agent, &mark) in self.agents.iter().zip(&marks.0) {
@@ -121,7 +121,7 @@ impl Cluster {
         changes
     }
 
-    /// Returns whether no agent has printed an event after the marks, apart from suspicions.
+    /// Returns `true` if there have been no events since `marks`, other than suspicions.
     pub(crate) fn is_unchanged_since(&self, marks: &Marks) -> bool {
         self.changes_since(marks).iter().all(|(_, changes)| changes.is_empty())
     }
@@ -131,24 +131,22 @@ impl Cluster {
         self.agents.iter().map(|agent| agent.name.clone()).collect()
     }
 
-    /// Returns the names of all agents except one.
+    /// Returns the names of all agents except `name`.
     pub(crate) fn names_without(&self, name: &str) -> BTreeSet<String> {
         let mut names = self.names();
         names.remove(name);
         names
     }
 
-    /// Returns its agents.
     pub(crate) fn agents(&self) -> &[Agent] {
         &self.agents
     }
 
-    /// Returns its agents for changes.
     pub(crate) const fn agents_mut(&mut self) -> &mut Vec<Agent> {
         &mut self.agents
     }
 
-    /// Replaces agent `number` by a new one.
+    /// Starts an agent from `spec` in place of agent `number`.
     pub(crate) fn replace(&mut self, number: usize, spec: &Spec) {
         self[number] = spec.start();
     }
@@ -157,7 +155,7 @@ impl Cluster {
 impl Index<usize> for Cluster {
     type Output = Agent;
 
-    /// Returns agent `n{number}`.
+    /// Returns agent `n{number}`. Numbering starts at 1.
     fn index(&self, number: usize) -> &Agent {
         &self.agents[number - 1]
     }
@@ -169,5 +167,5 @@ impl IndexMut<usize> for Cluster {
     }
 }
 
-/// The number of event lines of each agent at one moment.
+/// A saved position in each agent's event stream.
 pub(crate) struct Marks(Vec<usize>);

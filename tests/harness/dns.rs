@@ -1,5 +1,4 @@
-//! A real name server with records that can change while it runs: dnsmasq, on a host of a test
-//! network or on loopback.
+//! Runs dnsmasq in a test network or on loopback, with records that tests can change at run time.
 
 use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -12,7 +11,7 @@ use tempfile::TempDir;
 use super::wait::until;
 use super::{Host, Loopback, Net, needs};
 
-/// A dnsmasq process that serves only the records of the test.
+/// A dnsmasq process that serves only the test's records.
 pub(crate) struct Dns {
     host: Option<Host>,
     at: SocketAddr,
@@ -22,14 +21,14 @@ pub(crate) struct Dns {
 }
 
 impl Dns {
-    /// Starts it on the name server host of a network.
+    /// Starts dnsmasq on the network's DNS host.
     pub(crate) fn start(net: &Net) -> Self {
         let host = net.dns_host();
         let at = SocketAddr::new(host.ip().into(), 53);
         Self::launch(Some(host.clone()), at)
     }
 
-    /// Starts it on loopback. Returns none if dnsmasq is not installed.
+    /// Starts dnsmasq on loopback. Returns `None` if it is not installed.
     pub(crate) fn on_loopback(loopback: &Loopback) -> Option<Self> {
         let at = loopback.dns(9);
         needs::tool("dnsmasq").map(|_| Self::launch(None, at))
@@ -43,7 +42,7 @@ impl Dns {
         dns
     }
 
-    /// Returns its address for `--dns-server`.
+    /// Returns the address to pass to `--dns-server`.
     pub(crate) fn addr(&self) -> String {
         self.at.to_string()
     }
@@ -144,14 +143,15 @@ impl Drop for Dns {
     }
 }
 
-/// Returns whether a process has a handler for SIGHUP. dnsmasq listens before it has one, and the signal would end it.
+/// Returns whether the process has installed a SIGHUP handler. dnsmasq binds its port first, so an
+/// early SIGHUP would kill it.
 fn catches_hangup(process: u32) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
     caught.is_some_and(|mask| u64::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & 1 == 1))
 }
 
-/// Returns whether the server answers a query for the NS records of the root.
+/// Returns whether the server responds to a query for the root NS records.
 fn answers(at: SocketAddr) -> bool {
     const QUESTION: [u8; 17] = [0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 1];
     let Ok(socket) = UdpSocket::bind("127.0.0.1:0") else { return false };

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-/// Replaces a file at once. Creates its directory if that is missing.
+/// Atomically writes a file with mode 0600, creating its parent directory if needed.
 pub(crate) fn write_private(path: &Path, text: &str) {
     fs::create_dir_all(path.parent().expect("a file is in a directory"))
         .expect("the directory is ours");

@@ -1,4 +1,4 @@
-//! Requests to the API of an agent.
+//! A minimal HTTP client for the agent's API.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-/// The answer to a request.
+/// An HTTP response.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
@@ -22,7 +22,7 @@ impl Answer {
     }
 }
 
-/// Where an API listens.
+/// The address of an HTTP API.
 #[derive(Clone, Debug)]
 pub(crate) enum Api {
     Tcp(String),
@@ -30,7 +30,7 @@ pub(crate) enum Api {
 }
 
 impl Api {
-    /// Returns the Unix socket in the runtime directory of an agent.
+    /// Finds the control socket in an agent's runtime directory.
     #[track_caller]
     pub(crate) fn of(dir: &Path) -> Self {
         let entries = std::fs::read_dir(dir).expect("the runtime directory").flatten();
@@ -40,13 +40,13 @@ impl Api {
         )
     }
 
-    /// Sends a request, and returns the answer. The protocol is HTTP/1.0, so the answer is in one piece.
+    /// Sends a request, and returns the response. Uses HTTP/1.0 to avoid chunked encoding.
     #[track_caller]
     pub(crate) fn send(&self, method: &str, path: &str, headers: &str, body: &str) -> Answer {
         self.try_send(method, path, headers, body).expect("an answer")
     }
 
-    /// Like [`send`](Self::send), but returns None if the agent has stopped.
+    /// Like [`send`](Self::send), but returns `None` if the agent has stopped.
     #[track_caller]
     pub(crate) fn try_send(
         &self,

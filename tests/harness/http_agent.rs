@@ -1,4 +1,4 @@
-//! An agent that serves its API over TCP, and the Python example that registers a service there.
+//! Starts agents that serve HTTP over TCP, and the Python example that registers with them.
 
 use std::process::Command;
 
@@ -15,7 +15,7 @@ pub(crate) fn agent(loopback: &Loopback, number: u8, more: &[&str]) -> (Agent, A
 
 pub(crate) const SIDECAR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/sidecar.py");
 
-/// Starts the example that the guide shows, beside an agent.
+/// Starts the `sidecar.py` example, which registers a service on `port` with `agent`.
 pub(crate) fn sidecar(agent: &Api, port: u16) -> Program {
     let Api::Tcp(agent) = agent else { unreachable!("it has an address") };
     Program::start(Command::new("python3").args([SIDECAR, agent, &port.to_string()]))

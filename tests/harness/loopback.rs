@@ -1,6 +1,7 @@
-//! Loopback ports that no other test uses, so that tests can run in parallel.
+//! Reserves loopback ports for each test, so that tests can run in parallel.
 //!
-//! On macOS, loopback has only 127.0.0.1 and ::1. So the hosts of a test share one address, unless the test needs Linux.
+//! macOS only has 127.0.0.1 and ::1 on loopback, so a test's hosts share one IP address by default.
+//! Linux-only tests can give each host its own address.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -11,8 +12,9 @@ use super::wait::until_some;
 /// The name of the loopback interface.
 pub(crate) const INTERFACE: &str = if cfg!(target_os = "linux") { "lo" } else { "lo0" };
 
-/// The first port of the first block. All blocks lie below the fixed ports of some tests (from 19,000), the ports of the demo
-/// (from 20,000), and the ephemeral ports of Linux (from 32,768) and macOS (from 49,152).
+/// The start of the first port block. All blocks lie below the ports that some tests hard-code
+/// (19,000 and up), the demo's ports (20,000), and the ephemeral ranges of Linux (32,768) and macOS
+/// (49,152).
 const FIRST_PORT: u16 = 12_000;
 const BLOCKS: u32 = 175;
 
@@ -22,18 +24,18 @@ const BLOCK_LEN: u16 = 40;
 static BLOCKS_TRIED: AtomicU32 = AtomicU32::new(0);
 static DEFAULT_PORT_IN_USE: Mutex<()> = Mutex::new(());
 
-/// Waits for the exclusive right to use the default port, 4747. Drop the guard after the agents.
+/// Locks the default port, 4747, for this test. The guard must outlive the test's agents.
 pub(crate) fn default_port() -> MutexGuard<'static, ()> {
-    // A test that panicked has also stopped its agents.
+    // Ignore poisoning: a test that panics still kills its agents, which frees the port.
     DEFAULT_PORT_IN_USE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A block of ports for the hosts 1 to 9. Keep it as long as the ports are in use.
+/// A block of ports for hosts 1 to 9, reserved until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Loopback {
     block: u8,
     has_own_addresses: bool,
-    /// Listens on the first port of the block, which keeps out other tests, also those of other processes.
+    /// Holds the block's first port, which acts as a lock across tests and processes.
     _reservation: TcpListener,
 }
 
@@ -43,18 +45,19 @@ impl Loopback {
         until_some("a block of ports is free", Self::reserve_next)
     }
 
-    /// Reserves a block. Each host has an address of its own in 127.0.0.0/8, which needs Linux.
+    /// Reserves a block, and gives each host its own address in 127.0.0.0/8. Linux only.
     pub(crate) fn with_own_addresses() -> Self {
         Self { has_own_addresses: true, ..Self::new() }
     }
 
     fn reserve_next() -> Option<Self> {
-        // Blocks are taken in turn, so that late datagrams of one test do not reach the next one.
+        // Rotate through the blocks, so that one test's late datagrams do not reach the next test.
         let turn = std::process::id() + BLOCKS_TRIED.fetch_add(1, Ordering::Relaxed);
         let block = u8::try_from(turn % BLOCKS).expect("fewer than 256 blocks");
         let first = first_port(block);
         let _reservation = TcpListener::bind((Ipv4Addr::LOCALHOST, first)).ok()?;
-        // Other software may listen there, or an agent of a test run that was killed.
+        // Skip the block if any port is in use, for example by an agent left over from a killed
+        // run.
         for port in first + 1..first + BLOCK_LEN {
             if TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok() {
                 return None;

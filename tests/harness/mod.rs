@@ -1,34 +1,34 @@
 //! Helpers for the tests: real processes, networks and name servers.
 //!
-//! They use only the command line and the event lines of `chisme`, as a user would, and none of its
-//! crates.
+//! The helpers treat `chisme` as a black box. They use its external interfaces, as a user would,
+//! and none of its crates.
 //!
-//! | file | owns |
+//! | module | provides |
 //! |---|---|
 //! | `spec` | the arguments and the environment of an agent |
 //! | `agent` | one `chisme agent` process: its event lines, signals and exit status |
 //! | `cluster` | several agents of one cluster |
-//! | `pair` | two agents, of which one is changed and one observed |
-//! | `net` | hosts in network namespaces on one bridge, with partitions and loss by nftables (Linux) |
+//! | `pair` | two agents: one to modify and one to observe |
+//! | `net` | bridged network namespaces, with partitions and packet loss (Linux) |
 //! | `loopback` | loopback ports that no other test uses |
 //! | `dns` | a dnsmasq process with records that can change |
 //! | `relay` | a UDP relay that records datagrams |
 //! | `program` | any other process, and the lines that it prints |
 //! | `files` | files that only their owner can read |
-//! | `http` | requests to the API of an agent |
+//! | `http` | an HTTP client for the agent's API |
 //! | `http_agent` | an agent that serves its API over TCP, and the Python example as its client |
-//! | `packaging` | the files of packages, containers and dashboards |
+//! | `packaging` | package, container and dashboard files |
 //! | `terminal` | a command on a pseudo-terminal |
-//! | `browser` | Chromium, and what a page in it shows |
-//! | `run` | a command that ends: its output and exit status |
-//! | `cli` | client commands of `chisme` |
-//! | `pause` | a client command that stops before one of its requests |
-//! | `wait` | conditions with a deadline |
-//! | `turn` | the turn of a test that needs much CPU |
-//! | `needs` | checks of the tools that a test needs |
+//! | `browser` | headless Chromium |
+//! | `run` | the output and exit status of a finished command |
+//! | `cli` | `chisme` client commands |
+//! | `pause` | pausing a client command before a chosen request |
+//! | `wait` | polling with a deadline |
+//! | `turn` | a lock that serializes CPU-heavy tests |
+//! | `needs` | checks for required tools |
 
 pub(crate) mod agent;
-// The tests of the playground use more of it.
+// Some browser methods are only used by the simulator's tests, which share this file.
 #[allow(dead_code)]
 pub(crate) mod browser;
 pub(crate) mod cli;

@@ -1,5 +1,5 @@
-//! Checks the tools that a test needs. A test that cannot run prints the reason. With
-//! `CHISME_REQUIRE_NETNS=1`, as in CI, it fails instead.
+//! Checks test prerequisites. A test that cannot run is skipped with a message, or fails if
+//! `CHISME_REQUIRE_NETNS=1` is set, as it is in CI.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -43,7 +43,7 @@ pub(crate) fn python_module(name: &str) -> bool {
     works
 }
 
-/// Returns the path of `python3`, if it has at least the version 3.`minor`.
+/// Returns the path of `python3`, if it is version 3.`minor` or later.
 pub(crate) fn python(minor: u8) -> Option<PathBuf> {
     let python = tool("python3")?;
     if !succeeds(
@@ -66,9 +66,9 @@ pub(crate) fn open_files(count: u64) -> bool {
     true
 }
 
-/// Raises the limit of open files. On macOS it starts at 256, too few for the pipes and sockets of parallel tests.
+/// Raises the open file limit. The macOS default of 256 is too low for parallel tests.
 pub(crate) fn raise_open_files() {
-    /// macOS may refuse more, even without a hard limit.
+    /// macOS may reject a higher soft limit, even if the hard limit is unlimited.
     const OPEN_MAX: u64 = 10_240;
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let wanted = maximum.unwrap_or(OPEN_MAX).min(OPEN_MAX);
@@ -87,9 +87,9 @@ pub(crate) fn chromium() -> Option<PathBuf> {
     found
 }
 
-/// Returns the command of Docker Compose, if the engine runs and this user may use it.
+/// Returns the Docker Compose command, if Docker is running and this process is root.
 ///
-/// CI cannot install an engine, so its absence is never an error.
+/// CI cannot install Docker, so its absence always skips the test instead of failing it.
 pub(crate) fn compose() -> Option<Command> {
     if is_root() && succeeds("docker", &["info"]) {
         if succeeds("docker", &["compose", "version"]) {
@@ -110,7 +110,7 @@ fn succeeds(program: &str, arguments: &[&str]) -> bool {
     run.is_ok_and(|run| run.status.success())
 }
 
-/// Returns the path of libfaketime, which gives a process a wrong time, if it is installed.
+/// Returns the path of libfaketime, if it is installed.
 pub(crate) fn faketime() -> Option<PathBuf> {
     let multiarch = format!("{}-linux-gnu", std::env::consts::ARCH);
     for lib in ["/usr/lib", "/usr/lib64", "/usr/local/lib"] {
@@ -129,7 +129,7 @@ pub(crate) fn faketime() -> Option<PathBuf> {
 fn find(tool: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut folders: Vec<PathBuf> = std::env::split_paths(&path).collect();
-    // They are not in everybody's PATH.
+    // Also search the sbin directories, which are not on every user's `PATH`.
     folders.extend(["/usr/sbin", "/sbin"].map(PathBuf::from));
     for folder in folders {
         let file = folder.join(tool);
@@ -144,10 +144,10 @@ fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
-/// Says why a test is skipped.
+/// Reports that the current test is skipped because of a missing prerequisite.
 ///
 /// # Panics
-/// In CI, where all tests must run.
+/// If `CHISME_REQUIRE_NETNS=1` is set, as it is in CI.
 fn cannot_run(reasons: &str) {
     assert!(
         std::env::var_os("CHISME_REQUIRE_NETNS").is_none_or(|value| value != "1"),
@@ -156,13 +156,12 @@ fn cannot_run(reasons: &str) {
     say_skipped(reasons);
 }
 
-/// Reports that this test does not run here.
+/// Prints that the current test is skipped, and why.
 pub(crate) fn say_skipped(reasons: &str) {
     say(&format!("SKIPPED {}: {reasons}", std::thread::current().name().unwrap_or("?")));
 }
 
-/// Prints a line from another process, because the test harness would hide the output of a test
-/// that passes.
+/// Prints a line through a child process, to bypass libtest's output capture.
 pub(crate) fn say(line: &str) {
     let shown = Command::new("sh").args(["-c", r#"printf '%s\n' "$0" >&2"#, line]).status();
     if !shown.is_ok_and(|status| status.success()) {

@@ -1,8 +1,8 @@
-//! Hosts in network namespaces on one bridge. nftables on that bridge simulates partitions and
-//! packet loss.
+//! A test network whose hosts are network namespaces on a bridge. nftables rules on the bridge
+//! simulate partitions and packet loss.
 //!
-//! Each network has its own bridge in its own namespace, so all can use the same addresses: host 7
-//! is 10.77.0.7 and fd77::7.
+//! Networks are isolated from each other, so they all use the same addresses: host 7 is 10.77.0.7
+//! and fd77::7.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::process::{Command, Stdio};
@@ -12,25 +12,25 @@ use super::{Run, needs};
 
 static NETS: AtomicU32 = AtomicU32::new(0);
 
-/// The number of the host for the name server.
+/// The name server's host number.
 pub(crate) const DNS_HOST: u8 = 250;
 
 /// A host of a [`Net`].
 #[derive(Clone, Debug)]
 pub(crate) struct Host {
-    /// Its number in the network.
+    /// The host number, which is also the last part of the host's IP addresses.
     pub(crate) number: u8,
-    /// The name of its network namespace.
+    /// The name of the host's network namespace.
     pub(crate) namespace: String,
 }
 
 impl Host {
-    /// Returns its first IPv4 address.
+    /// Returns the host's initial IPv4 address.
     pub(crate) const fn ip(&self) -> Ipv4Addr {
         Ipv4Addr::new(10, 77, 0, self.number)
     }
 
-    /// Returns its IPv6 address.
+    /// Returns the host's IPv6 address.
     pub(crate) fn ip6(&self) -> Ipv6Addr {
         Ipv6Addr::new(0xfd77, 0, 0, 0, 0, 0, 0, self.number.into())
     }
@@ -44,19 +44,19 @@ impl Host {
         in_namespace(&self.namespace, &spec);
     }
 
-    /// Replaces the IPv4 address of the host, as another network would.
+    /// Replaces the host's IPv4 address, as if it had moved to another network.
     pub(crate) fn move_to(&self, ip: Ipv4Addr) {
         in_namespace(&self.namespace, &format!("addr del {}/16 dev eth0", self.ip()));
         self.add_address(ip.into());
         in_namespace(&self.namespace, "route replace default dev eth0");
     }
 
-    /// Changes its addresses, interfaces or routes, with the arguments of `ip`.
+    /// Runs `ip` with these arguments on the host.
     pub(crate) fn ip_command(&self, arguments: &str) {
         in_namespace(&self.namespace, arguments);
     }
 
-    /// Adds an interface that leads nowhere, such as that of a VPN which does not reach the other hosts.
+    /// Adds an interface that cannot reach any other host, like an unrelated VPN.
     pub(crate) fn add_dead_interface(&self, name: &str, address: &str) {
         self.ip_command(&format!("link add {name} type veth peer name {name}x"));
         self.ip_command(&format!("link set {name}x up"));
@@ -64,12 +64,13 @@ impl Host {
         self.ip_command(&format!("addr add {address} dev {name}"));
     }
 
-    /// Sets the rules of its firewall.
+    /// Runs an nftables script on the host.
     pub(crate) fn nft(&self, rules: &str) {
         nft(&self.namespace, rules);
     }
 
-    /// Returns a command that runs on this host. Its process id is that of the program.
+    /// Returns a command that runs `program` on this host. `ip` execs the program, so the child's
+    /// PID is the program's PID.
     pub(crate) fn command(&self, program: &str) -> Command {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.namespace, program]);
@@ -84,8 +85,8 @@ pub(crate) struct Net {
 }
 
 impl Net {
-    /// Creates a network of `hosts` hosts and one for the name server. Returns none if this machine
-    /// lacks the tools.
+    /// Creates a network of `hosts` hosts, plus a DNS host. Returns `None` without root or the
+    /// required tools.
     pub(crate) fn build(hosts: u8) -> Option<Self> {
         if !needs::namespaces() {
             return None;
@@ -136,7 +137,7 @@ impl Net {
         }
     }
 
-    /// Adds a host behind a router with NAT: only host `router` reaches it directly, and the others see that address.
+    /// Adds host `number` behind a NAT on host `router`. Other hosts only see the router's address.
     pub(crate) fn add_behind(&mut self, router: u8, number: u8) {
         let namespace = format!("{}-h{number}", self.prefix);
         let router = self.host(router).clone();
@@ -164,7 +165,7 @@ impl Net {
         self.hosts.iter().find(|host| host.number == number).expect("a host of this network")
     }
 
-    /// Returns the host for the name server.
+    /// Returns the host that runs the name server.
     pub(crate) fn dns_host(&self) -> &Host {
         self.host(DNS_HOST)
     }
@@ -192,7 +193,7 @@ impl Net {
         in_namespace(&self.switch(), &format!("link set p{number} down"));
     }
 
-    /// Connects a host to the bridge again.
+    /// Reconnects a host to the bridge.
     pub(crate) fn plug(&self, number: u8) {
         in_namespace(&self.switch(), &format!("link set p{number} up"));
     }

@@ -6,7 +6,7 @@ pub(crate) fn packaging(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging").join(file)
 }
 
-/// Returns `build.sh` for packaging the binary of this test run.
+/// Returns a `build.sh` command that packages the binary under test.
 ///
 /// Generating third-party notices needs cargo-about, so their template stands in for them.
 /// `.ci/nightly packaged` checks the real notices.

@@ -1,4 +1,4 @@
-//! Two agents of one cluster: a test changes the first one, and observes the second one.
+//! A two-agent cluster. Tests make changes on the first agent, and observe them on the second.
 
 use std::path::Path;
 
@@ -16,12 +16,12 @@ pub(crate) struct Pair {
 }
 
 impl Pair {
-    /// Starts both agents. `arguments` are for the first one.
+    /// Starts both agents, passing `arguments` only to the first.
     pub(crate) fn new(arguments: &[&str]) -> Self {
         Self::on(Loopback::new(), arguments)
     }
 
-    /// Like [`new`](Self::new), on the hosts 1 and 2 of `loopback`.
+    /// Like [`new`](Self::new), but uses hosts 1 and 2 of an existing `loopback`.
     pub(crate) fn on(loopback: Loopback, arguments: &[&str]) -> Self {
         let dirs = [(); 2].map(|()| TempDir::new().expect("a directory"));
         let addrs = [loopback.at(1), loopback.at(2)];
@@ -39,7 +39,7 @@ impl Pair {
         self.dirs[agent].path()
     }
 
-    /// Returns the first agent as the second one sees it.
+    /// Returns the first agent's row in the second agent's member list.
     pub(crate) fn seen(&self) -> Value {
         let rows = chisme_json(self.dir(1), &["members", "--json"]);
         let rows = rows.as_array().expect("a list").iter();

@@ -1,4 +1,5 @@
-//! Pauses a client command between two of its requests, so that a test can inject a fault at an exact step.
+//! Pauses a client command between two of its requests, so that a test can inject a fault at an
+//! exact step.
 
 use std::io::{Read, Write};
 use std::net::Shutdown;
@@ -10,8 +11,8 @@ use tempfile::TempDir;
 
 use super::{Agent, Run, chisme};
 
-/// Runs a client command through a proxy for the control socket of `agent`. Calls `fault` before the first request that
-/// contains `marker` reaches the agent.
+/// Runs a client command through a proxy in front of the agent's control socket. Calls `fault` just
+/// before forwarding the first request that contains `marker`.
 #[track_caller]
 pub(crate) fn run_with_pause(
     agent: &Agent,
@@ -34,13 +35,13 @@ pub(crate) fn run_with_pause(
                 thread::park_timeout(Duration::from_millis(2));
                 continue;
             };
-            // On macOS, a connection inherits the mode of its listener.
+            // On macOS, an accepted socket inherits the listener's non-blocking mode.
             client.set_nonblocking(false).expect("a socket");
             let Some(request) = read_request(&client) else { continue };
             if let Some(fault) = fault.take_if(|_| request.contains(marker)) {
                 fault();
             }
-            // Connect only now, because the agent closes a connection whose request is late.
+            // Connect only after the fault, because the agent times out idle connections.
             let server = UnixStream::connect(agent.dir().join(&socket)).expect("it runs");
             forward(&request, &client, &server);
         }
@@ -50,7 +51,7 @@ pub(crate) fn run_with_pause(
     run
 }
 
-/// Reads an HTTP request with its body. Returns none if the client closes the connection first.
+/// Reads an HTTP request with its body. Returns `None` if the client disconnects first.
 fn read_request(mut client: &UnixStream) -> Option<String> {
     let mut request = String::new();
     let mut buffer = [0; 4096];

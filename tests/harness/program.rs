@@ -1,4 +1,4 @@
-//! A process other than an agent. Tests wait for the lines that it prints.
+//! Runs a background process other than an agent, and captures its output.
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, Command, Stdio};
@@ -25,7 +25,7 @@ impl Program {
         Self { process, lines }
     }
 
-    /// Returns all lines so far.
+    /// Returns the stdout and stderr lines so far.
     pub(crate) fn lines(&self) -> Vec<String> {
         self.lines.lock().expect("no holder panics").clone()
     }
@@ -44,7 +44,7 @@ impl Program {
         self.expect_after(0, text)
     }
 
-    /// Waits until the program has ended, and returns its exit status.
+    /// Waits for the program to exit, and returns its exit code.
     #[track_caller]
     pub(crate) fn expect_end(&mut self) -> Option<i32> {
         let status = until_some("the program has ended", || {
@@ -64,7 +64,7 @@ impl Program {
 
 impl Drop for Program {
     fn drop(&mut self) {
-        // It may have ended already.
+        // Ignore errors, because the process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
         if std::thread::panicking() {

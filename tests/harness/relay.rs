@@ -1,4 +1,4 @@
-//! A UDP relay that records datagrams, so that a test gets authentic ones.
+//! A UDP relay that captures authentic datagrams for tests to inspect or replay.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// The maximum number of recorded datagrams. Further ones are only forwarded.
+/// The maximum number of recorded datagrams. Beyond it, datagrams are only forwarded.
 const REMEMBERED: usize = 10_000;
 
-/// Forwards datagrams until it is dropped. Those from `target` go to `other`. All others go to
-/// `target` and are recorded.
+/// A relay that runs until it is dropped. Datagrams from `target` are forwarded to `other`.
+/// Datagrams from anywhere else are recorded and forwarded to `target`.
 pub(crate) struct Relay {
     seen: Arc<Mutex<Vec<Vec<u8>>>>,
     stop: Arc<AtomicBool>,
@@ -50,12 +50,12 @@ impl Relay {
         Self { seen, stop, thread: Some(thread), socket }
     }
 
-    /// Returns the datagrams to the target, oldest first.
+    /// Returns the datagrams forwarded to the target, oldest first.
     pub(crate) fn seen(&self) -> Vec<Vec<u8>> {
         self.seen.lock().expect("not poisoned").clone()
     }
 
-    /// Sends a datagram from the address of the relay.
+    /// Sends a datagram from the relay's address.
     pub(crate) fn send(&self, bytes: &[u8], to: &str) {
         self.socket.send_to(bytes, to).expect("loopback takes it");
     }

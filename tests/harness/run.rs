@@ -8,19 +8,17 @@ use std::time::Duration;
 
 use super::wait::{DEADLINE, until};
 
-/// A command that has ended.
+/// The result of a finished command.
 pub(crate) struct Run {
     command: String,
-    /// Its standard output.
     pub(crate) stdout: String,
-    /// Its standard error.
     pub(crate) stderr: String,
-    /// Its exit status. None if a signal ended it.
+    /// The exit code, or `None` if a signal killed the command.
     pub(crate) status: Option<i32>,
 }
 
 impl Run {
-    /// Runs a command, and waits until it has ended.
+    /// Runs a command to completion.
     #[track_caller]
     pub(crate) fn of(command: &mut Command) -> Self {
         let text = format!("{command:?}");
@@ -57,20 +55,20 @@ impl Run {
         }
     }
 
-    /// Returns whether it ended with status 0.
+    /// Returns whether the command exited with status 0.
     pub(crate) fn succeeded(&self) -> bool {
         self.status == Some(0)
     }
 
-    /// Checks that it succeeded, and returns its standard output.
+    /// Asserts that the command succeeded, and returns its stdout.
     #[track_caller]
     pub(crate) fn expect_success(self) -> String {
         assert!(self.succeeded(), "it should succeed: {self}");
         self.stdout
     }
 
-    /// Checks that it was rejected as bad input: exit status 2, nothing on stdout, and a single
-    /// error that contains all of `quotes`.
+    /// Asserts that the command failed with a usage error: exit status 2, nothing on stdout, and a
+    /// single error that contains all of `quotes`.
     #[track_caller]
     pub(crate) fn expect_refused(&self, quotes: &[&str]) {
         assert_eq!(self.status, Some(2), "bad input ends with status 2: {self}");
@@ -91,7 +89,7 @@ impl fmt::Display for Run {
     }
 }
 
-/// Removes the user's own settings from the environment of a command.
+/// Removes the developer's own chisme settings from a command's environment.
 pub(crate) fn clean(command: &mut Command) -> &mut Command {
     for (key, _) in std::env::vars_os() {
         let name = key.to_string_lossy();
@@ -102,7 +100,7 @@ pub(crate) fn clean(command: &mut Command) -> &mut Command {
     command.env("NO_COLOR", "1").env("HOME", "/nonexistent")
 }
 
-/// Reads a pipe on a thread of its own, because a process stops when its pipe is full.
+/// Drains a pipe on a separate thread, so that the child never blocks on a full pipe.
 fn read_to_end(mut pipe: impl Read + Send + 'static) -> JoinHandle<Vec<u8>> {
     std::thread::spawn(move || {
         let mut bytes = Vec::new();
@@ -111,8 +109,8 @@ fn read_to_end(mut pipe: impl Read + Send + 'static) -> JoinHandle<Vec<u8>> {
     })
 }
 
-/// Returns what each thread of a process is doing: its name, its state and processor time, and where it waits.
-/// Empty on systems without `/proc`.
+/// Dumps each thread's state and current syscall, to help debug a hung process. Returns an empty
+/// string on systems without `/proc`.
 fn threads_of(process: u32) -> String {
     let mut lines = String::new();
     let Ok(threads) = std::fs::read_dir(format!("/proc/{process}/task")) else { return lines };

@@ -1,4 +1,4 @@
-//! The command line, environment and host of an agent.
+//! A builder for an agent's command line, environment and host.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,7 +12,7 @@ use super::{Agent, Dns, Host};
 /// Describes how to start an agent.
 #[derive(Clone)]
 pub(crate) struct Spec {
-    /// Its full name.
+    /// The full node name, as `name@host`.
     pub(crate) name: String,
     cookie: Option<String>,
     host: Option<Host>,
@@ -22,21 +22,21 @@ pub(crate) struct Spec {
 }
 
 impl Spec {
-    /// Returns an agent with the long name `local@chisme.test`.
+    /// Creates a spec with the long name `{local}@chisme.test` and the shared test cookie.
     pub(crate) fn named(local: &str) -> Self {
         let name = format!("{local}@chisme.test");
         let spec = Self::plain(&name).args(&["--name", &name]);
         spec.cookie("a cookie that only the tests know")
     }
 
-    /// Returns an agent with a short name, with the name of this machine as its host.
+    /// Creates a spec with the short name `{local}@{hostname}` and the shared test cookie.
     pub(crate) fn short(local: &str) -> Self {
         let name = format!("{local}@{}", short_hostname());
         let spec = Self::plain(&name).args(&["--sname", local]);
         spec.cookie("a cookie that only the tests know")
     }
 
-    /// Returns an agent without any arguments. `name` is the full name that it will have.
+    /// Creates a spec without arguments or a cookie. `name` is the agent's expected full name.
     pub(crate) fn plain(name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -60,7 +60,7 @@ impl Spec {
         self
     }
 
-    /// Adds these seeds.
+    /// Adds a `--connect` flag for each seed.
     pub(crate) fn seeds(mut self, seeds: &[&str]) -> Self {
         for seed in seeds {
             self = self.args(&["--connect", seed]);
@@ -90,7 +90,7 @@ impl Spec {
         self
     }
 
-    /// Adds arguments.
+    /// Appends command-line arguments.
     pub(crate) fn args(mut self, arguments: &[&str]) -> Self {
         self.arguments.extend(arguments.iter().map(|&argument| argument.to_owned()));
         self
@@ -115,7 +115,7 @@ impl Spec {
         agent
     }
 
-    /// Runs an agent that should end at once, for example because of a usage error.
+    /// Runs an agent that is expected to exit immediately, for example with a usage error.
     #[track_caller]
     pub(crate) fn run(&self) -> Run {
         let own = TempDir::with_prefix("chisme").expect("a temporary directory");
@@ -137,7 +137,7 @@ impl Spec {
     }
 }
 
-/// Returns the name of this machine up to the first dot.
+/// Returns this machine's host name up to the first dot.
 pub(crate) fn short_hostname() -> String {
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
     name.split('.').next().unwrap_or_default().to_owned()

@@ -1,6 +1,9 @@
-"""Runs a shell command on a pseudo-terminal, and ends with its exit status. Usage: terminal.py COMMAND
+"""Runs a shell command on a pseudo-terminal, and exits with its status.
 
-Standard input is typed there, and standard output gets what appears there. The options of `script` differ between systems.
+Usage: terminal.py COMMAND
+
+Forwards stdin to the terminal, and the terminal's output to stdout. Used instead of `script`, whose
+options differ between systems.
 """
 
 import os
@@ -13,12 +16,12 @@ import sys
 def read(descriptor):
     try:
         return os.read(descriptor, 4096)
-    except OSError:  # Linux reports the end of a terminal as an error.
+    except OSError:  # Linux reports a closed terminal as an error instead of EOF.
         return b""
 
 
 def forward(terminal, shell):
-    """Copies keys and output until the shell has ended, and returns its wait status."""
+    """Forwards input and output until the shell exits, and returns its wait status."""
     while True:
         ready, _, _ = select.select([0, terminal], [], [], 0.05)
         if terminal in ready:
@@ -32,7 +35,7 @@ def forward(terminal, shell):
                 sys.exit("the test has ended")
             os.write(terminal, keys)
         if not ready:
-            # A background job may keep the terminal open after the shell has ended.
+            # Poll for the shell's exit, because a background job may keep the terminal open.
             ended, status = os.waitpid(shell, os.WNOHANG)
             if ended:
                 return status
@@ -40,7 +43,8 @@ def forward(terminal, shell):
 
 shell, terminal = pty.fork()
 if shell == 0:
-    # The command would inherit ignored signals: SIGHUP from `nohup`, SIGINT from a background job, SIGPIPE from Python.
+    # Reset signals that may be inherited as ignored: SIGHUP from `nohup`, SIGINT from a background
+    # job, and SIGPIPE from Python.
     for number in signal.SIGHUP, signal.SIGINT, signal.SIGPIPE:
         signal.signal(number, signal.SIG_DFL)
     os.execvp("sh", ["sh", "-c", sys.argv[1]])

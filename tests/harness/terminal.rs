@@ -8,16 +8,16 @@ use tempfile::NamedTempFile;
 use super::Agent;
 use super::wait::until_some;
 
-/// A command on a terminal of its own.
+/// A command running on its own pseudo-terminal.
 pub(crate) struct Terminal {
     process: Child,
     keys: ChildStdin,
-    /// What has appeared there.
+    /// Captures everything written to the terminal.
     screen: NamedTempFile,
 }
 
 impl Terminal {
-    /// Runs a shell command for an agent. `terminal.py` gives it a terminal, and prints what appears there.
+    /// Runs a shell command under `terminal.py`, with the runtime directory of `agent`.
     pub(crate) fn run(command: &str, agent: &Agent) -> Self {
         let screen = NamedTempFile::new().expect("made");
         let mut process = Command::new("python3")
@@ -32,7 +32,7 @@ impl Terminal {
         Self { process, keys, screen }
     }
 
-    /// Waits until a text has appeared, and returns what follows it.
+    /// Waits for `text` to appear, and returns the output after it.
     #[track_caller]
     pub(crate) fn expect(&self, text: &str) -> String {
         until_some(&format!("the terminal shows {text:?}"), || {
@@ -55,7 +55,7 @@ impl Terminal {
 
 impl Drop for Terminal {
     fn drop(&mut self) {
-        // Without its terminal, the command gets SIGHUP.
+        // Killing the wrapper closes the terminal, which sends SIGHUP to the command.
         let _ = self.process.kill();
         let _ = self.process.wait();
         if std::thread::panicking() {

@@ -1,7 +1,7 @@
-//! Lets tests that need much CPU run one at a time.
+//! Serializes CPU-heavy tests.
 //!
-//! Most tests wait for the timers of agents, so many of them run at once (`.cargo/config.toml`). As many browsers or simulations
-//! would starve each other, and the agents of other tests.
+//! Most tests just wait on agent timers, so `.cargo/config.toml` runs many in parallel. That many
+//! browsers or simulations would starve each other and the other tests' agents.
 
 use std::cell::OnceCell;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,16 +9,16 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 static TURN: Mutex<()> = Mutex::new(());
 
 thread_local! {
-    /// Each test has its own thread, so the turn ends with the test, after its processes have stopped.
+    /// Holds the lock until the test's thread exits, by which time its processes have stopped.
     static HELD: OnceCell<MutexGuard<'static, ()>> = const { OnceCell::new() };
 }
 
-/// Waits until no other test has the turn, and keeps it until this test ends.
+/// Waits until no other CPU-heavy test is running, and holds the lock until this test ends.
 ///
-/// Call it on the test's own thread. Further calls return at once.
+/// Must be called on the test's own thread. Repeated calls return immediately.
 pub(crate) fn take() {
     HELD.with(|held| {
-        // A test that has failed does not affect the next one.
+        // Ignore poisoning, so that one failed test does not fail the rest.
         held.get_or_init(|| TURN.lock().unwrap_or_else(PoisonError::into_inner));
     });
 }

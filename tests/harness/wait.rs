@@ -1,15 +1,16 @@
-//! Waits for conditions with a deadline, instead of waiting for a fixed time.
+//! Polls conditions with a deadline, so that tests need no fixed sleeps.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The deadline of every wait. It only ends a test that hangs, so it is far longer than any step takes on a busy machine.
+/// The timeout for every wait. It only guards against hangs, so it is far longer than any step
+/// takes on a busy machine.
 pub(crate) const DEADLINE: Duration = secs(120);
 
-/// The shortest pause between two checks of a condition.
+/// The minimum polling interval.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// Returns a duration in seconds.
+/// Shorthand for [`Duration::from_secs`].
 pub(crate) const fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
@@ -40,10 +41,11 @@ pub(crate) fn until_some<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> 
     }
 }
 
-/// Checks repeatedly for the time `span` that `invariant` returns true. The invariant must hold however slow the machine is.
+/// Repeatedly asserts `invariant` for the duration `span`. Only use it for invariants that hold no
+/// matter how slow the machine is.
 ///
 /// # Panics
-/// As soon as it returns false. The message contains `what`.
+/// As soon as `invariant` returns false. The message contains `what`.
 #[track_caller]
 pub(crate) fn whenever_until(what: &str, span: Duration, mut invariant: impl FnMut() -> bool) {
     let end = Instant::now() + span;
@@ -54,7 +56,8 @@ pub(crate) fn whenever_until(what: &str, span: Duration, mut invariant: impl FnM
     }
 }
 
-/// Sleeps at least as long as a check has taken. Many checks start a process, and must leave CPU for the agents.
+/// Sleeps at least as long as the last poll took. Many polls spawn a process, and would otherwise
+/// starve the agents of CPU.
 fn rest_after(started: Instant) {
     thread::park_timeout(LOOK_EVERY.max(started.elapsed()));
 }

@@ -1,14 +1,17 @@
 #!/usr/bin/env python3
-"""A small member of a chisme cluster (protocol version 1), written from protocol.md.
+"""A minimal chisme cluster member (protocol version 1), written from protocol.md.
 
-It joins, answers all that a member has to answer, keeps a table of the members and
-probes them in a simple way. It reads records, deltas and messages, and requests those that it lacks.
-Its record has the tags of --tag. As soon as another member is up, it publishes the messages of --publish.
-It forwards no broadcast, keeps no deltas, and ignores name conflicts and IPv6. It sends to loopback addresses only.
+It joins, sends all mandatory replies, keeps a member table and runs a simple failure detector. It
+receives records, deltas and messages, and requests any that are missing. Its record holds the --tag
+values, and it publishes the --publish messages as soon as a peer is up.
 
-Lines on stdout: `up NAME`, `down NAME`, `left NAME`, `refuted INCARNATION`,
-`delta NAME VERSION`, `record NAME TAGS SERVICES`, `message FROM 'TOPIC' 'TEXT'`, and `missed` if it skips messages,
-or if a member is down or comes back.
+It does not forward broadcasts or store deltas, ignores name conflicts and IPv6, and only sends to
+loopback addresses.
+
+Lines on stdout:
+- `up NAME`, `down NAME`, `left NAME`, `refuted INCARNATION`
+- `delta NAME VERSION`, `record NAME TAGS SERVICES`, `message FROM 'TOPIC' 'TEXT'`
+- `missed`, when it skips messages, or when a member goes down or comes back
 """
 import argparse
 import hashlib
@@ -26,24 +29,24 @@ import time
 from collections import OrderedDict, namedtuple
 from dataclasses import dataclass, field, replace
 
-# Kinds of datagrams, and types of sections.
+# Datagram kinds and section types.
 HELLO, HELLO_ACK, PROOF, WELCOME, REFUSED, SWIM, ECHO, ECHO_REPLY, LEAVING, LEAVING_ACK, INTRODUCE = range(1, 12)
 TRANSFER, PROBE, PROBE_ACK, RELAY, UPDATES = range(15, 20)
 SYNC = 0x40
 S_SENDER, S_BODY, S_DIGEST, S_PADDING = range(1, 5)
-# Bodies of kind Sync.
+# Variants of a Sync body.
 DIGEST, BUCKETS, PAGE, NEXT = range(4)
-# Messages in a foca packet, which is the body of kind Swim.
+# foca message types. A foca packet is the body of a Swim datagram.
 PING, ACK, PING_REQ, INDIRECT_PING, INDIRECT_ACK, FORWARDED_ACK, GOSSIP = range(7)
-# The two legs through a relay, and the kinds that a relay carries, in the order of their numbers there.
+# The two legs of a relayed message, and the kinds that can be relayed, indexed by variant tag.
 TO, FROM = range(2)
 RELAYED = SWIM, PROBE, PROBE_ACK
-# Items of a Transfer, and kinds of content.
+# Transfer item types and content kinds.
 NEW, REQUESTED, REQUEST, MESSAGE_ACK, CHECKPOINT, OFFER = range(6)
 RECORD, MESSAGE, DELTA = range(3)
-# Instructions of a delta.
+# Delta instructions.
 COPY, ADD = range(2)
-# Flags of a member.
+# Member flags.
 HAS_RECORD, ACCEPTS_LIFELINES = 1, 2
 READY = b"\1"
 
@@ -56,12 +59,12 @@ VERSIONS = bytes([1, 1])
 WINDOW, MAX_JUMP = 1024, 2**20    # replay protection
 MAX_MEMBERS, MAX_HELLOS = 65536, 16384
 PROBE_PERIOD, SUSPICION, TICK = 1.0, 2.25, 0.2
-END = b"\xff" * 16                # "up to the end" in a Sync page
+END = b"\xff" * 16                # the upper bound of the last Sync page
 FRAGMENT, MAX_BITMAP = 272, 35
 MAX_CONTENT = {RECORD: 75264, MESSAGE: 16385, DELTA: 75264}
 MAX_ANSWER = 64                   # fragments that this member requests at a time
-MAX_KEPT = 1024                   # whole messages, and as many incomplete contents
-MAX_REQUESTS = 16                 # for the messages of one sender in one tick
+MAX_KEPT = 1024                   # cap on stored messages, and on partial reassemblies
+MAX_REQUESTS = 16                 # message requests per sender per tick
 REQUEST_TICKS, CONFIRM_TICKS = 15, 25
 NEWCOMER = 5.0                    # seconds after the join in which earlier messages are skipped
 NAME = re.compile(r"[A-Za-z0-9_.-]+@[A-Za-z0-9_.-]+")
@@ -170,7 +173,7 @@ class Reader:
         if tag > 3:
             raise ValueError("bad endpoints")
         ipv6 = self.ipv6() if tag & 1 else None
-        # This member does not try the further addresses.
+        # Skip the additional addresses, which this implementation does not use.
         for _ in range(self.number(64) if tag > 1 else 0):
             self.address()
         return ipv4, ipv6
@@ -203,7 +206,7 @@ class Reader:
         return short_id, incarnation, state
 
     def packet(self):
-        """A packet of foca, which fills the reader."""
+        """Reads a foca packet, which must consume all remaining bytes."""
         message = self.byte()
         if message > GOSSIP or len(self.data) > MAX_PACKET:
             raise ValueError("bad packet")
@@ -216,7 +219,7 @@ class Reader:
         return packet
 
     def relay(self):
-        """Returns the leg, the short id of the other end, and the message: its bytes, its kind and its body."""
+        """Returns the leg, the far end's short id, and the message's bytes, kind and body."""
         leg, other, start = self.number(32), self.take(8), self.at
         variant = self.number(32)
         if leg > FROM or variant >= len(RELAYED):
@@ -226,24 +229,24 @@ class Reader:
         return leg, other, self.data[start:self.at], kind, body
 
     def row(self):
-        """Update, version of the record, checkpoint."""
+        """Reads a Sync page row: the update, the record version and the checkpoint."""
         return self.update(), self.number(62), self.number(62)
 
     def buckets(self):
-        """A set of buckets: 64 in each number."""
+        """Reads a bucket bitmap as a list of 64-bit words."""
         words = [self.number(64) for _ in range(self.number(16))]
         if len(words) not in (1, 2, 4, 8):
             raise ValueError("bad number of buckets")
         return words
 
     def sync(self):
-        """Returns the variant and its content."""
+        """Reads a Sync body, and returns its variant and content."""
         variant = self.number(32)
         if variant == DIGEST:
             return variant, self.number(64)
         if variant == BUCKETS:
             fineness, salt, digests = self.byte(), self.number(16), self.take(512)
-            self.number(16)  # the longest datagram that it wants: the pages here are short
+            self.number(16)  # ignore the peer's datagram size limit: our pages are short
             if fineness > 3:
                 raise ValueError("bad number of buckets")
             return variant, (fineness, salt, digests)
@@ -276,7 +279,7 @@ class Reader:
         return int.from_bytes(self.take(length), "little")
 
     def item(self):
-        """Returns the variant of an item of a Transfer, and its fields."""
+        """Reads a Transfer item, and returns its variant and fields."""
         variant = self.number(32)
         if variant in (NEW, REQUESTED):
             return variant, self.fragment()
@@ -294,32 +297,32 @@ class Reader:
         return dict(self.many(lambda: (self.text(), self.text())))
 
     def service(self):
-        """Name, version, port, status, weight, metadata. Id, address and tags are skipped."""
+        """Returns name, version, port, status, weight and metadata. Skips id, address and tags."""
         service = self.text(), self.text(), self.number(16), self.byte(), self.number(16), self.tags()
         self.text(), self.text(), self.many(self.text)
         return service
 
 
-# How the body of each kind is read. A body of another kind is skipped.
+# The body parser for each datagram kind. Bodies of other kinds are skipped.
 READ = {
-    # versions, nonce, address dialled, node looked for, time
+    # versions, nonce, dialled address, expected node name, time
     HELLO: lambda r: (r.take(2), r.number(64), r.address(), r.option(r.name), r.number(64)),
-    # nonce, versions, address of the caller, challenge, newer session, port
+    # nonce, versions, caller's address, challenge, newer session, port
     HELLO_ACK: lambda r: (r.number(64), r.take(2), r.address(), r.hash(), r.option(r.u64),
                       r.option(lambda: r.number(16))),
-    # nonce, challenge, versions, address dialled
+    # nonce, challenge, versions, dialled address
     PROOF: lambda r: (r.number(64), r.hash(), r.take(2), r.address()),
     # nonce, whether the sender is ready, rejection
     WELCOME: lambda r: (r.number(64), r.byte(), r.option(lambda: (r.address(), r.byte()))),
     REFUSED: lambda r: (r.number(64), r.hash(), r.byte(), r.take(2), r.option(r.address)),
     SWIM: Reader.packet,
-    # token, incarnation that is suspect or down
+    # token, incarnation to refute
     PROBE: lambda r: (r.take(4), r.option(lambda: r.number(16))),
-    # token, incarnation of the member that answers
+    # token, responder's incarnation
     PROBE_ACK: lambda r: (r.take(4), r.number(16)),
     RELAY: Reader.relay,
     UPDATES: lambda r: [r.update() for _ in range(r.count())],
-    # token, address to which it goes, incarnation that is suspect or down
+    # token, destination address, incarnation to refute
     ECHO: lambda r: (r.number(64), r.option(r.address), r.option(lambda: r.number(16))),
     LEAVING: lambda r: r.number(62),
     LEAVING_ACK: lambda r: None,
@@ -362,7 +365,7 @@ def derive_key(cookie, cluster):
 
 
 def mix(x):
-    """The finaliser of SplitMix64."""
+    """The SplitMix64 finaliser."""
     x = (x + 0x9E3779B97F4A7C15) & U64
     x = (x ^ x >> 30) * 0xBF58476D1CE4E5B9 & U64
     x = (x ^ x >> 27) * 0x94D049BB133111EB & U64
@@ -386,7 +389,7 @@ def bucket(name_hash, fineness):
 
 
 def short_digests(members, fineness, salt):
-    """The digests of 64, 128, 256 or 512 buckets, in 512 bytes."""
+    """Packs the digests of 64, 128, 256 or 512 buckets into 512 bytes."""
     sums = [0] * (64 << fineness)
     for member in members:
         sums[bucket(member.hash, fineness)] += member.digest
@@ -394,7 +397,7 @@ def short_digests(members, fineness, salt):
 
 
 class Id(namedtuple("Id", "hash session kind number")):
-    """Names a message, one version of a record, or the delta that leads to that version."""
+    """Identifies a message, a record version, or the delta that produces that version."""
 
     def encode(self):
         return self.hash + u64(self.session) + varint(self.kind) + varint(self.number)
@@ -402,15 +405,15 @@ class Id(namedtuple("Id", "hash session kind number")):
 
 @dataclass
 class Published:
-    """What is known here of the record and the messages of one session."""
+    """This node's view of one session's record and messages."""
     record: bytes = b""
-    version: int = 0     # of that record
-    offered: int = 0     # the highest version that another member has named
-    next: int = 1        # the message that readers wait for
-    last: int = 0        # the highest message number
+    version: int = 0     # the version of `record`
+    offered: int = 0     # the highest version that any peer has announced
+    next: int = 1        # the next message number to deliver
+    last: int = 0        # the highest known message number
     checkpoint: int = 0
-    holder: str = ""     # the member that last named something that is missing here
-    ticks: int = 0       # with requests, since the last new fragment
+    holder: str = ""     # the peer that last announced content that we lack
+    ticks: int = 0       # ticks spent requesting since the last new fragment
 
 
 @dataclass
@@ -421,7 +424,7 @@ class Member:
     incarnation: int = 0
     flags: int = 0
     status: int = ALIVE
-    since: float = 0.0  # when it took this status here
+    since: float = 0.0  # local time of the last status update
     last: int = 0       # the number of its last message, if it has left
     published: Published = field(default_factory=Published, repr=False)
 
@@ -430,7 +433,7 @@ class Member:
 
     @property
     def short_id(self):
-        """How foca packets and relays name this process."""
+        """The id of this process in foca packets and relayed messages."""
         return self.hash[:4] + ((self.session ^ self.session >> 32) & 0xFFFFFFFF).to_bytes(4, "big")
 
     @property
@@ -439,7 +442,7 @@ class Member:
 
     @property
     def rank(self):
-        """Of two updates about one session, the one with the higher rank counts."""
+        """Orders updates about the same session: the higher rank wins."""
         return (self.status == LEFT, self.incarnation, min(self.status, DOWN))
 
     @property
@@ -451,7 +454,7 @@ class Member:
         return Id(self.hash, self.session, kind, number)
 
     def is_newer_than(self, update, version, checkpoint):
-        """Whether this entry tells something that a row of a Sync page lacks."""
+        """Returns whether this entry has newer information than a Sync page row."""
         if self.session != update.session:
             return self.session > update.session
         if self.rank > update.rank:
@@ -459,7 +462,7 @@ class Member:
         return self.up and (self.published.version > version or self.published.checkpoint > checkpoint)
 
     def row(self):
-        """Encodes the row of a Sync page. This member sends no Down, which would need a reason."""
+        """Encodes a Sync page row. Down members are never sent, so no down reason is encoded."""
         update = (text(self.name) + endpoints(self.endpoints) + u64(self.session) + varint(self.incarnation)
                   + bytes([self.flags | bool(self.published.version), self.status]))
         if self.status == LEFT:
@@ -469,10 +472,10 @@ class Member:
 
 @dataclass(frozen=True)
 class Packet:
-    """A packet of foca. It names members by their short ids."""
+    """A foca packet. Members are identified by their short ids."""
     message: int
     other: bytes    # the target or the origin of an indirect probe
-    number: bytes   # of the probe
+    number: bytes   # the probe number
     author: bytes
     incarnation: int
     receiver: bytes
@@ -519,11 +522,11 @@ class Transfers:
             pairs = b"".join(text(key) + text(value) for key, value in sorted(tags.items()))
             node.me.published.record, node.me.published.version = varint(len(tags)) + pairs + varint(0), 1
             node.me.flags |= HAS_RECORD
-        self.kept = OrderedDict()        # id -> content of a message
-        self.incomplete = OrderedDict()  # id -> {index: bytes of the fragment}
-        self.unconfirmed = {}            # number of a message of this member -> names of the members that have it
+        self.kept = OrderedDict()        # id -> message content
+        self.incomplete = OrderedDict()  # id -> {index: fragment bytes}
+        self.unconfirmed = {}            # own message number -> names of peers that acked it
         self.confirm_ticks = 0
-        self.joined = None               # when the first other member was up
+        self.joined = None               # when the first peer came up
 
     def tick(self):
         others = self.node.all_up()[1:]
@@ -560,7 +563,7 @@ class Transfers:
             self.unconfirmed[own.last] = set()
 
     def repeat(self, others):
-        """Sends the messages that are not confirmed yet, and then the checkpoint."""
+        """Retransmits unconfirmed messages, and sends a checkpoint once none remain."""
         me, own = self.node.me, self.node.me.published
         self.confirm_ticks += 1
         for number, names in list(self.unconfirmed.items()):
@@ -569,7 +572,8 @@ class Transfers:
                 del self.unconfirmed[number]
             else:
                 self.broadcast([m for m in others if m.name not in names], content_id, self.kept[content_id])
-        # An earlier checkpoint would let a member that has just joined skip a message that is still on its way.
+        # Wait for all confirmations, or the checkpoint could make a new member skip a message that
+        # is still in flight.
         if not self.unconfirmed and own.checkpoint < own.last:
             own.checkpoint = own.last
             for member in others:
@@ -592,7 +596,7 @@ class Transfers:
                 self.on_checkpoint(peer, Id(hash_of(name), session, MESSAGE, number))
 
     def learn(self, peer, content_id):
-        """Notes that a version or a message exists. Returns its owner, if that is another member that is known."""
+        """Notes that a record version or message exists. Returns its owner, if a known peer."""
         owner = self.node.by_id(content_id)
         if not owner:
             return None
@@ -613,7 +617,8 @@ class Transfers:
             return
         published = owner.published
         is_newcomer = self.joined is None or time.monotonic() - self.joined < NEWCOMER
-        # protocol.md, Records and messages, rule 5. Once a message of the sender is delivered, gaps are filled instead.
+        # A new member skips earlier messages, unless it has already delivered one from this sender
+        # (protocol.md, Records and messages, rule 5).
         if is_newcomer and published.next == 1 and content_id.number > 0:
             self.skip_to(owner, content_id.number + 1)
         published.checkpoint = max(published.checkpoint, content_id.number)
@@ -655,7 +660,7 @@ class Transfers:
 
     def on_content(self, owner, content_id, content):
         if content_id.kind == DELTA:
-            # After a gap, this member requests the whole record.
+            # Ignore a delta that follows a gap. `request_missing` fetches the whole record instead.
             if content_id.number == owner.published.version + 1:
                 record = apply_delta(owner.published.record, content)
                 print("delta", owner.name, content_id.number, flush=True)
@@ -669,7 +674,7 @@ class Transfers:
             self.deliver(owner)
 
     def deliver(self, owner):
-        """Prints the messages that follow without a gap."""
+        """Prints pending messages in order, stopping at the first gap."""
         while content := self.kept.get(owner.id(MESSAGE, owner.published.next)):
             owner.published.next += 1
             topic, data = content[1:1 + content[0]], content[1 + content[0]:]
@@ -689,7 +694,7 @@ class Transfers:
         self.send(member, REQUEST, content_id.encode() + varint(len(bitmap)) + bitmap + bytes([MAX_ANSWER]))
 
     def request_missing(self, owner, others):
-        """Asks the member that knew of the content, the owner and a random member in turn."""
+        """Requests missing content from its announcer, its owner and a random peer in turn."""
         published = owner.published
         numbers = range(published.next, published.last + 1)[:MAX_REQUESTS]
         missing = [owner.id(MESSAGE, n) for n in numbers if owner.id(MESSAGE, n) not in self.kept]
@@ -706,7 +711,7 @@ class Transfers:
             self.request(member, content_id)
 
     def give_up(self, owner):
-        """Goes on with the next message that is here. Anti-entropy offers the record again."""
+        """Skips to the next available message, and leaves a missing record to anti-entropy."""
         published = owner.published
         published.offered, published.ticks = published.version, 0
         if published.next <= published.last:
@@ -726,16 +731,16 @@ class Node:
         self.me = Member(name, (self.socket.getsockname(), None), 0)
         self.start_session()
         self.sent = 0                # the last sequence number
-        self.members = {}            # by name, without this one
-        self.windows = {}            # name -> session, highest sequence number, bits of those seen below it
-        self.hello_tags = OrderedDict()  # of Hellos already answered
-        self.secret = secrets.token_bytes(32)  # for challenges
-        self.dials = {}              # nonce -> address, time, kind sent last
+        self.members = {}            # by name, excluding this node
+        self.windows = {}            # name -> (session, highest sequence number, seen bitmap)
+        self.hello_tags = OrderedDict()  # tags of answered Hellos, to detect replays
+        self.secret = secrets.token_bytes(32)  # the HMAC key for handshake challenges
+        self.dials = {}              # nonce -> (address, start time, last kind sent)
         self.changed = self.compared = self.next_tick = time.monotonic()
         self.probed, self.token, self.probe_end = None, bytes(4), 0.0
-        self.told_down = 0.0         # when a member that is down was last told so
+        self.told_down = 0.0         # when we last notified a member that it is down
         self.stopping = self.leaving = False
-        self.acknowledged = set()    # who acknowledged Leaving
+        self.acknowledged = set()    # the peers that have acknowledged our Leaving
         self.transfers = Transfers(self, tags, messages)
 
     def log(self, *words):
@@ -768,7 +773,7 @@ class Node:
             self.log("send:", error)
 
     def send_to(self, member, kind, body, relay=None):
-        """Sends a datagram to the address of a member, because a probe may come from a socket that reads no answer."""
+        """Sends to the member's advertised address, as probes may come from send-only sockets."""
         if relay:
             length = varint(len(body)) if kind == SWIM else b""
             body = bytes([TO]) + member.short_id + bytes([RELAYED.index(kind)]) + length + body
@@ -776,18 +781,18 @@ class Node:
         self.send(kind, body, member.session, member.endpoints[0])
 
     def swim(self, to, message, relay=None):
-        """Sends a foca packet without statuses. Its header spreads the incarnation of this node."""
+        """Sends a foca packet without statuses. The header carries this node's incarnation."""
         packet = message + self.me.short_id + varint(self.me.incarnation) + to.short_id + bytes(2)
         self.send_to(to, SWIM, packet, relay)
 
     def probe(self, member):
-        """Sends a Probe. It tells the member if this node holds it suspect or down."""
+        """Sends a Probe, which includes the incarnation to refute unless the member is alive."""
         known = self.members.get(member.name, member)
         to_exceed = {ALIVE: None, LEFT: varint(0xFFFF)}.get(known.status, varint(known.incarnation))
         self.send_to(known, PROBE, self.token + option(to_exceed))
 
     def dial(self, address):
-        """Begins a handshake, at most once a second with each address."""
+        """Starts a handshake, at most once per second per address."""
         now = time.monotonic()
         self.dials = {n: d for n, d in self.dials.items() if now - d[1] < 5}
         if not address or any(d[0] == address and now - d[1] < 1 for d in self.dials.values()):
@@ -797,7 +802,7 @@ class Node:
         self.send(HELLO, VERSIONS + varint(nonce) + address_enum(address) + option(None)
                   + varint(int(time.time() * 1000)), 0, address)
 
-    # ------------------------------------------------------------ the table of members
+    # ------------------------------------------------------------ member table
 
     def all_up(self):
         return [self.me] + [m for m in self.members.values() if m.up]
@@ -811,7 +816,7 @@ class Node:
         return next((m for m in self.members.values() if m.short_id == short_id), None)
 
     def store(self, new):
-        """Puts a member into the table, and reports what changes for the user."""
+        """Stores a member in the table, and prints the resulting events."""
         old = self.members.get(new.name)
         if old is None and len(self.members) >= MAX_MEMBERS:
             return
@@ -832,7 +837,7 @@ class Node:
         self.members[new.name] = new
 
     def apply(self, new, sender):
-        """Applies an update by the rules of precedence."""
+        """Applies an update, if it takes precedence over the current entry."""
         if new.name == self.me.name:
             return self.apply_to_me(new)
         old = self.members.get(new.name)
@@ -841,9 +846,9 @@ class Node:
         if old and old.up and new.status not in (ALIVE, LEFT):
             reporter = self.members.get(sender.name)
             if reporter and reporter.status == SUSPECT:
-                return  # perhaps the reporter is the one that hears nobody
+                return  # distrust a suspect reporter, which may itself be isolated
             if new.status == DOWN:
-                # Believe it only about a member that is suspect here, too. Else suspect and ask it.
+                # Accept Down only if we already suspect the member. Otherwise, suspect it first.
                 if old.session == new.session and old.status == SUSPECT:
                     if time.monotonic() - old.since < 0.1:
                         return
@@ -857,7 +862,7 @@ class Node:
         self.refute(U64 if new.status == LEFT else new.incarnation)
 
     def refute(self, incarnation):
-        if incarnation >= LAST_INCARNATION:  # no member would believe this session
+        if incarnation >= LAST_INCARNATION:  # incarnations are exhausted
             self.change_session()
         elif incarnation >= self.me.incarnation:
             self.me.incarnation = incarnation + 1
@@ -877,7 +882,7 @@ class Node:
         elif number - top > MAX_JUMP or top - number >= WINDOW:
             known = self.members.get(peer.name)
             if known and known.up:
-                self.dial(known.endpoints[0])  # its HelloAck will set the window
+                self.dial(known.endpoints[0])  # the HelloAck will reset the window
             return False
         elif number > top:
             seen = (seen << min(number - top, WINDOW) | 1) & (1 << WINDOW) - 1
@@ -890,7 +895,7 @@ class Node:
         return True
 
     def receive(self, data, source):
-        """Judges a datagram, and handles it if there is no objection."""
+        """Authenticates a datagram, rejects replays, and dispatches it."""
         if not ENVELOPE.size + TAG <= len(data) <= MAX_DATAGRAM:
             return self.log("rejected: length")
         version, kind, key_id, session, receiver, number = ENVELOPE.unpack_from(data)
@@ -905,13 +910,13 @@ class Node:
         peer = Member(name, where if any(where) else (source, None), session, incarnation, flags)
 
         if kind == HELLO:
-            # It names no receiver, so a copy is recognised by its tag.
+            # A Hello is not bound to the receiver's session, so detect replays by its tag.
             new = tag not in self.hello_tags
             self.hello_tags[tag] = None
             if len(self.hello_tags) > MAX_HELLOS:
                 self.hello_tags.popitem(last=False)
         elif kind == HELLO_ACK:
-            # Its nonce proves that it is new, so it may also set the window anew.
+            # The nonce proves that a HelloAck is fresh, so it may reset the replay window.
             new = self.dials.get(body[0], (0, 0, 0))[2] == HELLO
             if new and not self.is_new(peer, number):
                 self.windows[name] = session, number, (1 << WINDOW) - 1
@@ -939,7 +944,7 @@ class Node:
             self.on_welcome(peer, source, body[0])
         elif kind == REFUSED:
             nonce = body[0]
-            if nonce in self.dials:  # it stays there, so that the next attempt waits
+            if nonce in self.dials:  # keep the entry, which rate-limits the next attempt
                 self.dials[nonce] = *self.dials[nonce][:2], REFUSED
                 print(f"refused by {peer.name}: code {body[2]}", file=sys.stderr, flush=True)
         elif kind in RELAYED:
@@ -1004,11 +1009,11 @@ class Node:
             self.send_buckets(peer, source)
 
     def admit(self, peer):
-        """Takes the sender of a datagram for alive. If it is down here, tells it so, and returns False."""
+        """Marks the sender alive. If it still counts as down, notifies it and returns False."""
         self.apply(peer, peer)
         known = self.members.get(peer.name)
         if known and known.session == peer.session and not known.up:
-            # Two members that hold each other down would otherwise probe each other without a pause.
+            # Rate-limit, or two members that consider each other down would probe in a tight loop.
             if time.monotonic() - self.told_down >= TICK:
                 self.told_down = time.monotonic()
                 self.probe(known)
@@ -1032,7 +1037,7 @@ class Node:
             self.send_to(target, RELAY, bytes([FROM]) + peer.short_id + message)
 
     def on_detector(self, kind, body, short_id, relay):
-        """Handles a foca packet, a Probe or a ProbeAck. The answer goes back through the relay, if there is one."""
+        """Handles a foca packet, Probe or ProbeAck, and replies through `relay` if given."""
         author = self.by_short_id(short_id)
         if not author:
             return
@@ -1056,7 +1061,7 @@ class Node:
                 self.refute(incarnation)
         if not author.up:
             return
-        # No packet brings a member up.
+        # Only update members that are up: a foca packet cannot add or revive a member.
         for short_id, incarnation, state in [(packet.author, packet.incarnation, ALIVE), *packet.statuses]:
             member = self.by_short_id(short_id)
             if member and member.up:
@@ -1076,7 +1081,7 @@ class Node:
         if now < self.next_tick:
             return
         late, self.next_tick = now - self.next_tick > 0.5, now + TICK
-        if late:  # this process was stopped: nobody else is to blame
+        if late:  # this process was paused, so don't blame peers for the silence
             self.probed = None
         others = [m for m in self.members.values() if m.up]
         if not others:
@@ -1089,7 +1094,7 @@ class Node:
                     self.store(replace(member, status=DOWN))
                 else:
                     self.probe(member)
-        # One member at a time is asked until it answers; without an answer, it is suspect after a period.
+        # Probe one member per period, retrying every tick, and suspect it if it never acks.
         if now >= self.probe_end:
             if self.probed:
                 known = self.members.get(self.probed.name)
@@ -1132,7 +1137,7 @@ class Node:
                 if update.up:
                     self.transfers.learn(peer, update.id(RECORD, version))
                     self.transfers.on_checkpoint(peer, update.id(MESSAGE, checkpoint))
-            if complete:  # answer with what the page lacks
+            if complete:  # reply with the rows that the page lacks
                 theirs = {row[0].name: row for row in rows}
                 lacking = [m for m in self.rows(buckets, above, up_to)
                            if m.name not in theirs or m.is_newer_than(*theirs[m.name])]
@@ -1145,7 +1150,7 @@ class Node:
             self.send_pages(peer, source, buckets, above, END, True, self.rows(buckets, above, END))
 
     def rows(self, buckets, above, up_to):
-        """The members that a page tells: those that are up, and those that left."""
+        """Returns the members in this range that are up or have left, sorted by name hash."""
         told = [m for m in [self.me, *self.members.values()] if m.up or m.status == LEFT]
         fineness = len(buckets).bit_length() - 1
 
@@ -1155,7 +1160,7 @@ class Node:
         return sorted(filter(is_asked_for, told), key=lambda m: m.hash)
 
     def send_pages(self, peer, source, buckets, above, up_to, complete, rows):
-        """Sends at most 16 pages. If there are more, the last one asks for a Next."""
+        """Sends at most 16 pages. If rows remain, the last page tells the peer to send Next."""
         for n in range(16):
             page, size = 0, 0
             while page < len(rows) and size < 500:
@@ -1174,7 +1179,7 @@ class Node:
     # ------------------------------------------------------------ running
 
     def read(self, timeout):
-        """Waits for datagrams, and handles those that are there."""
+        """Waits up to `timeout` for datagrams, and handles any that are queued."""
         select.select([self.socket], [], [], timeout)
         for _ in range(256):
             try:
@@ -1183,7 +1188,7 @@ class Node:
                 return
             try:
                 self.receive(data, source)
-            except Exception as error:  # no datagram may end the process
+            except Exception as error:  # a malformed datagram must not crash the process
                 self.log("rejected:", repr(error), data.hex())
 
     def stop(self, *_):

@@ -1,5 +1,5 @@
-//! A second implementation of the protocol in a cluster with real agents: `interop/member.py`,
-//! written from protocol.md without knowledge of the Rust code.
+//! Runs real agents against `interop/member.py`, an independent implementation written from
+//! protocol.md alone.
 
 use std::process::Command;
 
@@ -25,7 +25,7 @@ fn seen(agent: &Agent) -> Value {
     members.iter().find(|member| member["name"] == NAME).cloned().unwrap_or_default()
 }
 
-/// Returns a text of more than three fragments. No two fragments are equal.
+/// Returns a string that spans more than three fragments, each with different content.
 fn long_text() -> String {
     let numbers: Vec<_> = (0..1000).map(|number| number.to_string()).collect();
     numbers.join("-")
@@ -69,7 +69,8 @@ fn python_implementation_exchanges_records() {
     let loopback = Loopback::new();
     let long = long_text();
     let one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
-    // This record is older than the join, so it arrives by anti-entropy.
+    // Register before the Python member joins, so that it must fetch the record instead of
+    // receiving a broadcast.
     one.run(&["services", "register", "web", "--port", "80", "--version", "2"]).expect_success();
 
     let python = start_member(&loopback.at(2), &loopback.at(1), &["--tag", "note", &long]);
@@ -81,7 +82,7 @@ fn python_implementation_exchanges_records() {
         python.expect(&format!("record n1@chisme.test {{'note': '{value}'}}"));
     }
 
-    // Beside the long tag, a short one travels as a delta.
+    // The record is now large, so a small change is sent as a delta.
     one.run(&["tags", "set", "zone=a"]).expect_success();
     python.expect("delta n1@chisme.test");
     python.expect(&format!("record n1@chisme.test {{'note': '{long}', 'zone': 'a'}}"));

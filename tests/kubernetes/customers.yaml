@@ -1,4 +1,4 @@
-# The example `http_service`, which embeds the library.
+# Deploys the `http_service` example, which embeds the library.
 apiVersion: v1
 kind: Service
 metadata: { name: customers }

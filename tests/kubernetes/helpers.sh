@@ -1,4 +1,4 @@
-# The steps and checks of the cases in `run`. They work in the namespace `$namespace`.
+# Helpers for the test cases in `run`. They operate on the Kubernetes namespace `$namespace`.
 
 kube() { "$here/kube" "$@"; }
 kubectl() { kube kubectl --namespace "$namespace" "$@"; }
@@ -20,13 +20,13 @@ live_pods() {
         awk '$2 == "<none>" { print "pod/" $1 }'
 }
 
-# answers PATH APP: prints the answer of each pod, whatever its status code.
+# answers PATH APP: prints each pod's HTTP response body, regardless of the status code.
 answers() {
     local address
     for address in $(addresses "$2"); do kube run curl --noproxy '*' --silent --max-time 2 "$address:4780$1" && echo; done
 }
 
-# eventually SECONDS COMMAND...
+# eventually SECONDS COMMAND...: retries the command until it succeeds or times out.
 eventually() {
     local end=$((SECONDS + $1))
     until "${@:2}"; do
@@ -35,21 +35,21 @@ eventually() {
     done
 }
 
-# The API server refuses every pod that does not meet the Pod Security level `restricted`.
+# Creates a namespace with a cookie Secret, and enforces the `restricted` Pod Security level.
 create_namespace() {
     kube kubectl create namespace "$namespace" >/dev/null &&
         kube kubectl label namespace "$namespace" pod-security.kubernetes.io/enforce=restricted >/dev/null &&
         set_cookie chisme
 }
 
-# set_cookie SECRET
+# set_cookie SECRET: stores a new random cookie in the Secret.
 set_cookie() {
     kubectl create secret generic "$1" --from-literal "cookie=$(openssl rand -hex 32)" --dry-run=client --output yaml |
         kubectl apply --filename - >/dev/null
 }
 
-# apply MANIFEST: only the images differ from the shipped file. A web server of busybox stands for the service of sidecar.yaml,
-# and a shell for the program of leader.yaml.
+# apply MANIFEST: applies a shipped manifest with test images. A busybox web server stands in for
+# the service in sidecar.yaml, and a shell for the program in leader.yaml.
 apply() {
     local server='touch /tmp/healthz; trap exit TERM; httpd -f -p 9002 -h /tmp \& wait'
     local job='echo works in term $CHISME_LEADER_TERM; exec sleep 3600'
@@ -65,7 +65,7 @@ start_billing_behind_traefik() {
     apply sidecar.yaml && rolled_out billing && apply traefik.yaml && rolled_out traefik && eventually 30 traefik_serves
 }
 
-# traefik_serves [ADDRESS...]: each of these Traefik pods, or else of all, passes a request on to billing.
+# traefik_serves [ADDRESS...]: checks that these Traefik pods (default: all) can proxy to billing.
 traefik_serves() {
     local address all=${*:-$(addresses traefik)}
     [ -n "$all" ] || return
@@ -74,7 +74,7 @@ traefik_serves() {
     done
 }
 
-# has_rejected_pods APP COUNT
+# has_rejected_pods APP COUNT: checks that at least COUNT pods report a seed that does not answer.
 has_rejected_pods() { [ "$(answers /ready "$1" | grep -c 'does not answer')" -ge "$2" ]; }
 
 # Starts an agent that joins the cluster of sidecar.yaml, and prints its address.
@@ -85,7 +85,7 @@ start_client_agent() {
     rolled_out chisme && all_see chisme 4 >&2 && addresses chisme
 }
 
-# all_see APP MEMBERS
+# all_see APP MEMBERS: waits until every pod reports MEMBERS live members.
 all_see() { eventually 60 have_members "$@"; }
 have_members() { [ "$(answers /v1/health "$1" | grep -o '"alive":[0-9]*' | sort -u)" = "\"alive\":$2" ]; }
 
@@ -95,7 +95,8 @@ set_dns_replicas() {
     [ "$1" != 0 ] || kube kubectl --namespace kube-system wait --for delete pod --selector app=coredns >/dev/null
 }
 
-# ready_pods_have_joined APP SECONDS COMMAND...: until the command succeeds, no two ready pods are each alone.
+# ready_pods_have_joined APP SECONDS COMMAND...: polls until the command succeeds. Fails if two
+# ready pods ever have no peers, or if one still has none at the end.
 ready_pods_have_joined() {
     local end=$((SECONDS + $2)) address alone is_done=no
     while [ $is_done = no ]; do
@@ -114,14 +115,14 @@ is_alone() {
     if [ "$1" = customers ]; then get "$2:4780/peers" | grep -qv ,; else get "$2:4780/v1/health" | grep -q '"state":"\(first\|joining\)"'; fi
 }
 
-# stays_stuck APP PODS: the rollout does not end within a minute, and keeps these pods.
+# stays_stuck APP PODS: checks that the rollout stalls for a minute, and that PODS are still ready.
 stays_stuck() {
     local pod
     ! rolled_out "$1" 60s || { echo "the rollout has ended, although no new pod could join"; return 1; }
     for pod in $2; do kubectl wait "$pod" --for condition=Ready --timeout 1s >/dev/null || return; done
 }
 
-# Only the Unix socket shows key ids.
+# Prints every pod's keys. Runs the CLI in the pod, because only the Unix socket exposes key ids.
 key_lines() {
     local pod
     for pod in $(live_pods chisme); do in_pod "$pod" status | awk '$1 == "key"'; done
@@ -141,7 +142,7 @@ endpoints: [$(seq --format '{ addresses: [10.244.9.%g] }' --separator ', ' "$1")
 END
 }
 
-# running_terms: prints the term of each program of leader.yaml that runs now.
+# running_terms: prints the term of each leader.yaml program that is currently running.
 running_terms() {
     local pod
     for pod in $(live_pods invoices); do
@@ -150,7 +151,7 @@ running_terms() {
     done
 }
 
-# has_one_term_above TERM
+# has_one_term_above TERM: checks that exactly one leader is running, in a term after TERM.
 has_one_term_above() {
     local terms
     terms=$(running_terms)

@@ -1,11 +1,12 @@
-/* A model of the election in crates/chisme-proto/src/leases, for the model checker spin. `run` checks it.
+/* A Spin model of the leader election in crates/chisme-proto/src/leases. Check it with `run`.
 
-   A slot holds one candidacy at a time, so at most SLOTS run at once. A restart brings a candidacy with a new name and
-   no memory, whose vote counts as one more. There is no member list: anybody may ask anybody. Two slots campaign.
-   A message is a step that may happen at any later time, or not at all. Time passes in ticks.
+   A slot holds one candidacy at a time, so at most SLOTS candidacies run at once. A restart creates
+   a candidacy with a new name and no memory, whose vote counts separately. There is no member list:
+   a candidate may ask any voter. Two slots campaign. Messages can be delayed arbitrarily or lost.
+   Time advances in ticks.
 
-   By default, the model checks that two leaders never work at once. With -DTERMS, it also checks that the term grows.
-   Each MUTANT_ macro removes one rule, and must make the check fail. */
+   By default, the model checks that two leaders never work at once. With -DTERMS, it also checks
+   that terms increase. Each MUTANT_ macro removes one rule, and must make the check fail. */
 
 #ifndef BOUND
 #define BOUND 3
@@ -13,11 +14,11 @@
 #ifndef LEASE
 #define LEASE 3
 #endif
-/* The ticks that a voter's clock may gain in one lease. */
+/* How many ticks a voter's clock may gain during one lease. */
 #ifndef DRIFT
 #define DRIFT 1
 #endif
-/* The ticks by which the times of day may differ. */
+/* The maximum wall-clock skew, in ticks. */
 #ifndef SKEW
 #define SKEW 0
 #endif
@@ -34,14 +35,14 @@
 #define MAJORITY (BOUND / 2 + 1)
 #endif
 
-/* How long a vote counts, including the time to stop the work. */
+/* How long a vote is valid, including the time that the leader needs to stop working. */
 #ifdef MUTANT_NO_DRIFT_MARGIN
 #define VOTE_LIFETIME LEASE
 #else
 #define VOTE_LIFETIME (LEASE - DRIFT)
 #endif
 
-/* How long a new candidacy waits before it votes, at the least. */
+/* The minimum time that a new candidacy waits before voting. */
 #if defined(MUTANT_NO_WAIT)
 #define FIRST_WAIT 0
 #elif defined(MUTANT_SHORT_WAIT)
@@ -54,19 +55,19 @@
 #define CAMPAIGN_TIME VOTE_LIFETIME
 #endif
 
-/* Terms grow with the time of day, so a model with terms has to stop its clock. */
+/* Terms derive from the wall clock, so bound the clock to keep the state space finite. */
 #define LAST_TICK 4
 #define CANDIDATES 2
 #define NOBODY CANDIDATES
 
-/* For each voter. A new voter has made a promise to NOBODY. All times are the ticks that remain. */
+/* Per-voter state. A new voter starts with a promise to NOBODY. Timers hold the remaining ticks. */
 byte holder[SLOTS] = NOBODY;
 byte promise_left[SLOTS];
 bool is_release_under_way[SLOTS];
 
-/* For each candidate. */
+/* Per-candidate state. */
 byte request_left[CANDIDATES];
-byte granted_by[CANDIDATES]; /* one bit for each slot whose present voter has granted the request */
+byte granted_by[CANDIDATES]; /* bitmap of slots whose current voter granted the request */
 byte votes[CANDIDATES];
 byte work_left[CANDIDATES];
 
@@ -167,7 +168,7 @@ inline grant(c) {
     if :: promise_left[V] = LEASE :: promise_left[V] = LEASE - DRIFT fi;
     holder[V] = c;
 #ifndef MUTANT_RELEASE_WITHOUT_TERM
-    /* A release that is still under way names an earlier term. */
+    /* Ignore any release still in flight, because it names an earlier term. */
     is_release_under_way[V] = false;
 #endif
 #ifdef TERMS
@@ -194,7 +195,7 @@ end: do
     :: atomic { IS_ASKED_BY(1) && IS_FREE_FOR(1) && ACCEPTS_TERM_OF(1) -> grant(1) }
     :: d_step { is_release_under_way[V] -> end_promise(V) }
 #ifdef MUTANT_TRUSTS_FAILURE_DETECTOR
-    /* A firewall that rejects packets looks like a process that has exited. */
+    /* The detector can be wrong at any time: a firewall reject looks like a process exit. */
     :: d_step { holder[V] != NOBODY -> end_promise(V) }
 #endif
     :: atomic { restart() }

@@ -23,7 +23,7 @@ fn node_keeps_name_at_new_address() {
 }
 
 #[test]
-fn running_node_follows_address_of_its_host() {
+fn running_node_follows_a_host_address_change() {
     let Some(net) = Net::build(4) else { return };
     let dns = Dns::start(&net);
     Cluster::publish(&net, &dns, &[1, 2, 3]);
@@ -44,7 +44,7 @@ fn running_node_follows_address_of_its_host() {
     });
 }
 
-/// A connection from or to the old address would stay silent when a process exits.
+/// A lifeline that still used the old address would no longer detect a process exit.
 #[test]
 fn lifelines_follow_an_address_change_in_both_directions() {
     let Some(net) = Net::build(4) else { return };

@@ -1,10 +1,10 @@
-//! Firewalls and routers that drop, refuse or answer in place of a host.
+//! Firewalls and routers that drop packets, reject them, or respond on a host's behalf.
 
 use super::fixtures::{expect_no_down, members};
 use crate::harness::{Cluster, Net, Run, Spec, until};
 
 #[test]
-fn closed_address_family_causes_no_down() {
+fn blocked_address_family_causes_no_false_down() {
     let Some(net) = Net::build(3) else { return };
     net.host(3).nft(
         "add table ip f; add chain ip f in { type filter hook input priority 0; }; \
@@ -17,10 +17,10 @@ fn closed_address_family_causes_no_down() {
     expect_no_down(&cluster);
 }
 
-/// The router lets only datagrams to agents pass. It rejects others, also those to a dead host. On each host, a service mesh
-/// takes all connections.
+/// Neither of these may pass for a sign of life from a dead host: a router that rejects all UDP
+/// except gossip, or a service mesh that accepts every TCP connection.
 #[test]
-fn host_is_down_although_others_answer_for_it() {
+fn dead_host_is_detected_despite_middlebox_responses() {
     let Some(net) = Net::build(5) else { return };
     let router = net.host(5);
     let mut forward = router.command("sysctl");
@@ -33,7 +33,7 @@ fn host_is_down_although_others_answer_for_it() {
     for number in 1..=3 {
         let host = net.host(number);
         host.ip_command("route add 10.77.0.4 via 10.77.0.5");
-        // The agent itself stands for the proxy of the mesh.
+        // Redirect outgoing TCP to the local agent, which stands in for the mesh proxy.
         host.nft(
             "add table ip mesh; add chain ip mesh out { type nat hook output priority -100; }; \
              add rule ip mesh out meta l4proto tcp redirect to :4747",
@@ -51,18 +51,18 @@ fn host_is_down_although_others_answer_for_it() {
     cluster.expect_dead_host(&name, &marks);
 }
 
-/// The connections between the nodes stay open, so the process lives.
+/// The lifelines stay open, which shows that the process is alive despite the ICMP errors.
 #[test]
-fn firewall_that_refuses_for_a_moment_causes_no_down() {
+fn brief_firewall_reject_causes_no_false_down() {
     let Some(net) = Net::build(5) else { return };
     let cluster = members(&net, &[1, 2, 3, 4, 5]);
-    // The kernel ends the refusal, so a slow test cannot prolong it.
+    // Use a set with a kernel timeout, so that a slow test cannot prolong the outage.
     net.host(3).nft(
         "add table inet f; add chain inet f in { type filter hook input priority 0; }; \
          add set inet f ports { type inet_service; flags timeout; }; \
          add rule inet f in udp dport @ports reject with icmpx type port-unreachable",
     );
-    // A member may be pinged only every 2 s, so one refusal can pass unnoticed.
+    // Repeat the 1.5 s outage until it hits a ping, because pings can be 2 s apart.
     until("a ping was refused", || {
         net.host(3).nft("add element inet f ports { 4747 timeout 1500ms }");
         expect_no_down(&cluster);

@@ -1,13 +1,14 @@
-//! Starts the clusters of this folder, and checks that they stay complete.
+//! Starts clusters for the network tests, and checks that no member goes down.
 
 use std::time::Duration;
 
 use crate::harness::{Agent, Cluster, Net, Spec, secs, whenever_until};
 
-/// Longer than a node without answers would be held up.
+/// Longer than it takes to declare an unresponsive node down.
 pub(crate) const LONG: Duration = secs(12);
 
-/// Starts an agent on each of these hosts, and waits until all are members. The first one is the seed of the others.
+/// Starts an agent on each of these hosts, with host 1 as the seed, and waits until all have
+/// joined.
 #[track_caller]
 pub(crate) fn members(net: &Net, numbers: &[u8]) -> Cluster {
     let mut cluster = Cluster::of(numbers.iter().map(|number| agent(net, *number)).collect());
@@ -15,13 +16,14 @@ pub(crate) fn members(net: &Net, numbers: &[u8]) -> Cluster {
     cluster
 }
 
-/// Host 1 is the seed.
+/// Starts an agent on host `number`, with host 1 as its seed.
 pub(crate) fn agent(net: &Net, number: u8) -> Agent {
     let seed = net.host(1).ip().to_string();
     Spec::named(&format!("n{number}")).on(net.host(number)).seeds(&[&seed]).start()
 }
 
-/// Checks that nobody is reported down for [`LONG`], and that all see each other then.
+/// Asserts that no member is reported down for [`LONG`], and that all views are complete
+/// afterwards.
 #[track_caller]
 pub(crate) fn expect_no_down(cluster: &Cluster) {
     let names = cluster.names();

@@ -1,6 +1,6 @@
-//! Networks as people have them: several interfaces, VPNs, NAT, firewalls and virtual addresses.
+//! Real-world network setups: multiple interfaces, VPNs, NAT, firewalls and virtual IPs.
 //!
-//! No agent has a flag for its network, unless the name of the test says so.
+//! Most agents run without `--bind` or `--advertise`, to test automatic address selection.
 
 mod address_change;
 mod firewalls;

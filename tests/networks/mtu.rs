@@ -3,9 +3,9 @@
 use super::fixtures::members;
 use crate::harness::{Net, until};
 
-/// Routers divide long datagrams, or drop them without a word if these may not be divided.
+/// The router fragments large datagrams, or silently drops them if Don't Fragment is set.
 #[test]
-fn records_pass_a_link_with_short_packets() {
+fn records_cross_a_link_with_a_small_mtu() {
     let Some(mut net) = Net::build(2) else { return };
     net.add_behind(2, 9);
     let router = net.host(2);

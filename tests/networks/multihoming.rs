@@ -1,4 +1,4 @@
-//! Hosts with several interfaces, address families or a VPN: which address a member uses.
+//! Address selection on hosts with multiple interfaces or a VPN.
 
 use super::fixtures::{agent, expect_no_down, members};
 use crate::harness::{Cluster, Net, Spec, until};
@@ -9,7 +9,7 @@ fn default_route_to_another_network_does_not_matter() {
     for number in 1..=3 {
         let host = net.host(number);
         host.ip_command("route del default");
-        // As with Vagrant, this address is the same on all hosts.
+        // Give every host the same NAT address, as Vagrant does.
         host.add_dead_interface("nat0", "10.0.2.15/24");
         host.ip_command("route add default via 10.0.2.2");
     }
@@ -27,7 +27,7 @@ fn vpn_that_takes_the_default_route_changes_nothing() {
     expect_no_down(&cluster);
 }
 
-/// The scenario `subnet-path-breaks` checks that this happens before a suspicion.
+/// The `subnet-path-breaks` scenario also checks that the failover causes no suspicion.
 #[test]
 fn broken_path_is_replaced() {
     let Some(net) = Net::build(4) else { return };
@@ -70,7 +70,7 @@ fn interface_or_network_selects_the_address() {
         let members = cluster[2].run(&["members"]).expect_success();
         members.contains("10.78.0.1:4747") && members.contains("10.78.0.2:4747")
     });
-    // Its network gives the host another address.
+    // Renumber the interface. The advertised address must follow.
     net.host(1).ip_command("addr del 10.78.0.1/16 dev eth1");
     net.host(1).ip_command("addr add 10.78.0.71/16 dev eth1");
     until("the new address is known", || {
@@ -80,9 +80,9 @@ fn interface_or_network_selects_the_address() {
     wrong.expect_refused(&["--bind: \"eth7\"", "eth1 (10.78.0.71)"]);
 }
 
-/// As in a network of Docker with `internal: true`.
+/// Mimics a Docker network with `internal: true`.
 #[test]
-fn services_of_hosts_without_default_route_have_their_addresses() {
+fn services_have_addresses_without_a_default_route() {
     let Some(net) = Net::build(2) else { return };
     for number in [1, 2] {
         net.host(number).ip_command("route del default");

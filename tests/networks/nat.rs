@@ -10,7 +10,7 @@ fn member_behind_nat_stays_up() {
     expect_no_down(&members(&net, &[1, 2, 3, 9]));
 }
 
-/// The others hold it down meanwhile, and none of the addresses that it names leads to it.
+/// The member is declared down while paused, and none of its advertised addresses is reachable.
 #[test]
 fn paused_member_behind_nat_returns() {
     let Some(mut net) = Net::build(3) else { return };
@@ -22,7 +22,7 @@ fn paused_member_behind_nat_returns() {
     cluster.expect_views(&cluster.names());
 }
 
-/// Publishes the port of a container on its host, which is a router to it.
+/// Forwards the gossip port from `router` to the container at `inner`, like `docker run --publish`.
 fn publish(router: &Host, inner: &str, protocols: &[&str]) {
     router.nft("add chain ip nat in { type nat hook prerouting priority -100; }");
     router.nft("flush chain ip nat in");
@@ -38,7 +38,7 @@ fn set_inner_address(container: &Host, inner: &str) {
     container.ip_command("route add default via 172.17.0.1");
 }
 
-/// Each host gives its container the same address, and nobody was told to advertise the published port.
+/// All containers have the same private address, and none uses `--advertise`.
 #[test]
 fn containers_on_three_hosts_do_not_depend_on_the_seed() {
     let Some(mut net) = Net::build(3) else { return };
@@ -63,7 +63,7 @@ fn containers_on_three_hosts_do_not_depend_on_the_seed() {
 }
 
 #[test]
-fn seed_that_is_published_for_tcp_only_is_explained() {
+fn seed_published_for_tcp_only_is_diagnosed() {
     let Some(mut net) = Net::build(2) else { return };
     net.add_behind(1, 9);
     publish(net.host(1), "172.17.0.9", &["tcp"]);
@@ -72,7 +72,7 @@ fn seed_that_is_published_for_tcp_only_is_explained() {
     other.expect_log(&["no seed answers", "open for TCP only"]);
 }
 
-/// The router still sends the old flows to the old address of the container.
+/// After the restart, the NAT still maps existing flows to the container's old address.
 #[test]
 fn restarted_container_with_published_port_returns() {
     let Some(mut net) = Net::build(2) else { return };
@@ -96,9 +96,10 @@ fn restarted_container_with_published_port_returns() {
     whenever_until("both stay up", LONG, || cluster.is_unchanged_since(&marks));
 }
 
-/// As with keepalived. The router of the newcomer drops answers from another address than the one that was asked.
+/// The seed has a secondary address, as with keepalived. It must reply from that address, or the
+/// joining node's NAT drops the reply.
 #[test]
-fn node_behind_nat_joins_at_second_address_of_seed() {
+fn node_behind_nat_joins_through_a_secondary_seed_address() {
     let Some(mut net) = Net::build(2) else { return };
     net.add_behind(2, 9);
     net.host(1).add_address([10, 77, 0, 201].into());

@@ -1,4 +1,4 @@
-//! A service is offered at an address at which its callers reach it. The tests call the service.
+//! Discovery returns service addresses that the caller can reach. The tests make real requests.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -15,7 +15,7 @@ const DROP_IPV6: &str =
 
 const BILLING: &str = "billing.service.chisme.internal";
 
-/// Starts a web server that answers with the number of its host, and registers it.
+/// Starts a web server that responds with its host number, and registers it as `billing`.
 fn serve(host: &Host, agent: &Agent) -> Program {
     let server = web_server(host);
     agent.run(&["services", "register", "billing", "--port", "9002"]).expect_success();
@@ -44,7 +44,7 @@ fn instances(caller: &Agent) -> Vec<Value> {
     serde_json::from_str(&printed).unwrap_or_default()
 }
 
-/// Waits until the caller's agent offers the instance of `owner` without doubt, and returns its addresses.
+/// Waits until `caller` lists the instance on `owner` as reachable, and returns its addresses.
 #[track_caller]
 fn offered(caller: &Agent, owner: &Agent) -> Vec<String> {
     until_some("the instance is offered", || {
@@ -85,7 +85,8 @@ fn consul_address(row: &Value) -> String {
     own.or(row["Node"]["Address"].as_str()).expect("an address").to_owned()
 }
 
-/// Waits until DNS, `/v1/instances` and `?passing` each lead exactly to these hosts, over IPv4.
+/// Waits until DNS, `/v1/instances` and Consul's `?passing` all return IPv4 addresses that reach
+/// exactly the `expected` hosts.
 #[track_caller]
 fn expect_calls(host: &Host, caller: &Agent, expected: &[u8]) {
     let expected: BTreeSet<Option<u8>> = expected.iter().copied().map(Some).collect();
@@ -112,7 +113,7 @@ fn newcomer_gets_only_addresses_that_work() {
     let Some(net) = Net::build(5) else { return };
     let mut members = Vec::new();
     for number in 1..=4 {
-        // Each host names the address of its own site first.
+        // Each host advertises a site-local address that the other hosts cannot reach.
         let host = net.host(number);
         host.add_dead_interface("site", &format!("192.168.{number}.1/24"));
         host.ip_command("route replace default dev site");
@@ -130,7 +131,7 @@ fn newcomer_gets_only_addresses_that_work() {
 }
 
 #[test]
-fn containers_with_one_address_call_each_other() {
+fn containers_with_the_same_private_address_reach_each_other() {
     let Some(mut net) = Net::build(2) else { return };
     let mut members = Vec::new();
     for number in 1..=2 {
@@ -277,7 +278,7 @@ fn masquerading_router_is_not_offered() {
 }
 
 #[test]
-fn service_returns_to_its_own_address_after_a_route_was_gone() {
+fn service_address_recovers_after_a_route_outage() {
     let Some(mut net) = Net::build(2) else { return };
     net.add_behind(2, 9);
     let add_route = "route add 172.17.0.0/16 via 10.77.0.2";
@@ -332,7 +333,7 @@ fn loopback_address_is_offered_only_on_its_own_host() {
 }
 
 #[test]
-fn host_name_comes_with_its_addresses() {
+fn dns_resolves_instances_registered_by_host_name() {
     let Some(net) = Net::build(2) else { return };
     let mut dns = Dns::start(&net);
     dns.publish(&[("db.chisme.test", &[net.host(2).ip()])]);
@@ -345,7 +346,7 @@ fn host_name_comes_with_its_addresses() {
         });
     }
 
-    // A name with a CNAME record cannot have other records.
+    // A CNAME cannot coexist with other records, so a second instance forces plain A records.
     agent.run(&[&register[..], &["--id", "second"]].concat()).expect_success();
     until("the answer has the addresses of both instances", || {
         let found = BTreeSet::from_iter(dig(net.host(1), &[BILLING]));

@@ -1,10 +1,10 @@
-//! A virtual address in front of several members, as the seed.
+//! Joining through a virtual IP that balances across several members.
 
 use crate::harness::{Cluster, Net, Spec};
 
-/// Each new flow to the address leads to any of the three, the caller included.
+/// Each new flow to the virtual IP reaches a random member, possibly the sender itself.
 #[test]
-fn virtual_address_as_seed_leaves_nobody_alone() {
+fn all_nodes_join_through_a_virtual_ip() {
     let Some(net) = Net::build(3) else { return };
     for number in 1..=3 {
         net.host(number).nft(

@@ -1,4 +1,4 @@
-//! Agents in containers, on the engine of this machine, as `packaging/compose.yaml` starts them.
+//! Runs agents in local Docker containers, using `packaging/compose.yaml`.
 
 use std::path::Path;
 use std::process::Command;
@@ -13,7 +13,7 @@ use crate::harness::run::clean;
 use crate::harness::wait::until_some;
 use crate::harness::{Program, Run, chisme, needs, turn, until};
 
-/// The image that this test builds, and the one with the shared libraries of the test binary.
+/// The image under test. Its base image, [`LIBRARIES`], holds the test binary's shared libraries.
 const IMAGE: &str = "chisme-test";
 const LIBRARIES: &str = "chisme-test-libraries";
 
@@ -25,7 +25,8 @@ fn docker(arguments: &[&str]) -> String {
     run(Command::new("docker").args(arguments)).trim().to_owned()
 }
 
-/// Builds the image with the binary of this test run, which needs shared libraries. A release has a static one.
+/// Builds the image from the binary under test. Unlike a release binary, it is dynamically linked,
+/// so it needs a base image with its libraries.
 fn build_image() {
     let build = || {
         let mut build = build_script();
@@ -42,7 +43,7 @@ fn build_image() {
     run(build().env("BASE", LIBRARIES));
 }
 
-/// The containers of one project. Dropping it removes them, their network and the images.
+/// A Compose project. Dropping it removes its containers, network and images.
 struct Project {
     name: String,
     file: String,
@@ -55,7 +56,7 @@ impl Project {
         run(command.env("CHISME_IMAGE", IMAGE).env("CHISME_HTTP_WRITE", "true").args(arguments))
     }
 
-    /// Starts or stops containers until `count` of them run.
+    /// Scales the project to `count` containers.
     fn scale(&self, count: usize) {
         self.compose(&["up", "--detach", "--scale", &format!("node={count}")]);
     }
@@ -84,7 +85,7 @@ impl Node {
         format!("node@{}", self.id)
     }
 
-    /// Starts the example in Python in the network of the container.
+    /// Starts the `sidecar.py` example in the container's network namespace.
     fn start_service(&self) -> Program {
         let pid = docker(&["inspect", "--format", "{{.State.Pid}}", &self.id]);
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/sidecar.py");
@@ -99,18 +100,19 @@ impl Node {
         Program::start(&mut python)
     }
 
-    /// Returns how many instances of the example the agent knows. None while it is still syncing.
+    /// Returns how many `hello` instances the agent knows, or `None` while it is still syncing.
     fn services(&self) -> Option<usize> {
         self.ask("instances hello").as_array().map(Vec::len)
     }
 
     /// Returns how many members the agent considers alive.
     fn alive(&self) -> u64 {
-        // If there is no answer, the container runs, and its agent is about to start.
+        // Default to 0, because the agent may still be starting.
         self.ask("status")["health"]["alive"].as_u64().unwrap_or_default()
     }
 
-    /// Returns what a command prints in the container. Commands that find nothing fail, and print an empty list.
+    /// Runs a client command in the container, and returns its JSON output or null. Ignores the
+    /// exit status, which is nonzero for an empty result.
     fn ask(&self, command: &str) -> Value {
         let mut docker = Command::new("docker");
         let docker = docker.args(["exec", &self.id, "/chisme"]).args(command.split(' '));
@@ -118,7 +120,7 @@ impl Node {
         serde_json::from_str(&run.stdout).unwrap_or_default()
     }
 
-    /// Waits for an event about `peer` at or after `since`, and returns the time from `since` to it.
+    /// Waits for `event` about `peer`, and returns how long after `since` it occurred.
     fn expect(&self, event: &str, peer: &str, since: SystemTime) -> Duration {
         let start = u64::try_from(since.duration_since(UNIX_EPOCH).expect("after 1970").as_nanos())
             .expect("before 2554");
@@ -209,14 +211,14 @@ fn containers_form_cluster_and_survive_faults() {
     ));
 }
 
-/// Each health check leaves a process behind, which the kernel gives to process 1.
+/// Each health check leaves an orphan, which the kernel reparents to the agent as PID 1.
 #[test]
-fn process_1_collects_orphans() {
+fn agent_reaps_orphans_as_pid_1() {
     if !needs::namespaces() {
         return;
     }
     let folder = tempfile::tempdir().expect("made");
-    // The kernel shows the first 15 characters of a name.
+    // Keep the name short, because the kernel truncates process names to 15 characters.
     let name = format!("orphan{}", std::process::id() % 10_000_000);
     let script = folder.path().join(&name);
     std::fs::copy("/bin/sleep", &script).expect("it can be copied");
@@ -236,7 +238,7 @@ fn process_1_collects_orphans() {
     until("twelve checks have run", || {
         std::fs::read_to_string(&checks).is_ok_and(|lines| lines.lines().count() >= 12)
     });
-    // If nobody collected them, their number would only grow.
+    // Allow for two recent zombies. Without reaping, there would be about a dozen by now.
     until("the orphans are collected", || {
         let processes = std::fs::read_dir("/proc").expect("there").filter_map(Result::ok);
         let zombies = processes.filter(|entry| {
@@ -245,6 +247,6 @@ fn process_1_collects_orphans() {
         });
         zombies.count() <= 2
     });
-    // The end of the agent would have removed them, too.
+    // Check that the agent is still running, because its exit would also have cleared the zombies.
     chisme(&folder.path().join("run"), &["status"]).expect_success();
 }

@@ -1,4 +1,4 @@
-//! An agent runs with the settings of each Kubernetes manifest.
+//! Runs an agent with the settings from each Kubernetes manifest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ fn yaml(file: &str) -> Vec<Value> {
     documents.map(|one| Value::deserialize(one).unwrap_or_else(|e| panic!("{file}: {e}"))).collect()
 }
 
-/// Returns the variables of the agent in a container of a manifest, as the engine would set them.
+/// Returns a container's environment variables, with sample values for the pod's fields.
 fn variables(container: &Value) -> BTreeMap<String, String> {
     let entries = container["env"].as_array().expect("variables").iter();
     let named = entries.map(|entry| {
@@ -33,7 +33,7 @@ fn variables(container: &Value) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn agent_runs_as_kubernetes_manifests_say() {
+fn agent_runs_with_each_kubernetes_manifest() {
     std::thread::scope(|scope| {
         for file in ["agents.yaml", "statefulset.yaml", "sidecar.yaml", "leader.yaml"] {
             scope.spawn(|| expect_agent_to_run(file));
@@ -50,13 +50,13 @@ fn agent_runs_as_kubernetes_manifests_say() {
     let allowed: BTreeSet<_> = rules.flat_map(|rule| ports(&rule["ports"], "port")).collect();
     let agent = &agents["template"]["spec"]["containers"][0];
     let mut wanted = ports(&agent["ports"], "containerPort");
-    // No container opens it: there, agents ask the kernel.
+    // The policy must also allow host probes, which go to a port that no container opens.
     wanted.insert("\"UDP\" 4746".to_owned());
     assert_eq!(allowed, wanted);
 }
 
 #[test]
-fn traefik_stands_behind_the_headless_service_of_its_cluster() {
+fn headless_service_selects_traefik_pods() {
     let service = &yaml("kubernetes/sidecar.yaml")[0]["spec"];
     let pod = &yaml("kubernetes/traefik.yaml")[1]["spec"]["template"];
     assert!(selects(&service["selector"], pod));
@@ -72,7 +72,7 @@ fn find(list: &Value, is_wanted: impl Fn(&Value) -> bool) -> &Value {
     entries.find(|one| is_wanted(one)).unwrap_or_else(|| panic!("not in {list:#}"))
 }
 
-/// Checks that the parts of a manifest fit together, and runs an agent with its arguments and variables.
+/// Checks that a manifest is consistent, and runs an agent with its arguments and environment.
 fn expect_agent_to_run(file: &str) {
     let documents = yaml(&format!("kubernetes/{file}"));
     let kind = |kind: &str| documents.iter().find(|one| one["kind"] == kind);
@@ -92,7 +92,8 @@ fn expect_agent_to_run(file: &str) {
         assert!(ports.iter().any(|one| same(&one)), "{file}: {port}");
     }
 
-    // Only the addresses are those of this test.
+    // Run the agent with the manifest's settings, replacing only addresses, seeds, paths and the
+    // cookie.
     let loopback = Loopback::new();
     let dir = tempfile::tempdir().expect("made");
     let mut variables = variables(agent);

@@ -2,7 +2,7 @@
 
 mod kubernetes;
 
-/// The images and packages are built for Linux.
+/// These tests only run on Linux, the platform that the images and packages target.
 #[cfg(target_os = "linux")]
 #[path = "."]
 mod linux {

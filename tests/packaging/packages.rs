@@ -10,7 +10,7 @@ use crate::harness::{Loopback, Program, Run, chisme, needs, turn};
 #[test]
 fn systemd_accepts_unit() {
     let Some(analyze) = needs::tool("systemd-analyze") else { return };
-    // The unit must not depend on what is installed here.
+    // Rewrite the unit, so that it verifies without an installed binary or man page.
     let dir = tempfile::tempdir().expect("made");
     let unit = dir.path().join("chisme.service");
     let text = read("systemd/chisme.service").replace("/usr/bin/chisme", CHISME);
@@ -38,7 +38,7 @@ fn debian_package_runs_with_its_own_settings() {
     let path = |file: &str| dir.path().join(file).to_str().expect("text").to_owned();
     let mut build = build_script();
     build.args(["deb", &path("chisme.deb")]);
-    // The test binary is large, so compressing it would take a minute.
+    // Skip compression, which would take a minute for the large test binary.
     Run::of(build.env("DPKG_DEB_COMPRESSOR_TYPE", "none")).expect_success();
     Run::of(Command::new("dpkg-deb").args(["--extract", &path("chisme.deb"), &path("root")]))
         .expect_success();

@@ -1,15 +1,15 @@
-//! Nodes outside of the allowed networks are ignored.
+//! Nodes outside the allowed networks are ignored.
 
 use crate::harness::{Loopback, Spec, secs, until, whenever_until};
 
-/// The stranger knows the cookie, and a member that is not so strict.
+/// n1 must ignore n3, even though n3 has the cookie and joins through the unrestricted n2.
 #[test]
 fn nodes_outside_of_allowed_networks_are_ignored() {
     let loopback = Loopback::with_own_addresses();
     let only = |host| format!("{}/32", loopback.ip(host));
     let strict = Spec::named("n1").no_seeds().bind(&loopback.at(1));
     let one = strict.args(&["--allow", &only(2)]).start_ready();
-    // The address of the other family is not allowed, and does not matter.
+    // n2 also has an IPv6 address outside the allowed networks, which must not keep it out.
     let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2));
     let two = two.args(&["--bind", "[::1]:0"]).start_ready();
     one.expect_view(&[&two.name]);

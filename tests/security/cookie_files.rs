@@ -1,4 +1,4 @@
-//! Cookie files that have the wrong content for a moment, and the replacement of a leaked cookie.
+//! Cookie files with temporarily wrong content, and replacing a leaked cookie.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use super::fixtures::RotatingAgents;
 use crate::harness::{Agent, Spec, until, write_private as write};
 
-/// Returns whether the first agent answers a stranger with this cookie.
+/// Returns whether the first agent responds to a new node that uses `cookie`.
 fn authenticates(cluster: &RotatingAgents, cookie: &str) -> bool {
     let stranger = Spec::named("stranger").cookie(cookie).bind(&cluster.loopback.at(9));
     let mut stranger = stranger.no_seeds().start_ready();
@@ -34,7 +34,7 @@ fn placeholder_never_replaces_a_generated_cookie() {
     for placeholder in ["null", "<no value>", &"0d".repeat(16)] {
         write(&cluster.file(1), placeholder);
         until("it reports the problem", || has_problem(first, "not 64 hexadecimal digits"));
-        // A template's command reloads the agent after each change.
+        // Also send SIGHUP, as a templating tool would after rewriting the file.
         let failed = first.log().matches("reload failed").count();
         first.signal(Signal::HUP);
         until("the reload fails", || first.log().matches("reload failed").count() > failed);
@@ -64,12 +64,12 @@ fn cookie_that_never_became_primary_is_withdrawn_with_its_file() {
 }
 
 #[test]
-fn placeholder_that_an_agent_has_started_with_is_withdrawn_or_reported() {
+fn initial_placeholder_cookie_is_withdrawn_or_reported() {
     let mut cluster = RotatingAgents::start();
     cluster.agents[0].leave();
     for is_used in [false, true] {
         write(&cluster.file(1), "null");
-        // The agent's own datagrams do not count as a use.
+        // Make the agent dial itself, which must not count as a use of the placeholder cookie.
         let mut restarted = cluster.spec(1).start_ready();
         restarted.run(&["connect", &cluster.loopback.at(1)]);
         if is_used {
@@ -120,9 +120,10 @@ fn leaked_cookie_is_replaced_as_the_guide_says() {
     assert!(cluster.agents.iter().all(|agent| roles(agent) == ["primary"]));
 }
 
-/// The third agent plays the thief, and strikes before the others have switched.
+/// The third agent plays an attacker, who rotates the key before the operator's new cookie is in
+/// use.
 #[test]
-fn revocation_fails_if_a_thief_has_chosen_the_cookie() {
+fn revocation_fails_if_an_attacker_rotated_the_key_first() {
     let cluster = RotatingAgents::start();
     let [first, second, thief] = cluster.agents.as_slice() else { panic!("three agents") };
     let (new, stolen) = (cluster.dir.path().join("new"), cluster.dir.path().join("stolen"));
@@ -144,7 +145,7 @@ fn revocation_fails_if_a_thief_has_chosen_the_cookie() {
     first.signal(Signal::HUP);
     first.expect_log(&["SIGHUP"]);
     thief.run(&["keys", "rotate"]).expect_success();
-    // So a restart locks the thief out.
+    // The files must still hold the operator's cookie, so that a restart locks the attacker out.
     for host in [1, 2] {
         assert_eq!(fs::read_to_string(cluster.file(host)).expect("it is there"), operators);
     }

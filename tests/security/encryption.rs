@@ -1,4 +1,4 @@
-//! Encrypted datagrams, and the change to required encryption in a running cluster.
+//! Datagram encryption, and enabling it in a running cluster.
 
 use rustix::process::Signal;
 use tempfile::TempDir;
@@ -6,7 +6,7 @@ use tempfile::TempDir;
 use super::fixtures::Recorded;
 use crate::harness::{Loopback, Spec, until, write_private};
 
-/// The agents change one after the other, while both are members.
+/// Toggles encryption on one agent at a time, which must not disrupt membership.
 #[test]
 fn encrypted_datagrams_hide_names() {
     let dir = tempfile::TempDir::new().expect("a directory");
@@ -27,7 +27,7 @@ fn encrypted_datagrams_hide_names() {
             agent.expect_log(&[verb]);
             mark = tape.relay.seen().len();
         }
-        // Datagrams from before the change may still be on their way.
+        // Skip datagrams that were already in flight when the setting changed.
         let since_change = || {
             let seen = tape.relay.seen().into_iter().skip(mark);
             seen.skip_while(|datagram| has_name(datagram) == encrypt).collect::<Vec<_>>()
@@ -40,7 +40,7 @@ fn encrypted_datagrams_hide_names() {
     }
 }
 
-/// Follows the steps of the guide.
+/// Follows the migration steps in the book.
 #[test]
 fn running_cluster_moves_to_required_encryption_without_downtime() {
     let (loopback, dir) = (Loopback::new(), TempDir::new().expect("a directory"));
@@ -92,7 +92,7 @@ fn expect_plain_datagrams_to_be_rejected(loopback: &Loopback) {
     Spec::named("n3").args(&["--encrypt", "always"]).run().expect_refused(&["required"]);
 }
 
-/// Only with several loopback addresses can a test tell whose address it sees.
+/// This test needs a separate loopback address for each agent.
 #[cfg(target_os = "linux")]
 mod linux {
     use super::expect_plain_datagrams_to_be_rejected;

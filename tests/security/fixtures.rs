@@ -1,4 +1,4 @@
-//! Clusters whose datagrams an attacker records or forges, and clusters that change their cookie.
+//! Test clusters for replay attacks and key rotation.
 
 use std::path::PathBuf;
 
@@ -34,13 +34,13 @@ impl Recorded {
         Self { loopback, relay, one, two, datagrams }
     }
 
-    /// Sends `datagrams` from the address of the relay, and waits until each is rejected.
+    /// Sends `datagrams` from the relay's address, and waits until the agent has rejected them all.
     #[track_caller]
     pub(crate) fn expect_rejected(&self, what: &str, to: &Agent, at: &str, datagrams: &[Vec<u8>]) {
         let before = rejected(to);
         for (sent, datagram) in (1..).zip(datagrams) {
             self.relay.send(datagram, at);
-            // Send only as many at a time as the socket buffer holds.
+            // Wait after every 64 datagrams, so that the agent's socket buffer does not overflow.
             if sent % 64 == 0 || usize::try_from(sent) == Ok(datagrams.len()) {
                 until(what, || rejected(to) >= before + sent);
             }
@@ -55,7 +55,7 @@ fn rejected(agent: &Agent) -> u64 {
     rejections.filter_map(|(_, count)| count.as_u64()).sum()
 }
 
-/// Three agents on loopback, each with a cookie file of its own.
+/// Three agents on loopback, each with its own cookie file.
 pub(crate) struct RotatingAgents {
     pub(crate) loopback: Loopback,
     pub(crate) dir: TempDir,

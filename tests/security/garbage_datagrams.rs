@@ -1,4 +1,4 @@
-//! Datagrams that are not authentic: they change nothing, are counted by reason, and get no answer.
+//! Unauthenticated datagrams have no effect and get no response, but are counted by reason.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::process::Command;
@@ -28,7 +28,7 @@ impl AttackedPair {
         one.expect_view(&[&two.name]);
         two.expect_view(&[&one.name]);
         let stranger = UdpSocket::bind(loopback.at(9)).expect("loopback");
-        // On macOS, the default buffer limits a datagram to 9,216 bytes.
+        // Enlarge the send buffer, because the macOS default limits datagrams to 9,216 bytes.
         SockRef::from(&stranger).set_send_buffer_size(2 * LARGEST).expect("a size");
         stranger.set_read_timeout(Some(Duration::from_millis(300))).expect("a timeout");
         Self { loopback, one, two, stranger }
@@ -98,7 +98,7 @@ fn flood_leaves_views_and_memory_unchanged() {
     let target: SocketAddr = siege.loopback.at(1).parse().expect("an address");
     let sent = 500_000;
     for payload in payloads.iter().cycle().take(sent) {
-        // Sending may fail because the socket buffer is full.
+        // Ignore send errors, because the flood may fill the socket buffer.
         let _ = siege.stranger.send_to(payload, target);
     }
     let after = resident_kib(&siege.one);
@@ -106,7 +106,7 @@ fn flood_leaves_views_and_memory_unchanged() {
     let counted: u64 = ANY.iter().map(|reason| siege.one.counter(reason)).sum();
     assert!(counted > 1000, "{counted} of {sent} were counted");
     assert!(after < before + 4096, "{before} KiB before, {after} KiB after {sent} datagrams");
-    // The flood may fill the socket buffer, so that answers are lost and a short suspicion occurs.
+    // Tolerate brief suspicions, because the flood may crowd acks out of the socket buffer.
     let up = |agent: &Agent| {
         agent.view().len() == 1 && agent.changes().iter().all(|c| c.event != "down")
     };
@@ -122,7 +122,7 @@ fn resident_kib(agent: &Agent) -> u64 {
     size.trim().parse().expect("a number")
 }
 
-/// Returns pseudo-random bytes (xorshift), the same for the same seed.
+/// Returns deterministic pseudo-random bytes (xorshift).
 fn noise(seed: u64, len: usize) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut next = || {

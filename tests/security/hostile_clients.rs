@@ -1,4 +1,4 @@
-//! Clients of `--http` and `--dns` that have no cookie and no write access cannot harm the agent or its other clients.
+//! Unauthenticated, read-only HTTP and DNS clients cannot harm the agent or its other clients.
 //!
 //! `tests/bench/readers.py` measures how long requests take under the same attacks.
 
@@ -33,7 +33,7 @@ impl Target {
         assert_eq!(answer.status, 200, "{answer:?}");
     }
 
-    /// Sends a GET request from the address with the number `host`.
+    /// Sends a GET request from the IP address of `host`, without reading the response.
     fn send(&self, host: u8, path: &str) -> TcpStream {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a descriptor");
         socket.set_recv_buffer_size(16 * 1024).expect("a size");
@@ -81,7 +81,7 @@ fn duration_that_overflows_is_a_bad_request() {
 }
 
 #[test]
-fn check_that_a_frozen_agent_reads_late_does_not_fail() {
+fn agent_freeze_does_not_time_out_a_health_check() {
     let target = Target::start(Loopback::new());
     let service = TcpListener::bind((target.loopback.ip(1), 0)).expect("a free port");
     let url = format!("http://{}/", service.local_addr().expect("bound"));
@@ -91,10 +91,11 @@ fn check_that_a_frozen_agent_reads_late_does_not_fail() {
     let (mut request, _) = service.accept().expect("a check");
     target.agent.freeze();
     let status = || Api::of(target.agent.dir()).get("/v1/services").json();
-    // The length of the freeze is the input of this test: longer than the timeout.
+    // Keep the agent frozen for longer than the check's 3 s timeout.
     std::thread::sleep(Duration::from_millis(3200));
     target.agent.thaw();
-    // The agent has run since, and has seen that the time has passed.
+    // Query the agent first, so that it notices the elapsed timeout before the check's response
+    // arrives.
     assert_eq!(status()[0]["service"]["status"], "starting");
     _ = request.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
     target.agent.expect_log(&["the service web "]);
@@ -104,24 +105,24 @@ fn check_that_a_frozen_agent_reads_late_does_not_fail() {
 }
 
 #[test]
-fn lease_outlasts_a_frozen_agent() {
+fn agent_freeze_does_not_expire_a_lease() {
     let target = Target::start(Loopback::new());
     let offer = json!({ "port": 80, "ttl": "5s" });
     target.put("/v1/services/web", &offer);
-    // A later request, so that the agent has begun to count before it is frozen.
+    // Make another request, to ensure that the lease timer has started before the freeze.
     target.put("/v1/tags", &json!({}));
     target.agent.freeze();
-    // The length of the freeze is the input of this test: longer than the lease.
+    // Keep the agent frozen for longer than the 5 s lease.
     std::thread::sleep(Duration::from_millis(5200));
     target.agent.thaw();
     target.put("/v1/services/web", &offer);
-    // The log is in order, so an expiry would come before this line.
+    // Use the "leaving" log line as a barrier: any expiry would be logged before it.
     target.agent.run(&["leave"]).expect_success();
     target.agent.expect_log(&["leaving"]);
     assert!(!target.agent.log().contains("has expired"), "{}", target.agent.log());
 }
 
-/// These tests need several loopback addresses, `/proc`, or a longer accept queue than the 128 connections of macOS.
+/// These tests need several loopback addresses, `/proc`, or an accept backlog above macOS's 128.
 #[cfg(target_os = "linux")]
 mod linux {
     use std::io::{BufRead, BufReader, Read, Write};
@@ -135,11 +136,12 @@ mod linux {
     use crate::harness::wait::DEADLINE;
     use crate::harness::{Agent, Loopback, needs, secs, turn, until};
 
-    /// More connections than a listener keeps.
+    /// Exceeds the HTTP listener's connection limit.
     const FLOOD: usize = 1400;
 
     impl Target {
-        /// Makes lists of all services larger than the kernel's send buffer. Each row repeats the tags, and JSON doubles a quote.
+        /// Registers enough data that a full service list overflows the kernel's send buffer. Each
+        /// row repeats the tags, whose quotes double in size when escaped.
         fn publish_long_lists(&self) {
             let quotes = "\"".repeat(4000);
             self.put("/v1/tags", &json!({ "a": quotes, "b": quotes, "c": quotes }));
@@ -148,7 +150,7 @@ mod linux {
             }
         }
 
-        /// Returns a path that waits for a change of the service `web`.
+        /// Returns the path of a query that blocks until the `web` service changes.
         fn blocking_query(&self) -> String {
             let response = self.get(2, "/v1/health/service/web");
             let index = response.lines().find_map(|line| line.strip_prefix("x-consul-index: "));
@@ -190,13 +192,15 @@ mod linux {
         let path = target.blocking_query();
         let started = Instant::now();
         let waiting: Vec<TcpStream> = (0..1000).map(|_| target.send(2, &path)).collect();
-        // Requests of one address take their turns in order, so the others wait by now.
+        // Requests from one address are handled in order, so once this request returns, all the
+        // queries are blocked.
         body(&target.get(2, "/v1/members"));
         target.put("/v1/services/web", &json!({ "port": 80 }));
         for stream in waiting {
             let mut rows = body(&read(stream));
             if rows == json!([]) {
-                // A query ends after 20 s, which a slow machine may need to get here.
+                // On a slow machine, the query may have hit its 20 s limit before the change. Retry
+                // it.
                 assert!(started.elapsed() >= secs(20), "the query has not waited");
                 rows = body(&target.get(2, &path));
             }
@@ -206,7 +210,7 @@ mod linux {
     }
 
     #[test]
-    fn flood_of_connections_evicts_only_its_own() {
+    fn connection_flood_evicts_only_the_flooding_address() {
         if !needs::open_files(4096) {
             return;
         }
@@ -217,7 +221,7 @@ mod linux {
         until("the limit is reached", || target.evictions() > 0);
         let silent: Vec<_> =
             (0..200).map(|_| TcpStream::connect(target.loopback.http(1))).collect();
-        // Also a probe from the address of the flood gets in.
+        // New requests must still succeed, even from the flooding address.
         for host in [2, 4] {
             body(&target.get(host, "/v1/health"));
             body(&target.get(host, "/v1/members"));
@@ -229,11 +233,12 @@ mod linux {
     }
 
     #[test]
-    fn lists_that_nobody_reads_hold_up_no_other_client() {
+    fn unread_responses_do_not_block_other_clients() {
         turn::take();
         let target = Target::start(Loopback::with_own_addresses());
         target.publish_long_lists();
-        // The agent closes an unread list after 5 s. An attempt that takes so long proves nothing, and is repeated.
+        // Retry if an attempt takes over 5 s, because by then the agent has closed the stalled
+        // connections and the attempt proves nothing.
         until("others are served while all unread lists are open", || {
             let mut unread: Vec<TcpStream> =
                 (0..60).map(|_| target.send(2, "/v1/prometheus")).collect();
@@ -249,13 +254,13 @@ mod linux {
     }
 
     #[test]
-    fn readers_run_on_no_thread_of_checks_or_leases() {
+    fn read_requests_run_off_the_main_thread() {
         turn::take();
         let target = Target::start(Loopback::with_own_addresses());
         target.publish_long_lists();
         let before = cpu_of_main_thread(&target.agent);
         let total_before = cpu_of_process(&target.agent);
-        // The main thread would take most of this time if it served the readers.
+        // Generate 0.5 s of CPU load with reads. Almost none of it may land on the main thread.
         until("the readers have used half a second", || {
             body(&target.get(2, "/v1/prometheus"));
             for _ in 0..50 {
@@ -325,7 +330,7 @@ mod linux {
     fn forged_dns_queries_are_not_amplified_beyond_the_rate_limit() {
         const BYTES_PER_SECOND: u64 = 64 * 1024;
         let target = Target::start(Loopback::with_own_addresses());
-        // The response repeats the name, so a long one reaches the limit with few queries.
+        // Use a long name, which the response repeats, to reach the byte limit in fewer queries.
         let service = "w".repeat(60);
         target.put(&format!("/v1/services/{service}"), &json!({ "port": 80 }));
         let query = srv_query(&service);

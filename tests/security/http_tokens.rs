@@ -1,4 +1,4 @@
-//! Who may write on `--http`: clients with a token, or else clients between two loopback addresses.
+//! Write access over `--http` requires a token or, without a token file, a loopback connection.
 
 use std::fs;
 use std::path::PathBuf;
@@ -13,7 +13,7 @@ use crate::harness::{Agent, Loopback, Program, write_private as write};
 const TOKEN: &str = "0b5d7a52-first+token/8c1d-0123456789ab";
 const SECOND_TOKEN: &str = "7e1f3c90-second-token-9d2e-ba9876543210";
 
-/// An agent whose token file has [`TOKEN`].
+/// An agent whose token file contains [`TOKEN`].
 struct Protected {
     agent: Agent,
     api: Api,
@@ -38,7 +38,7 @@ impl Protected {
 }
 
 #[test]
-fn token_is_accepted_in_the_three_places_of_consul() {
+fn token_is_accepted_as_consul_header_bearer_or_query_parameter() {
     let loopback = Loopback::new();
     let Protected { agent, api, _dir, .. } = Protected::start(&loopback, "true");
     let register = |query: &str, header: &str| {
@@ -71,7 +71,7 @@ fn every_write_needs_the_token_and_reads_stay_open() {
         for method in methods.as_object().expect("methods").keys() {
             let is_protected =
                 method != "get" || path.starts_with("/v1/messages") || path == "/v1/keys";
-            // HEAD ends at once, even for a stream.
+            // Use HEAD instead of GET, so that streaming endpoints return immediately.
             let method = if method == "get" { "HEAD".to_owned() } else { method.to_uppercase() };
             let status = api.send(&method, &path, "", "{}").status;
             assert_eq!(status == 403, is_protected, "{method} {path}: {status}");
@@ -153,7 +153,7 @@ mod linux {
         for (client, source, target, status) in [
             (host, "127.0.0.1", "127.0.0.1", "200"),
             (host, "::1", "[::1]", "200"),
-            // The proxy of a service mesh.
+            // A service mesh proxy forwards remote requests from 127.0.0.6.
             (host, "127.0.0.6", own_ip.as_str(), "403"),
             (host, own_ip.as_str(), "127.0.0.1", "403"),
             (other, other_ip.as_str(), own_ip.as_str(), "403"),

@@ -1,4 +1,4 @@
-//! Changes of the cookie: node by node with files, and on all nodes with one command.
+//! Key rotation, both node by node through cookie files and cluster-wide with `chisme keys`.
 
 use std::fs;
 use std::path::Path;
@@ -14,9 +14,10 @@ use crate::harness::pause::run_with_pause;
 use crate::harness::run::clean;
 use crate::harness::{Agent, Loopback, Run, Spec, chisme, until, write_private as write};
 
-/// Three agents use the old cookie and accept the new one. Then one after the other switches to the new one.
+/// Three agents start out sending with the old cookie and accepting both, then switch one at a
+/// time.
 #[test]
-fn earlier_cookie_opens_datagrams_until_it_is_revoked() {
+fn old_cookie_is_accepted_until_it_is_revoked() {
     let loopback = Loopback::new();
     let dir = TempDir::new().expect("a directory");
     let file = |name: &str| dir.path().join(name).to_str().expect("text").to_owned();
@@ -43,8 +44,8 @@ fn earlier_cookie_opens_datagrams_until_it_is_revoked() {
     configure(1, "new", &accept_new);
     first.signal(Signal::HUP);
     until("the new cookie seals", || keys(first)[0]["key"] != old.as_str());
-    // Remove `accept_cookie_file`, because the new cookie is now the main one. The old cookie must
-    // stay accepted.
+    // Remove `accept_cookie_file`, because the new cookie is now primary. The old cookie must still
+    // be accepted.
     configure(1, "new", "");
     let reloads = || first.log().matches("SIGHUP: reloaded the cookies").count();
     first.signal(Signal::HUP);
@@ -95,7 +96,8 @@ fn earlier_cookie_opens_datagrams_until_it_is_revoked() {
     assert!(printed.contains("need the new cookie to rejoin: n3@chisme.test"), "{printed}");
     let (last, _) = printed.split_once(':').expect("a key");
     assert!([&first, &second].iter().all(|agent| keys(agent).len() == 1));
-    // An agent that rejected the old key before the others stopped using it would not understand them.
+    // The agent must switch keys before it drops the old key, or it would reject peers that have
+    // not switched yet.
     second.expect_log(&[&format!("seals={last} keys=1")]);
     let log = second.log();
     let step = |keys: usize| log.rfind(&format!("seals={last} keys={keys}"));
@@ -106,7 +108,7 @@ fn revoke_others(keep: &Path) -> [&str; 5] {
     ["keys", "revoke", "--others", "--cookie-file", keep.to_str().expect("text")]
 }
 
-/// As when Kubernetes updates a mounted Secret, pod by pod.
+/// Mimics Kubernetes updating a mounted Secret one pod at a time.
 #[test]
 fn changed_cookie_files_are_used_once_all_agents_have_them() {
     let rotating = RotatingAgents::start();
@@ -139,7 +141,7 @@ fn one_command_changes_the_cookie_of_all_agents() {
     rotating.agents[0].signal(Signal::HUP);
     rotating.agents[0].expect_log(&["the cookie was revoked"]);
     fs::copy(rotating.file(2), rotating.file(1)).expect("it is there");
-    // An agent starts again with what it has saved.
+    // A restarted agent rejoins with the cookie that it saved.
     rotating.agents[1].crash();
     let restarted = rotating.spec(2).start_ready();
     restarted.expect_view(&["n1@chisme.test"]);
@@ -155,7 +157,7 @@ fn one_command_changes_the_cookie_of_all_agents() {
     rotating.spec(3).start_ready().expect_view(&["n1@chisme.test", "n2@chisme.test"]);
 }
 
-/// `chisme cookie`, `chisme agent` and `chisme keys rotate` work one after the other, without any path.
+/// Rotation updates `~/.chisme.cookie` without any flags, but never overwrites `~/.erlang.cookie`.
 #[test]
 fn default_cookie_file_gets_the_new_cookie() {
     let (loopback, home) = (Loopback::new(), TempDir::new().expect("a directory"));
@@ -203,7 +205,7 @@ fn member_that_returns_during_a_rotation_gets_the_new_cookie() {
     assert_eq!(saved(3), saved(1));
 }
 
-/// The accepted key is only in memory, so the member starts again without it.
+/// Until the switch, a member holds the new key only in memory, so a restart loses the key.
 #[test]
 fn rotation_fails_if_a_restart_locks_a_member_out() {
     let mut rotating = RotatingAgents::start();
@@ -218,15 +220,15 @@ fn rotation_fails_if_a_restart_locks_a_member_out() {
         assert!(failed.stderr.contains(part), "{failed}");
     }
 
-    // The advice of the error works.
+    // Follow the error's advice, and check that it recovers the member.
     fs::copy(rotating.file(1), rotating.file(3)).expect("it is there");
     let _restarted = rotating.spec(3).start_ready();
     first.expect_view(&["n2@chisme.test", "n3@chisme.test"]);
     first.run(&revoke_others(&rotating.file(1))).expect_success();
 }
 
-/// The others have retired the key of the member that missed the switch, and it runs the next
-/// rotation.
+/// n3 misses the switch, and then starts a new rotation while sending with a key that its peers
+/// have retired.
 #[test]
 fn member_that_missed_the_switch_can_complete_the_rotation() {
     let rotating = RotatingAgents::start();
@@ -324,7 +326,7 @@ fn agent_that_cannot_save_a_cookie_is_named() {
     let weak = extra.run(&["keys", "rotate", "--cookie-file", new]);
     assert!(weak.succeeded() && weak.stderr.contains("can be guessed"), "{weak}");
     write(Path::new(new), &cookie);
-    // The third agent finds out only when it writes.
+    // Delete n3's cookie directory, so that n3 only discovers the problem when it tries to save.
     fs::remove_dir_all(rotating.file(3).parent().expect("a folder")).expect("it is there");
     let rotated = extra.run(&["keys", "rotate", "--cookie-file", new]);
     let unsaved = "cannot save the new cookie, and need it before they restart: n3@chisme.test n4@chisme.test\n";
@@ -334,7 +336,7 @@ fn agent_that_cannot_save_a_cookie_is_named() {
 }
 
 #[test]
-fn cookie_file_of_two_clusters_is_not_replaced() {
+fn cookie_file_shared_by_two_clusters_is_not_replaced() {
     let (loopback, dir) = (Loopback::new(), TempDir::new().expect("a directory"));
     let file = dir.path().join("cookie");
     write(&file, &"0d".repeat(32));
@@ -356,7 +358,7 @@ fn cookie_file_of_two_clusters_is_not_replaced() {
 }
 
 #[test]
-fn forgotten_member_does_not_delay_a_new_cookie() {
+fn forgotten_member_does_not_block_a_rotation() {
     let mut rotating = RotatingAgents::start();
     rotating.agents[2].crash();
     let first = &rotating.agents[0];
@@ -373,9 +375,9 @@ fn forgotten_member_does_not_delay_a_new_cookie() {
     first.run(&["keys", "rotate"]).expect_success();
 }
 
-/// In Kubernetes, the agent has no file that somebody could write.
+/// Needed in Kubernetes, where an operator cannot write a file into the agent's container.
 #[test]
-fn new_cookie_comes_from_the_standard_input() {
+fn new_cookie_can_be_read_from_stdin() {
     let agent = Spec::named("n1").no_seeds().bind("127.0.0.1:0").start_ready();
     let file = agent.dir().join("new");
     write(&file, &"e3".repeat(32));
@@ -404,12 +406,12 @@ fn cookie_reaches_neither_health_checks_nor_errors() {
 }
 
 #[test]
-fn longest_timeout_is_no_fault() {
+fn huge_wait_timeout_does_not_overflow() {
     let agent = Spec::named("n1").no_seeds().bind("127.0.0.1:0").start_ready();
     agent.run(&["wait", "--members", "1", "--timeout", "9999999999y"]).expect_success();
 }
 
-/// This test silences the host of one agent, which needs an address of its own.
+/// This test simulates a dead host, so each agent needs its own loopback address.
 #[cfg(target_os = "linux")]
 mod linux {
     use std::fs;
@@ -422,10 +424,10 @@ mod linux {
     fn old_cookie_stays_if_a_member_is_lost() {
         let rotating = RotatingAgents::on(Loopback::with_own_addresses());
         let [first, _, lost] = rotating.agents.as_slice() else { panic!("three agents") };
-        // Without this socket, the kernel would tell the others that the host of the frozen agent lives.
+        // Bind the host probe port, so that the kernel sends no ICMP reply and the host looks dead.
         let _silent = UdpSocket::bind((rotating.loopback.ip(3), 4746)).expect("nobody else has it");
         lost.freeze();
-        // Unless the machine is very slow, the others call it down while the command runs.
+        // The timeout is normally long enough for n3 to be declared down during the rotation.
         let stopped = first.run(&["keys", "rotate", "--timeout", "12s"]);
         assert!(stopped.status == Some(1) && stopped.stdout.is_empty(), "{stopped}");
         assert!(

@@ -3,8 +3,7 @@
 use super::fixtures::Recorded;
 use crate::harness::{Loopback, Spec, secs, until, whenever_until};
 
-/// Recorded datagrams of a member are rejected when they are replayed, truncated, or changed by one
-/// bit.
+/// Captured datagrams are rejected when they are replayed, truncated, or have one bit flipped.
 #[test]
 fn recorded_datagrams_are_rejected() {
     let tape = Recorded::start();
@@ -28,7 +27,7 @@ fn recorded_datagrams_are_rejected() {
     }
 }
 
-/// Every datagram except a Hello names the session that it is for.
+/// Every datagram except a Hello is bound to its receiver's session.
 #[test]
 fn recorded_datagrams_are_rejected_by_other_nodes() {
     let mut tape = Recorded::start();
@@ -61,7 +60,7 @@ fn recorded_datagrams_are_rejected_by_other_nodes() {
 }
 
 #[test]
-fn cluster_with_same_cookie_gets_no_answer() {
+fn other_cluster_with_the_same_cookie_gets_no_response() {
     let loopback = Loopback::new();
     let red = Spec::named("red").no_seeds().args(&["--cluster", "red"]).bind(&loopback.at(1));
     let red = red.start_ready();

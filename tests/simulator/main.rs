@@ -1,9 +1,9 @@
-//! End-to-end tests of the program `chisme-sim`, on the terminal and in a real browser.
+//! End-to-end tests of `chisme-sim`, on the command line and in a real browser.
 //!
-//! Tests of the playground need Chromium. Where it is missing, they print that they are skipped. With
-//! `CHISME_REQUIRE_NETNS=1` they fail instead.
+//! Playground tests need Chromium. Without it they are skipped, or fail if `CHISME_REQUIRE_NETNS=1`
+//! is set.
 
-/// What these tests share with those of `chisme`, which use more of it.
+/// Helpers shared with the `chisme` end-to-end tests. Only some of them are used here.
 #[allow(dead_code)]
 #[path = "../harness"]
 mod harness {
@@ -29,7 +29,8 @@ mod swarm;
 #[cfg(unix)]
 mod unix;
 
-/// Returns the path of the program under test. It uses all processors, so this waits for the turn of the test.
+/// Returns the path of the binary under test. The simulator uses every core, so this first waits
+/// for other CPU-heavy tests to finish.
 fn chisme_sim() -> &'static str {
     harness::turn::take();
     env!("CARGO_BIN_EXE_chisme-sim")

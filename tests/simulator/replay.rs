@@ -1,4 +1,4 @@
-//! `chisme-sim replay`, and the commands that are printed to repeat a failure.
+//! `chisme-sim replay`, and the replay commands that failed runs print.
 
 use serde_json::Value;
 
@@ -66,7 +66,7 @@ mod unix {
     use crate::fixtures::{MISSED, SPLIT, ScenarioDir, run_printed_command};
 
     #[test]
-    fn printed_command_repeats_failure() {
+    fn printed_command_reproduces_failure() {
         let place = ScenarioDir::with(SPLIT);
         let odd = place.file("an odd' file.toml");
         std::fs::write(&odd, SPLIT).expect("written");
@@ -91,7 +91,7 @@ mod unix {
         let page = std::fs::read_to_string(&page).expect("a page");
         assert!(page.contains("--set expect.converged_within=1ms --set nodes.count=6"));
         assert!(page.contains(&format!("--dir {}", place.0.path().display())));
-        // The values of the grid replace those of the scenario.
+        // The printed command must also work when a grid overrides the scenario's values.
         let grid = ScenarioDir::with(&format!("{SPLIT}{MISSED}\n[grid]\n'nodes.count' = [4]\n"));
         let run = grid.sim(&["run", "split", "--seeds", "1"]);
         assert_eq!(

@@ -36,7 +36,7 @@ fn baseline_is_compared_but_never_fails() {
     assert_eq!((&beside["chisme"]["runs"], &beside["baseline"]["runs"]), (&2.into(), &2.into()));
     assert_ne!(beside["chisme"]["events"], beside["baseline"]["events"]);
     assert_eq!(json["failed"], 0);
-    // The grid of a scenario can also select the baseline.
+    // A scenario's grid can also select the baseline.
     let grid = ScenarioDir::with(&format!("{SPLIT}\n[grid]\ndetector = ['chisme', 'baseline']\n"));
     let table = grid.sim(&["run", "split", "--seeds", "1..2"]).expect_success();
     assert!(table.contains("In brackets: foca alone"), "{table}");
@@ -65,8 +65,8 @@ fn missed_expectation_and_liveness_fail() {
 }
 
 #[test]
-fn broken_rule_outweighs_missed_expectation() {
-    // Frequent probes with 90 relays each exceed the limit of datagrams per second.
+fn safety_violation_takes_precedence_over_missed_expectation() {
+    // Probe every 10 ms through 90 relays, to break the datagram rate invariant.
     let storm =
         "\n[config]\nprobe_period = \"10ms\"\nprobe_timeout = \"5ms\"\nindirect_probes = 90\n";
     let cut = SPLIT.replace("count = 8", "count = 90\nacquainted = true");
@@ -93,7 +93,7 @@ fn scenario_errors_quote_line_and_key() {
 }
 
 #[test]
-fn report_is_a_page_that_needs_nothing_else() {
+fn report_is_a_self_contained_page() {
     let place = ScenarioDir::with(SPLIT);
     let page = place.file("r.html");
     let nowhere = place.file("no/such/folder.html");

@@ -44,7 +44,7 @@ fn local_folder_replaces_built_in_scenarios() {
     assert!(listed("split-half-heal ").is_some(), "all others are there still");
 }
 
-/// An empty working directory, outside of the repository.
+/// A temporary working directory outside the repository.
 struct Workspace(TempDir);
 
 impl Workspace {
@@ -81,14 +81,14 @@ fn built_in_scenarios_are_found_by_name_path_and_folder() {
     for path in ["partitions/bridge", "partitions/bridge.toml"] {
         assert_eq!(empty.sim(&format!("show {path}")).expect_success(), bridge);
     }
-    // A folder without scenarios hides no built-in folder.
+    // A local folder without scenarios must not shadow the built-in folder of the same name.
     std::fs::create_dir(empty.0.path().join("security")).expect("it is made");
     assert_eq!(empty.ran("security"), ["auth-hostile", "replay-after-restart"]);
     empty.sim("replay partitions --seed 1").expect_refused(&["is a folder", "list partitions"]);
 }
 
 #[test]
-fn own_scenarios_are_found_in_flat_and_nested_folders() {
+fn custom_scenarios_are_found_in_flat_and_nested_folders() {
     let own = Workspace::with(&["my/top", "my/a/one", "my/a/b/two", "my/ab/other", "my/.old/x"]);
     assert_eq!(own.ran("two --dir my"), ["two"]);
     assert_eq!(own.ran("a/b/two top --dir my"), ["two", "top"]);
@@ -100,7 +100,7 @@ fn own_scenarios_are_found_in_flat_and_nested_folders() {
 }
 
 #[test]
-fn unrelated_folder_on_disk_hides_no_folder_of_the_list() {
+fn unrelated_local_folder_does_not_shadow_a_scenario_folder() {
     let own = Workspace::with(&["my/a/listed", "a/unrelated"]);
     assert_eq!(own.ran("a --dir my"), ["listed"]);
     assert_eq!(own.ran("./a --dir my"), ["unrelated"]);
@@ -134,7 +134,7 @@ fn typo_gets_a_suggestion() {
 }
 
 #[test]
-fn command_printed_for_a_scenario_of_a_folder_repeats_its_failure() {
+fn printed_command_reproduces_a_failure_from_a_folder_run() {
     let own = Workspace::with(&["my/a/x", "my/b/x"]);
     for folder in ["a --dir my", "my/a"] {
         let run = own.sim(&format!("run {folder} --seeds 2 --set expect.converged_within=1ms"));

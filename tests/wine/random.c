@@ -1,4 +1,5 @@
-// Rust's standard library gets random bytes from ProcessPrng, which Wine 8.0 lacks. Without it, a program exits with status 53.
+// A shim for ProcessPrng, which Rust's standard library needs and Wine 8.0 lacks. Without it,
+// programs exit with status 53.
 
 unsigned char SystemFunction036(void *buffer, unsigned long length); // RtlGenRandom
 

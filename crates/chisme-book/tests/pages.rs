@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 use walkdir::WalkDir;
 
-/// Cargo runs tests in the folder of their package.
+/// The repository root, relative to the package directory in which Cargo runs tests.
 const REPOSITORY: &str = "../..";
 
 #[test]
@@ -43,7 +43,7 @@ fn each_rust_block_is_a_doc_test() {
     }
 }
 
-/// These pages name a test as [`function`](file).
+/// These pages cite tests as links, with the function name as the text and its file as the target.
 #[test]
 fn tests_named_by_promises_exist() {
     for page in ["src/explanation/guarantees.md", "src/explanation/security.md"] {
@@ -70,7 +70,7 @@ fn only_guarantees_and_protocol_say_never_or_always() {
     let mut claims = Vec::new();
     for page in pages {
         for line in read(&page).lines() {
-            // In a table of measurements, "never" is a result.
+            // Allow "never" in quotes, or as a measured result in a table cell.
             let text = line.to_lowercase().replace("| never", "").replace("\"never\"", "");
             if text.contains("never") && !text.contains("whenever") || text.contains("always") {
                 claims.push(format!("{}: {line}", page.display()));
@@ -80,9 +80,9 @@ fn only_guarantees_and_protocol_say_never_or_always() {
     assert!(claims.is_empty(), "state these on the guarantees page, with a test: {claims:#?}");
 }
 
-/// The first column of its tables quotes what users see.
+/// Each message quoted in the first column of the troubleshooting tables must exist in the source.
 #[test]
-fn troubleshooting_quotes_messages_of_the_code() {
+fn troubleshooting_messages_exist_in_the_source() {
     let mut code = String::new();
     for name in ["chisme", "chisme-cli", "chisme-proto"] {
         for file in files(&format!("../{name}/src"), "rs") {
@@ -90,7 +90,7 @@ fn troubleshooting_quotes_messages_of_the_code() {
             let lines =
                 source.lines().take_while(|line| *line != "mod tests {").map(str::trim_start);
             for line in lines.filter(|line| !line.starts_with("//")) {
-                // A backslash continues a string literal on the next line.
+                // Strip trailing backslashes to rejoin string literals that span several lines.
                 code += line.trim_end_matches('\\');
             }
         }
@@ -107,10 +107,10 @@ fn troubleshooting_quotes_messages_of_the_code() {
 }
 
 struct Link {
-    /// As written in the page.
+    /// The link target as written in the page.
     destination: String,
     file: PathBuf,
-    /// The text of the link, if it is code.
+    /// The link text, if it is a code span.
     code: Option<String>,
 }
 
@@ -151,7 +151,7 @@ fn links(page: &Path) -> Vec<Link> {
     links
 }
 
-/// Returns the anchors that GitHub and mdBook give the headings of a page.
+/// Returns the anchors that GitHub and mdBook generate for a page's headings.
 fn anchors(page: &Path) -> Vec<String> {
     let mut anchors = Vec::new();
     let mut heading = String::new();
@@ -170,7 +170,7 @@ fn anchors(page: &Path) -> Vec<String> {
     anchors
 }
 
-/// Returns the files with this extension below `folder`, apart from build output.
+/// Recursively lists the files in `folder` with the given extension, skipping `target` and `.git`.
 fn files(folder: &str, extension: &str) -> Vec<PathBuf> {
     let skipped = ["target", ".git"];
     let entries = WalkDir::new(folder).into_iter();

@@ -1,9 +1,9 @@
-"""Registers with `chisme agent --http HOST:PORT --http-write true` and calls its peers: python3 sidecar.py HOST:PORT OWN_PORT"""
+"""Registers with an agent (--http-write true) and calls peers: sidecar.py HOST:PORT OWN_PORT"""
 import atexit, http.client, http.server, json, os, random, signal, sys, threading, time
 from urllib.request import Request, urlopen
 
 AGENT, PORT, instances = f"http://{sys.argv[1]}/v1", int(sys.argv[2]), []
-TOKEN = {"Authorization": f"Bearer {os.environ.get('CHISME_HTTP_TOKEN', '')}"}  # for an agent with --http-token-file
+TOKEN = {"Authorization": f"Bearer {os.environ.get('CHISME_HTTP_TOKEN', '')}"}  # if required
 
 class Hello(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
@@ -28,7 +28,7 @@ def repeat(task):
     while True:
         try:
             task()
-        except (OSError, http.client.HTTPException) as error:  # the agent or an instance refused the request, or has just stopped
+        except (OSError, http.client.HTTPException) as error:  # request refused, or peer stopped
             print(f"{task.__name__}: {error}", file=sys.stderr)
         time.sleep(0.5)
 

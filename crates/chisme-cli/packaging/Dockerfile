@@ -1,11 +1,12 @@
-# The image contains only the chisme binary and its licences. `build.sh image` puts a static build into the build context.
+# The image contains only the chisme binary and its licences. `build.sh image` puts a static build
+# into the build context.
 ARG BASE=scratch
 FROM ${BASE}
 COPY chisme /chisme
 COPY doc /usr/share/doc/chisme
 COPY --chown=65532:65532 run /run/chisme
 USER 65532:65532
-# The agent creates this directory, so a volume may be mounted at /run/chisme.
+# Use a subdirectory that the agent creates itself, so that a volume can be mounted at /run/chisme.
 ENV CHISME_RUNTIME_DIR=/run/chisme/agent
 EXPOSE 4747/udp 4747/tcp 4780/tcp
 ENTRYPOINT ["/chisme"]

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Builds the packages of `chisme` from one static binary:
+# Builds the `chisme` packages from one static binary:
 #   build.sh image          the container image `chisme`, for Docker
-#   build.sh deb [FOLDER]   a Debian package, into FOLDER or the present one
+#   build.sh deb [FOLDER]   a Debian package, into FOLDER or the current directory
 #   build.sh wheel [FOLDER] a Python wheel, for `pipx run chisme`; needs `pip install wheel`
 #   build.sh binary         only the binary; prints its path
 #   build.sh notices        only the third-party notices; prints their path
@@ -18,21 +18,22 @@ trap 'rm -rf "$work"' EXIT
 
 # install_tool CRATE@VERSION [OPTION...]: does nothing if that version is installed.
 install_tool() {
-    # A release build of a tool would cost more time than it saves.
+    # Use a debug build, because optimising a tool would cost more time than it saves.
     cargo install --locked --debug --config profile.dev.debug=false --root "$target/tools" "$@" >&2
 }
 
-# Embeds the list of dependencies for `cargo audit bin`. Only Linux has static binaries.
+# Builds the binary with its dependency list embedded for `cargo audit bin`. Static on Linux only.
 build_binary() {
     local host libc flags=
     host=$(rustc --print host-tuple)
     [ "$(uname -s)" != Linux ] || flags="-C target-feature=+crt-static"
-    # Packed relocations save 340 kB. A static binary can apply them only from glibc 2.36 on.
+    # Packed relocations save 340 kB, but need glibc 2.36 or later in a static binary.
     if libc=$(getconf GNU_LIBC_VERSION 2>/dev/null) && printf 'glibc 2.36\n%s\n' "$libc" | sort -CV; then
         flags+=" -C link-arg=-Wl,-z,pack-relative-relocs"
     fi
     install_tool cargo-auditable@0.7.7
-    # With a target, the flags do not reach build scripts and procedural macros, which cannot be static.
+    # Pass --target to keep RUSTFLAGS away from build scripts and proc macros, which cannot be
+    # static.
     RUSTFLAGS=$flags "$target/tools/bin/cargo-auditable" auditable build --profile dist --locked --target "$host" \
         --manifest-path "$root/Cargo.toml" --package chisme-cli --features grpc >&2
     binary=$target/$host/dist/chisme
@@ -41,12 +42,13 @@ build_binary() {
 generate_notices() {
     local inputs=("$root"/Cargo.{lock,toml} "$root"/crates/*/Cargo.toml "$here"/{about.toml,notices.hbs,build.sh})
     notices=$target/THIRD-PARTY-NOTICES
-    # Generating them takes a minute.
+    # Reuse up-to-date notices, because generating them takes a minute.
     if [ -f "$notices" ] && [ -z "$(find "${inputs[@]}" -newer "$notices")" ]; then return; fi
-    # Without optimising these two crates, matching the licence texts takes minutes.
+    # Optimise spdx and regex-automata, or matching the licence texts takes minutes.
     install_tool cargo-about@0.9.3 --features cli --config profile.dev.debug-assertions=false \
         --config profile.dev.package.spdx.opt-level=3 --config profile.dev.package.regex-automata.opt-level=1
-    # With --frozen, the texts come from the locked crates alone, and not from their repositories.
+    # Fetch first, so that --frozen can read licence texts from the locked crates rather than from
+    # their repositories.
     cargo fetch --locked --manifest-path "$root/Cargo.toml"
     "$target/tools/bin/cargo-about" generate --frozen --fail --config "$here/about.toml" \
         --manifest-path "$here/../Cargo.toml" --features grpc --target "$(rustc --print host-tuple)" \
@@ -67,7 +69,7 @@ GNU Lesser General Public License 2.1 or later (LGPL-2.1-or-later)
 --------------------------------------------------------------------------------
 
 END
-    # Debian and Ubuntu, on which releases are built, have the text.
+    # Include the full text where available, as on the Debian and Ubuntu hosts that build releases.
     if [ -f "$lgpl" ]; then cat "$lgpl"; else echo https://www.gnu.org/licenses/lgpl-2.1.txt; fi
 }
 
@@ -84,7 +86,7 @@ image() {
     mkdir -m 700 "$work/run"
     docker build --quiet --tag "$image" --build-arg "BASE=${BASE:-scratch}" --file "$here/Dockerfile" "$work"
     [ -z "${BASE:-}" ] || return 0
-    # Without libraries in the image, only a static binary runs.
+    # Verify that the binary is static by running it in the image, which has no shared libraries.
     docker run --rm "$image" --version >&2 || refuse "$image" "the binary is not static"
     size=$(docker image inspect --format '{{.Size}}' "$image")
     [ "$size" -lt 10500000 ] || refuse "$image" "it has $size bytes, and 10,500,000 are the limit"
@@ -144,8 +146,8 @@ END
     dpkg-deb --root-owner-group --build "$package" "${1:-.}"
 }
 
-# A wheel is a zip archive: pip copies the programs in its folder `scripts` into the user's PATH. The program needs no
-# Python, and no library of the system.
+# Builds a wheel with the binary in its `scripts` directory, which pip installs on the user's PATH.
+# The binary needs neither Python nor system libraries.
 wheel() {
     local version machine package
     version=$("$binary" --version | cut -d' ' -f2)

@@ -1,5 +1,6 @@
 # A cluster of agents in containers: `docker compose up --scale node=5`
-# They discover each other through the name `node`, which the container engine's DNS resolves to all containers.
+# The agents discover each other through the name `node`, which the container engine's DNS resolves
+# to all containers.
 version: "3.8"
 services:
   node:
@@ -10,7 +11,7 @@ services:
       CHISME_ENCRYPT: "true"
       CHISME_CONNECT: node
       CHISME_HTTP: "[::]:4780" # all addresses
-      # true lets programs that share a container's network register services at 127.0.0.1.
+      # Set to true to let programs that share a container's network register services at 127.0.0.1.
       # Other containers and the host need a token: see the Docker guide.
       CHISME_HTTP_WRITE: ${CHISME_HTTP_WRITE:-false}
       CHISME_EVENTS: json # `docker compose logs` shows each change

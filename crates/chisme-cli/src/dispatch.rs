@@ -82,7 +82,7 @@ fn dispatch(command: Command, target: &Target, words: &[OsString]) -> anyhow::Re
 
 /// Runs a command that queries a running agent.
 async fn run_client_command(command: Command, target: &Target) -> anyhow::Result<ExitCode> {
-    // These also work before there is an agent.
+    // Dispatch these commands before looking for an agent, because they can wait for one to start.
     match command {
         Command::Run(args) => return run::run(&args, target).await,
         Command::Wait(args) => return wait::wait(&args, target).await,

@@ -33,15 +33,15 @@ use crate::listener::source::Source;
 /// The OpenAPI description of the HTTP API.
 pub const OPENAPI: &str = router::OPENAPI;
 
-/// How long the rest of a response is read. Streams of events have no end.
+/// How long to keep reading after the status line. Needed because event streams never end.
 const BODY_TIMEOUT: Duration = Duration::from_millis(2);
 
-/// Returns all paths of the router, with parameters in braces.
+/// Returns every route's path, with parameters in braces.
 pub fn paths() -> Vec<String> {
     [router::paths(), router::consul_paths()].concat()
 }
 
-/// Where a request arrives.
+/// The listener that a request arrives on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Socket {
     /// The control socket, which allows everything.
@@ -50,14 +50,14 @@ pub enum Socket {
     Http,
 }
 
-/// A running agent whose node cannot send beyond this host.
+/// A running agent whose node can only send to loopback addresses.
 pub struct Agent {
     runtime: Runtime,
     clients: Clients,
     state: Arc<AgentState>,
     control: axum::Router,
     http: axum::Router,
-    /// Has the state file.
+    /// The directory that holds the state file.
     dir: TempDir,
 }
 
@@ -76,8 +76,8 @@ impl Agent {
         Self { runtime, clients, state, control, http, dir }
     }
 
-    /// Saves and loads the tags, services and checks as a restart does, and lets their timers run
-    /// out. Returns the number of services.
+    /// Simulates a restart: saves and reloads the tags, services and checks, then expires their
+    /// timers. Returns the number of services.
     ///
     /// # Panics
     /// If the restart loses or changes anything.
@@ -98,12 +98,13 @@ impl Agent {
         record.services.len()
     }
 
-    /// Sends the bytes of a request, and returns the status of the response. None if there is none within `limit`.
+    /// Sends a raw request. Returns the response status, or `None` if no response arrives within
+    /// `limit`.
     ///
     /// The caller must keep health checks from running commands and from reaching other hosts.
     pub fn request(&mut self, socket: Socket, bytes: &[u8], limit: Duration) -> Option<u16> {
         if self.state.cluster.readiness().is_err_and(|why| why == chisme::NotReady::Stopped) {
-            // An earlier request has made the node leave.
+            // An earlier request made the node leave, so start a new node.
             self.runtime.block_on(self.state.registry.close());
             self.state = self.runtime.block_on(start_node(self.dir.path()));
             (self.control, self.http) = routers(&self.state);
@@ -118,14 +119,15 @@ impl Agent {
         let served =
             self.runtime.spawn(serve_connection(theirs, client.clone(), Some(loopback), router));
         let status = self.runtime.block_on(exchange(ours, bytes, limit));
-        // The handler has had its turn after this, so an input that panics does so on a slow machine, too.
+        // Wait for the worker to run the handler, so that a panic reproduces on slow machines too.
         _ = self.runtime.block_on(client.run(|| ()));
         served.abort();
         status
     }
 }
 
-/// Starts without services, because a full record would keep the fuzzer from registering any.
+/// Starts a node without services, because a full record would prevent the fuzzer from registering
+/// any.
 async fn start_node(dir: &Path) -> Arc<AgentState> {
     let loopback = "127.0.0.1:0".parse().expect("an address");
     let nameserver = "127.0.0.1:9".parse().expect("an address");
@@ -169,7 +171,7 @@ fn routers(state: &Arc<AgentState>) -> (axum::Router, axum::Router) {
 async fn exchange(mut stream: DuplexStream, request: &[u8], limit: Duration) -> Option<u16> {
     let mut start = *b"HTTP/1.1 000";
     let sent = async {
-        // The agent may respond before it has read everything.
+        // Ignore write errors, since the agent may respond and close before reading everything.
         _ = stream.write_all(request).await;
         stream.read_exact(&mut start).await
     };

@@ -33,6 +33,6 @@ mod demo; // `chisme demo`
 pub mod fuzzing; // an agent in this process, for the fuzz targets
 
 // Layer 8: the entry point.
-mod dispatch; // from a command line to its function
+mod dispatch; // runs the subcommand given on the command line
 
 pub use self::dispatch::main;

@@ -1,4 +1,5 @@
-//! The last step of the script `build`: reads the packed WebAssembly module from stdin, and prints the page.
+//! The last step of the `build` script: reads the packed WebAssembly module from stdin, and prints
+//! the page.
 
 use std::io::{self, Write};
 

@@ -9,13 +9,13 @@ use toml::Table;
 
 use crate::history::MAX_NODES;
 
-/// The maximum number of faults that the page adds.
+/// The maximum number of faults that the user can add to an experiment.
 pub(crate) const MAX_FAULTS: usize = 500;
 
-/// The time between two values of the counters.
+/// How often the counters are sampled.
 pub(crate) const COUNTER_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A detector that can be compared with others.
+/// A failure detector configuration that the page can compare with others.
 pub(crate) struct Detector {
     pub(crate) name: &'static str,
     pub(crate) title: &'static str,
@@ -30,7 +30,7 @@ enum Difference {
 }
 
 impl Detector {
-    /// Returns the settings that this detector changes in a scenario.
+    /// Returns the scenario overrides that select this detector.
     pub(crate) fn settings(&self, scenario: &Scenario) -> Point {
         match self.difference {
             Difference::None => Point::new(),
@@ -38,7 +38,7 @@ impl Detector {
             Difference::DownAfter(time) => {
                 let value = toml::Value::from(format!("{}ms", time.as_millis()));
                 let mut settings = Point::from([("config.down_after".to_owned(), value.clone())]);
-                // A `max_freeze` below `down_after` is invalid.
+                // Raise `max_freeze` if needed, because it must be at least `down_after`.
                 if scenario.config.max_freeze.is_some_and(|max_freeze| max_freeze < time) {
                     settings.insert("config.max_freeze".to_owned(), value);
                 }
@@ -53,7 +53,7 @@ impl Detector {
     }
 }
 
-/// All detectors. An experiment always has the first one.
+/// The available detectors. The page always runs the first, and offers the rest for comparison.
 pub(crate) static DETECTORS: [Detector; 5] = [
     Detector { name: "chisme", title: "chisme", difference: Difference::None },
     Detector {
@@ -74,24 +74,24 @@ pub(crate) static DETECTORS: [Detector; 5] = [
     Detector { name: "foca", title: "foca alone", difference: Difference::Baseline },
 ];
 
-/// A cluster, and what happens to it.
+/// A simulated cluster, and the faults to inject into it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Experiment {
-    /// The name of the scenario that it begins with.
+    /// The name of the base scenario.
     pub(crate) scenario: String,
-    /// The settings of the scenario that differ from its file.
+    /// Overrides for the base scenario's settings.
     #[serde(default)]
     pub(crate) set: Point,
     pub(crate) nodes: usize,
     pub(crate) seed: u64,
-    /// The names of the detectors, which all get the same faults.
+    /// The names of the detectors to run. Each run gets the same faults.
     pub(crate) detectors: Vec<String>,
-    /// The faults that the user has added, as tables of a scenario file.
+    /// The faults that the user added, as `[[fault]]` tables in scenario file syntax.
     pub(crate) faults: Vec<Table>,
 }
 
-/// Why a request of the page is refused. The page shows the message.
+/// Why a request was rejected. The page shows the message to the user.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RequestError {
     #[error("not found: {0}")]

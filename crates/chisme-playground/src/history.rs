@@ -1,4 +1,5 @@
-//! The history of simulated runs, as the page reads it. Times are in microseconds, from the same origin as fault times.
+//! The history of simulated runs, in the format that the page reads. Times are in microseconds, on
+//! the same clock as fault times.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,13 +9,13 @@ use chisme_sim::scenario::Scenario;
 use chisme_sim::{Counts, HistoryPart, Live, describe_cause};
 use serde::Serialize;
 
-/// The maximum number of nodes that the page draws. It draws each of them, and each pair.
+/// The maximum number of nodes to show, since the page draws a matrix cell for every pair.
 pub(crate) const MAX_NODES: usize = 64;
 
-/// The maximum number of datagrams of one run in an answer.
+/// The maximum number of datagrams per run in one response.
 const MAX_FLIGHTS: usize = 100_000;
 
-/// What has happened in the runs of all detectors, which have the same faults.
+/// An experiment's results: one run per detector, all with the same faults.
 #[derive(Debug, Serialize)]
 pub(crate) struct History {
     pub(crate) network: Network,
@@ -23,15 +24,15 @@ pub(crate) struct History {
     pub(crate) runs: Vec<Part>,
 }
 
-/// The network of a scenario while no fault changes it.
+/// A scenario's network conditions in the absence of faults.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Network {
     pub(crate) loss: f64,
-    /// The latency in words.
+    /// The latency, formatted for display.
     pub(crate) latency: String,
 }
 
-/// The failure detection settings of a scenario. None stands for the default.
+/// A scenario's failure detection settings. `None` means the default.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Settings {
     down_after: Option<i64>,
@@ -42,7 +43,7 @@ pub(crate) struct Settings {
 #[derive(Debug, Serialize)]
 pub(crate) struct Fault {
     from: i64,
-    /// None if it has no end, or none that is known yet.
+    /// When the fault ends. `None` if it is permanent, or its end is not known yet.
     to: Option<i64>,
     kind: &'static str,
     label: String,
@@ -51,33 +52,34 @@ pub(crate) struct Fault {
     blocked: Vec<(usize, usize)>,
 }
 
-/// A part of the history of one detector.
+/// One time slice of a single detector's run.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Part {
     pub(crate) detector: String,
-    /// Time, observer, member, the code of the new state, and the cause of a Down in words.
+    /// View changes, as `(time, observer, member, new state code, down cause)`.
     pub(crate) changes: Vec<(i64, usize, usize, u8, Option<String>)>,
-    /// Time, node, and the code of the new state.
+    /// Process state changes, as `(time, node, new state code)`.
     processes: Vec<(i64, usize, u8)>,
-    /// Time of sending and of arrival, sender, receiver, and kind.
+    /// Datagrams, as `(send time, arrival time, sender, receiver, kind)`.
     pub(crate) flights: Vec<(i64, Option<i64>, usize, usize, &'static str)>,
-    /// Time, receiver, sender, and the number of a message, or none if messages are missing.
+    /// Message deliveries, as `(time, receiver, sender, message number)`. A number of `None`
+    /// reports missed messages.
     receipts: Vec<(i64, usize, usize, Option<u64>)>,
-    /// The counters at these times.
+    /// Counter samples, as `(time, counters)`.
     pub(crate) counts: Vec<(i64, Counts)>,
-    /// Why the run has ended early.
+    /// Why the run ended early, if it did.
     ended: Option<String>,
 }
 
-/// The nodes that the page draws, sorted. It numbers them by their places in this list.
+/// The sorted list of nodes to draw. The page identifies a node by its index in this list.
 pub(crate) struct ShownNodes(pub(crate) Vec<usize>);
 
 impl ShownNodes {
-    /// Chooses nodes of a run: all if there are few, otherwise first those that faults affect.
+    /// Picks up to [`MAX_NODES`] of the `count` nodes, preferring those affected by faults.
     pub(crate) fn of(run: &Live, count: usize) -> Self {
         let mut shown = BTreeSet::new();
         for fault in run.faults() {
-            // A fault of many nodes would leave no place for others.
+            // Skip faults that affect many nodes, since they would crowd out all other nodes.
             if fault.nodes.len() <= MAX_NODES / 2 {
                 shown.extend(fault.nodes.iter().filter(|node| **node < count));
             }
@@ -116,7 +118,7 @@ impl Settings {
     }
 }
 
-/// Returns the faults of a run, as far as they are known.
+/// Returns the run's faults that are known so far.
 pub(crate) fn faults_of(run: &Live, shown: &ShownNodes) -> Vec<Fault> {
     let mut faults = Vec::new();
     for (number, span) in run.faults().into_iter().enumerate() {
@@ -139,7 +141,7 @@ pub(crate) fn faults_of(run: &Live, shown: &ShownNodes) -> Vec<Fault> {
 }
 
 impl Part {
-    /// Runs until `to`, and returns what happens. The counters are read each time that `interval` has passed.
+    /// Advances `run` to `to` and collects its events, sampling the counters every `interval`.
     pub(crate) fn of(
         detector: &str,
         run: &mut Live,
@@ -160,7 +162,7 @@ impl Part {
         }
     }
 
-    /// Adds the events of those nodes that the page draws.
+    /// Adds the events that involve only shown nodes.
     fn add(&mut self, events: &HistoryPart, shown: &ShownNodes) {
         for change in &events.changes {
             if let Some(observer) = shown.place(change.observer)
@@ -173,7 +175,7 @@ impl Part {
         }
         for change in &events.processes {
             if let Some(node) = shown.place(change.node) {
-                // Zero is the code of a process that has not started.
+                // Add one, because the page reserves code 0 for a process that has not started.
                 let state = change.to as u8 + 1;
                 self.processes.push((seconds_to_micros(change.at), node, state));
             }
@@ -198,7 +200,7 @@ impl Part {
         }
     }
 
-    /// Returns the time of the last datagram, if there was no place for later ones.
+    /// Returns the send time of the last recorded datagram, if [`MAX_FLIGHTS`] was reached.
     pub(crate) fn flights_end(&self) -> Option<Duration> {
         if self.flights.len() < MAX_FLIGHTS {
             return None;
@@ -216,7 +218,7 @@ fn seconds_to_micros(seconds: f64) -> i64 {
     (seconds * 1e6).round() as i64
 }
 
-/// Writes the groups of a label as the page names nodes: `n3` for `node[3]`.
+/// Rewrites the node selectors in a fault label for display: `node[3]` becomes `n3`.
 fn in_words(label: &str) -> String {
     let mut words = String::new();
     let mut rest = label;
@@ -244,7 +246,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn label_names_nodes_as_the_page_does() {
+    fn fault_labels_use_display_names() {
         assert_eq!(in_words("cut off node[3]+node[5..8]"), "cut off n3, n5 to n7");
         assert_eq!(in_words("crash node[1..]"), "crash n1 and all after it");
         assert_eq!(in_words("cut from rest to node[0]"), "cut from the others to n0");

@@ -1,13 +1,15 @@
-//! The playground: a web page for injecting faults into a simulated cluster, and the engine behind the page.
+//! The playground: a web page for injecting faults into a simulated cluster, and the engine behind
+//! the page.
 //!
-//! The page sends an experiment, and gets its history from [`Playground::respond`]. This crate is independent of the
-//! transport: `chisme-sim play` receives requests over HTTP, and the [`single_file`] passes them to a WebAssembly module.
-//! A [`report`] is the same page with an embedded history, and needs no engine.
+//! The page sends an experiment, and gets its history from [`Playground::respond`]. This crate is
+//! independent of the transport: `chisme-sim play` receives requests over HTTP, and the
+//! [`single_file`] passes them to a WebAssembly module. A [`report`] is the same page with an
+//! embedded history, and needs no engine.
 
 // The modules, from the bottom up. Each imports only lower layers (`tests/architecture`).
 
-// Layer 1: what the page gets.
-mod history; // what has happened in a run
+// Layer 1: what the page receives.
+mod history; // the events recorded during a run
 
 // Layer 2: what the page sends.
 mod experiment; // a cluster, its faults and the detectors; why an experiment is refused
@@ -18,8 +20,8 @@ mod page; // its HTML, style and scripts, as separate files and as a single file
 // Layer 4: the engine.
 mod simulations; // runs experiments, and pauses them between requests
 
-// Layer 5: the requests of the page.
-mod playground; // what the page offers, and the response to each request
+// Layer 5: request handling.
+mod playground; // the page's startup data, and request routing
 
 // Layer 6: the engine in a browser.
 #[cfg(target_family = "wasm")]

@@ -1,4 +1,4 @@
-//! Responds to the requests of the page. The HTTP server and the WebAssembly module both call this code.
+//! Handles the page's requests, for both the HTTP server and the WebAssembly module.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::history::MAX_NODES;
 use crate::page;
 use crate::simulations::{MAX_DURATION, Simulations, changed};
 
-/// The scenario without faults. It has no name.
+/// The default scenario, which has no faults and an empty name.
 const QUIET: &str = r#"
 why = "A cluster without faults."
 expected = "All views stay right."
@@ -28,7 +28,7 @@ const SCRIPT: &str = "text/javascript";
 /// The engine behind the page. Several pages can share it.
 pub struct Playground {
     simulations: Simulations,
-    /// The first experiment and the choices of the user, in JSON.
+    /// The initial experiment and the available options, as JSON.
     offer: String,
 }
 
@@ -37,7 +37,7 @@ pub struct Playground {
 pub struct Start {
     /// The scenario, or none for a cluster without faults.
     pub scenario: Option<Scenario>,
-    /// The settings that replace those of the scenario.
+    /// Overrides for the scenario's settings.
     pub set: Point,
     /// The random seed.
     pub seed: u64,
@@ -57,7 +57,7 @@ pub enum StartError {
     NotPlayable,
 }
 
-/// The response to a request of the page.
+/// The response to a request from the page.
 #[derive(Debug)]
 pub struct Response {
     /// The HTTP status code. Unless it is 200, the body is `{"error": "..."}`.
@@ -69,7 +69,8 @@ pub struct Response {
 }
 
 impl Playground {
-    /// Creates a playground that offers these scenarios by name, except those that the page cannot show.
+    /// Creates a playground that offers these scenarios by name, except those that the page cannot
+    /// show.
     ///
     /// # Errors
     /// [`StartError`] if the page cannot show `start`.
@@ -109,7 +110,8 @@ impl Playground {
         Self::new(scenarios, start).expect("the cluster without faults is playable")
     }
 
-    /// Responds to a request for `path`, such as `/run`. Blocks until the simulation is done, which can take seconds.
+    /// Responds to a request for `path`, such as `/run`. Blocks until the simulation is done, which
+    /// can take seconds.
     ///
     /// The response depends only on the request, not on earlier requests.
     pub fn respond(&self, path: &str, body: &str) -> Response {

@@ -16,31 +16,33 @@ use crate::experiment::{
 use crate::history::{History, MAX_NODES, Network, Part, Settings, ShownNodes, faults_of, micros};
 use crate::page;
 
-/// The maximum virtual duration.
+/// The maximum length of an experiment, in virtual time.
 pub(crate) const MAX_DURATION: Duration = Duration::from_secs(60 * 60);
 
-/// The maximum number of paused simulations. Others start again from the beginning when they are needed.
+/// The maximum number of paused simulations to cache. An evicted simulation is replayed from the
+/// start when needed.
 const MAX_PAUSED: usize = 4;
 
-/// A request for the history of an experiment from one moment to another, in microseconds.
+/// A request for a time range of an experiment's history, in microseconds.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Request {
     experiment: Experiment,
-    /// The end of the history that the page has, or -1 if it has none.
+    /// The end of the history that the page already has, or -1 if it has none.
     from: i64,
     to: u64,
 }
 
-/// The simulations of all pages.
+/// Runs and caches the simulations for all open pages.
 pub(crate) struct Simulations {
-    /// The scenarios that an experiment can begin with.
+    /// The available base scenarios, by name.
     scenarios: BTreeMap<String, Scenario>,
-    /// The latest one is the last. Its lock is held during all work, so that pages wait for each other.
+    /// The paused simulations, least recently used first. The lock is held while simulating, which
+    /// serializes requests.
     paused: Mutex<Vec<Simulation>>,
 }
 
-/// An experiment that was simulated until `at`.
+/// An experiment that has been simulated up to time `at`.
 struct Simulation {
     experiment: Experiment,
     network: Network,
@@ -49,7 +51,7 @@ struct Simulation {
     runs: Vec<Live>,
 }
 
-/// Returns a scenario with other settings, at the first point of its grid.
+/// Applies the `set` overrides to a scenario, and selects the first point of its parameter grid.
 pub(crate) fn changed(scenario: &Scenario, set: &Point) -> Result<Scenario, ScenarioError> {
     let scenario = scenario.with(set)?;
     scenario.at(&scenario.points().remove(0))
@@ -64,8 +66,8 @@ impl Simulations {
         self.paused.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Simulates a part of an experiment. If no simulation of it is paused at `from`, another one starts from the
-    /// beginning: the same experiment always has the same history.
+    /// Simulates the requested time range. Resumes a simulation paused at `from` if there is one.
+    /// Otherwise replays the experiment from the start, which is deterministic.
     pub(crate) fn history(&self, request: Request) -> Result<History, RequestError> {
         let Request { experiment, from, to } = request;
         let to = Duration::from_micros(to);
@@ -88,7 +90,7 @@ impl Simulations {
         Ok(history)
     }
 
-    /// Starts an experiment, and simulates what the page knows already: nothing if `from` is negative.
+    /// Starts an experiment, and fast-forwards it to `from` unless that is negative.
     fn start(&self, experiment: Experiment, from: i64) -> Result<Simulation, RequestError> {
         let mut first = None;
         let mut runs = Vec::new();
@@ -105,7 +107,7 @@ impl Simulations {
         Ok(simulation)
     }
 
-    /// Returns the scenario of an experiment, with the settings of a detector.
+    /// Builds the scenario that runs `experiment` with the given detector.
     fn scenario(&self, experiment: &Experiment, detector: &str) -> Result<Scenario, RequestError> {
         if !(3..=MAX_NODES).contains(&experiment.nodes) {
             return Err(RequestError::NodeCount);
@@ -125,7 +127,7 @@ impl Simulations {
         }
         let mut faults = faults(&base);
         faults.extend(experiment.faults.iter().cloned().map(Value::Table));
-        // The expectations of the scenario are for its own nodes and faults.
+        // Clear the scenario's expectations, which only hold for its original nodes and faults.
         let mut point = BTreeMap::from([
             ("nodes.count".to_owned(), Value::Integer(experiment.nodes as i64)),
             ("fault".to_owned(), Value::Array(faults)),
@@ -138,7 +140,7 @@ impl Simulations {
         Ok(base.with(&point)?)
     }
 
-    /// Returns the text of a scenario file that repeats an experiment.
+    /// Exports an experiment as a scenario file that reproduces it.
     pub(crate) fn save(&self, experiment: &Experiment) -> Result<String, RequestError> {
         let detector = experiment.detectors.first().ok_or(RequestError::NoDetector)?;
         let seed = experiment.seed.to_string();
@@ -164,20 +166,20 @@ impl Simulations {
         Ok(format!("{again}{table}"))
     }
 
-    /// Returns a page that shows an experiment until a moment, and needs no server.
+    /// Renders a self-contained HTML report of an experiment, up to `request.to`.
     pub(crate) fn report(&self, request: Request) -> Result<String, RequestError> {
         let text = self.save(&request.experiment)?;
         let length = Duration::from_micros(request.to);
         let mut experiment = request.experiment.clone();
         let history = self.history(request)?;
-        // The page has them from the history.
+        // Drop the faults here, because the report reads them from the history.
         experiment.faults.clear();
         let names = (0..experiment.nodes).map(|node| format!("n{node}")).collect();
         Ok(page::with_history(&text, &experiment, names, length, &history))
     }
 }
 
-/// Returns whether a value says no more than the default.
+/// Returns whether `value` is an empty array or table, which a scenario file can omit.
 fn is_empty(value: &Value) -> bool {
     match value {
         Value::Array(list) => list.is_empty(),
@@ -186,14 +188,14 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// Returns the faults of a scenario, as its file has them.
+/// Returns a scenario's `[[fault]]` tables.
 fn faults(scenario: &Scenario) -> Vec<Value> {
     let table: Table = scenario.to_toml().parse().expect("a scenario is valid TOML");
     table.get("fault").and_then(Value::as_array).cloned().unwrap_or_default()
 }
 
 impl Simulation {
-    /// Runs all detectors, and returns what happens.
+    /// Advances every detector's run to `to`, and returns the new part of the history.
     fn advance_to(&mut self, to: Duration) -> History {
         self.at = micros(to);
         let shown = &ShownNodes((0..self.experiment.nodes).collect());
@@ -207,7 +209,7 @@ impl Simulation {
     }
 }
 
-/// Runs each job in its own thread, or one after another where there are no threads, as in a browser.
+/// Runs the jobs in parallel, or sequentially if threads are unavailable, as in a browser.
 fn run_all(jobs: Vec<impl FnMut() -> Part + Send>) -> Vec<Part> {
     if thread::available_parallelism().is_err() {
         return jobs.into_iter().map(|mut job| job()).collect();
@@ -244,9 +246,9 @@ mod tests {
 
     const CUT: &str = "[[fault]]\nat = '1500000us'\nfor = '6s'\ncut = { off = 'node[0]+node[1]' }";
 
-    /// The page asks for small parts, and after a change from the middle on.
+    /// The page fetches the history in slices, which must add up to one uninterrupted run.
     #[test]
-    fn parts_have_the_history_of_the_whole() {
+    fn sliced_history_matches_uninterrupted_run() {
         let simulations = simulations();
         let ask = |from, to| {
             let request = Request { experiment: experiment(CUT), from, to };
@@ -255,7 +257,6 @@ mod tests {
         let all = ask(-1, 9_000_000);
         let first = ask(-1, 4_000_000);
         let next = ask(4_000_000, 6_000_000);
-        // The request for this moment has already ended its simulation.
         let last = ask(6_000_000, 9_000_000);
         for (n, whole) in all.iter().enumerate() {
             let parts = [&first[n], &next[n], &last[n]];
@@ -265,9 +266,9 @@ mod tests {
         }
     }
 
-    /// A page sends the number 1.0 back as 1.
+    /// JavaScript serializes 1.0 as 1, so a float setting must also accept an integer.
     #[test]
-    fn changed_settings_come_back_from_the_page() {
+    fn overrides_survive_a_json_round_trip() {
         let set = r#"{ "network.duplicate": 1, "network.loss": 0.25 }"#;
         let experiment =
             Experiment { set: serde_json::from_str(set).expect("JSON"), ..experiment("") };
@@ -277,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn saved_scenario_has_the_history_of_the_session() {
+    fn saved_scenario_reproduces_the_session() {
         let simulations = simulations();
         let text = simulations.save(&experiment(CUT)).expect("valid");
         let saved = Scenario::parse("saved", &text).expect("valid");
@@ -294,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn impossible_experiments_are_refused() {
+    fn invalid_experiments_are_rejected() {
         let simulations = simulations();
         let refused = |change: fn(&mut Experiment)| {
             let mut experiment = experiment("");

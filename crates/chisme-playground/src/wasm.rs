@@ -1,9 +1,10 @@
 //! The exports of the WebAssembly module, which `page/worker.js` calls.
 //!
-//! Only numbers cross the boundary. The worker writes a request to the address that `request_buffer` returns, calls
-//! `respond`, and reads the body at `response_address`. A panic traps, and leaves its message in place of the body.
+//! Only numbers cross the boundary. The worker writes a request to the address that
+//! `request_buffer` returns, calls `respond`, and reads the body at `response_address`. A panic
+//! traps, and leaves its message in place of the body.
 
-// `no_mangle` counts as unsafe because two symbols could have the same name. Nothing else in the module has these names.
+// `no_mangle` is unsafe because symbol names could collide. These names are unique in the module.
 #![expect(unsafe_code)]
 
 use std::sync::{LazyLock, Mutex, MutexGuard};
@@ -12,7 +13,7 @@ use std::{mem, panic};
 use crate::playground::Playground;
 
 static PLAYGROUND: LazyLock<Playground> = LazyLock::new(Playground::built_in);
-/// A path, a line break and a body, in UTF-8.
+/// The current request in UTF-8: the path, a newline, and the body.
 static REQUEST: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 static RESPONSE: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 

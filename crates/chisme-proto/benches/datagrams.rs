@@ -1,6 +1,6 @@
 //! Measures the cost of a datagram: `cargo bench -p chisme-proto`.
 //!
-//! A node seals and opens each datagram, so the bare HMAC of the same bytes stands beside the whole way.
+//! Every datagram is sealed and opened, so a bare HMAC of the same size serves as a baseline.
 
 use std::hint::black_box;
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ fn keys() -> KeyRing {
     KeyRing::new(&StretchedCookie::stretch(&cookie), &ClusterName::default())
 }
 
-/// A Ping, a broadcast of a few updates, and the longest datagram.
+/// Measures the HMAC alone, at the sizes of a Ping, a small broadcast and the largest datagram.
 #[divan::bench(args = [90, 250, 1_232])]
 fn bare_hmac(bencher: Bencher<'_, '_>, len: usize) {
     let key = hmac::Key::new(hmac::HMAC_SHA256, &[7; 32]);
@@ -30,7 +30,7 @@ fn bare_hmac(bencher: Bencher<'_, '_>, len: usize) {
     bencher.bench(|| hmac::sign(&key, black_box(&bytes)));
 }
 
-/// A datagram from a sender without the key: the node looks for the key, and finds none.
+/// Measures rejecting a datagram that matches none of the node's keys.
 #[divan::bench(args = [90, 250, 1_232])]
 fn unknown_key(bencher: Bencher<'_, '_>, len: usize) {
     let mut pair = Pair::joined();
@@ -39,8 +39,8 @@ fn unknown_key(bencher: Bencher<'_, '_>, len: usize) {
     bencher.bench_local(|| node.handle_input(Input::Datagram { from, bytes: &bytes }, now));
 }
 
-/// One probe and its answer through two nodes: timer, seal, open, filter, seal, open, filter. The seed timers of both fire
-/// too, and now and then send something.
+/// Measures a full probe round trip between two nodes, including sealing and opening both
+/// datagrams. The nodes' seed timers also fire, and occasionally add a datagram.
 #[divan::bench(sample_count = 1_000, args = ["plain", "encrypted"])]
 fn ping_and_ack(bencher: Bencher<'_, '_>, kind: &str) {
     let mut pair = Pair::joined();
@@ -55,7 +55,7 @@ fn ping_and_ack(bencher: Bencher<'_, '_>, kind: &str) {
     });
 }
 
-/// A node learns so many members at once, as from the pages that a newcomer gets.
+/// Measures adding `members` members at once, as when a joining node receives the member list.
 #[divan::bench(sample_count = 20, args = [1_000, 10_000])]
 fn learn_members(bencher: Bencher<'_, '_>, members: u16) {
     let mut pair = Pair::joined();
@@ -81,7 +81,7 @@ fn assumed(members: u16, session: u64) -> Vec<Identity> {
 
 const PROBE_PERIOD: Duration = Duration::from_secs(1);
 
-/// Two nodes under virtual time, and a network that loses nothing and takes no time.
+/// Two nodes under virtual time, on a network without loss or latency.
 struct Pair {
     nodes: [(SocketAddr, Node); 2],
     now: Instant,
@@ -89,7 +89,7 @@ struct Pair {
 }
 
 impl Pair {
-    /// Two members of one cluster. Only the first one probes.
+    /// Returns two nodes that have formed a cluster. Only the first node probes regularly.
     fn joined() -> Self {
         let node = |n: u8, probe_period| {
             let addr = SocketAddr::from(([10, 0, 0, n], 4747));
@@ -134,7 +134,7 @@ impl Pair {
         self.now = end;
     }
 
-    /// Hands over all that the nodes want sent; false once they are silent.
+    /// Delivers all pending datagrams. Returns false if neither node had any output.
     fn carry(&mut self) -> bool {
         let mut any = false;
         for n in 0..2 {

@@ -1,5 +1,6 @@
-//! Measures updates of foca in large clusters. foca searches all its members for each update, and all waiting updates for each
-//! packet. This file needs foca, bytes, rand and divan, and nothing of chisme, so that the author of foca can run it.
+//! Benchmarks foca in large clusters. foca scans all members for each update, and all queued
+//! updates for each packet. This file depends only on foca, bytes, rand and divan, so that foca's
+//! author can run it without chisme.
 //!
 //! `cargo bench -p chisme-proto --bench foca`
 
@@ -16,10 +17,10 @@ fn main() {
     divan::main();
 }
 
-/// The sizes of the clusters.
+/// The cluster sizes to benchmark.
 const MEMBERS: [u32; 3] = [100, 1_000, 10_000];
 
-/// A member with a number as its name.
+/// A numeric member identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Id(u32);
 
@@ -39,7 +40,7 @@ impl Identity for Id {
     }
 }
 
-/// Writes a member as its number, and nothing else.
+/// A minimal codec that only encodes member IDs.
 struct Numbers;
 
 impl Codec<Id> for Numbers {
@@ -70,7 +71,7 @@ impl Codec<Id> for Numbers {
     }
 }
 
-/// Drops all that foca sends.
+/// A runtime that discards all of foca's output.
 struct Nothing;
 
 impl Runtime<Id> for &mut Nothing {
@@ -81,7 +82,8 @@ impl Runtime<Id> for &mut Nothing {
 
 type Node = Foca<Id, Numbers, ChaCha8Rng, NoCustomBroadcast>;
 
-/// Returns a node that knows so many members. `spreads` says whether it has to tell others of them.
+/// Returns a node that knows `members` members. If `spreads` is set, it has an update queued for
+/// each.
 fn node(members: u32, spreads: bool) -> Node {
     let size = NonZeroU32::new(members).expect("there are some");
     let config = Config {
@@ -94,13 +96,13 @@ fn node(members: u32, spreads: bool) -> Node {
     node
 }
 
-/// One node learns of all others, as when it joins.
+/// Measures learning the whole member list, as a joining node does.
 #[divan::bench(args = MEMBERS, sample_count = 10)]
 fn learn_all_members(bencher: Bencher, members: u32) {
     bencher.bench_local(|| node(members, false));
 }
 
-/// One member restarts: it leaves, and comes back.
+/// Measures a restart: one member goes down, is removed, and rejoins.
 #[divan::bench(args = MEMBERS)]
 fn restart_one_member(bencher: Bencher, members: u32) {
     let mut node = node(members, false);
@@ -114,7 +116,7 @@ fn restart_one_member(bencher: Bencher, members: u32) {
     });
 }
 
-/// One packet of gossip, while news of all members wait.
+/// Measures one gossip round while an update is queued for every member.
 #[divan::bench(args = MEMBERS, sample_count = 10, sample_size = 1)]
 fn gossip_while_all_start(bencher: Bencher, members: u32) {
     let bencher = bencher.with_inputs(|| node(members, true));

@@ -1,4 +1,5 @@
-//! Members that talk over TCP instead of UDP, without an async runtime. Start two of them, then stop one:
+//! Runs the protocol over TCP instead of UDP, without an async runtime. Start two nodes, then stop
+//! one:
 //!
 //! ```text
 //! export CHISME_COOKIE=a-long-shared-secret
@@ -6,11 +7,11 @@
 //! cargo run -p chisme-proto --example tcp -- b@two 127.0.0.1:9002 127.0.0.1:9001
 //! ```
 //!
-//! A datagram becomes a frame: its length in two bytes, and its bytes. Each connection carries the frames of one
-//! direction, and begins with the port on which its sender listens. The node needs that port: `from` in
-//! [`Input::Datagram`] is the address to which answers go, and with TCP this is not the source of the connection.
+//! Each datagram is sent as a frame with a two-byte length prefix. Connections are one-way, and
+//! start with the sender's listening port. The receiver needs that port because `from` in
+//! [`Input::Datagram`] is the reply address, which differs from a TCP connection's source address.
 
-// This is a driver: it has what the protocol itself must not have.
+// A driver needs the sockets, threads and clocks that `clippy.toml` bans from the protocol core.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 use std::collections::HashMap;
@@ -27,13 +28,13 @@ use chisme_proto::{
     Node, NodeName, Output, Session, StretchedCookie,
 };
 
-/// The maximum number of frames that wait for the node, or for one connection. More are dropped: the protocol expects
-/// that datagrams get lost.
+/// The capacity of the inbound queue and of each outbound queue. Excess frames are dropped, since
+/// the protocol tolerates loss.
 const MAX_WAITING: usize = 256;
 
 type Frame = (SocketAddr, Vec<u8>);
 
-/// The connections to other members. A thread writes to each.
+/// The outbound connections to other members, each with its own writer thread.
 struct Connections {
     port: u16,
     writers: HashMap<SocketAddr, SyncSender<Vec<u8>>>,
@@ -48,7 +49,7 @@ impl Connections {
             writer
         });
         if let Err(TrySendError::Disconnected(_)) = writer.try_send(bytes) {
-            // The connection has failed. The next datagram opens a new one.
+            // The connection failed. Remove it, so that the next datagram reconnects.
             self.writers.remove(&to);
         }
     }
@@ -79,7 +80,7 @@ fn read_frames(mut stream: TcpStream, frames: &SyncSender<Frame>) -> io::Result<
     }
 }
 
-/// The time since the first call, for the node.
+/// Returns the node's clock: the time elapsed since the first call.
 fn now() -> Instant {
     static BEGUN: OnceLock<std::time::Instant> = OnceLock::new();
     let elapsed = BEGUN.get_or_init(std::time::Instant::now).elapsed();
@@ -100,7 +101,7 @@ fn new_node(name: &str, addr: SocketAddr, cookie: &Cookie) -> Result<Node, Box<d
     };
     let keys = KeyRing::new(&StretchedCookie::stretch(cookie), &ClusterName::default());
     let mut config = Config::new(keys);
-    // This program opens no further connections that would show at once that a process has ended.
+    // This driver does not implement lifelines, the idle connections that detect crashes quickly.
     config.lifelines = false;
     Ok(Node::new(config, identity, seed, now())?)
 }

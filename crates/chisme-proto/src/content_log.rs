@@ -1,5 +1,5 @@
-//! Keeps recent messages, deltas and record versions, to apply them in order and to answer members
-//! that lack them.
+//! Stores recent messages, deltas and record versions, so that they can be applied in order and
+//! served to members that missed them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -9,17 +9,17 @@ use std::time::Duration;
 use crate::wire::{ContentId, Origin};
 use crate::{Instant, Usage};
 
-/// How long content is kept.
+/// The age at which an entry is evicted by the next insertion.
 const RETENTION: Duration = Duration::from_secs(60);
 
-/// What each entry takes besides its bytes.
+/// The estimated memory overhead per entry, in bytes.
 const ENTRY_OVERHEAD: usize = 64;
 
-/// Recent content, up to `MAX_BYTES`. The oldest content makes room for new content.
+/// A log of recent content, limited to `MAX_BYTES`. The oldest entries are evicted first.
 #[derive(Debug, Default)]
 pub(crate) struct ContentLog<const MAX_BYTES: usize> {
     contents: BTreeMap<ContentId, Arc<[u8]>>,
-    /// When each entry arrived, the oldest first.
+    /// Each entry's arrival time, oldest first.
     arrivals: VecDeque<(Instant, ContentId)>,
     bytes: usize,
 }
@@ -29,7 +29,7 @@ impl<const MAX_BYTES: usize> ContentLog<MAX_BYTES> {
         Usage::new(what, self.bytes, MAX_BYTES)
     }
 
-    /// Adds content unless it is in the log, and drops the content beyond the limits.
+    /// Adds an entry unless it is already present, then evicts entries over the age or size limit.
     pub(crate) fn add(&mut self, id: ContentId, bytes: Arc<[u8]>, now: Instant) {
         if self.contents.contains_key(&id) {
             return;
@@ -69,7 +69,8 @@ impl<const MAX_BYTES: usize> ContentLog<MAX_BYTES> {
         self.contents.get(id).map(|bytes| &**bytes)
     }
 
-    /// Returns the lowest of these numbers whose message is in the log.
+    /// Returns the lowest sequence number in `numbers` for which the log has a message from
+    /// `origin`.
     pub(crate) fn first_message_of(
         &self,
         origin: Origin,
@@ -99,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn new_message_displaces_those_older_than_a_minute() {
+    fn insertion_evicts_entries_older_than_a_minute() {
         let mut log = Log::default();
         for (number, millis) in [(2, 0), (3, 1), (6, 60_000)] {
             add(&mut log, number, 10, millis);
@@ -109,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn log_has_a_limit_of_bytes() {
+    fn oldest_entries_are_evicted_at_the_size_limit() {
         let mut log = Log::default();
         for number in 1..=2_000 {
             add(&mut log, number, 1_024 - ENTRY_OVERHEAD, number);

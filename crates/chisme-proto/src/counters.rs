@@ -1,4 +1,4 @@
-//! The counters of a node.
+//! Per-node counters, exported as metrics.
 
 use crate::types::numbered;
 
@@ -87,7 +87,7 @@ counters! {
     crashes_found,
     /// Times that a member became suspect.
     suspicions,
-    /// Times that this node refuted that it is suspect or down.
+    /// Times that this node refuted a report that it was suspect or down.
     refutations,
     /// Attempts to reach a member that is down.
     heal_attempts,
@@ -95,13 +95,15 @@ counters! {
     answers_limited,
     /// Nodes that were refused.
     refusals,
-    /// Updates from others that did not change the member table.
+    /// Updates from peers that did not change the member table.
     updates_withheld,
-    /// Newcomers that were refused because of `max_members`, and reported members that were ignored because the member table was full.
+    /// Newcomers that were refused because of `max_members`, and reported members that were ignored
+    /// because the member table was full.
     members_turned_away,
-    /// Members that came up while `max_members` were up already, because another member had let them in.
+    /// Members that came up after `max_members` was reached, because another member admitted them.
     members_over_limit,
-    /// Reports of unknown members that were ignored because too many members were known only from reports.
+    /// Reports of unknown members that were ignored because too many members were known only from
+    /// reports.
     reports_limited,
     /// Tombstones forgotten after a long time, or because there were too many.
     tombstones_forgotten,
@@ -126,11 +128,14 @@ counters! {
     records_timed_out,
     /// Records and messages that were dropped: malformed, or not from a member.
     transfers_refused,
-    /// Datagrams with requests for records and messages, or with answers, that a rate limit suppressed.
+    /// Datagrams with requests for records and messages, or with answers, that a rate limit
+    /// suppressed.
     transfers_limited,
-    /// Requests for records and messages that were abandoned, or not sent because too many were pending.
+    /// Requests for records and messages that were abandoned, or not sent because too many were
+    /// pending.
     fetches_dropped,
-    /// Fragments and checkpoints that were not broadcast because the queue was full. Members request them later.
+    /// Fragments and checkpoints that were not broadcast because the queue was full. Members
+    /// request them later.
     broadcasts_dropped,
     /// Messages that this node has published.
     messages_published,

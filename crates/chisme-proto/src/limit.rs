@@ -7,19 +7,20 @@ use std::time::Duration;
 
 use crate::Instant;
 
-/// One token, in the unit that buckets count in: what a rate of 1/s brings in a microsecond is one.
+/// Buckets count in millionths of a token, so a rate of one token per second adds one unit per
+/// microsecond.
 const UNITS_PER_TOKEN: u64 = 1_000_000;
 
-/// How many may pass.
+/// The parameters of a token bucket.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rate {
-    /// In the long run.
+    /// The sustained rate, in tokens per second.
     pub(crate) per_second: u32,
-    /// At once.
+    /// The bucket's capacity, in tokens.
     pub(crate) burst: u32,
 }
 
-/// Limits a rate.
+/// A token bucket rate limiter, which starts out full.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TokenBucket {
     rate: Rate,
@@ -32,12 +33,12 @@ impl TokenBucket {
         Self { rate, level: u64::from(rate.burst) * UNITS_PER_TOKEN, last: now }
     }
 
-    /// Returns whether one more may pass, and counts it if so.
+    /// Takes one token, or returns `false` if none is available.
     pub(crate) fn allow(&mut self, now: Instant) -> bool {
         self.allow_many(1, now)
     }
 
-    /// Returns whether so many more may pass, and counts them if so.
+    /// Takes `count` tokens, or takes none and returns `false` if there are too few.
     pub(crate) fn allow_many(&mut self, count: u64, now: Instant) -> bool {
         self.fill(now);
         let Some(rest) = self.level.checked_sub(count * UNITS_PER_TOKEN) else { return false };
@@ -62,7 +63,7 @@ impl TokenBucket {
     }
 }
 
-/// A limit for each address, and one for all of them together.
+/// A per-address rate limit combined with a global rate limit.
 #[derive(Debug)]
 pub(crate) struct RateLimiter {
     each: Rate,
@@ -72,23 +73,23 @@ pub(crate) struct RateLimiter {
 }
 
 impl RateLimiter {
-    /// Counts at most `max_sources` addresses one by one.
+    /// Creates a limiter that tracks at most `max_sources` addresses.
     pub(crate) fn new(each: Rate, max_sources: usize, all: Rate, now: Instant) -> Self {
         Self { each, max_sources, sources: BTreeMap::new(), all: TokenBucket::new(all, now) }
     }
 
-    /// Returns how many addresses are counted one by one, under the name `what`.
+    /// Reports the number of tracked addresses, labelled `what`.
     pub(crate) fn usage(&self, what: &'static str) -> Usage {
         Usage::new(what, self.sources.len(), self.max_sources)
     }
 
-    /// Returns whether one more to `addr` may pass, and counts it if so.
+    /// Takes a token for `addr`. Returns `false` if the per-address or global limit is exceeded.
     pub(crate) fn allow(&mut self, addr: SocketAddr, now: Instant) -> bool {
         self.allow_address(addr, now) && self.all.allow(now)
     }
 
-    /// Applies the limit of one address. A new address is never refused: if there is no room, the node forgets the address that
-    /// is furthest from its limit.
+    /// Applies the per-address limit. A new address is always allowed: if the map is full, the
+    /// address with the most tokens left is evicted.
     fn allow_address(&mut self, addr: SocketAddr, now: Instant) -> bool {
         if let Some(bucket) = self.sources.get_mut(&addr) {
             return bucket.allow(now);
@@ -107,35 +108,35 @@ impl RateLimiter {
     }
 }
 
-/// Lets each key through once in a period.
+/// A rate limiter that allows each key at most once per period.
 #[derive(Debug)]
 pub(crate) struct OncePer<K> {
     period: Duration,
     max: usize,
     last: BTreeMap<K, Instant>,
-    /// Old keys are dropped when there are so many.
+    /// The map size at which expired keys are next pruned.
     tidy_at: usize,
-    /// There is no room before that.
+    /// When the oldest key in a full map expires. Pruning is pointless before then.
     full_until: Instant,
 }
 
 impl<K: Ord> OncePer<K> {
-    /// Keeps at most `max` keys. While there are so many, no other key is let through.
+    /// Creates a limiter that tracks at most `max` keys, and denies new keys while it is full.
     pub(crate) const fn new(period: Duration, max: usize) -> Self {
         Self { period, max, last: BTreeMap::new(), tidy_at: 0, full_until: Instant::from_nanos(0) }
     }
 
-    /// Returns whether the key was let through less than a period ago.
+    /// Returns whether `key` was allowed within the last period.
     pub(crate) fn is_recent(&self, key: &K, now: Instant) -> bool {
         self.last.get(key).is_some_and(|&last| now - last < self.period)
     }
 
-    /// Returns whether the key was let through, and is still remembered.
+    /// Returns whether `key` is still tracked, even if its period has expired.
     pub(crate) fn contains(&self, key: &K) -> bool {
         self.last.contains_key(key)
     }
 
-    /// Returns whether the key may pass now, and remembers it if so.
+    /// Returns whether `key` is allowed now, and if so starts a new period for it.
     pub(crate) fn allow(&mut self, key: K, now: Instant) -> bool {
         if self.is_recent(&key, now) {
             return false;
@@ -166,11 +167,12 @@ impl<K: Ord> OncePer<K> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Usage {
-    /// The stable name of its content, as in metrics: `members`.
+    /// The collection's stable name, as used in metrics, such as `members`.
     pub what: &'static str,
     /// The current number of entries.
     pub held: usize,
-    /// The maximum number of entries. Some limits grow with the cluster, based on its current or its peak number of members.
+    /// The maximum number of entries. Some limits grow with the cluster, based on its current or
+    /// its peak number of members.
     pub most: usize,
 }
 
@@ -213,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn new_address_replaces_the_least_limited_one() {
+    fn full_limiter_evicts_the_address_with_the_most_tokens() {
         let each = Rate { per_second: 1, burst: 2 };
         let all = Rate { per_second: 100, burst: 100 };
         let mut limits = RateLimiter::new(each, 3, all, at(0));

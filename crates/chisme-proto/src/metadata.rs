@@ -1,6 +1,7 @@
-//! The tags and services of this node: applies edits to its record, coalesces them, and numbers the versions.
+//! Manages this node's record of tags and services: applies edits, and coalesces them into numbered
+//! versions.
 //!
-//! The member table has the records of others, and `gossip` spreads them.
+//! Other members' records are stored in the member table, and spread by `gossip`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,35 +10,36 @@ use crate::context::{Context, Timer};
 use crate::wire::{ContentId, Published, delta_between, record_to_bytes};
 use crate::{Instant, Participant, Record, RecordEdit, RecordError, Subject};
 
-/// How long a change waits for further ones, and the minimum time between two versions.
+/// Delays publishing so that a burst of edits becomes one version. Versions are also at least
+/// [`PUBLISH_PERIOD`] apart.
 const COALESCE_DELAY: Duration = Duration::from_millis(50);
 const PUBLISH_PERIOD: Duration = Duration::from_millis(200);
 
 #[derive(Debug)]
 pub(crate) struct Metadata {
     own: Arc<Record>,
-    /// The version that others may know, and when it was published.
+    /// The latest published version, and when it was published.
     published: Option<(Published, Instant)>,
 }
 
 impl Metadata {
     pub(crate) fn new(mut own: Record) -> Self {
-        // The record may have been copied from another node.
+        // Drop any candidacies, in case the record was copied from another node.
         own.candidacies.clear();
         Self { own: Arc::new(own), published: None }
     }
 
-    /// Returns the record with all edits.
+    /// Returns the current record, including unpublished edits.
     pub(crate) fn own(&self) -> Arc<Record> {
         Arc::clone(&self.own)
     }
 
-    /// Returns the version that others may know.
+    /// Returns the latest published version.
     pub(crate) fn published(&self) -> Option<&Published> {
         self.published.as_ref().map(|(published, _)| published)
     }
 
-    /// Changes the record. Returns whether it is another record now.
+    /// Applies an edit, and returns whether it changed the record.
     pub(crate) fn edit(
         &mut self,
         edit: RecordEdit,
@@ -75,8 +77,8 @@ impl Metadata {
         cx.timers.set_earlier(Timer::Record, at);
     }
 
-    /// Makes the record its next version. Returns the content that brings it to other members: a
-    /// delta, or the whole record if that is not much longer.
+    /// Publishes the record as a new version. Returns the content to broadcast: a delta if it is
+    /// less than half the record's size, and otherwise the whole record.
     pub(crate) fn publish(&mut self, cx: &mut Context<'_>) -> (ContentId, Vec<u8>) {
         let origin = cx.local.origin();
         let version = cx.local.progress.version + 1;

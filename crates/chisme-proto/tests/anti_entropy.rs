@@ -1,4 +1,4 @@
-//! Anti-entropy with lost, late and duplicated pages: the member tables converge.
+//! Tests that anti-entropy converges despite lost, delayed and duplicated pages.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ const NODES: usize = 4;
 /// The last node, which leaves in some tests.
 const LEAVER: usize = NODES - 1;
 const KIND_SYNC: u8 = 0x40;
-/// Upper limit of datagrams in one exchange.
+/// The maximum number of datagrams in one exchange, as a guard against infinite loops.
 const MOST_DATAGRAMS: usize = 20_000;
 
 fn member(n: usize) -> Identity {
@@ -27,7 +27,7 @@ fn member(n: usize) -> Identity {
     }
 }
 
-/// Returns a member with a long name, so that a page has room for four of them.
+/// Returns a member whose name is so long that only four fit in a page.
 fn member_with_long_name(n: usize) -> Identity {
     let name = format!("n{n}-{}@host", "x".repeat(200));
     Identity { name: NodeName::parse(&name).expect("valid"), ..member(n) }
@@ -45,7 +45,7 @@ fn node(n: usize) -> Node {
     Node::new(Config::new(keys), member(n), seed, Instant::default()).expect("valid")
 }
 
-/// Returns the members that are up, with their sessions. The node itself is among them.
+/// Returns the names and sessions of all live members, including the node itself.
 fn view(node: &Node) -> BTreeSet<(String, u64)> {
     let members = node.members().into_iter().filter(|member| member.state.is_up());
     let all = members.chain([node.local()]);
@@ -56,7 +56,8 @@ fn sees_left(node: &Node, n: usize) -> bool {
     node.member(&member(n).name).is_some_and(|member| member.state == MemberState::Left)
 }
 
-/// The fate of a Sync datagram. It is chosen once: late and duplicated datagrams do arrive.
+/// What the network does with a Sync datagram. This is decided only once, so delayed and duplicated
+/// copies always arrive.
 #[derive(Clone, Copy, Debug)]
 enum Fate {
     Arrives,
@@ -130,7 +131,7 @@ impl Net {
         }
     }
 
-    /// Connects `asker` to `asked`, and delivers all datagrams that follow without a timer.
+    /// Connects `asker` to `asked`, and runs the network until it is idle, without firing timers.
     fn exchange(&mut self, asker: usize, asked: usize, mut fate: impl FnMut() -> Fate) {
         self.connect(asker, asked);
         let mut steps = 0;
@@ -140,7 +141,7 @@ impl Net {
         }
     }
 
-    /// Runs the timers of the nodes in `of` for `time`.
+    /// Advances the clock by `time`, firing timers only on the nodes in `of`.
     fn run_for(&mut self, time: Duration, of: &[usize]) {
         let end = self.now + time;
         loop {
@@ -171,9 +172,10 @@ fn pages_of_large_tables_fit_their_datagrams() {
     let mut net = Net::new();
     net.assume(0, (NODES..6_000).map(member));
     net.assume(1, (NODES..6_020).map(member));
-    // Debug builds check the length of each datagram.
+    // A debug assertion in the send path catches any oversized datagram.
     net.exchange(0, 1, || Fate::Arrives);
-    // With 512 buckets, one that differs may look equal until the next exchange.
+    // With 512 buckets, each digest is a single byte, so a collision can hide a difference until
+    // the next exchange.
     let missing = view(&net.nodes[1]).difference(&view(&net.nodes[0])).count();
     assert!(missing <= 2, "{missing}");
     assert!(net.nodes[1].status().counters.sync_pages_sent > 4);
@@ -187,7 +189,7 @@ fn rate_limited_sync_continues_later() {
     let first = view(&net.nodes[0]).len();
     assert!((300..800).contains(&first), "{first} members is what the limit of one address holds");
     assert!(net.nodes[1].status().counters.sync_limited > 0);
-    // Another one that comes in this very moment gets as much.
+    // The limit is per address, so a second node syncing at the same time gets just as much.
     net.exchange(2, 1, || Fate::Arrives);
     assert!(view(&net.nodes[2]).len() >= first, "{} of {first}", view(&net.nodes[2]).len());
     net.run_for(Duration::from_secs(1), &[1]);
@@ -227,8 +229,8 @@ fn next_sync_completes_a_changed_table() {
     while net.step(|| Fate::Arrives) {
         steps += 1;
         if steps == 20 {
-            // Adds members before and after the current page, and removes one that may have been sent
-            // already.
+            // Change the table mid-sync: add members before and after the current page, and remove
+            // one that may already have been sent.
             net.assume(1, (1_000..1_020).map(member));
             net.nodes[LEAVER].handle_input(Input::Command(Command::Leave), net.now);
         }
@@ -256,7 +258,8 @@ fn a_fate() -> impl Strategy<Value = Fate> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
-    /// Each member is known to some nodes. One member leaves, and some nodes miss that.
+    /// Each node starts with a random subset of the members. One member leaves, and some nodes miss
+    /// its departure.
     #[test]
     fn tables_converge_despite_lost_pages(
         known in prop::collection::vec(prop::collection::vec(0..LEAVER, 0..3), 0..900),
@@ -290,7 +293,7 @@ proptest! {
             }
             ask(&mut net, asker, (asker + by) % LEAVER, true);
         }
-        // Without further loss, one exchange with a complete node completes the table.
+        // Once the loss stops, a few exchanges must be enough to converge.
         for (asker, asked) in [(0, 1), (1, 2), (0, 1), (0, 2), (1, 2)] {
             ask(&mut net, asker, asked, false);
         }

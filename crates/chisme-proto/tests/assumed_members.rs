@@ -26,7 +26,7 @@ fn node() -> Node {
     node
 }
 
-/// Adds members and returns the outputs of the node.
+/// Sends `Command::Assume` and returns the node's outputs.
 fn assume(node: &mut Node, members: &[Identity]) -> Vec<Output> {
     node.handle_input(Input::Command(Command::Assume(members.to_vec())), NOW);
     std::iter::from_fn(|| node.poll_output()).collect()
@@ -39,7 +39,7 @@ fn assumed_members_are_up_without_updates() {
     let up = |output: &Output| matches!(output, Output::Event(Event::Up(_)));
     assert_eq!(outputs.iter().filter(|output| up(output)).count(), 2, "{outputs:?}");
     assert!(!outputs.iter().any(|output| matches!(output, Output::Transmit { .. })));
-    // By then the node would have sent updates.
+    // Advance far enough that any pending broadcast would have been sent.
     node.handle_input(Input::Timeout, NOW + std::time::Duration::from_millis(250));
     let sent = std::iter::from_fn(|| node.poll_output())
         .any(|output| matches!(output, Output::Transmit { .. }));

@@ -5,7 +5,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The module of each component. `join::leave` and `join::reconnect` are no part of `join`.
+/// Each component's module path. `join::leave` and `join::reconnect` are separate components from
+/// `join`.
 const COMPONENTS: [&str; 20] = [
     "detector::lifelines",
     "detector::isolation",
@@ -29,7 +30,8 @@ const COMPONENTS: [&str; 20] = [
     "security",
 ];
 
-/// Returns all sources with their paths inside `src`, without comments and tests.
+/// Returns each source file's path relative to `src`, and its code with comments and tests
+/// stripped.
 fn sources() -> Vec<(PathBuf, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut folders = vec![root.clone()];
@@ -68,7 +70,7 @@ fn component_of(path: &str) -> Option<&'static str> {
 /// Returns all paths in the code. Lists are expanded: `a::{b, c}` gives `a::b` and `a::c`.
 fn paths_in(code: &str) -> Vec<String> {
     let mut paths = Vec::new();
-    // What stands before each open brace: a path that ends in `::`, or nothing.
+    // The path prefix of each open brace, or an empty string if the brace isn't an import list.
     let mut prefixes: Vec<String> = Vec::new();
     let mut word = String::new();
     for character in code.chars() {
@@ -90,7 +92,7 @@ fn paths_in(code: &str) -> Vec<String> {
     paths
 }
 
-/// Returns a path that is written in `module` as a path from the crate root.
+/// Resolves a path used in `module` to a path from the crate root.
 fn resolve(module: &str, path: &str) -> String {
     let mut parts: Vec<&str> = module.split("::").collect();
     for part in path.split("::") {

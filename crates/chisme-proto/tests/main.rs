@@ -1,4 +1,4 @@
-//! What users of the crate rely on, and the rules of its own structure.
+//! Integration tests for the crate's public API and module structure.
 
 mod anti_entropy;
 mod assumed_members;

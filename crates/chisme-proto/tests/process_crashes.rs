@@ -1,5 +1,5 @@
-//! Crashed processes on hosts that live on: their connections end, and their hosts refuse Pings. And connections and
-//! refusals that say nothing, or lie.
+//! Tests crash detection when the host stays up, so that lifelines close and probes are refused.
+//! Also covers cases where these signals are missing, misleading or forged.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -42,21 +42,21 @@ enum Packet {
     Ended { lifeline: LifelineId, was_open: bool },
 }
 
-/// Nodes on a network without loss.
+/// A cluster on a lossless network.
 struct World {
     now: Instant,
     nodes: Vec<Node>,
     killed: Vec<bool>,
     /// Whether hosts send ICMP errors for closed ports.
     sends_icmp: bool,
-    /// The links, from and to, with a firewall.
+    /// Firewall rules, keyed by (source, destination).
     firewalls: BTreeMap<(usize, usize), Firewall>,
-    /// Whether an attacker forges an ICMP error for each Ping of node 0 that can be refused.
+    /// Whether an attacker forges an ICMP error for every probe from node 0 that watches for one.
     forges: bool,
     flying: VecDeque<(Instant, usize, Packet)>,
-    /// The open lifelines: the node that watches and its number for it, and the watched node.
+    /// Open lifelines, mapping (watcher, lifeline id) to the watched node.
     lifelines: BTreeMap<(usize, LifelineId), usize>,
-    /// Which nodes have reported that a member is down.
+    /// The node that emitted each `Down` event.
     downs: Vec<usize>,
 }
 
@@ -192,7 +192,7 @@ impl World {
         }
     }
 
-    /// Ends all lifelines to the nodes that are `wanted`, as their kernels or a firewall do.
+    /// Closes all lifelines to the nodes matching `wanted`, as a kernel or firewall would.
     fn cut(&mut self, wanted: impl Fn(usize) -> bool) {
         for ((by, lifeline), to) in std::mem::take(&mut self.lifelines) {
             if wanted(to) {
@@ -217,7 +217,7 @@ impl World {
         self.nodes[by].member(&name(of)).expect("it was up").state
     }
 
-    /// Runs until all others hold a node down. Returns the time, in milliseconds.
+    /// Runs until every surviving node sees node `of` as down. Returns the elapsed milliseconds.
     fn until_down(&mut self, of: usize) -> u128 {
         let begun = self.now;
         let others: Vec<usize> = (0..self.nodes.len()).filter(|&n| !self.killed[n]).collect();
@@ -249,7 +249,7 @@ impl World {
 }
 
 #[test]
-fn crash_is_known_to_all_at_once() {
+fn all_members_detect_crash_immediately() {
     for count in [3, 5, 20, 60] {
         let mut world = World::of(count, true);
         world.kill(1);
@@ -265,7 +265,7 @@ fn crash_is_known_to_all_at_once() {
 
 /// No other member can confirm the crash, so the node waits for more refusals.
 #[test]
-fn last_member_finds_crash_alone() {
+fn last_member_detects_crash_alone() {
     let mut world = World::of(2, true);
     world.kill(1);
     let took = world.until_down(1);
@@ -273,7 +273,7 @@ fn last_member_finds_crash_alone() {
 }
 
 #[test]
-fn refused_pings_find_crash_without_lifelines() {
+fn refused_pings_detect_crash_without_lifelines() {
     for count in [2, 5] {
         let mut world = World::of(count, false);
         world.kill(1);
@@ -284,7 +284,7 @@ fn refused_pings_find_crash_without_lifelines() {
 }
 
 #[test]
-fn silent_host_takes_a_suspicion() {
+fn crash_without_icmp_waits_for_suspicion_timeout() {
     let mut world = World::of(5, true);
     world.sends_icmp = false;
     world.kill(1);
@@ -294,7 +294,7 @@ fn silent_host_takes_a_suspicion() {
 }
 
 #[test]
-fn ended_connections_cause_no_suspicion() {
+fn closed_lifelines_cause_no_suspicion() {
     let mut world = World::of(12, true);
     for _ in 0..20 {
         world.cut(|_| true);
@@ -317,7 +317,7 @@ fn forged_refusals_cause_no_suspicion() {
     world.assert_no_suspicion();
 }
 
-/// A firewall begins to reject all TCP between all nodes.
+/// A firewall starts rejecting all TCP traffic between the nodes.
 #[test]
 fn rejected_tcp_causes_no_suspicion() {
     let mut world = World::of(12, true);
@@ -328,7 +328,7 @@ fn rejected_tcp_causes_no_suspicion() {
     world.cut(|_| true);
     world.run_for(Duration::from_secs(60));
     world.assert_no_suspicion();
-    // After 1, 3 and 7 s, and then every 8 s.
+    // Each of the 36 lifelines is retried after 1, 3 and 7 s, then every 8 s: 9 times in a minute.
     assert_eq!(world.counter("lifelines_opened") - opened, 36 * 9, "the pauses get longer");
     world.kill(1);
     assert!(world.until_down(1) < 10_000, "the hosts still refuse Pings");
@@ -347,9 +347,9 @@ fn rejected_link_causes_no_suspicion() {
     }
 }
 
-/// A firewall of one host rejects all datagrams for a moment, while rules are loaded.
+/// One host's firewall briefly rejects all datagrams, as can happen while its rules are reloaded.
 #[test]
-fn refusals_for_a_moment_cause_no_down() {
+fn brief_refusals_cause_no_down() {
     for firewall in [Firewall::Rejects, Firewall::Drops] {
         let mut world = World::of(8, true);
         (0..8).filter(|&n| n != 1).for_each(|n| world.reject(n, 1, firewall));
@@ -360,10 +360,10 @@ fn refusals_for_a_moment_cause_no_down() {
     }
 }
 
-/// A firewall rejects all that node 0 sends, its requests to relays included. So node 0 holds others down, which then refute
-/// that.
+/// A firewall rejects everything that node 0 sends, including relay requests. Node 0 wrongly
+/// declares other members down, and they refute it.
 #[test]
-fn rejected_node_is_not_believed() {
+fn false_downs_from_firewalled_node_do_not_spread() {
     let mut world = World::of(8, true);
     (1..8).for_each(|to| world.reject(0, to, Firewall::Rejects));
     while world.downs.is_empty() {
@@ -379,7 +379,7 @@ fn rejected_node_is_not_believed() {
     assert!(took <= 15, "{took} ms after a refutation");
 }
 
-/// All connections to a node that leaves end before its messages arrive.
+/// A leaving node's lifelines close while its leave announcement is still spreading.
 #[test]
 fn leaving_member_is_never_down() {
     for count in [3, 12] {

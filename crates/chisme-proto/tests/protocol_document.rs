@@ -1,4 +1,4 @@
-//! The test files that protocol.md names exist. Their paths are relative to this crate.
+//! Checks that the files cited in protocol.md exist. Their paths are relative to this crate.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Which seeds a node dials: the first ones, others in turn, and only the node that a seed names.
+//! Tests which seeds a node dials and in what order, and that a named seed matches only that node.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -53,7 +53,7 @@ fn lone_node_dials_all_seeds_in_turn() {
         assert!((10..14).all(|n| dialled.contains(&addr(n))), "{dialled:?}");
         counts.push(dialled.len());
     }
-    // More each time, until all 40 had their turn.
+    // Each round dials more seeds, until all 40 have been tried.
     assert!(counts.starts_with(&[8, 12, 20]) && counts.ends_with(&[40]), "{counts:?}");
 }
 

@@ -9,13 +9,14 @@ use clap::{Args, Parser, Subcommand};
 /// The default folder for scenarios.
 pub(super) const DEFAULT_DIR: &str = "simulations";
 
-/// The maximum number of seeds of one command.
+/// The maximum number of seeds in a `--seeds` range.
 const MAX_SEEDS: u64 = 1_000_000;
 
 /// The maximum number of parallel runs. Each uses a thread.
 const MAX_JOBS: usize = 256;
 
-/// Simulates whole clusters of chisme nodes under virtual time, with partitions, crashes and packet loss.
+/// Simulates whole clusters of chisme nodes under virtual time, with partitions, crashes and packet
+/// loss.
 #[derive(Debug, Parser)]
 #[command(
     name = "chisme-sim",
@@ -69,8 +70,8 @@ pub(crate) enum Command {
 /// Selects the folder of the scenarios.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ScenarioDir {
-    /// The folder to search for scenarios, including subfolders. [default: ./simulations if it exists, plus the built-in
-    /// scenarios]
+    /// The folder to search for scenarios, including subfolders. [default: ./simulations if it
+    /// exists, plus the built-in scenarios]
     #[arg(long, value_name = "DIR", env = "CHISME_SIM_DIR")]
     pub(crate) dir: Option<PathBuf>,
 }
@@ -78,8 +79,8 @@ pub(crate) struct ScenarioDir {
 /// Overrides to a scenario.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Overrides {
-    /// Override a scenario setting with a key path and a TOML value (repeatable), such as network.loss=0.2,
-    /// fault.0.for=1m or nodes.count=64.
+    /// Override a scenario setting with a key path and a TOML value (repeatable), such as
+    /// network.loss=0.2, fault.0.for=1m or nodes.count=64.
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,
 }

@@ -8,8 +8,8 @@ use anyhow::Context;
 /// The exit status after Ctrl-C.
 pub(crate) const EXIT_INTERRUPTED: u8 = 130;
 
-/// Returns a flag that the first Ctrl-C sets. The runs then stop, and the results so far are
-/// printed. A second Ctrl-C ends the process.
+/// Returns a flag that is set on the first Ctrl-C, so that the caller can stop and print partial
+/// results. A second Ctrl-C exits immediately.
 pub(crate) fn stop_on_interrupt() -> anyhow::Result<Arc<AtomicBool>> {
     let stop = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&stop);

@@ -1,14 +1,15 @@
-//! The program `chisme-sim`: simulates whole clusters under virtual time, on the terminal and in a browser.
+//! The `chisme-sim` binary: simulates whole clusters under virtual time, in the terminal or in a
+//! browser.
 //!
-//! The simulator itself is the library `chisme-sim`, and the page is in `chisme-playground`.
+//! The simulator itself is in the `chisme-sim` library, and the web UI is in `chisme-playground`.
 
 // The modules, from the bottom up. Each imports only lower layers (`tests/architecture`).
 
-// Layer 1: what the user asks for.
+// Layer 1: user input.
 mod args; // the command line
 mod interrupt; // Ctrl-C
 
-// Layer 2: the input.
+// Layer 2: scenario loading.
 mod scenarios; // finds scenarios by name, folder or path, and reads them
 
 // Layer 3: the output.
@@ -26,7 +27,7 @@ use crate::args::{Cli, Command};
 use crate::commands::{list, play, replay, run, swarm};
 use crate::scenarios::load;
 
-/// A large simulation mostly waits for memory. This allocator asks the kernel for huge pages, which shortens each wait.
+/// Large simulations are memory-bound, and mimalloc speeds them up by using huge pages.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,8 +1,9 @@
-//! Measures the speed of simulations, and prints it beside the targets: `cargo bench -p chisme-sim`.
-//! Datagrams are authenticated, as in production. All seconds are CPU time of one thread.
+//! Benchmarks simulation speed against its targets: `cargo bench -p chisme-sim`. Datagrams are
+//! authenticated, as in production. Timings are single-thread CPU time.
 //!
-//! `cargo bench -p chisme-sim -- large` adds two clusters of 1,000 nodes and takes a minute. `bootstrap`
-//! and `rest` add only one of them. `huge` adds a cluster of 10,000 nodes and takes ten minutes.
+//! `cargo bench -p chisme-sim -- large` adds two clusters of 1,000 nodes and takes a minute.
+//! `bootstrap` and `rest` add only one of them. `huge` adds a cluster of 10,000 nodes and takes ten
+//! minutes.
 
 use std::sync::LazyLock;
 use std::time::Instant;
@@ -45,7 +46,7 @@ fn bootstrap() {
 
 fn large() {
     let mut cluster = Simulation::builder().nodes(1_000).rng_seed(1).acquainted();
-    // After their start, the nodes exchange more datagrams than at rest.
+    // Warm up first, because traffic is higher after startup than in the steady state.
     cluster.run_for(secs(120));
     assert!(cluster.is_complete(), "1,000 nodes know each other");
     let rest = rest(&mut cluster, 240);
@@ -69,7 +70,7 @@ fn huge() {
     report("10,000 nodes at rest, for each of 10^8 pairs", a_pair, "B", "< 60");
 }
 
-/// The speed of a simulation, per second of CPU time.
+/// Simulated events and virtual seconds per second of CPU time.
 struct Rates {
     events: f64,
     seconds: f64,
@@ -85,8 +86,8 @@ fn rest(cluster: &mut Simulation, virtual_seconds: u64) -> Rates {
     }
 }
 
-/// Returns the CPU time of this thread in seconds, which other programs do not affect. Returns the
-/// elapsed time if the system does not report it.
+/// Returns this thread's CPU time in seconds, which is unaffected by other load. Falls back to
+/// wall-clock time where CPU time is unavailable.
 fn busy() -> f64 {
     static BEGUN: LazyLock<Instant> = LazyLock::new(Instant::now);
     let passed = BEGUN.elapsed().as_secs_f64();

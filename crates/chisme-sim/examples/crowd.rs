@@ -1,14 +1,16 @@
-//! Thousands of simulated nodes that run in real time and answer real agents: it shows what one member of a large cluster
-//! pays.
+//! Runs thousands of simulated nodes in real time for real agents to join, to measure an agent's
+//! resource use in a large cluster.
 //!
-//! Usage: `crowd NODES SECONDS`. The nodes rest until standard input has a line, or ends. Then there is a change every SECONDS:
-//! in turn, a node leaves,
-//! and comes back. Node *n* has the address 10.0.0.0 + *n* + 1, port 4747. Route 10.0.0.0/16 to this host before: `ip route add
-//! local 10.0.0.0/16 dev lo`. It runs until it is killed. `tests/bench/crowd.sh` uses it.
+//! Usage: `crowd NODES SECONDS`. The cluster stays idle until a line or EOF arrives on stdin. After
+//! that, it makes one change every SECONDS until it is killed: a node alternately leaves and
+//! rejoins. Used by `tests/bench/crowd.sh`.
+//!
+//! Node *n* listens on 10.0.0.0 + *n* + 1, port 4747, so route that network to this host first:
+//! `ip route add local 10.0.0.0/16 dev lo`.
 //!
 //! With `crowd NODES SECONDS NAMES`, each node offers ten services out of `s0` to `s<NAMES - 1>`,
-//! and each change gives one service a new tag. The crowd prints `TAG.SERVICE` when it first sends
-//! that tag to a real agent. `tests/bench/catalog.sh` uses that.
+//! and each change gives one service a new tag. `TAG.SERVICE` is printed when that tag is first
+//! sent to a real agent. Used by `tests/bench/catalog.sh`.
 
 use std::collections::BTreeMap;
 use std::io::IoSliceMut;
@@ -20,32 +22,36 @@ use chisme_proto::{RecordEdit, Service};
 use chisme_sim::{Datagram, Setup, Simulation};
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 
-/// As in the program `chisme-sim`.
+/// The same allocator as the `chisme-sim` binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// How long the crowd sleeps when it has caught up with the clock.
+/// How long to sleep once the simulation has caught up with real time.
 const TICK: Duration = Duration::from_millis(1);
 
-/// The most virtual time that passes between two looks at the socket. One change keeps 10,000 nodes busy for seconds. Their time
-/// passes more slowly then, but they still answer real agents soon.
+/// The maximum virtual time simulated between socket polls. One change keeps 10,000 nodes busy for
+/// seconds, and small steps keep them responsive to real agents in the meantime.
 const STEP: Duration = Duration::from_micros(200);
 
-/// If a step takes longer than this, real agents take the nodes for overloaded. That would not measure a healthy cluster.
+/// Abort if a step takes longer than this. Real agents would see the nodes as overloaded, which
+/// would invalidate the measurement.
 const SLOWEST_STEP: Duration = Duration::from_secs(1);
 
-/// If the nodes fall further behind than this, they do not catch up between the changes.
+/// Abort if the simulation lags real time by more than this, since it isn't catching up between
+/// changes.
 const TOO_LATE: Duration = Duration::from_secs(10);
 
-/// The limit of connections that the crowd keeps open. An agent opens three, and one more if such a member leaves.
+/// The maximum number of lifeline connections accepted. An agent opens three, plus a replacement
+/// whenever a watched member leaves.
 const MAX_LIFELINES: usize = 512;
 
-/// The nodes before this one never leave: they are contacts.
+/// Nodes below this index never leave, so that agents can use them as seeds.
 const FIRST_TO_LEAVE: usize = 100;
 
 const SERVICES_PER_NODE: usize = 10;
 
-/// So many nodes with services are killed, because an agent keeps listing their instances.
+/// The number of nodes killed in service mode, so that the agent's catalog includes instances on
+/// down members.
 const DOWN_NODES: usize = 5;
 
 fn main() -> anyhow::Result<()> {
@@ -61,7 +67,7 @@ fn main() -> anyhow::Result<()> {
     for label in cluster.running() {
         labels.insert(cluster.address(&label).ip(), label);
     }
-    // In their first moments, all nodes look up their seeds and open their lifelines.
+    // Get past the startup burst, in which all nodes resolve their seeds and open their lifelines.
     cluster.run_live(Duration::from_secs(2));
     if let Some(names) = names {
         register_services(&mut cluster, nodes, names);
@@ -103,7 +109,7 @@ fn main() -> anyhow::Result<()> {
                 unsent.push(change_service(&mut cluster, changes % (nodes - DOWN_NODES), names));
                 continue;
             }
-            // Every second time, the node that left before comes back.
+            // Odd changes make a node leave, and even changes bring the same node back.
             let nth = (changes - 1) / 2 % (nodes - FIRST_TO_LEAVE);
             let label = format!("n{}", FIRST_TO_LEAVE + nth);
             if changes % 2 == 1 { cluster.leave(&label) } else { cluster.start(&label) }
@@ -130,17 +136,17 @@ fn register_services(cluster: &mut Simulation, nodes: usize, names: usize) {
     cluster.run_live(Duration::from_secs(5));
 }
 
-/// Gives one service of a node a tag that no instance has had, and returns the service.
+/// Gives one of a node's services a unique new tag, and returns the service.
 fn change_service(cluster: &mut Simulation, node: usize, names: usize) -> Service {
     let mut changed = service(node, node / 7 % SERVICES_PER_NODE, names);
-    // A tag that resembles no earlier text appears literally in the delta.
+    // Scramble the tag so that it appears verbatim in the delta, where `report_sent` can find it.
     let unique = cluster.event_count().wrapping_mul(0x9e37_79b9_7f4a_7c15);
     changed.tags = vec![format!("{unique:016x}")];
     cluster.edit_record(&format!("n{node}"), RecordEdit::Put(changed.clone()));
     changed
 }
 
-/// Prints and removes the changes that a datagram carries.
+/// Prints each pending change whose tag appears in `datagram`, and removes it from `unsent`.
 fn report_sent(unsent: &mut Vec<Service>, datagram: &Datagram) {
     let text = String::from_utf8_lossy(&datagram.bytes);
     for sent in unsent.extract_if(.., |service| text.contains(&service.tags[0])) {
@@ -148,7 +154,7 @@ fn report_sent(unsent: &mut Vec<Service>, datagram: &Datagram) {
     }
 }
 
-/// The way between the simulated network and the real one: one socket for the addresses of all nodes.
+/// A bridge between the simulated and real networks, using one socket for all node addresses.
 struct Door {
     udp: UdpSocket,
     messages: UdpSocketState,
@@ -160,13 +166,13 @@ impl Door {
         let udp = UdpSocket::bind(everywhere)?;
         let messages = UdpSocketState::new((&udp).into())?;
         udp.set_nonblocking(true)?;
-        // Real nodes keep TCP connections to some others. It is enough that these stay open.
+        // Accept the agents' TCP lifelines and hold them open. They don't need to be read.
         let lifelines = TcpListener::bind(everywhere)?;
         std::thread::spawn(move || lifelines.incoming().take(MAX_LIFELINES).collect::<Vec<_>>());
         Ok(Self { udp, messages })
     }
 
-    /// Sends a datagram of a node to a real process.
+    /// Sends a simulated node's datagram to a real agent.
     fn send(&self, datagram: &Datagram) -> anyhow::Result<()> {
         let transmit = Transmit {
             destination: datagram.to,
@@ -178,7 +184,7 @@ impl Door {
         Ok(self.messages.try_send((&self.udp).into(), &transmit)?)
     }
 
-    /// Returns the next datagrams of a real process, if some have arrived.
+    /// Receives a batch of datagrams from a real agent, without blocking.
     fn receive(&self) -> anyhow::Result<Vec<Datagram>> {
         let mut buffer = [0; 1 << 16];
         let mut meta = [RecvMeta::default()];

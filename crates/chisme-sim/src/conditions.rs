@@ -1,6 +1,7 @@
-//! The settings of links, DNS answers and clocks, as plain data.
+//! Link, DNS and clock settings, as plain data.
 //!
-//! A scenario file contains them, and the simulated world applies them. This module keeps the two independent.
+//! Scenarios specify these settings and the simulated world applies them. Defining them here keeps
+//! those two modules independent.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -14,15 +15,16 @@ use crate::secs;
 /// The maximum duration in a scenario, and the latest end of a fault: 30 days of virtual time.
 pub(crate) const MAX_DURATION: Duration = secs(30 * 24 * 60 * 60);
 
-/// The size of the queue in front of a link with limited bandwidth, in bytes.
+/// The queue size of a bandwidth-limited link, in bytes.
 pub(crate) const QUEUE_BYTES: u128 = 65_536;
 
-/// The allowed drift of a clock against true time, in parts per million: from half speed to double speed.
+/// The allowed clock drift in parts per million, from half speed to double speed.
 pub(crate) const DRIFT: RangeInclusive<i64> = -500_000..=1_000_000;
 
-/// Defines [`Link`] and [`Setting`]: each setting of a link, its type, and its description if it has a value.
+/// Defines [`Link`] and [`Setting`] from a list of link settings. Each entry gives the field, its
+/// variant, and an expression that describes the setting when it is set.
 ///
-/// The random numbers of a setting depend on its position, so add a new one at the end.
+/// Add new settings at the end, because a setting's random numbers depend on its position.
 macro_rules! link {
     ($($(#[$attribute:meta])* $name:ident: $type:ty, $setting:ident => $given:expr;)*) => {
         /// The settings of a link in one direction.
@@ -32,7 +34,7 @@ macro_rules! link {
             $($(#[$attribute])* pub $name: $type,)*
         }
 
-        /// A setting of a link, as an index of its effects and of its random numbers.
+        /// Identifies a link setting. Used to index its effect counter and random numbers.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(crate) enum Setting {
             $($setting,)*
@@ -76,30 +78,32 @@ link! {
         part: if burst.loss > 0.0 { None } else { Some(0.0) },
         ..Given::fraction("burst.loss", burst.loss)
     });
-    /// The bandwidth in bytes per second. Datagrams wait in a queue of 64 KiB. Those that do not fit are lost.
+    /// The bandwidth in bytes per second. Datagrams wait in a queue of 64 KiB. Those that do not
+    /// fit are lost.
     bandwidth: Option<u64>, Bandwidth =>
         bandwidth.map(|it| Given::text(format!("bandwidth {it} B/s")));
     /// The maximum size in bytes of UDP payload. Longer datagrams are dropped.
     mtu: Option<usize>, Mtu => mtu.map(|it| Given::text(format!("mtu {it} B")));
     /// Holds all datagrams back until the fault ends. The other settings still apply to them.
     clog: bool, Clog => clog.then(|| Given::text("clogged"));
-    /// Whether machines reply with ICMP port unreachable if no process runs there. Only for the whole network.
+    /// Whether machines reply with ICMP port unreachable if no process runs there. Only for the
+    /// whole network.
     port_unreachable: bool, PortUnreachable =>
         port_unreachable.then(|| Given::text("port_unreachable"));
     /// The treatment of TCP connections.
     tcp: Option<Tcp>, Tcp => tcp.map(|it| Given::text(format!("tcp {it:?}").to_lowercase()));
-    /// Whether a firewall at the receiver rejects everything: it answers datagrams with ICMP port unreachable, and resets TCP
-    /// connections.
+    /// Whether a firewall at the receiver rejects everything: it answers datagrams with ICMP port
+    /// unreachable, and resets TCP connections.
     reject: bool, Reject => reject.then(|| Given::text("rejected"));
 }
 
-/// A setting that a link has.
+/// Describes a link setting that has been given a value.
 pub(crate) struct Given {
-    /// The setting and its value, as in a scenario file.
+    /// The setting and its value as display text, such as `loss 20 %`.
     pub(crate) words: String,
-    /// The key and the value, if that is a fraction.
+    /// The setting's key and value, if the value is a fraction.
     pub(crate) fraction: Option<(&'static str, f64)>,
-    /// The part of the datagrams that it affects. None if that depends on the traffic.
+    /// The fraction of datagrams affected, or `None` if that depends on the traffic.
     pub(crate) part: Option<f64>,
 }
 
@@ -126,7 +130,7 @@ impl Link {
         Self { clog: true, ..Self::default() }
     }
 
-    /// Returns the settings that must have an effect.
+    /// Returns the settings that are expected to have an effect, which excludes those set to 0 %.
     pub(crate) fn demanded(&self) -> impl Iterator<Item = (Setting, Given)> {
         self.given().into_iter().filter(|(_, given)| given.part != Some(0.0))
     }
@@ -167,7 +171,8 @@ pub enum Latency {
     },
 }
 
-/// Loss in bursts (Gilbert-Elliott model): a link alternates between a good state and a bad one with loss.
+/// Loss in bursts (Gilbert-Elliott model): a link alternates between a good state and a bad one
+/// with loss.
 #[derive(Clone, Copy, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Burst {
@@ -246,7 +251,8 @@ fn time(span: Duration) -> String {
     format!("{number} {unit}")
 }
 
-/// Reads a duration from text: `1s`, `250ms`, `1m 30s`. The result may be optional.
+/// Deserializes a duration such as `1s`, `250ms` or `1m 30s` into a `Duration` or
+/// `Option<Duration>`.
 pub(crate) fn span<'de, D: Deserializer<'de>, T: From<Duration>>(from: D) -> Result<T, D::Error> {
     let text = String::deserialize(from)
         .map_err(|_| D::Error::custom("expected a duration as a string, such as \"5s\""))?;

@@ -6,14 +6,15 @@
 //!
 //! # Faults, state and assertions
 //!
-//! Failures to inject: [`kill`](Simulation::kill), [`crash`](Simulation::crash), [`restart`](Simulation::restart),
-//! [`leave`](Simulation::leave), [`freeze`](Simulation::freeze) and [`thaw`](Simulation::thaw);
-//! [`partition`](Simulation::partition), [`partition_oneway`](Simulation::partition_oneway),
-//! [`isolate`](Simulation::isolate), [`hold`](Simulation::hold), [`loss`](Simulation::loss) and
-//! [`heal`](Simulation::heal). [`move_to`](Simulation::move_to) gives a machine another address.
-//! [`begin_fault`](Simulation::begin_fault) and [`end_fault`](Simulation::end_fault) support all faults
-//! of scenario files: slow and small sockets, bad links, bridges, rolling restarts, wrong clocks,
-//! wrong DNS answers and attackers.
+//! Failures to inject: [`kill`](Simulation::kill), [`crash`](Simulation::crash),
+//! [`restart`](Simulation::restart), [`leave`](Simulation::leave), [`freeze`](Simulation::freeze)
+//! and [`thaw`](Simulation::thaw); [`partition`](Simulation::partition),
+//! [`partition_oneway`](Simulation::partition_oneway), [`isolate`](Simulation::isolate),
+//! [`hold`](Simulation::hold), [`loss`](Simulation::loss) and [`heal`](Simulation::heal).
+//! [`move_to`](Simulation::move_to) gives a machine another address.
+//! [`begin_fault`](Simulation::begin_fault) and [`end_fault`](Simulation::end_fault) support all
+//! faults of scenario files: slow and small sockets, bad links, bridges, rolling restarts, wrong
+//! clocks, wrong DNS answers and attackers.
 //!
 //! State to read: [`view_of`](Simulation::view_of), [`events_of`](Simulation::events_of),
 //! [`member`](Simulation::member), [`connectivity`](Simulation::connectivity) and
@@ -22,10 +23,11 @@
 //! Assertions: [`assert_view`](Simulation::assert_view),
 //! [`expect_view_within`](Simulation::expect_view_within),
 //! [`expect_complete_within`](Simulation::expect_complete_within),
-//! [`assert_never_down`](Simulation::assert_never_down), [`assert_quiet`](Simulation::assert_quiet).
+//! [`assert_never_down`](Simulation::assert_never_down),
+//! [`assert_quiet`](Simulation::assert_quiet).
 //!
-//! [`events_of`](Simulation::events_of) returns the protocol's events. In production, a service receives them as
-//! `chisme::Event`s:
+//! [`events_of`](Simulation::events_of) returns the protocol's events. In production, a service
+//! receives them as `chisme::Event`s:
 //!
 //! ```
 //! use chisme_sim::{Simulation, proto::Event, secs};
@@ -42,8 +44,9 @@
 //!
 //! A [`Scenario`](scenario::Scenario) is a file that describes the faults of a cluster and the
 //! expected results. [`run`] runs it with one seed and returns a verdict. A [`Sweep`] runs every
-//! point of its parameter grid with many seeds in parallel. A [`Live`] run advances step by step and records its history.
-//! [`shrink`] reduces a failing scenario, and [`swarm`] generates random ones.
+//! point of its parameter grid with many seeds in parallel. A [`Live`] run advances step by step
+//! and records its history. [`shrink`] reduces a failing scenario, and [`swarm`] generates random
+//! ones.
 //!
 //! ```
 //! use chisme_sim::{Sweep, outcome::Verdict, scenario::Scenario, worst};
@@ -66,27 +69,28 @@
 //! # Ok::<(), chisme_sim::scenario::ScenarioError>(())
 //! ```
 
-// The modules, from the bottom up. Each imports only lower layers (`tests/architecture`).
+// Modules are listed from the bottom layer up. Each imports only lower layers, as enforced by
+// `tests/architecture`.
 
 // Layer 1: plain values.
-mod conditions; // the settings of links, DNS and clocks
+mod conditions; // link, DNS and clock settings
 
-// Layer 2: what shall happen, and where it happens. Neither knows the other.
+// Layer 2: scenario descriptions and the simulated world. Neither depends on the other.
 pub mod scenario; // the faults of a cluster and the expected results, as plain data
 mod world; // machines, the network, clocks, DNS answers, and one queue of events
 
-// Layer 3: what acts on a world, and what watches it.
-mod faults; // injects faults, and undoes them
-mod observers; // checks invariants, measures, and records the history
+// Layer 3: fault injection and observation.
+mod faults; // injects and reverts faults
+mod observers; // checks invariants, collects metrics and records history
 
 // Layer 4: the API for tests.
 mod simulation; // a world with its faults and observers
 
-// Layer 5: experiments.
-mod lab; // runs scenarios: once, with many seeds, or until a failing one is small
+// Layer 5: scenario runners.
+mod lab; // runs, sweeps and shrinks scenarios
 
 // Layer 6: results.
-pub mod report; // sums up the results of the lab
+pub mod report; // summarizes run results
 
 pub use chisme_proto as proto;
 pub use chisme_proto::{DownCause, DownReason, Record, Service};

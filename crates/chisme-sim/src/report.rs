@@ -1,4 +1,4 @@
-//! The results of runs: summarized per grid point, and as a JSON document.
+//! Summarizes run results per grid point, and renders them as JSON.
 
 use std::collections::BTreeMap;
 
@@ -18,9 +18,9 @@ pub struct PointResults<'a> {
     pub scenario: &'a str,
     /// The grid parameters except the detector.
     pub point: BTreeMap<&'a str, &'a toml::Value>,
-    /// The results of the production node. None if there were no such runs.
+    /// The results of the production node. `None` if there were no such runs.
     pub chisme: Option<Summary>,
-    /// The results of an unmodified foca on the same network. None if there were no such runs.
+    /// The results of an unmodified foca on the same network. `None` if there were no such runs.
     pub baseline: Option<Summary>,
 }
 
@@ -31,24 +31,24 @@ impl PointResults<'_> {
         one.expect("a point has at least one run")
     }
 
-    /// Returns the baseline's results if there are results of both.
+    /// Returns the baseline's results if both detectors ran.
     pub fn second(&self) -> Option<&Summary> {
         if self.chisme.is_some() { self.baseline.as_ref() } else { None }
     }
 }
 
-/// The runs at one point of a grid, by their detectors.
+/// The runs at one grid point, grouped by detector.
 #[derive(Default)]
 struct Runs<'a> {
     chisme: Vec<&'a Outcome>,
     baseline: Vec<&'a Outcome>,
 }
 
-/// Returns the results at each point of the grids of these scenarios, in the order of their first runs.
+/// Summarizes `outcomes` by scenario and grid point, in order of first appearance.
 pub fn by_point(outcomes: &[Outcome]) -> Vec<PointResults<'_>> {
     let mut results: Vec<PointResults<'_>> = Vec::new();
     let mut runs: Vec<Runs<'_>> = Vec::new();
-    // The places of the points in these lists.
+    // Maps each scenario and grid point to its index in `results` and `runs`.
     let mut places = BTreeMap::new();
     for run in outcomes {
         let mut point = BTreeMap::new();
@@ -84,16 +84,16 @@ pub fn by_point(outcomes: &[Outcome]) -> Vec<PointResults<'_>> {
 /// - `version`: 2. All fields below are guaranteed for version 2; new ones may be added.
 /// - `verdict`: the worst verdict of all failed runs and missed targets: `passed`, `unexpected`,
 ///   `not_live`, `unsafe`, `crashed`, `harness`. `failed`: the number of failed runs.
-/// - `points`: for each grid point: `scenario`, `point` (parameter → value) without the detector, and the
-///   summaries `chisme` and `baseline` of all seeds, with the fields of [`Summary`]. One of them is null if only the other
-///   detector ran.
+/// - `points`: for each grid point: `scenario`, `point` (parameter → value) without the detector,
+///   and the summaries `chisme` and `baseline` of all seeds, with the fields of [`Summary`]. One of
+///   them is null if only the other detector ran.
 /// - `targets`: for each grid point with targets for all seeds together: `scenario`, `point`,
 ///   `runs`, and `expectations` as below.
 /// - `runs`: for each run `scenario`, `seed`, `point`, `detector`, `verdict` with its `cause`
 ///   (absent if it passed), `failed`; `expectations` (`what`, `wanted`, `got`, `unit`, `met`,
-///   `known_miss`); the fields of [`Figures`](crate::lab::outcome::Figures), with lists of latencies as
-///   `count`, `p50`, `p99`, `max`; `marks` (required event → number of occurrences), `hash`
-///   (hexadecimal), `events`, `virtual_seconds`.
+///   `known_miss`); the fields of [`Figures`](crate::lab::outcome::Figures), with lists of
+///   latencies as `count`, `p50`, `p99`, `max`; `marks` (required event → number of occurrences),
+///   `hash` (hexadecimal), `events`, `virtual_seconds`.
 pub fn json(outcomes: &[Outcome], targets: &[Judged]) -> Value {
     let mut verdict = Verdict::Passed;
     let mut failed = 0;
@@ -116,7 +116,7 @@ pub fn json(outcomes: &[Outcome], targets: &[Judged]) -> Value {
     })
 }
 
-/// Returns the figures of a run with its verdict and its expectations.
+/// Serializes a run's metrics, verdict and expectations as one flat JSON object.
 fn of_run(run: &Outcome) -> Map<String, Value> {
     let about = json!({
         "scenario": run.scenario,
@@ -145,7 +145,7 @@ mod tests {
     use crate::lab::Sweep;
     use crate::scenario::Scenario;
 
-    /// Returns the runs of two cluster sizes, two detectors and two seeds.
+    /// Runs every combination of two cluster sizes, two detectors and two seeds.
     fn sweep() -> Vec<Outcome> {
         let text = "why = ''\nexpected = ''\nsource = ''\nquiet = '0s'\nnodes = { count = 3 }\n\
                     grid = { 'nodes.count' = [3, 4], detector = ['chisme', 'baseline'] }";

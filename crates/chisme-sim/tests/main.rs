@@ -1,4 +1,4 @@
-//! The protocol and the simulator under virtual time, in one program, because linking one is faster than linking forty.
+//! Protocol and simulator tests under virtual time. They share one binary to reduce link time.
 
 mod protocol;
 mod simulator;

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-/// The maximum length of a duration in bytes. Everything that `humantime` prints is shorter.
+/// The maximum input length in bytes. Any duration that `humantime` prints is shorter.
 const MAX_BYTES: usize = 100;
 
 /// The maximum number of digits before a unit.
 ///
-/// `humantime` panics if the sum reaches 2^64 seconds (humantime#66). Within both limits, it stays below 2^62.
+/// `humantime` panics if the total reaches 2^64 seconds (humantime#66). This limit and
+/// [`MAX_BYTES`] keep the total below 2^62.
 const MAX_DIGITS: usize = 10;
 
 /// An error from parsing a duration.
@@ -32,7 +33,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     if text.len() > MAX_BYTES {
         return Err(DurationError::TooLong);
     }
-    // Spaces do not end a number: `1 2s` is twelve seconds.
+    // Split on units rather than spaces, because `humantime` reads `1 2s` as twelve seconds.
     for number in text.split(char::is_alphabetic) {
         if number.bytes().filter(u8::is_ascii_digit).count() > MAX_DIGITS {
             return Err(DurationError::TooLong);
@@ -65,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn printed_duration_is_parsed_again() {
+    fn formatted_duration_round_trips() {
         let duration = Duration::new(1_000 * 365 * 86_400 - 1, 999_999_999);
         let text = humantime::format_duration(duration).to_string();
         assert_eq!(parse_duration(&text).expect(&text), duration);

@@ -5,7 +5,7 @@
 //! `output` writes to stdout and stderr and handles closed pipes, `table` renders aligned tables,
 //! `usage` defines usage errors and exit statuses, and `duration` parses durations.
 
-// Layer 1: text in and out.
+// Layer 1: parsing and output.
 mod duration;
 mod output;
 mod table;

@@ -36,6 +36,6 @@ fn is_read(text: &str) -> anyhow::Result<bool> {
 
 /// Writes a line to stderr. `eprintln!` would panic if the reader has closed the pipe.
 pub fn complain(line: &str) {
-    // A failure could not be reported anywhere.
+    // Ignore write errors, because there is nowhere left to report them.
     _ = io::stderr().lock().write_all(format!("{line}\n").as_bytes());
 }

@@ -22,7 +22,7 @@ pub fn stderr_has_colours() -> bool {
 }
 
 fn wanted() -> bool {
-    // https://no-color.org: the variable counts if it is set and not empty.
+    // Per https://no-color.org, only a non-empty value disables colours.
     let refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
     !refused && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
 }
@@ -57,7 +57,7 @@ impl Colour {
 #[derive(Debug)]
 pub struct Table {
     has_colours: bool,
-    /// The cells of a row have a tab between them.
+    /// The rows so far, as lines of tab-separated cells.
     text: String,
 }
 

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use crate::complain;
 
-/// The exit status for bad input, the same as that of clap.
+/// The exit status for usage errors, matching clap's.
 const EXIT_USAGE: u8 = 2;
 
 /// An invalid flag, variable, key, name or file. The message quotes the input and states what is
@@ -32,7 +32,7 @@ pub fn with_causes(error: &dyn std::error::Error) -> String {
     let mut cause = error.source();
     while let Some(error) = cause {
         let more = error.to_string();
-        // Some errors already contain the text of their cause.
+        // Skip a cause whose message the outer error already includes.
         if !text.contains(&more) {
             text.push_str(": ");
             text.push_str(&more);

@@ -44,7 +44,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     let cluster = builder.start().await?;
 
-    // On all addresses: the others use the one that this node advertises.
+    // Listen on all interfaces, because peers connect to whichever address this node advertises.
     let incoming = TcpIncoming::bind(([0, 0, 0, 0], port).into())?;
     let calls =
         call(&cluster, &callee, |endpoint| endpoint.connect_lazy(), |line| println!("{line}"));
@@ -56,8 +56,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Offers a service until `end`, and finishes the calls in progress. `tests/partitions.rs` runs this function and the next
-/// under simulated faults.
+/// Registers and serves `service` until `end` resolves, then drains it. `tests/partitions.rs` runs
+/// this function and [`call`] under simulated faults.
 pub(crate) async fn serve<Io>(
     cluster: &Cluster,
     service: Service,
@@ -71,7 +71,7 @@ where
     let drained = async move {
         end.await;
         if registered.drain().await.is_ok() {
-            // Until then, the others may send new calls.
+            // Keep accepting calls until peers have learned that the service is draining.
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     };

@@ -10,16 +10,16 @@ use tokio::sync::watch;
 use tokio::task::unconstrained;
 use tonic::transport::{Channel, Endpoint};
 
-/// The members, and what closes the connections to them.
+/// The open connections, each as its member's session and a sender that closes it.
 type Open = Arc<Mutex<Vec<(Session, watch::Sender<bool>)>>>;
 
-/// Makes the channel of an endpoint, which connects at its first request.
+/// Creates a lazily connecting channel for an endpoint.
 pub(crate) type Connect = Box<dyn Fn(Endpoint) -> Channel + Send>;
 
-/// Opens connections, and closes them.
+/// Opens connections, and closes them when their member goes down.
 pub(crate) struct Connections {
     open: Open,
-    /// None as soon as [`close_downs`] reads them.
+    /// The membership events, until the first connection hands them to [`close_downs`].
     events: Option<Events>,
     connect: Connect,
 }
@@ -32,7 +32,8 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Returns whether the member was down since the connection was opened. Then all requests fail.
+    /// Returns whether the member has gone down since the connection was opened. All requests on a
+    /// closed connection fail.
     pub(crate) fn is_closed(&self) -> bool {
         *self.closed.borrow()
     }
@@ -43,12 +44,13 @@ impl Connections {
         Self { open: Arc::default(), events: Some(events), connect }
     }
 
-    /// Returns a connection that opens at the first request, and that closes when the member goes down.
+    /// Returns a connection that connects on first use, and closes when `member` goes down.
     pub(crate) fn open(&mut self, endpoint: Endpoint, member: Session) -> Connection {
         let (close, closed) = watch::channel(false);
         self.open.lock().unwrap_or_else(PoisonError::into_inner).push((member, close));
         if let Some(mut events) = self.events.take() {
-            // The stream is older than this connection. Its past may show the member as down or unknown.
+            // Discard the backlog. An old event that shows the member as down or unknown would
+            // close the new connection.
             while let Poll::Ready(Some(_)) = poll_once(events.next()) {}
             tokio::spawn(close_downs(events, Arc::clone(&self.open)));
         }
@@ -57,12 +59,13 @@ impl Connections {
     }
 }
 
-/// Returns what the future returns without waiting.
+/// Polls `future` once, bypassing tokio's cooperative budget.
 pub(crate) fn poll_once<T>(future: impl Future<Output = T>) -> Poll<T> {
     pin!(unconstrained(future)).poll(&mut Context::from_waker(Waker::noop()))
 }
 
-/// Runs until the node has stopped, or the channel and all its connections are gone.
+/// Closes the connections to members that go down. Runs until the node stops, or the channel and
+/// all its connections are dropped.
 async fn close_downs(mut events: Events, open: Open) {
     while let Some(event) = events.next().await {
         let mut connections = open.lock().unwrap_or_else(PoisonError::into_inner);
@@ -78,17 +81,18 @@ async fn close_downs(mut events: Events, open: Open) {
     }
 }
 
-/// Returns whether a member is down according to an event.
+/// Returns whether `event` implies that the member with this session is down.
 fn shows_down(event: &Event, session: Session) -> bool {
     match event {
         Event::Down(member) => member.session == session,
-        // Events may have been lost.
+        // A snapshot replaces missed events, so treat a member that is absent from it as down.
         Event::Snapshot(now) => now.members().iter().all(|member| member.session != session),
         _ => false,
     }
 }
 
-/// Runs the tasks of a connection until it is closed. Then all its requests fail.
+/// An executor that cancels a connection's tasks when the connection is closed, which fails its
+/// in-flight requests.
 struct UntilClosed(watch::Receiver<bool>);
 
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;

@@ -51,7 +51,7 @@ use crate::connections::{Connection, Connections, poll_once};
 pub struct ServiceChannel {
     service: Arc<str>,
     targets: Arc<Mutex<Targets>>,
-    /// For the requests that have no route of their own.
+    /// The default route, for requests that do not carry one.
     route: Route,
 }
 
@@ -83,7 +83,7 @@ impl Route {
         Self::Key(key.as_ref().to_vec())
     }
 
-    /// Returns the targets that may get the request.
+    /// Returns the targets that this route allows.
     fn select<'a>(&self, all: &'a [Target]) -> Vec<&'a Target> {
         let mut allowed = Vec::new();
         match self {
@@ -117,7 +117,7 @@ struct Targets {
     found: Vec<Target>,
 }
 
-/// An instance, and the connection to it or the reason that there is none.
+/// An instance with its connection, or with the error that prevented creating one.
 #[derive(Clone, Debug)]
 struct Target {
     instance: Instance,
@@ -209,18 +209,19 @@ pub fn channel_with_connector(
 }
 
 impl Targets {
-    /// Returns the targets for the instances that the node knows at this moment. A request that follows
-    /// [`Cluster::wait_for_services`] finds what that has found.
+    /// Applies pending instance changes and returns the current targets. Updating on demand ensures
+    /// that a request made after [`Cluster::wait_for_services`] sees the awaited instances.
     fn now(&mut self) -> &[Target] {
         while let Poll::Ready(found) = poll_once(self.instances.next()) {
             let Some(found) = found else {
-                // After the node has stopped, nobody knows which instances run.
+                // The node has stopped, so drop the targets rather than let them go stale.
                 self.found.clear();
                 break;
             };
             self.follow(found);
         }
-        // The same instance is back, after its member was down.
+        // Reopen closed connections, because a member can go down and return without the watch
+        // reporting a change.
         if self.found.iter().any(Target::is_closed) {
             self.follow(self.found.iter().map(|target| target.instance.clone()).collect());
         }
@@ -231,7 +232,7 @@ impl Targets {
         self.found = found.into_iter().map(|instance| self.target(instance)).collect();
     }
 
-    /// Returns the target for an instance, with the connection that exists.
+    /// Returns the target for an instance, reusing an existing connection if possible.
     fn target(&mut self, instance: Instance) -> Target {
         let session = instance.member.session;
         let Some(addr) = instance.addr() else {
@@ -279,7 +280,7 @@ impl ServiceChannel {
         all
     }
 
-    /// Chooses an instance, but none of those that have `refused` the request.
+    /// Chooses an instance for `route`, skipping those in `refused`.
     fn choose(
         &self,
         route: &Route,
@@ -291,14 +292,15 @@ impl ServiceChannel {
         left.retain(|target| !refused.contains(&target.instance));
         let chosen = match route {
             Route::Any => *select::weighted(&select::best(&left, &preference))?,
-            // A request that names its instance also reaches one with the weight 0.
+            // Fall back to the first target, so that an explicit route can reach an instance with
+            // weight 0.
             _ => select::weighted(&left).or(left.first())?,
         };
         Some((chosen.instance.clone(), chosen.connection.clone()))
     }
 }
 
-/// Returns the error and its sources, the nearest first.
+/// Iterates over `error` and its sources, outermost first.
 fn chain<'a>(
     error: &'a (dyn StdError + 'static),
 ) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
@@ -309,7 +311,7 @@ fn causes(error: &Error) -> String {
     chain(error).map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
-/// Returns whether a request failed before any of it was sent: there was no connection, or it had just ended.
+/// Returns whether a request failed before any of it was sent, which makes it safe to retry.
 fn was_unsent(error: &Error) -> bool {
     for cause in chain(error) {
         if cause.is::<ConnectError>() || cause.is::<Closed>() {
@@ -322,8 +324,8 @@ fn was_unsent(error: &Error) -> bool {
     false
 }
 
-/// Gives a timeout the code that it has in tonic. All other errors are about the connection, and retry policies expect
-/// `Unavailable` then.
+/// Converts a transport error to a gRPC status. Timeouts become `Cancelled`, as in tonic.
+/// Connection errors become `Unavailable`, which retry policies expect.
 fn status(error: Error) -> Status {
     let timed_out = chain(&error).any(|cause| cause.is::<TimeoutExpired>());
     let code = if timed_out { Code::Cancelled } else { Code::Unavailable };
@@ -332,7 +334,7 @@ fn status(error: Error) -> Status {
     status
 }
 
-/// The body of a request that can be sent again, as long as nobody has read it.
+/// A request body that is shared between attempts, so that an unsent request can be retried.
 struct SharedBody(Arc<Mutex<Body>>);
 
 impl SharedBody {

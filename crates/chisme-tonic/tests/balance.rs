@@ -1,4 +1,4 @@
-//! A client follows real servers that come, drain, freeze and go.
+//! Load balancing across real servers as they start, drain, freeze and stop.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -14,18 +14,19 @@ use tonic::{Code, Status};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
-/// The deadline of every wait. It only ends a test that hangs.
+/// A generous timeout that only a hung test should reach.
 const SOON: Duration = Duration::from_secs(120);
 
 async fn node(name: &str, cookie: &Cookie) -> Cluster {
     let addr = "127.0.0.1:0".parse().expect("an address");
-    // The kernel of this host would answer for a frozen server for 10 s.
+    // Lower `max_freeze` from its default of 10 s, so that a frozen server is reported down sooner.
     let max_freeze = Duration::from_secs(4);
     let builder = Cluster::builder(name).cookie(cookie.clone()).bind(addr).max_freeze(max_freeze);
     builder.start().await.expect("it starts")
 }
 
-/// Starts a gRPC server beside a node, and registers it. It stops gracefully when the sender is used or dropped.
+/// Starts a gRPC server and registers it with `cluster`. Sending on or dropping the returned sender
+/// shuts the server down gracefully.
 async fn serve(cluster: &Cluster, mut server: Server) -> (Registration, oneshot::Sender<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let port = listener.local_addr().expect("it is bound").port();
@@ -48,7 +49,7 @@ async fn call(client: &mut HealthClient<ServiceChannel>) -> Result<(), Status> {
 async fn request_without_an_instance_fails_at_once() {
     let client = node("client@h", &Cookie::random()).await;
     let mut health = HealthClient::new(chisme_tonic::channel(&client, "health"));
-    // Only a wait for a timer advances a paused clock.
+    // Pause the clock, so that time elapses only if the call waits for a timer.
     tokio::time::pause();
     let begun = Instant::now();
     let error = call(&mut health).await.expect_err("nothing runs");
@@ -61,7 +62,7 @@ async fn routed_request_reaches_its_instance_and_no_other() {
     let (a, b) = (node("a@h", &cookie).await, node("b@h", &cookie).await);
     b.connect(&a.local_addrs()[0].to_string()).await.expect("it answers");
     let _server = serve(&a, Server::builder()).await;
-    // Nothing listens there, so the result of a call shows where it went.
+    // Register a closed port on b, so that a call succeeds only if it is routed to a.
     let _closed = b.register(Service::new("health", 1)).await.expect("it is free");
     let mut instances = a.watch("health");
     while instances.next().await.expect("it runs").len() < 2 {}
@@ -114,7 +115,8 @@ async fn draining_loses_no_request() {
     more_calls(&mut calls, 50).await;
     first.drain().await.expect("it is registered");
     while instances.next().await.expect("it runs").len() > 1 {}
-    // The channel hears of it at the same moment, but one request may still be on its way.
+    // One request to the drained server may still be in flight. Let it finish before stopping the
+    // server.
     more_calls(&mut calls, 2).await;
     stop_first.send(()).expect("it runs");
     more_calls(&mut calls, 200).await;
@@ -122,7 +124,8 @@ async fn draining_loses_no_request() {
     steady.await.expect("no request was lost");
 }
 
-/// The connection stays open, and the kernel takes what is sent to a frozen process.
+/// A frozen server's kernel keeps the TCP connection alive, so requests would hang unless the
+/// channel closed it.
 #[tokio::test]
 async fn requests_to_a_frozen_server_end_when_it_is_down() {
     let cookie = Cookie::random();
@@ -140,7 +143,7 @@ async fn requests_to_a_frozen_server_end_when_it_is_down() {
             let _running = serve(&server_node, Server::builder()).await;
             asked_to_freeze.await.expect("the test runs");
             confirm.send(()).expect("the test runs");
-            // This blocks the only thread of the gRPC server.
+            // Freeze the gRPC server by blocking its only thread.
             asked_to_thaw.recv().expect("the test runs");
             std::future::pending::<()>().await;
         });
@@ -158,7 +161,8 @@ async fn requests_to_a_frozen_server_end_when_it_is_down() {
     frozen.await.expect("it runs");
     let error = call(&mut hasty).await.expect_err("it is frozen");
     assert_eq!(error.code(), Code::Cancelled, "{error}");
-    // The node of the server has a thread of its own, which goes on until now.
+    // The server's node runs on its own thread and is not frozen, so block its traffic to get it
+    // declared down.
     let silence = async { server.block(vec![seed]).await.expect("it runs") };
     let ended = async { tokio::join!(call(&mut health), stream.message(), silence) };
     let (called, streamed, ()) = tokio::time::timeout(SOON, ended).await.expect("they end");
@@ -177,11 +181,11 @@ async fn requests_to_a_frozen_server_end_when_it_is_down() {
 }
 
 #[tokio::test]
-async fn refused_requests_go_elsewhere() {
+async fn refused_requests_are_retried_on_another_instance() {
     let cookie = Cookie::random();
     let (good, dead) = (node("good@h", &cookie).await, node("dead@h", &cookie).await);
     dead.connect(&good.local_addrs()[0].to_string()).await.expect("it answers");
-    // Nothing listens there. A freed ephemeral port could go to the server of another test.
+    // Use port 1 as the closed port, because another test could bind a freed ephemeral port.
     dead.register(Service::new("health", 1)).await.expect("it is free").keep();
     let mut health = HealthClient::new(chisme_tonic::channel(&good, "health"));
     good.wait_for_services(&["health"], SOON).await.expect("it is known");
@@ -195,9 +199,9 @@ async fn refused_requests_go_elsewhere() {
     }
 }
 
-/// A caller that knows of a running instance must not be told that there is none.
+/// The channel must reflect a status change as soon as the call that made the change returns.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_channel_knows_what_its_node_knows() {
+async fn channel_sees_status_changes_immediately() {
     let cluster = node("a@h", &Cookie::random()).await;
     let mut health = HealthClient::new(chisme_tonic::channel(&cluster, "health"));
     let (registered, _stop) = serve(&cluster, Server::builder()).await;

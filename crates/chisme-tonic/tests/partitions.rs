@@ -1,4 +1,4 @@
-//! The example `calls` under turmoil: gRPC calls suffer the same faults as the nodes.
+//! Runs the `calls` example under turmoil, where partitions affect both gRPC calls and gossip.
 
 #[expect(dead_code, reason = "the test does not call `main`")]
 #[path = "../examples/calls.rs"]
@@ -33,7 +33,7 @@ fn connect(endpoint: Endpoint) -> Channel {
     }))
 }
 
-/// Returns the connections of turmoil, in a type that tonic's server accepts.
+/// Accepts turmoil connections, and bridges each to a `DuplexStream` that tonic's server can use.
 async fn incoming() -> io::Result<ReceiverStream<io::Result<DuplexStream>>> {
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT)).await?;
     let (sender, connections) = mpsc::channel(1);
@@ -68,7 +68,7 @@ fn calls_avoid_an_instance_that_is_cut_off() {
     }
     sim.client("caller", async {
         let cluster = node("caller").await?;
-        // The channel is older than the instances.
+        // The first two calls may fail, because the node has not discovered the instances yet.
         let lines = results(&cluster).await;
         assert!(lines[2..].iter().all(|line| line == "stock answers"), "{lines:?}");
 

@@ -4,8 +4,9 @@
 //! until Ctrl-C:
 //!
 //! ```text
-//! CHISME_COOKIE=a-long-shared-secret cargo run -p chisme --example billing -- bill-1@127.0.0.1 8001
-//! CHISME_COOKIE=a-long-shared-secret cargo run -p chisme --example billing -- bill-2@127.0.0.1 8002 127.0.0.1:4747
+//! export CHISME_COOKIE=a-long-shared-secret
+//! cargo run -p chisme --example billing -- bill-1@127.0.0.1 8001
+//! cargo run -p chisme --example billing -- bill-2@127.0.0.1 8002 127.0.0.1:4747
 //! ```
 
 use std::pin::pin;
@@ -35,7 +36,7 @@ pub(crate) async fn run(
     mut say: impl FnMut(String),
 ) -> anyhow::Result<()> {
     let mut end = pin!(end);
-    // Other nodes see the service but do not use it yet.
+    // Register as `Starting`, so that peers see the service but do not use it yet.
     let billing = Service::new("billing", port).version("2.3").status(ServiceStatus::Starting);
     let registered = cluster.register(billing).await?;
     // A real service would open its port and fill its caches here.

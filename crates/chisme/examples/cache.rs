@@ -22,7 +22,7 @@ use std::{fs, io};
 use anyhow::Context;
 use chisme::{Cluster, Cookie, Received, shutdown_signal};
 
-/// The store: a folder with a file for each value. Think of a slow database.
+/// A stand-in for a slow database: a directory with one file per value.
 pub(crate) struct Store(pub(crate) PathBuf);
 
 impl Store {
@@ -31,7 +31,7 @@ impl Store {
     }
 
     fn write(&self, key: &str, value: &str) -> io::Result<()> {
-        // No reader sees half a value.
+        // Write to a temporary file and rename it, so that readers never see a partial value.
         let new = self.0.join(format!(".{key}"));
         fs::write(&new, value)?;
         fs::rename(new, self.0.join(key))
@@ -52,7 +52,7 @@ fn read_all(cache: &mut HashMap<String, String>, store: &Store) -> io::Result<us
     let mut outdated = 0;
     for key in store.keys()? {
         let present = store.read(&key)?;
-        // A real service would only read the store if the cache has no value.
+        // A real service would read the store only on a cache miss.
         let cached = cache.entry(key).or_insert_with(|| present.clone());
         outdated += usize::from(*cached != present);
     }
@@ -61,7 +61,7 @@ fn read_all(cache: &mut HashMap<String, String>, store: &Store) -> io::Result<us
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    // Before the first wait: a signal that comes earlier ends the process at once.
+    // Install the signal handlers first, so that a signal during startup does not kill the process.
     let asked_to_end = shutdown_signal();
     let mut args = std::env::args().skip(1);
     let folder = args.next().context("usage: cache FOLDER NAME@HOST [SEED...]")?;
@@ -85,7 +85,7 @@ pub(crate) async fn run(
 ) -> anyhow::Result<()> {
     let mut end = pin!(end);
     let name = cluster.name().as_str();
-    // Subscribe before the first value is cached.
+    // Subscribe before caching anything, so that no invalidation is missed.
     let mut changes = cluster.subscribe("cache");
     let mut cache = HashMap::new();
     let mut second = tokio::time::interval(Duration::from_secs(1));

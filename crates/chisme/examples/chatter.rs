@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 
 const RUN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What all nodes have received: the text, or none for a `Missed`.
+/// Tallies the deliveries on all nodes. Each delivery is a message's text, or `None` for `Missed`.
 struct Arrivals {
     nodes: usize,
     arrivals: mpsc::UnboundedReceiver<(Option<String>, Instant)>,
@@ -20,7 +20,8 @@ struct Arrivals {
 }
 
 impl Arrivals {
-    /// Takes what arrives until all nodes have so many messages, or until `end`. Returns when the last one came.
+    /// Counts deliveries until `messages` messages have reached every node, or until `end`. Returns
+    /// the time of the last delivery.
     async fn take(&mut self, messages: usize, end: Instant) -> Option<Instant> {
         let mut last = None;
         while self.complete() < messages {
@@ -35,7 +36,7 @@ impl Arrivals {
         last
     }
 
-    /// Returns how many messages all nodes have.
+    /// Returns the number of messages that have reached every node.
     fn complete(&self) -> usize {
         self.counts.values().filter(|count| **count == self.nodes).count()
     }

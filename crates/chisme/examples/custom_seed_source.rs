@@ -5,7 +5,7 @@
 use chisme::seed::{Contact, SeedError, SeedFuture, SeedSource};
 use chisme::{Cluster, Cookie};
 
-/// Runs a shell command for each look-up.
+/// Runs a shell command for each seed lookup.
 pub(crate) struct Command(pub(crate) String);
 
 impl SeedSource for Command {
@@ -15,7 +15,8 @@ impl SeedSource for Command {
 
     fn contacts(&self) -> SeedFuture<'_> {
         Box::pin(async {
-            // The node drops this future after five seconds, which also ends the process.
+            // The node drops this future after five seconds, and `kill_on_drop` then kills the
+            // shell.
             let mut shell = tokio::process::Command::new("sh");
             let ran = shell.args(["-c", &self.0]).kill_on_drop(true).output().await;
             let out = ran.map_err(|error| SeedError::Other(error.to_string()))?;
@@ -50,7 +51,7 @@ pub(crate) async fn run(
     let node = cluster.clone();
     tokio::spawn(async move {
         end.await;
-        node.leave().await; // then the loop below ends
+        node.leave().await; // ends the event stream below
     });
     let mut events = cluster.events();
     while let Some(event) = events.next().await {

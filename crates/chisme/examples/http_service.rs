@@ -1,4 +1,5 @@
-//! A sharded HTTP service. Each customer belongs to one instance, and the others redirect requests to it.
+//! A sharded HTTP service. Each customer belongs to one instance, and the others redirect requests
+//! to it.
 //!
 //! Run it in two terminals, and query either instance. `/peers` lists the other instance within a
 //! second:
@@ -41,7 +42,7 @@ async fn main() -> anyhow::Result<()> {
         builder = builder.seed(&seed);
     }
     let cluster = builder.start().await?;
-    // On all addresses: the others use the one that this node advertises.
+    // Listen on all interfaces, because peers use whichever address this node advertises.
     let listener = tokio::net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?;
     println!("{name} serves http://127.0.0.1:{port}/peers");
     run(cluster, listener, asked_to_end).await
@@ -62,7 +63,7 @@ pub(crate) async fn run(
     let drained = drained(end, registered);
     axum::serve(listener, routes).with_graceful_shutdown(drained).await?;
 
-    // Without this, the peers would detect a failure.
+    // Leave gracefully, so that peers do not report a failure.
     cluster.leave().await;
     Ok(())
 }
@@ -76,7 +77,7 @@ async fn customer(
 ) -> Response {
     let instances = cluster.running_instances(SERVICE);
     let owner = select::owner(&instances, &id).filter(|owner| !owner.member.is_local);
-    // Nodes may disagree on the owner for a moment. So a request is redirected only once.
+    // Redirect at most once, because nodes may briefly disagree on the owner.
     match owner.and_then(|owner| owner.addr()).filter(|_| query.is_none()) {
         Some(addr) => {
             Redirect::temporary(&format!("http://{addr}{}?redirected", uri.path())).into_response()
@@ -99,7 +100,7 @@ async fn ready(State(cluster): State<Cluster>) -> (StatusCode, String) {
     }
 }
 
-/// Waits for the end, and then until the others send no more requests.
+/// Waits for `end`, then drains the service and gives peers a second to stop sending requests.
 async fn drained(end: impl Future<Output = ()>, registered: Registration) {
     end.await;
     if registered.drain().await.is_ok() {

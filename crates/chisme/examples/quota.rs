@@ -3,7 +3,8 @@
 //! Each key has an owner, and counts move when ownership changes. Limits are cached on each
 //! instance and invalidated by messages. One instance does the billing.
 //!
-//! `tests/testkit/quota.rs` runs this file under turmoil, with partitions, loss and crashes. Only the two socket types differ.
+//! `tests/testkit/quota.rs` runs this file under turmoil, with partitions, loss and crashes. Only
+//! the two socket types differ.
 //!
 //! ```text
 //! export CHISME_COOKIE=a-long-shared-secret
@@ -31,7 +32,7 @@ use turmoil::net::{TcpListener, TcpStream};
 
 const SERVICE: &str = "quota";
 
-/// The most instances that run at once.
+/// The maximum number of instances that run at the same time.
 const MAX_INSTANCES: usize = 5;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -39,11 +40,12 @@ const HAND_OVER_INTERVAL: Duration = Duration::from_secs(1);
 const LAST_HAND_OVER_TRIES: u32 = 10;
 const BILLING_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Stands for a database that all instances share. In `main`, each process has its own.
+/// A stand-in for a database that all instances share. When run from `main`, each process has its
+/// own copy.
 #[derive(Default)]
 pub(crate) struct Database {
     limits: BTreeMap<String, u64>,
-    /// Who has billed, in order.
+    /// The host that performed each billing run, in order.
     pub(crate) billed: Vec<String>,
 }
 
@@ -55,11 +57,13 @@ struct Quota {
     cached_limits: Mutex<BTreeMap<String, u64>>,
 }
 
-/// The count of a key is the sum of its parts. A part has a unique name, so it may be handed over twice.
+/// Usage counts by key. Each count is a sum of uniquely named parts, which makes handovers
+/// idempotent.
 #[derive(Default)]
 struct Counts {
     parts: BTreeMap<String, BTreeMap<String, u64>>,
-    /// Names the parts that this instance increments now. A part that was handed over never changes again.
+    /// Included in the names of new parts. Incremented at each handover, so that a part never
+    /// changes once it has been sent.
     generation: u64,
 }
 
@@ -77,7 +81,7 @@ async fn main() -> anyhow::Result<()> {
     run(builder.start().await?, port, Arc::default(), asked_to_end).await
 }
 
-/// Runs an instance until `end`. Then it hands its counts over, and leaves.
+/// Runs an instance until `end` resolves, then hands over its counts and leaves the cluster.
 pub(crate) async fn run(
     cluster: Cluster,
     port: u16,
@@ -138,7 +142,8 @@ impl Quota {
                 let owner = self.other_owner(key).context("the key has no owner at the moment")?;
                 call(owner, &format!("HERE {verb} {key}")).await
             }
-            // Instances may disagree on the owner, so a request is forwarded only once.
+            // A forwarded request. Never forward it again, because instances may disagree on the
+            // owner.
             ["HERE", verb, key] => Ok(self.count_here(verb, key)),
             ["MERGE", key, part, count] => {
                 self.merge(key, part, count.parse()?);
@@ -162,7 +167,7 @@ impl Quota {
         lock(&self.database).limits.get(key).copied().unwrap_or(0)
     }
 
-    /// Returns the address of the instance that owns a key, unless that is this one.
+    /// Returns the address of the key's owner, or `None` if the key is local or has no owner.
     fn other_owner(&self, key: &str) -> Option<SocketAddr> {
         self.owners.owner(key).filter(|owner| !owner.member.is_local)?.addr()
     }
@@ -183,8 +188,8 @@ impl Quota {
 
     /// Moves counts to their owners until `end`, and then gives up all keys.
     ///
-    /// It looks for counts of other owners again and again. Doing so only when instances change would strand those that
-    /// arrive later, and those whose owner did not answer.
+    /// The handover runs periodically. Running it only when instances change would strand counts
+    /// that arrive later, or whose owner did not answer.
     async fn hand_over_until(&self, end: impl Future<Output = ()>) -> anyhow::Result<()> {
         let mut end = pin!(end);
         while timeout(HAND_OVER_INTERVAL, &mut end).await.is_err() {
@@ -192,7 +197,7 @@ impl Quota {
         }
         self.owners.drain().await?;
         for _ in 0..LAST_HAND_OVER_TRIES {
-            // During the first wait, others may still forward requests to this instance.
+            // Sleep first, because peers may keep forwarding requests just after the drain.
             sleep(HAND_OVER_INTERVAL).await;
             self.hand_over().await;
             if lock(&self.counts).parts.is_empty() {

@@ -5,8 +5,9 @@
 //! also moves data.
 //!
 //! ```text
-//! CHISME_COOKIE=a-long-shared-secret cargo run -p chisme --example shard_owner -- a@127.0.0.1
-//! CHISME_COOKIE=a-long-shared-secret cargo run -p chisme --example shard_owner -- b@127.0.0.1 127.0.0.1:4747
+//! export CHISME_COOKIE=a-long-shared-secret
+//! cargo run -p chisme --example shard_owner -- a@127.0.0.1
+//! cargo run -p chisme --example shard_owner -- b@127.0.0.1 127.0.0.1:4747
 //! ```
 
 use std::collections::BTreeSet;
@@ -18,7 +19,7 @@ use chisme::{Cluster, Cookie, Owners, Service, shutdown_signal};
 const SHARDS: u64 = 64;
 const MAX_INSTANCES: usize = 3;
 
-/// The service that the owners of shards register. Nothing listens on its port in this example.
+/// The service that shard owners register. Nothing listens on its port in this example.
 const SERVICE: &str = "shards";
 const PORT: u16 = 8080;
 
@@ -56,7 +57,7 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// Returns the shards that this node owns, and says which ones it has gained and lost.
+/// Returns the shards that this node owns, and reports which ones it has gained and lost.
 fn rebalance(
     owners: &Owners,
     before: &BTreeSet<u64>,

@@ -23,8 +23,8 @@ use chisme::{Cluster, Cookie, shutdown_signal};
 
 const MAX_CANDIDATES: usize = 3;
 
-/// The protected store: a file that holds the highest fencing token and the result of the job. In a database, this would
-/// be a row that is locked in a transaction.
+/// The protected store: a file that holds the highest fencing token and the result of the job. In a
+/// database, this would be a row that is locked in a transaction.
 struct Store(File);
 
 impl Store {
@@ -34,7 +34,7 @@ impl Store {
         Ok(Self(options.with_context(|| path.display().to_string())?))
     }
 
-    /// Runs `change` while no other process can read or write the two numbers.
+    /// Applies `change` to the stored token and work counter, under an exclusive file lock.
     fn locked<T>(
         &mut self,
         change: impl FnOnce(&mut [u64; 2]) -> anyhow::Result<T>,
@@ -55,7 +55,7 @@ impl Store {
         result
     }
 
-    /// Does one piece of work, unless a newer leader has written.
+    /// Does one unit of work. Fails if the store has already seen a higher fencing token.
     fn work(&mut self, token: u64) -> anyhow::Result<u64> {
         self.locked(|[highest, done]| {
             ensure!(token >= *highest, "token {token} is outdated: the store has seen {highest}");
@@ -97,7 +97,7 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// Does the job whenever this node leads.
+/// Runs the job whenever this node is the leader.
 async fn work(
     cluster: &Cluster,
     store: &mut Store,
@@ -112,7 +112,8 @@ async fn work(
             if !leader.is_held() {
                 break "it is not the leader any more".to_owned();
             }
-            // The process may freeze here. Then only the token protects the store.
+            // If the process freezes here and loses its lease, only the fencing token protects the
+            // store.
             match store.work(token) {
                 Ok(done) => say(format!("{name} has done piece {done}, with token {token}")),
                 Err(error) => break error.to_string(),

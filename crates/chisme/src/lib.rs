@@ -15,7 +15,9 @@
 //! let mut events = cluster.events();
 //! while let Some(event) = events.next().await {
 //!     match event {
-//!         Event::Snapshot(view) => view.others().for_each(|member| println!("{} is up", member.name)),
+//!         Event::Snapshot(view) => {
+//!             view.others().for_each(|member| println!("{} is up", member.name));
+//!         }
 //!         Event::Up(member) => println!("{} is up", member.name),
 //!         Event::Down(member) | Event::Left(member) => println!("{} is gone", member.name),
 //!         _ => {}
@@ -52,24 +54,24 @@ mod system; // threads, timer, signals
 mod net; // UDP, TCP, ICMP, interfaces
 pub mod seed; // first contacts, from DNS and other sources
 
-// Layer 3: the one seam between a node and its host.
+// Layer 3: the abstraction over real and simulated hosts.
 mod platform;
 
-// Layer 4: simulated hosts, and what the driver publishes and handles read.
+// Layer 4: simulated hosts, and the state that the driver publishes to handles.
 pub mod testing;
 mod view; // members, snapshots, selection, events, status, message queues
 
-// Layer 5: reports for operators.
+// Layer 5: observability.
 mod telemetry; // logs, metrics
 
 // Layer 6: the task that runs the state machine of `chisme-proto`.
 mod driver;
 
-// Layer 7: the API for services.
+// Layer 7: the main public API.
 mod cluster; // the builder and the handle
 
-// Layer 8: what builds on that API, and the parts of it that few services need.
-mod coordination; // leaders, owners of keys
+// Layer 8: features built on the main API, and re-exports of less common types.
+mod coordination; // leader election, key ownership
 pub mod keys;
 pub mod status;
 

@@ -24,46 +24,47 @@ pub(crate) type Bound = Result<Box<dyn Transport>, (SocketAddr, io::Error)>;
 
 /// The host of a node.
 pub(crate) trait Platform: Debug + Send + Sync {
-    /// Runs a node, and drops `on_end` when its sockets are closed. Returns its thread, if it has one of its own.
+    /// Spawns a node, and drops `on_end` once the node's sockets are closed. Returns the node's
+    /// thread, if it has a dedicated one.
     fn spawn(
         &self,
         node: BoxFuture<'static, ()>,
         on_end: Box<dyn Send>,
     ) -> io::Result<Option<NodeThread>>;
 
-    /// Runs work that would hold up other tasks.
+    /// Runs blocking work without stalling other tasks.
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()>;
 
-    /// Returns the monotonic time, which the timers of the node's runtime follow.
+    /// Returns the monotonic time that the runtime's timers use.
     fn now(&self) -> Instant;
 
-    /// Returns the time since an arbitrary start. Unlike [`now`](Self::now), it includes the time
-    /// in which the host was suspended, so that a lease expires meanwhile.
+    /// Returns the time since an arbitrary starting point. Unlike [`now`](Self::now), this clock
+    /// keeps running while the host is suspended, so that leases still expire.
     fn uptime(&self) -> Duration;
 
-    /// Returns the time of day. It may jump.
+    /// Returns the wall-clock time, which may jump.
     fn time_of_day(&self) -> SystemTime;
 
-    /// Returns a timer. Call it in the task of the node.
+    /// Creates a timer. Must be called from the node's task.
     fn alarm(&self) -> Alarm;
 
     /// Returns random bytes for the node with this name.
     fn random_bytes(&self, node: &str) -> io::Result<[u8; 32]>;
 
-    /// Binds all of `addrs`, or none if one fails. Call it in the task of the node.
+    /// Binds all of `addrs`, or none if any bind fails. Must be called from the node's task.
     fn bind<'a>(&'a self, addrs: &'a [SocketAddr]) -> BoxFuture<'a, Bound>;
 
     fn resolver(&self, settings: ResolverSettings) -> Resolver;
 
-    /// Moves an application's seed source away from the node's thread. A simulated host has no
-    /// threads, and leaves the source as it is.
+    /// Moves an application's seed source off the node's thread. The default returns the source
+    /// unchanged, because simulated hosts have no threads.
     fn isolate(&self, source: Box<dyn SeedSource>) -> io::Result<Box<dyn SeedSource>> {
         Ok(source)
     }
 }
 
 impl dyn Platform {
-    /// Runs work that would hold up other tasks, and returns its result.
+    /// Runs blocking work without stalling other tasks, and returns its result.
     pub(crate) fn unblock<T, W>(&self, work: W) -> impl Future<Output = T> + Send + use<T, W>
     where
         T: Send + 'static,
@@ -77,7 +78,7 @@ impl dyn Platform {
         }
     }
 
-    /// Returns the time of day in milliseconds since 1970.
+    /// Returns the wall-clock time in milliseconds since the Unix epoch.
     pub(crate) fn unix_millis(&self) -> u64 {
         let since = self.time_of_day().duration_since(SystemTime::UNIX_EPOCH);
         u64::try_from(since.unwrap_or(Duration::ZERO).as_millis()).unwrap_or(u64::MAX)
@@ -94,7 +95,8 @@ impl Platform for OperatingSystem {
         node: BoxFuture<'static, ()>,
         on_end: Box<dyn Send>,
     ) -> io::Result<Option<NodeThread>> {
-        // Such a node would ignore the partitions of the test, which would pass and prove nothing.
+        // Refuse to use real sockets inside turmoil: the node would bypass the simulated
+        // partitions, and the test would pass vacuously.
         #[cfg(feature = "turmoil")]
         if turmoil::in_simulation() {
             let advice = "inside turmoil, add `.run_on(Host::turmoil(name, seed))` to the builder";

@@ -1,11 +1,11 @@
-//! Each log line shows which node it is about.
+//! Tests that each log line identifies its node.
 
 use std::io::Write;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use chisme::{Cluster, Cookie};
 
-/// Collects the log.
+/// An in-memory log sink.
 #[derive(Clone, Default)]
 struct Log(Arc<Mutex<Vec<u8>>>);
 

@@ -1,4 +1,5 @@
-//! The feature `metrics`, on real nodes. The recorder is global, so this test has its own process.
+//! Tests the `metrics` feature on real nodes. This is a separate binary because the recorder is
+//! global.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,7 +7,7 @@ use std::time::Duration;
 use chisme::{Cluster, Cookie};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 
-/// The deadline of every wait. It only ends a test that hangs.
+/// The timeout for every wait. Deliberately generous, since it only guards against hangs.
 const SOON: Duration = Duration::from_secs(120);
 
 async fn started(name: &str, cookie: &Cookie) -> Cluster {
@@ -28,7 +29,8 @@ async fn node_reports_members_and_traffic() {
     b.ping("a@h").await.expect("it answers after it has read the junk");
     for node in [&a, &b] {
         node.wait_for_members(2, SOON).await.expect("they have met");
-        // The node answers after it has finished publishing.
+        // Use a status request as a barrier: the node replies only after it has updated its
+        // metrics.
         node.status().await.expect("it runs");
     }
 

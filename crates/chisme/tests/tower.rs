@@ -1,4 +1,4 @@
-//! The feature `tower`, on real nodes.
+//! Tests the `tower` feature on real nodes.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -8,7 +8,7 @@ use chisme::{Cluster, Cookie, Instance, Service};
 use futures_core::Stream;
 use tower::discover::Change;
 
-/// The deadline of every wait. It only ends a test that hangs.
+/// The timeout for every wait. Deliberately generous, since it only guards against hangs.
 const SOON: Duration = Duration::from_secs(120);
 
 async fn started(name: &str, cookie: &Cookie) -> Cluster {

@@ -1,4 +1,4 @@
-"""What became of each confirmed message at each reader."""
+"""Tracks the delivery of each confirmed message to each reader."""
 
 from bisect import bisect_left
 from collections.abc import Iterator
@@ -11,12 +11,12 @@ from history.index import NEVER, History, Message
 
 @dataclass(frozen=True)
 class Delivery:
-    """The fate of one message at one reader."""
+    """The delivery outcome for one message and one reader."""
 
     message: Message
     reader: Reader
     received: float
-    # The first `missed` after the publish request began.
+    # The time of the first `missed` event after the publish request began.
     missed: float
 
     @property

@@ -1,19 +1,19 @@
-"""The kinds of entries in a history. Nodes are numbered from 1, and node 3 is called n3."""
+"""The history's entry types. Nodes are numbered from 1, and node 3 is named n3."""
 
 from dataclasses import dataclass
 from enum import Enum
 
 from history.state import ClusterState, Record
 
-# The topic of all messages, and a topic whose readers must get none of them.
+# All messages are published to CACHE. Readers of UNUSED must not receive any.
 CACHE = "cache"
 UNUSED = "unused"
-# Stands for the stream of membership events where a topic is expected.
+# A pseudo-topic for the membership event stream.
 EVENTS = "events"
 
 
 class Fault(Enum):
-    """What the lab does to the cluster. `lab/faults.py` describes each fault."""
+    """The kinds of fault that the lab injects. `lab/faults.py` describes each one."""
 
     KILL = "kill"
     LEAVE = "leave"
@@ -31,7 +31,7 @@ class Fault(Enum):
 
 @dataclass(frozen=True)
 class Process:
-    """One run of a node's agent. The first run is 1, and each restart adds 1."""
+    """One run of a node's agent. `run` starts at 1 and increments on each restart."""
 
     node: int
     run: int
@@ -39,18 +39,18 @@ class Process:
 
 @dataclass(frozen=True)
 class Link:
-    """One direction between two hosts."""
+    """A one-way link between two hosts."""
 
     source: int
     target: int
 
 
 class Connection(Enum):
-    """How a reader treats its connection."""
+    """A reader's connection behaviour."""
 
-    # Keeps it for as long as the agent runs.
+    # Stays connected for as long as the agent runs.
     STEADY = "steady"
-    # Drops it every few seconds, and reconnects with Last-Event-ID.
+    # Disconnects every few seconds, and reconnects with Last-Event-ID.
     FLAKY = "flaky"
 
 
@@ -84,7 +84,7 @@ class Entry:
     time: float
 
 
-# The course of the run
+# Phases of the run
 
 
 @dataclass(frozen=True)
@@ -105,10 +105,10 @@ class Healed(Entry):
 
 @dataclass(frozen=True)
 class Checkpoint(Entry):
-    """The end of a round: the agents have converged, or their time is up."""
+    """The end of a round: the agents have converged or timed out."""
 
     state: ClusterState
-    # From the end of the faults until every agent saw all members. None if that did not happen.
+    # Time from the end of the faults until every agent saw all members, or None on timeout.
     seconds_to_agree: float | None
     load_average: float
 
@@ -120,7 +120,7 @@ class Repairing(Entry):
     nodes: list[int]
 
 
-# What the lab does
+# Actions taken by the lab
 
 
 @dataclass(frozen=True)
@@ -138,7 +138,7 @@ class Stopped(Entry):
 
 @dataclass(frozen=True)
 class PowerLost(Entry):
-    """The host stops without a last packet, and loses its runtime directory."""
+    """The host dies silently, and loses its runtime directory."""
 
     node: int
 
@@ -178,7 +178,7 @@ class ClockSet(Entry):
 
 @dataclass(frozen=True)
 class Rotated(Entry):
-    """`chisme keys rotate` has ended."""
+    """`chisme keys rotate` has exited."""
 
     began: float
     # The agent that the command talked to.
@@ -187,7 +187,7 @@ class Rotated(Entry):
     output: str
 
 
-# What clients do and see
+# Client requests and observations
 
 
 @dataclass(frozen=True)
@@ -196,7 +196,7 @@ class Publishing(Entry):
 
     process: Process
     topic: str
-    # Unique within the run. It is also the first word of the message.
+    # The message name, which is unique within the run and is the payload's first word.
     message: str
     checksum: int
 
@@ -212,7 +212,7 @@ class Published(Entry):
 @dataclass(frozen=True)
 class ReaderEntry(Entry):
     reader: Reader
-    # The run of the agent that the reader is connected to.
+    # The run number of the agent process that the reader is connected to.
     run: int
     # The id of the server-sent event.
     event_id: str
@@ -227,7 +227,7 @@ class Received(ReaderEntry):
 
 @dataclass(frozen=True)
 class Missed(ReaderEntry):
-    """Messages of any sender may be missing."""
+    """Messages from any sender may have been lost."""
 
 
 @dataclass(frozen=True)
@@ -240,7 +240,7 @@ class Snapshot(ReaderEntry):
 
 @dataclass(frozen=True)
 class MemberEvent(ReaderEntry):
-    # As the agent calls it: "up", "suspect", "down", ...
+    # The agent's name for the event: "up", "suspect", "down", ...
     kind: str
     peer: int | None
     members_up: int
@@ -252,7 +252,7 @@ class RecordRead(Entry):
 
     process: Process
     found: Record
-    # The last confirmed record, and the outcome of an unanswered change.
+    # The acceptable values: the last confirmed record, or the result of an unanswered change.
     allowed: list[Record]
 
 
@@ -266,7 +266,7 @@ class Registered(Entry):
 
 @dataclass(frozen=True)
 class Deregistering(Entry):
-    """The program of a service is about to be stopped."""
+    """A service's program is about to be stopped."""
 
     node: int
     service: str
@@ -274,11 +274,11 @@ class Deregistering(Entry):
 
 @dataclass(frozen=True)
 class TakenOut(Entry):
-    """A service fails a check or is in maintenance, and its agent knows that."""
+    """The agent has marked a service as failing or in maintenance."""
 
     node: int
     service: str
-    # Whether the agent has confirmed a request, instead of having found the failure by a probe.
+    # True if the agent confirmed a client's request, False if its own probe found the failure.
     is_confirmed: bool
 
 
@@ -292,29 +292,29 @@ class Recovering(Entry):
 
 @dataclass(frozen=True)
 class OwnServices(Entry):
-    """The first answer of an agent about its own services, or an answer that differs."""
+    """An agent's own services, recorded on its first response and on each change."""
 
     asked: float
     process: Process
-    # By name: the status, and the version if there is one.
+    # Maps each service name to its status, followed by its version if it has one.
     statuses: dict[str, str]
 
 
 @dataclass(frozen=True)
 class Led(Entry):
-    """The leader program of this node led without interruption from `time` to `until`."""
+    """This node's leader program held leadership continuously from `time` to `until`."""
 
     node: int
     until: float
 
 
-# What the operating system reports
+# Process exits, panics and resource usage
 
 
 @dataclass(frozen=True)
 class Exited(Entry):
     process: Process
-    # Negative if a signal ended the process.
+    # The exit status. Negative if the process was killed by a signal.
     status: int
     was_stopped: bool
 
@@ -330,5 +330,5 @@ class Usage(Entry):
     node: int
     resident_kib: int
     descriptors: int
-    # Of all runs of this node's agent together.
+    # The total log size across all restarts of this node's agent.
     log_bytes: int

@@ -27,7 +27,7 @@ def decode(line: str) -> Entry:
 
 def read(path: Path) -> list[Entry]:
     with path.open() as file:
-        # An interrupted run may leave half a line.
+        # Skip the partial last line that an interrupted run may leave.
         return [decode(line) for line in file if line.endswith("\n")]
 
 
@@ -39,7 +39,7 @@ def _convert(target: Any, value: Any) -> Any:
     if value is None:
         return None
     if typing.get_origin(target) is types.UnionType:
-        # The only unions are of the form `T | None`.
+        # Every union has the form `T | None`, so convert to `T`.
         return _convert(typing.get_args(target)[0], value)
     if typing.get_origin(target) is list:
         return [_convert(typing.get_args(target)[0], item) for item in value]

@@ -1,4 +1,4 @@
-"""Looks entries up by kind, round, reader and message."""
+"""Indexes history entries by kind, round, reader and message."""
 
 import math
 from collections import defaultdict
@@ -29,7 +29,7 @@ from history.entries import (
     Thawed,
 )
 
-# The time of something that did not happen.
+# The timestamp of an event that never happened.
 NEVER = math.inf
 
 E = TypeVar("E", bound=Entry)
@@ -37,7 +37,7 @@ E = TypeVar("E", bound=Entry)
 
 @dataclass(frozen=True)
 class Round:
-    """From the first fault to the checkpoint. A round with one fault is a *single-fault round*."""
+    """The period from fault injection to checkpoint. A *single-fault round* has one fault."""
 
     start: float
     faults: list[Fault]
@@ -56,7 +56,7 @@ class Round:
 
 @dataclass
 class Message:
-    """Everything that is known about one published message."""
+    """A published message, and the outcome of its publish request."""
 
     name: str
     topic: str
@@ -73,7 +73,7 @@ class Message:
 
 
 class History:
-    """The entries of one run, in the order of time."""
+    """The entries of one run, in chronological order."""
 
     def __init__(self, entries: Iterable[Entry]) -> None:
         self._by_kind: dict[type, list] = defaultdict(list)
@@ -87,7 +87,7 @@ class History:
         self.seed = began.seed
         self.nodes = range(1, began.nodes + 1)
         self.rounds = self._find_rounds()
-        # By name, in the order in which they were published.
+        # Keyed by message name, in publish order.
         self.messages = self._find_messages()
         self._started = {entry.process: entry.time for entry in self.all(Started)}
         self._stopped = {entry.process: entry.time for entry in self.all(Stopped)}
@@ -105,7 +105,7 @@ class History:
         return self._by_reader.get(reader, [])
 
     def seen_by_run(self, reader: Reader) -> list[list[ReaderEntry]]:
-        """Returns what the reader got from each run of its agent."""
+        """Returns the reader's entries, grouped by agent run."""
         runs = groupby(self.seen_by(reader), key=lambda entry: entry.run)
         return [list(entries) for _, entries in runs]
 
@@ -125,21 +125,21 @@ class History:
         return self._stopped.get(process, NEVER)
 
     def running_time(self, node: int, since: float, until: float) -> float:
-        """Returns the seconds between two times, without those in which the node was frozen."""
+        """Returns the seconds from `since` to `until`, excluding time that the node was frozen."""
         freezes = [entry.time for entry in self.all(Frozen) if entry.node == node]
         thaws = [entry.time for entry in self.all(Thawed) if entry.node == node]
         frozen = [min(end, until) - max(start, since) for start, end in zip(freezes, thaws)]
         return until - since - sum(max(seconds, 0) for seconds in frozen)
 
     def process_at(self, node: int, time: float) -> Process:
-        """Returns the last process that the node had started by that time."""
+        """Returns the node's most recently started process as of `time`."""
         process = Process(node, run=1)
         while self._started.get(Process(node, process.run + 1), NEVER) <= time:
             process = Process(node, process.run + 1)
         return process
 
     def peers_at(self, node: int, time: float) -> set[int]:
-        """Returns the other members that were up according to the events of the node's agent."""
+        """Returns the peers that were up at `time`, according to the node's event stream."""
         run = self.process_at(node, time).run
         up: set[int] = set()
         for entry in self.seen_by(Reader(node, EVENTS)):
@@ -157,7 +157,7 @@ class History:
         return up - {node}
 
     def processes_met(self, process: Process, time: float) -> set[Process]:
-        """Returns the other processes that this one had reported as up by that time."""
+        """Returns the peer processes that `process` had reported up by `time`."""
         met: set[Process] = set()
         for entry in self.seen_by(Reader(process.node, EVENTS)):
             if entry.run != process.run or entry.time > time:

@@ -1,11 +1,11 @@
-"""What the agents report when all faults have ended, and what they should report."""
+"""The observed and expected cluster state after all faults have ended."""
 
 from dataclasses import dataclass
 
 
 @dataclass(frozen=True)
 class Service:
-    """The service `web` of one agent."""
+    """An agent's `web` service."""
 
     port: int
     status: str
@@ -13,7 +13,7 @@ class Service:
 
 @dataclass(frozen=True)
 class Record:
-    """The tags and the service of one agent. Long tag values are abbreviated."""
+    """An agent's tags and `web` service. Long tag values are abbreviated."""
 
     tags: dict[str, str]
     web: Service | None
@@ -27,13 +27,13 @@ class Member:
     state: str
     address: str
     record: Record
-    # The services of `lab/services.py` by name: the status, and the version if there is one.
+    # Maps each service from `lab/services.py` to its status, followed by its version if it has one.
     statuses: dict[str, str]
 
 
 @dataclass(frozen=True)
 class Keys:
-    """The key ids of one agent, and a checksum of its cookie file."""
+    """An agent's key ids, and a checksum of its cookie file."""
 
     sealing: str
     accepted: list[str]
@@ -42,25 +42,25 @@ class Keys:
 
 @dataclass(frozen=True)
 class AgentState:
-    """What one agent reports."""
+    """The state reported by one agent."""
 
     node: int
     # Sorted by node.
     members: list[Member]
-    # The sorted addresses of the service `web`. None if the DNS server did not answer.
+    # The sorted addresses that DNS returned for `web`, or None if the query got no response.
     dns: list[str] | None
-    # From `/v1/health`: "joining", "first", "joined" or "cut_off". None without an answer.
+    # From `/v1/health`: "joining", "first", "joined" or "cut_off". None if the request failed.
     state: str | None
-    # None if the agent did not answer.
+    # None if the agent did not respond to API requests.
     keys: Keys | None
-    # The sorted addresses of `shop` that a blocking query has returned. The lab has called each,
-    # and has marked those that fail.
+    # The sorted `shop` addresses from a blocking query. An address is marked "(fails)" if the lab's
+    # test request to it failed.
     backends: list[str]
 
 
 @dataclass(frozen=True)
 class ClusterState:
-    """What all agents report, next to the truth as the lab knows it.
+    """The state reported by every agent, along with the expected state.
 
     Each `*_mismatch` method describes the first difference, or returns None.
     """
@@ -129,7 +129,7 @@ class ClusterState:
         return {agent.node: agent.keys for agent in self.agents if agent.keys is not None}
 
     def is_split_by_keys(self) -> bool:
-        """Returns whether some agent rejects the key with which another agent seals."""
+        """Returns whether any agent rejects another agent's sealing key."""
         all_keys = self.keys().values()
         sealing = {keys.sealing for keys in all_keys}
         return any(not sealing.issubset(keys.accepted) for keys in all_keys)

@@ -1,1 +1,1 @@
-"""Runs real agents under random faults and records a history. It judges nothing."""
+"""Runs real agents under random faults and records a history for `promises` to check."""

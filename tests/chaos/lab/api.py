@@ -1,4 +1,4 @@
-"""A client of an agent's HTTP API, over its Unix socket."""
+"""A client for an agent's HTTP API, over its Unix socket."""
 
 import asyncio
 import json
@@ -17,11 +17,11 @@ MAX_RECORDED_TAG = 16
 
 
 class RequestFailed(Exception):
-    """The agent did not answer with status 200. The request may still have had its effect."""
+    """The agent did not respond with status 200. The request may still have taken effect."""
 
 
 class ErrorResponse(RequestFailed):
-    """The agent answered with another status."""
+    """The agent responded with a status other than 200."""
 
     def __init__(self, status: int, body: bytes) -> None:
         self.status = status
@@ -40,13 +40,13 @@ class ServerSentEvent:
 
 
 class Api:
-    """Requests have no timeout, because a frozen agent answers when it continues."""
+    """An API client. Requests never time out, because a frozen agent responds once it resumes."""
 
     def __init__(self, runtime_dir: Path) -> None:
         self._runtime_dir = runtime_dir
 
     async def request(self, method: str, path: str, body: Any = None) -> Any:
-        """Returns the JSON of the response."""
+        """Sends a request and returns the parsed JSON response."""
         _, content = await self.request_with_headers(method, path, body)
         return content
 
@@ -79,7 +79,7 @@ class Api:
         if socket is None:
             raise RequestFailed("the agent has no socket")
         content = "" if body is None else json.dumps(body)
-        # With HTTP/1.0 the response is not chunked, and ends with the connection.
+        # Use HTTP/1.0, so that the response is not chunked and ends when the connection closes.
         lines = [f"{method} {path} HTTP/1.0", "Host: localhost", f"Content-Length: {len(content)}"]
         lines += [f"{name}: {value}" for name, value in headers.items()]
         try:
@@ -133,7 +133,7 @@ def abbreviate(tag_value: str) -> str:
 
 
 def parse_record(member: Any) -> Record:
-    """Returns the record of one element of `/v1/members`."""
+    """Extracts the record from a `/v1/members` entry."""
     tags = {key: abbreviate(value) for key, value in member["tags"].items()}
     for service in member["services"]:
         if service["name"] == "web":
@@ -142,7 +142,7 @@ def parse_record(member: Any) -> Record:
 
 
 def parse_statuses(services: list[Any]) -> dict[str, str]:
-    """Returns the status and the version of each service, except for the one in `Record`."""
+    """Returns each service's status and version, except for `web`, which `Record` covers."""
     statuses = {}
     for service in services:
         if service["name"] != "web":

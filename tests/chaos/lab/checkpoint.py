@@ -15,29 +15,30 @@ from lab.api import RequestFailed, checksum, node_number, parse_record, parse_st
 from lab.cluster import Cluster
 from lab.host import AGENT_PORT, DNS_PORT, Host
 
-# The limits of the timing promises about healing, in seconds. First the agents converge, and
-# then the remaining messages arrive.
+# The promised recovery times, in seconds: first for the agents to converge, then for the remaining
+# messages to arrive.
 CONVERGENCE_TIMEOUT = 60
 DELIVERY_TIMEOUT = 25
-# How long the lab waits for a message although its reader has got `missed`.
+# How long to keep waiting for a message whose reader has already received `missed`.
 CATCH_UP_TIMEOUT = 10
 # Agents that reject each other's keys cannot converge, so the lab gives up sooner.
 LOCKOUT_TIMEOUT = 10
-# The single-fault promises are about a cluster at rest. A join or a departure may cause `missed`
-# for up to 11 s (protocol.md, Records and messages).
+# How long to let the cluster settle, because the single-fault promises assume a steady state. A
+# join or departure may cause `missed` for up to 11 s (protocol.md, Records and messages).
 WARM_UP = 12
-# Writes also happen while the cluster heals.
+# How long writers continue after the faults end, so that some writes overlap with recovery.
 WRITING_AFTER_HEALING = 1
 POLL_SECONDS = 0.1
 
 
 async def checkpoint(cluster: Cluster, round_start: float) -> Checkpoint:
-    """Call it when all faults have ended. The writers are paused afterwards."""
+    """Waits for convergence after the faults end, and records the state. Leaves writers paused."""
     recorder = cluster.recorder
     healed = recorder.now()
     recorder.add(Healed(healed))
     for host in cluster.hosts:
-        # The history has the unexpected exit. The other promises need a complete cluster.
+        # Restart any agent that exited unexpectedly. The exit is already recorded, and the other
+        # checks need a complete cluster.
         if not host.is_running():
             await host.stop(SIGKILL)
             await host.start()
@@ -59,9 +60,9 @@ async def checkpoint(cluster: Cluster, round_start: float) -> Checkpoint:
 
 
 async def repair(cluster: Cluster, state: ClusterState) -> None:
-    """Does what an operator does after a failed key rotation, or if the cluster stays apart.
+    """Recovers from a failed key rotation or a persistent split, as an operator would.
 
-    The agents that need it get the most common cookie and a restart.
+    Restarts the affected agents with the most common cookie.
     """
     ((cookie, _),) = Counter(host.cookie() for host in cluster.hosts).most_common(1)
     keys = state.keys()
@@ -86,7 +87,7 @@ async def repair(cluster: Cluster, state: ClusterState) -> None:
 
 
 async def warm_up(cluster: Cluster) -> None:
-    """Waits until agents that have just started form a cluster at rest."""
+    """Waits until newly started agents have formed a cluster and settled."""
     state = await _observe_until(cluster, ClusterState.is_whole, cluster.recorder.now())
     if mismatch := state.view_mismatch():
         raise RuntimeError(f"the cluster does not form, although there is no fault: {mismatch}")
@@ -113,13 +114,13 @@ async def _observe_until(
 
 
 async def _await_deliveries(cluster: Cluster, round_start: float) -> None:
-    """Waits until each reader has each message of the round, or a `missed`.
+    """Waits until every reader has received each of the round's messages, or `missed`.
 
-    If no agent has stopped, the messages may still follow the `missed`, so it waits for them too.
+    If no agent was stopped, messages may still arrive after `missed`, so this waits longer.
     """
     recorder = cluster.recorder
     began = recorder.now()
-    # The readers need a moment to get what their agents have just reported.
+    # Give the readers a moment to receive their agents' latest events.
     await asyncio.sleep(1)
     while recorder.now() < began + DELIVERY_TIMEOUT:
         history = History(recorder.entries)

@@ -1,7 +1,7 @@
-// Preloaded into a process, this library adds an offset to its system time. The offset is a 64-bit
-// number of seconds in the file that CLOCK_OFFSET_FILE names, and may change at any time.
+// An LD_PRELOAD library that offsets the wall clock. The offset is a 64-bit number of seconds in
+// the file named by CLOCK_OFFSET_FILE, and may change at any time.
 //
-// libfaketime can follow a file too, but only by reading it again for every call.
+// libfaketime can also track a file, but only by re-reading it on every call.
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -24,7 +24,7 @@ __attribute__((constructor)) static void initialize(void) {
 }
 
 int clock_gettime(clockid_t clock, struct timespec *time) {
-    // The constructor of another library may run first.
+    // Initialise lazily, in case another library's constructor calls this before ours has run.
     if (!real_clock_gettime) initialize();
     int result = real_clock_gettime(clock, time);
     if (result == 0 && clock == CLOCK_REALTIME) time->tv_sec += *offset;

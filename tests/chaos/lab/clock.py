@@ -1,4 +1,4 @@
-"""Gives each host a system time of its own, by preloading `clock.c`."""
+"""Gives each host its own wall clock by preloading `clock.c`."""
 
 import os
 import struct
@@ -10,13 +10,13 @@ def build_library(folder: Path) -> Path:
     library = folder / "clock.so"
     source = Path(__file__).with_name("clock.c")
     command = ["cc", "-shared", "-fPIC", "-O1", "-o", str(library), str(source), "-ldl"]
-    # An interrupted compiler leaves temporary files, which must disappear with the folder.
+    # Set TMPDIR, so that files left by an interrupted compiler are removed with the folder.
     subprocess.run(command, env=os.environ | {"TMPDIR": str(folder)}, check=True)
     return library
 
 
 class Clock:
-    """The system time of the processes that are started with `environment`."""
+    """Controls the wall clock of processes started with `environment`."""
 
     def __init__(self, library: Path, offset_file: Path) -> None:
         self.environment = {"LD_PRELOAD": str(library), "CLOCK_OFFSET_FILE": str(offset_file)}
@@ -25,6 +25,7 @@ class Clock:
         self.set_offset(0)
 
     def set_offset(self, seconds: int) -> None:
-        # Processes have mapped the file, so it must not be truncated or replaced.
+        # Write in place: running processes have the file mapped, so it must not be truncated or
+        # replaced.
         with self._offset_file.open("r+b") as file:
             file.write(struct.pack("q", seconds))

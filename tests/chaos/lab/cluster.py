@@ -1,4 +1,4 @@
-"""The parts of the lab that faults and checkpoints work on."""
+"""The cluster under test, shared by faults and checkpoints."""
 
 import random
 import secrets
@@ -46,7 +46,7 @@ class Cluster:
             await host.start()
 
     def record_logs(self) -> None:
-        """Adds what the logs say to the history. Call it once, after the hosts have stopped."""
+        """Records panics and leadership terms from the logs. Call once, after all hosts stop."""
         for host in self.hosts:
             host.record_panics()
             for term in find_terms(host.leader_log.read_text().splitlines()):
@@ -56,7 +56,7 @@ class Cluster:
 
 
 def fork(rng: random.Random) -> random.Random:
-    """Returns a generator for one task, so that the order of tasks does not change its choices."""
+    """Derives a per-task random generator, so that scheduling does not affect a task's choices."""
     return random.Random(rng.getrandbits(64))
 
 

@@ -8,11 +8,11 @@ TIMEOUT_SECONDS = 2
 
 TYPE_A = 1
 CLASS_IN = 1
-# Id, flags, and the numbers of questions, answers, authority and additional records.
+# Id, flags, and the question, answer, authority and additional record counts.
 HEADER = struct.Struct(">6H")
-# What follows the name of a record: type, class, TTL, and the length of the data.
+# The fields after a record's name: type, class, TTL and data length.
 RECORD = struct.Struct(">HHIH")
-# A length byte from this value on begins a two-byte pointer to an earlier name.
+# A length byte of at least this value starts a two-byte compression pointer.
 POINTER = 0xC0
 
 
@@ -32,7 +32,7 @@ def resolve(server: str, port: int, name: str) -> list[str] | None:
                 response = udp.recv(4096)
             except OSError:
                 continue
-        # The response repeats the header and the question, so its answers begin there.
+        # The answers follow the header and the echoed question, which are as long as the query.
         return _addresses(response, offset=len(query))
     return None
 

@@ -1,4 +1,4 @@
-"""The faults. Each one ends by itself.
+"""Fault injection. Each function returns once its fault has ended.
 
 In a single-fault round, a fault stays within the limits for which guarantees.md promises that no
 member is reported down. In a mixed round it goes beyond them.
@@ -18,22 +18,22 @@ from lab.network import Impairment
 
 HOUR = 3600
 MONTH = 30 * 24 * HOUR
-# How long an instant fault may take to show its effects, in seconds.
+# How long to wait for the effects of an instantaneous fault, in seconds.
 AFTERMATH = 3
 
 
 @dataclass(frozen=True)
 class Context:
-    """What one fault works with."""
+    """The inputs for injecting one fault."""
 
     cluster: Cluster
     rng: random.Random
     is_single: bool
-    # Whether no earlier single-fault round has had this fault.
+    # Whether this is the first single-fault round with this fault.
     is_first: bool
     # The hosts that may be stopped or frozen. All faults of a round share this list.
     available: list[Host]
-    # The agents that ran when the round began.
+    # The agent processes that were running when the round began.
     veterans: list[Process]
 
     def take_hosts(self, count: int) -> list[Host]:
@@ -52,7 +52,7 @@ class Context:
 
 
 async def kill(context: Context) -> None:
-    """Kills agents, and starts them again."""
+    """Kills agents with SIGKILL and restarts them."""
     count = 1 if context.is_single else context.rng.choice([1, 1, 2, 3])
     downtimes = [4, 6] if context.is_single else [0, 0, 1, 5, 20]
     restarts = []
@@ -80,7 +80,7 @@ async def restart_all(context: Context) -> None:
 
 
 async def power(context: Context) -> None:
-    """Cuts the power of a host, and boots it again. No packet tells the others."""
+    """Powers a host off, without any packet reaching its peers, and boots it again."""
     downtime = 13 if context.is_single else context.rng.choice([1, 5, 20])
     for host in context.take_hosts(1):
         others = [node for node in context.cluster.nodes if node != host.node]
@@ -93,7 +93,7 @@ async def power(context: Context) -> None:
 
 
 async def freeze(context: Context) -> None:
-    """Suspends agents with SIGSTOP. The kernels of their hosts still answer."""
+    """Suspends agents with SIGSTOP. Their kernels still respond."""
     if context.is_single:
         count = 1
         seconds = context.rng.uniform(1, 9)
@@ -113,7 +113,7 @@ async def partition(context: Context) -> None:
     """Drops all packets between a minority and the other nodes."""
     minority, majority = context.split_nodes()
     if context.is_single:
-        # Only a long partition exercises `partition_causes_missed`.
+        # Make the first partition long enough to exercise `partition_causes_missed`.
         seconds = context.rng.uniform(20 if context.is_first else 3, 45)
     else:
         seconds = context.rng.choice([3, 8, 20, 40, 75])
@@ -129,7 +129,7 @@ async def one_way(context: Context) -> None:
 
 
 async def partial(context: Context) -> None:
-    """Separates two sides that one node still bridges, or random pairs of nodes."""
+    """Creates a partition that one node bridges, or blocks random pairs of nodes."""
     if context.rng.random() < 0.5:
         minority, (_bridge, *majority) = context.split_nodes()
         pairs = list(itertools.product(minority, majority))
@@ -141,19 +141,19 @@ async def partial(context: Context) -> None:
 
 
 async def loss(context: Context) -> None:
-    """Drops a share of all packets."""
+    """Drops a percentage of all packets at random."""
     percent = 30 if context.is_single else context.rng.choice([10, 30, 50, 70])
     await _impair(context, Impairment(loss_percent=percent), context.rng.choice([15, 30]))
 
 
 async def address(context: Context) -> None:
-    """Gives a host another address while its agent runs. The host keeps the new address."""
+    """Changes a host's address while its agent is running. The change is not reverted."""
     await context.cluster.network.change_address(context.rng.choice(context.cluster.nodes))
     await asyncio.sleep(AFTERMATH)
 
 
 async def clock(context: Context) -> None:
-    """Steps the system time of a host. The host keeps the wrong time."""
+    """Steps a host's wall clock. The change is not reverted."""
     recorder = context.cluster.recorder
     host = context.rng.choice(context.cluster.hosts)
     offset = context.rng.choice([0, 0, -5, 90, -90, HOUR, -HOUR, MONTH, -MONTH])

@@ -1,5 +1,5 @@
-"""The processes of one host: an agent, a leader program that shares the agent's fate, and a web
-server under `chisme run` that outlives the agent.
+"""Manages a host's processes: an agent, a leader program that is stopped and frozen along with the
+agent, and a web server under `chisme run` that outlives the agent.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ from lab.recorder import Recorder
 AGENT_PORT = 4747
 DNS_PORT = 8600
 PROGRAM_PORT = 9000
-# The leader programs form a cluster of their own, whose cookie does not change.
+# The leader programs form a separate cluster, whose cookie is never rotated.
 LEADER_PORT = 4800
 LEADER_COOKIE = "the cookie of the leader programs"
 SEEDS = [address for node in (1, 2, 3) for address in possible_addresses(node)]
@@ -44,13 +44,13 @@ class Host:
         self, node: int, nodes: int, options: Options, clock_library: Path, recorder: Recorder
     ) -> None:
         self.node = node
-        # The agent that runs now, or ran last.
+        # The current or most recent agent process.
         self.process = Process(node, run=0)
-        # Set from the agent's first answer until it is stopped.
+        # Set once the agent responds, and cleared when it is stopped.
         self.ready = asyncio.Event()
-        # Each power loss adds 1.
+        # The boot number, incremented on each power loss.
         self.boot = 1
-        # Each start of `chisme run` adds 1.
+        # Incremented each time `chisme run` starts.
         self.program_version = 0
 
         self._nodes = nodes
@@ -79,14 +79,14 @@ class Host:
         return self._agent is not None and self._agent.returncode is None
 
     async def start(self) -> None:
-        """Returns when the agent answers, or has exited."""
+        """Starts the host's processes, and waits until the agent responds or exits."""
         self.process = Process(self.node, self.process.run + 1)
         self._is_stopping = False
         self._recorder.add(Started(self._recorder.now(), self.process))
         self._agent = await self._spawn(self._agent_command(), self.agent_log, {})
         self._watcher = asyncio.create_task(self._record_exit(self._agent))
         with self.leader_log.open("a") as log:
-            # A leader that was killed could not say that its term was over.
+            # Close any open term, because a killed leader cannot log that its term ended.
             log.write("no\n")
         cookie = {"CHISME_COOKIE": LEADER_COOKIE}
         self._leader = await self._spawn(self._leader_command(), self.leader_log, cookie)
@@ -109,7 +109,7 @@ class Host:
             await self._watcher
 
     async def lose_power(self) -> None:
-        """Ends all processes, and clears the runtime directory. The caller blocks the network."""
+        """Kills all processes and clears the runtime directory. The caller blocks the network."""
         self.boot += 1
         self._recorder.add(PowerLost(self._recorder.now(), self.node))
         await self.stop(signal.SIGKILL)
@@ -118,7 +118,7 @@ class Host:
         shutil.rmtree(self._runtime_dir)
 
     async def restart_program(self, how: signal.Signals) -> None:
-        """Replaces `chisme run` by one with the next version, unless the host has no power."""
+        """Restarts `chisme run` with the next version, unless the host is powered off."""
         async with self._program_lock:
             if self._program is not None:
                 await self._stop_program(how)
@@ -150,7 +150,7 @@ class Host:
         self.cookie_file.write_text(cookie)
 
     async def run_command(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        """Runs `chisme` against this agent. `stdout` of the result includes stderr."""
+        """Runs `chisme` against this agent, with stderr merged into stdout."""
         variables = {"CHISME_RUNTIME_DIR": str(self._runtime_dir), "HOME": str(self._folder)}
         return await asyncio.to_thread(
             subprocess.run,
@@ -218,7 +218,8 @@ class Host:
         os.kill(self._program.pid, how)
         await self._program.wait()
         self._program = None
-        # After SIGKILL, the supervisor of `chisme run` needs a moment to end the server.
+        # Wait for the port: after SIGKILL, the `chisme run` supervisor takes a moment to stop the
+        # server.
         while await self._is_port_in_use():
             await asyncio.sleep(POLL_SECONDS)
 
@@ -250,7 +251,7 @@ class Host:
         self._recorder.add(Exited(self._recorder.now(), self.process, status, self._is_stopping))
 
     def _expect_leader_running(self) -> None:
-        """Without the leader program, the run would go on and check less."""
+        """Raises if the leader program has exited, which would silently weaken the test."""
         if self._leader is not None and self._leader.returncode is not None:
             raise RuntimeError(f"the leader program has exited by itself: see {self.leader_log}")
 

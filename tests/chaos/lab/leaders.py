@@ -1,15 +1,15 @@
-"""Turns the output of the leader program (`leader.rs`) into terms of leadership."""
+"""Parses the output of the leader program (`leader.rs`) into leadership terms."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-# A longer pause between two evaluations means that the process did not run, so its term ends.
+# A longer gap between two leadership checks means that the process was stalled, and ends the term.
 MAX_PAUSE_SECONDS = 0.25
 
 
 @dataclass
 class Term:
-    """From the end of the first "yes" to the beginning of the last, on the monotonic clock."""
+    """Proven leadership in monotonic time, from after the first "yes" check to before the last."""
 
     since: float
     until: float

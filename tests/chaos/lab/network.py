@@ -17,7 +17,7 @@ from lab.recorder import Recorder
 
 @dataclass
 class Impairment:
-    """What one fault does to the network."""
+    """One fault's effect on the network."""
 
     blocked: list[Link] = field(default_factory=list)
     loss_percent: int = 0
@@ -28,7 +28,7 @@ def possible_addresses(node: int) -> list[str]:
 
 
 def enter_host(node: int) -> list[str]:
-    """Returns the prefix of a command that runs on this host."""
+    """Returns the command prefix that enters this host's network namespace."""
     return ["nsenter", f"--net=/run/netns/h{node}"]
 
 
@@ -37,11 +37,11 @@ class Network:
         self._recorder = recorder
         self._addresses: dict[int, str] = {}
         self._impairments: list[Impairment] = []
-        # Faults overlap, and their changes must take effect in order.
+        # Serialises network changes, because faults can overlap.
         self._lock = asyncio.Lock()
 
     async def create(self, nodes: range) -> None:
-        # Hides the names of the namespaces from other runs.
+        # Mount a private /run, so that namespace names do not collide with other runs.
         await _run(["mount", "-t", "tmpfs", "tmpfs", "/run"])
         Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
         for node in nodes:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from history.entries import Fault
 
-# From this length on, a run with all faults must exercise every promise.
+# A run at least this long, with all faults enabled, must exercise every promise.
 LONG_RUN_SECONDS = 600
 
 
@@ -14,7 +14,7 @@ class Programs:
     """The programs under test."""
 
     chisme: Path
-    # Another build, which every second agent runs.
+    # A different build for the even-numbered agents, to test mixed versions.
     old_chisme: Path | None
     leader: Path
 
@@ -31,7 +31,7 @@ class Options:
     spread: float
     spare: bool
     programs: Programs
-    # For the history, and the logs and cookies of the hosts.
+    # Where the history and each host's logs and cookie are stored.
     folder: Path
 
     def must_exercise_all(self) -> bool:

@@ -1,7 +1,7 @@
 """The web server that runs on each host, under `chisme run`.
 
-Usage: program.py PORT STATUS_FILE. It answers with the status in that file, or with 401 if the
-request lacks the header of the health check.
+Usage: program.py PORT STATUS_FILE. Responds with the HTTP status in that file, or with 401 if the
+request lacks the health check header.
 """
 
 import http.server

@@ -1,4 +1,4 @@
-"""Clients that follow an agent's events or messages, and record all that they get."""
+"""Clients that subscribe to an agent's events or messages, and record what they receive."""
 
 import asyncio
 import random
@@ -20,7 +20,7 @@ from lab.recorder import Recorder
 
 
 class Follower:
-    """Plays one reader. It reconnects with Last-Event-ID, also after the agent has restarted."""
+    """Runs one reader, which reconnects with Last-Event-ID, even across agent restarts."""
 
     def __init__(self, reader: Reader, host: Host, recorder: Recorder, rng: random.Random) -> None:
         self._reader = reader
@@ -41,7 +41,7 @@ class Follower:
                 await asyncio.sleep(self._rng.uniform(0, 2))
 
     async def _follow(self) -> None:
-        """Returns when the connection ends."""
+        """Records events until the connection closes."""
         topic = self._reader.topic
         path = "/v1/events" if topic == EVENTS else f"/v1/messages/{topic}"
         run = self._host.process.run

@@ -1,4 +1,4 @@
-"""The lab's clock, and the history that it writes."""
+"""Provides the lab's clock and writes the history file."""
 
 import time
 from pathlib import Path
@@ -11,14 +11,14 @@ class Recorder:
     def __init__(self, folder: Path) -> None:
         self.entries: list[Entry] = []
         self._origin = time.monotonic()
-        # Line buffering keeps the history of a run that is interrupted.
+        # Use line buffering, so that the history survives an interrupted run.
         self._file = (folder / file.FILE_NAME).open("w", buffering=1)
 
     def now(self) -> float:
         return self.since_start(time.monotonic())
 
     def since_start(self, monotonic: float) -> float:
-        """Converts a reading of the monotonic clock to the time of the history."""
+        """Converts a monotonic clock reading to seconds since the start of the run."""
         return round(monotonic - self._origin, 6)
 
     def add(self, entry: Entry) -> None:

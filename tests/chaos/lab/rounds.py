@@ -1,6 +1,6 @@
-"""The course of a run: rounds of random faults, each followed by a checkpoint.
+"""The main loop: rounds of random faults, each followed by a checkpoint.
 
-The seed determines the faults of each round. It does not determine the timing of the processes.
+The random seed determines each round's faults, but not process timing.
 """
 
 import asyncio
@@ -13,13 +13,13 @@ from lab.cluster import Cluster, fork
 from lab.faults import RECIPES, Context
 from lab.options import Options
 
-# Mean pauses between the messages of one sender, in seconds. Rare senders matter most, because
-# no later message reveals that one of theirs is missing.
+# Choices for a sender's mean interval between messages, in seconds. Infrequent senders matter most,
+# because no follow-up message reveals a gap.
 MESSAGE_PAUSES = [0.3, 2, 15, 15, 60]
-# The length of the first round, which has no fault, and its mean pause between messages.
+# The duration and mean message interval of the initial, fault-free round.
 FAULTLESS_SECONDS = 8
 FAULTLESS_MESSAGE_PAUSE = 0.3
-# Several times the longest round. Only a process that hangs makes a round take so long.
+# Several times the length of the longest round, so that only a hung process triggers it.
 ROUND_TIMEOUT = 600
 
 
@@ -32,7 +32,7 @@ async def run_rounds(options: Options) -> None:
     clients = [*cluster.writers, *cluster.followers, *cluster.services, *cluster.proxies]
     tasks = [asyncio.create_task(client.run()) for client in clients]
     tasks.append(asyncio.create_task(_play(cluster, options, rng)))
-    # A client only ends with an exception, which must end the run.
+    # Clients run forever unless they raise an exception, which must abort the run.
     done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
     for task in done:
         task.result()
@@ -42,7 +42,7 @@ async def _play(cluster: Cluster, options: Options, rng: random.Random) -> None:
     await asyncio.wait_for(cluster.start(), ROUND_TIMEOUT)
     await asyncio.wait_for(warm_up(cluster), ROUND_TIMEOUT)
     await asyncio.wait_for(_play_faultless_round(cluster), ROUND_TIMEOUT)
-    # Each fault has a single-fault round before any has a second one.
+    # Give each fault a single-fault round before repeating any.
     untried = sorted({fault for fault in options.faults if RECIPES[fault].single_weight}, key=str)
     rng.shuffle(untried)
     while cluster.recorder.now() < options.seconds or (untried and options.must_exercise_all()):
@@ -70,7 +70,7 @@ async def _play_round(
     cluster: Cluster, faults: list[Fault], is_first: bool, options: Options, rng: random.Random
 ) -> None:
     if set(faults) == {Fault.LEAVE}:
-        # Graceful restarts must cause no `missed`, so those of the last round have to come first.
+        # Graceful restarts must not cause `missed`, so wait out any from the previous round first.
         await asyncio.sleep(WARM_UP)
     start = _begin_round(cluster, faults)
     for writer in cluster.writers:
@@ -109,7 +109,7 @@ def _choose_faults(options: Options, rng: random.Random) -> list[Fault]:
     mixed_weights = [RECIPES[fault].mixed_weight for fault in options.faults]
     faults: list[Fault] = []
     for fault in rng.choices(options.faults, mixed_weights, k=rng.choice([2, 3, 3, 4])):
-        # The checkpoint can only tell the outcome of one key rotation.
+        # Allow only one key rotation per round, because the checkpoint sees only the final keys.
         if fault is not Fault.ROTATE or fault not in faults:
             faults.append(fault)
     return faults

@@ -1,4 +1,4 @@
-"""Runs the lab in network, mount and PID namespaces of its own.
+"""Runs the lab in its own network, mount and PID namespaces.
 
 The lab is process 1 of its PID namespace. When it exits, the kernel kills all agents and removes
 all interfaces and mounts. The lab exits when its stdin closes, so it cannot outlive `run`.
@@ -19,9 +19,9 @@ UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc", "--
 
 
 def run_in_sandbox(options: Options) -> bool:
-    """Returns whether the lab ran to its end. Its processes are gone, even after an exception."""
+    """Runs the lab and returns whether it completed. Leaves no processes behind, even on error."""
     command = [*UNSHARE, sys.executable, "-B", "-m", "lab.sandbox"]
-    # In a session of its own, the lab and its agents do not get the terminal's Ctrl-C.
+    # Start a new session, so that the terminal's Ctrl-C does not reach the lab and its agents.
     with subprocess.Popen(
         command, cwd=Path(__file__).parents[1], stdin=subprocess.PIPE, start_new_session=True
     ) as lab:

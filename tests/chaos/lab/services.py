@@ -1,4 +1,4 @@
-"""The services of one host, each registered as a real client does it.
+"""A host's services, each registered the way a real client would register it.
 
 | service | registered by                       | what changes                       |
 |---------|-------------------------------------|------------------------------------|
@@ -7,7 +7,7 @@
 | `shop`  | a Consul client, with an HTTP check | the status of its responses        |
 | `app`   | `chisme run`                        | the program is stopped or killed   |
 
-The Consul clients register once after each boot, so the agent alone has to remember them.
+The Consul clients register only once per boot, so the agent must persist their services.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ from lab.api import RequestFailed, parse_statuses
 from lab.host import POLL_SECONDS, PROGRAM_PORT, Host
 from lab.recorder import Recorder
 
-# Mean pauses, in seconds.
+# Mean intervals, in seconds.
 CHANGE_PAUSE = 4
 HEARTBEAT_PAUSE = 1
 OBSERVE_PAUSE = 0.3
@@ -39,12 +39,12 @@ REGISTRATIONS = {
     "beat": {"Name": "beat", "Port": 1, "Check": {"TTL": "5s"}},
     "shop": {"Name": "shop", "Port": PROGRAM_PORT, "Check": SHOP_CHECK},
 }
-# The status that follows from each kind of heartbeat.
+# The expected service status for each kind of heartbeat.
 HEARTBEATS = {"pass": "running", "warn": "warning", "fail": "failing", "silence": "failing"}
 
 
 class Services:
-    """The clients outlive the agent, and also send requests while it starts or leaves."""
+    """Drives a host's services. Requests continue while the agent is starting or leaving."""
 
     def __init__(self, host: Host, recorder: Recorder, rng: random.Random) -> None:
         self._host = host
@@ -52,13 +52,14 @@ class Services:
         self._rng = rng
         self._is_paused = True
         self._is_changing = False
-        # Each outage of `shop` has its own status, which shows when the agent has noticed it.
+        # Each `shop` outage uses a different HTTP status, so that the check output shows which
+        # outage the agent has detected.
         self._error_statuses = itertools.cycle(range(500, 600))
         self._conf_version = 1
         self._heartbeat = "pass"
         self._shop_status = 200
         self._maintenance_boot: int | None = None
-        # The boot of the host in which a service was registered, or was last seen taken out.
+        # For each service, the host's boot number when it was last registered or taken out.
         self._registered: dict[str, int] = {}
         self._taken_out: dict[str, int] = {}
         self._write_configuration()
@@ -76,7 +77,7 @@ class Services:
             await asyncio.sleep(POLL_SECONDS)
 
     def expected(self) -> dict[str, str]:
-        """Returns the status and the version that each service has when all is quiet."""
+        """Returns each service's expected status and version once changes have settled."""
         conf = "paused" if self._is_in_maintenance() else "running"
         return {
             "app": f"running {self._host.program_version}",
@@ -96,7 +97,8 @@ class Services:
                 self._is_changing = False
 
     async def _reload(self) -> None:
-        # An agent that is starting may have read the file already, and has no signal handler yet.
+        # Wait for startup to finish: the agent may have read the file but not yet installed its
+        # SIGHUP handler.
         await self._host.ready.wait()
         if self._host.ready.is_set():
             self._conf_version += 1
@@ -150,7 +152,7 @@ class Services:
                 self._note_taken_out("beat", boot, is_confirmed=True)
 
     async def _put(self, path: str, body: Any = None) -> int | None:
-        """Returns the boot of the host in which the agent has confirmed the request, or None."""
+        """Sends a PUT. Returns the host's boot number at send time, or None on failure."""
         boot = self._host.boot
         try:
             await self._host.api.send("PUT", path, body)
@@ -159,7 +161,7 @@ class Services:
         return boot
 
     async def _observe(self) -> None:
-        """Records what the agent says about its own services, from its first answer on."""
+        """Polls the agent's own services, and records the first response and every change."""
         last = None
         while True:
             process, boot, asked = self._host.process, self._host.boot, self._recorder.now()
@@ -202,7 +204,7 @@ class Services:
 
 
 class Proxy:
-    """Follows the passing instances of `shop` with blocking queries, as a load balancer does."""
+    """Watches the passing instances of `shop` with blocking queries, like a load balancer."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -221,7 +223,7 @@ class Proxy:
             self._backends = sorted(row["Service"]["Address"] for row in rows)
 
     async def call_backends(self) -> list[str]:
-        """Calls its backends, and returns their addresses. Those that fail are marked."""
+        """Sends a request to each backend, and returns the addresses with failures marked."""
         return [await asyncio.to_thread(_call, address) for address in self._backends]
 
 

@@ -1,4 +1,4 @@
-"""Clients that publish messages and change the tags and the service of one agent."""
+"""Clients that publish messages, and change an agent's tags and `web` service."""
 
 import asyncio
 import dataclasses
@@ -15,7 +15,7 @@ from lab.api import ErrorResponse, RequestFailed, abbreviate, checksum, parse_re
 from lab.host import POLL_SECONDS, Host
 from lab.recorder import Recorder
 
-# The mean pause between two changes of the record, in seconds.
+# The mean interval between record changes, in seconds.
 RECORD_PAUSE = 5
 # Message sizes in bytes, and their weights. The larger messages need several datagrams.
 MESSAGE_SIZES = {0: 90, 900: 6, 3000: 3, 16000: 1}
@@ -33,13 +33,13 @@ class Change:
 
 
 class Writer:
-    """All writing clients of one agent. They outlive the agent, as a service next to it does."""
+    """Publishes messages and edits the record through one agent, across agent restarts."""
 
     def __init__(self, host: Host, recorder: Recorder, rng: random.Random) -> None:
         self.host = host
-        # The mean pause between two messages, in seconds. Each round sets it.
+        # The mean interval between messages, in seconds. Set at the start of each round.
         self.message_pause = 1.0
-        # What the agent has confirmed.
+        # The last record that the agent confirmed.
         self.record = Record(tags={}, web=None)
 
         self._recorder = recorder
@@ -47,11 +47,11 @@ class Writer:
         self._numbers = itertools.count(1)
         self._is_paused = True
         self._open_requests = 0
-        # What the agent may have instead of `record`, because a change got no answer.
+        # The result of an unanswered change, which the agent may or may not have applied.
         self._unconfirmed: Record | None = None
-        # The run of the agent that `record` was last compared with.
+        # The agent's run number when `record` was last verified.
         self._verified_run = 1
-        # The boot of the host to which `record` belongs.
+        # The host's boot number when `record` was last verified.
         self._boot = 1
 
     async def run(self) -> None:
@@ -61,7 +61,7 @@ class Writer:
         self._is_paused = False
 
     async def pause(self) -> None:
-        """Returns when no request is open, and `record` is what the agent has."""
+        """Stops writing, waits for in-flight requests, and syncs `record` with the agent."""
         self._is_paused = True
         while self._open_requests:
             await asyncio.sleep(POLL_SECONDS)
@@ -70,7 +70,7 @@ class Writer:
 
     @asynccontextmanager
     async def _turn(self, mean_pause: Callable[[], float]) -> AsyncIterator[None]:
-        """Waits a random time, and until requests are allowed. The mean may change meanwhile."""
+        """Sleeps for a random time, tracking changes to the mean, then waits until it may send."""
         remaining_share = self._rng.expovariate(1)
         while remaining_share * mean_pause() > 0.5:
             remaining_share -= 0.5 / mean_pause()
@@ -145,7 +145,7 @@ class Writer:
 
     def _set_tag(self) -> Change:
         key = self._rng.choice("abc")
-        # A long value needs more than one datagram.
+        # Occasionally pad the value, so that it spans more than one datagram.
         value = str(next(self._numbers)) + "x" * self._rng.choice([0, 0, 0, 1500])
         tags = self.record.tags | {key: abbreviate(value)}
         return Change("PATCH", "/v1/tags", {key: value}, Record(tags, self.record.web))
@@ -171,7 +171,7 @@ class Writer:
 
 
 def outcome_of(error: RequestFailed) -> Outcome:
-    """Returns what the error of a publish request says about the message."""
+    """Maps a publish error to a delivery outcome."""
     if not isinstance(error, ErrorResponse):
         return Outcome.NO_ANSWER
     if error.status == 503 and error.reason.startswith("the message was not sent"):

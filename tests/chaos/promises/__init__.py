@@ -1,6 +1,6 @@
-"""The promises of the guarantees page, each with a checker that judges a history.
+"""The promises on the guarantees page, each with a checker that verifies a history.
 
-A checker sees only the history. It shares no code with chisme, and does not know the lab.
+A checker sees only the history. It shares no code with chisme, and does not import the lab.
 """
 
 from promises import convergence, detection, events, messages, missed, operations, services

@@ -13,11 +13,11 @@ from promises.promise import Cases, Held, Kind, Quote, Violation, promise
     ),
 )
 def views_converge(history: History) -> Cases:
-    """Every agent sees all members as alive, at their present addresses, and has joined."""
+    """Every agent has joined, and sees all members as alive at their current addresses."""
     for round_ in history.rounds:
         state = round_.checkpoint.state
         if state.is_split_by_keys() and history.during(round_, Rotated):
-            # `key_rotation` judges this round.
+            # Leave a failed rotation to the `key_rotation` checker.
             continue
         yield check_agreement(round_, state.view_mismatch())
 
@@ -53,7 +53,7 @@ def dns_converges(history: History) -> Cases:
     ),
 )
 def statuses_follow_checks(history: History) -> Cases:
-    """Every agent has the status that follows from the checks, the file and the programs."""
+    """Every agent reports service statuses that match the checks, configuration and programs."""
     for round_ in history.healed_rounds():
         yield check_agreement(round_, round_.checkpoint.state.status_mismatch())
 
@@ -66,7 +66,7 @@ def statuses_follow_checks(history: History) -> Cases:
     ),
 )
 def proxies_converge(history: History) -> Cases:
-    """The last answer to each proxy has the instances that work, and calls to them succeed."""
+    """Each proxy's backends are exactly the healthy instances, and requests to them succeed."""
     for round_ in history.healed_rounds():
         yield check_agreement(round_, round_.checkpoint.state.backend_mismatch())
 

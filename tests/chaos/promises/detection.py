@@ -4,7 +4,8 @@ from history.entries import Connection, Fault, Frozen, MemberEvent, Stopped
 from history.index import History, Round
 from promises.promise import Cases, Held, Kind, Quote, Violation, promise
 
-# Without lifelines, detection takes over 3 s. Benchmarks measure the exact time.
+# Tight enough to fail without lifelines, where detection takes over 3 s. The benchmarks measure the
+# exact time.
 CRASH_DETECTION_SECONDS = 1
 DEAD_HOST_DETECTION_SECONDS = 12
 
@@ -37,7 +38,7 @@ def clock_jump_is_not_down(history: History) -> Cases:
     ),
 )
 def bystander_is_not_down(history: History) -> Cases:
-    """While the network works, agents that run undisturbed do not lose each other."""
+    """While the network works, unaffected agents never report each other down or left."""
     process_faults = {Fault.KILL, Fault.POWER, Fault.LEAVE, Fault.FREEZE, Fault.CLOCK}
     for round_ in history.rounds:
         bystanders = set(history.nodes)

@@ -1,4 +1,4 @@
-"""Promises about the streams of server-sent events."""
+"""Promises about the server-sent event streams."""
 
 from collections import defaultdict
 from dataclasses import dataclass
@@ -30,7 +30,7 @@ ABOUT_PRESENT_MEMBER = ("down", "left", "suspect", "busy", "recovered", "updated
     Quote("`Left` may follow `Down`"),
 )
 def events_add_up(history: History) -> Cases:
-    """Each event fits the view that the events before it describe, and so does the checkpoint."""
+    """Each event, and each checkpoint, is consistent with the view built from earlier events."""
     for reader in history.readers(EVENTS):
         yield from _replay(history, reader)
     for round_ in history.healed_rounds():
@@ -43,9 +43,9 @@ def events_add_up(history: History) -> Cases:
 
 @promise(Kind.SAFETY, Quote("An HTTP client that reconnects with `Last-Event-ID` misses nothing."))
 def last_event_id(history: History) -> Cases:
-    """A flaky reader gets what the steady reader next to it gets.
+    """A flaky reader receives the same events as the steady reader on the same agent.
 
-    A restarted agent cannot know which messages its readers have missed, so it must say `missed`.
+    A restarted agent cannot know which messages its readers lack, so it must send `missed`.
     """
     for node in history.nodes:
         for topic in (EVENTS, CACHE):
@@ -102,7 +102,7 @@ def _replay(history: History, reader: Reader) -> Cases:
 
 @dataclass(frozen=True)
 class Numbered:
-    """An event that all readers of an agent get, with the number from its id."""
+    """An event sent to all of an agent's readers, with the sequence number from its id."""
 
     number: int
     content: str
@@ -110,10 +110,11 @@ class Numbered:
 
 
 def _by_session(history: History, reader: Reader) -> dict[str, list[Numbered]]:
-    """Groups a reader's events by their ids, which have the form SESSION-NUMBER."""
+    """Groups a reader's events by session. Event ids have the form SESSION-NUMBER."""
     sessions = defaultdict(list)
     runs = history.seen_by_run(reader)
-    # The agent makes snapshots, and the `missed` that begins a later run, for a single reader.
+    # Skip snapshots and the first `missed` after a restart, because the agent generates them
+    # separately for each reader.
     for entries in runs:
         if entries[0].run > 1 and isinstance(entries[0], Missed):
             del entries[0]
@@ -136,7 +137,7 @@ def _by_session(history: History, reader: Reader) -> dict[str, list[Numbered]]:
 def _compare(
     node: int, topic: str, steady: list[Numbered], flaky: list[Numbered]
 ) -> Held | Violation:
-    """Compares the part of a session during which both readers followed it."""
+    """Compares two readers' events over the range of sequence numbers that both cover."""
     common = range(
         max(steady[0].number, flaky[0].number), min(steady[-1].number, flaky[-1].number) + 1
     )

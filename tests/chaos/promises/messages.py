@@ -44,7 +44,8 @@ ORDER = Quote(
 def no_silent_loss(history: History) -> Cases:
     """Each reader gets each confirmed message, or a `missed` after the message was sent.
 
-    A `missed` counts until the next checkpoint without a partition. Later ones have other causes.
+    The `missed` must arrive by the next checkpoint without a partition. Any later `missed` has a
+    different cause.
     """
     for delivery, deadline in _due_deliveries(history):
         message = delivery.message
@@ -73,9 +74,10 @@ def timely_delivery(history: History) -> Cases:
 
 @promise(Kind.SAFETY, ORDER)
 def sender_order(history: History) -> Cases:
-    """The messages of one node arrive in the order in which it published them, and once.
+    """A node's messages arrive at most once, in the order in which they were published.
 
-    The order begins anew when the reader's agent restarts: a new node may get earlier messages.
+    The check starts over when the reader's agent restarts, because a new process may receive
+    earlier messages.
     """
     for stream in _streams(history):
         newest: dict[int, Message] = {}
@@ -106,11 +108,11 @@ def sender_order(history: History) -> Cases:
     ),
 )
 def missed_before_gap(history: History) -> Cases:
-    """If a reader's messages from one node skip a confirmed one, a `missed` is in between."""
+    """A reader gets `missed` before any gap in a sender's confirmed messages."""
     predecessors = _confirmed_predecessors(history)
     for stream in _streams(history):
         reader = Process(stream[0].reader.node, stream[0].run)
-        # By node: when its newest message was sent, and the last `missed` after that message.
+        # Per sender: when its newest received message was sent, and the last `missed` since then.
         newest: dict[int, float] = defaultdict(lambda: -NEVER)
         warned: dict[int, float] = {}
         for entry in stream:
@@ -121,10 +123,10 @@ def missed_before_gap(history: History) -> Cases:
             message = history.messages[entry.message]
             node = message.sender.node
             if message.sent <= newest[node]:
-                # `sender_order` reports it.
+                # Duplicates and reordering are reported by `sender_order`.
                 continue
             due = predecessors[message.name]
-            # Each process is looked up once, because a new reader skips thousands of messages.
+            # Look up each sender only once, because a new reader skips thousands of messages.
             unknown = None
             while due is not None and due.sent > newest[node]:
                 if due.sender != unknown and _is_known(history, due, message, reader, entry.time):
@@ -167,9 +169,10 @@ def message_content(history: History) -> Cases:
     ),
 )
 def publish_confirmation(history: History) -> Cases:
-    """A publish request fails if no packet can leave the host until it returns.
+    """A publish fails if the sender's host is isolated for the whole request.
 
-    An agent of the lab is `First` only if a power loss has made it forget its peers.
+    Agents without peers are exempt. In the lab, an agent can only be `First` after a power loss has
+    erased its memory of earlier peers.
     """
     for message in history.messages.values():
         if not _was_isolated(history, message):
@@ -210,9 +213,10 @@ def publish_error(history: History) -> Cases:
     Quote("No process may stop meanwhile"),
 )
 def catch_up(history: History) -> Cases:
-    """After one fault that is shorter than a minute and ends no process, no message is missing.
+    """No message is lost to a single fault that lasts under a minute and stops no process.
 
-    Under packet loss, a repair may take over 3 s. The figure `missed_per_loss_round` counts that.
+    Packet loss is excluded, because it can delay a repair beyond 3 s. The `missed_per_loss_round`
+    figure tracks that case.
     """
     faults = [Fault.PARTITION, Fault.PARTIAL, Fault.FREEZE]
     faults += [Fault.ADDRESS, Fault.CLOCK, Fault.ROTATE]
@@ -235,9 +239,9 @@ def _due_deliveries(history: History) -> Iterator[tuple[Delivery, float]]:
 
 
 def _ended_in_other_cluster(history: History, sender: Process, reader: Process) -> bool:
-    """Returns whether the reader was in a cluster that had not met the sender's when it ended.
+    """Returns whether the sender stopped before its cluster merged with the reader's.
 
-    Two processes that a chain of meetings connects are in one cluster, even during a partition.
+    Processes that have met, directly or transitively, are in one cluster, even during a partition.
     """
     ended = history.stopped(sender)
     if ended == NEVER or not history.processes_met(reader, ended):
@@ -252,7 +256,7 @@ def _ended_in_other_cluster(history: History, sender: Process, reader: Process) 
 
 
 def _is_known(history: History, due: Message, got: Message, reader: Process, time: float) -> bool:
-    """Returns whether a reader that gets one message knew the process that sent an earlier one."""
+    """Returns whether the reader knew the sender of `due` by the time it received `got`."""
     return due.sender == got.sender or due.sender in history.processes_met(reader, time)
 
 
@@ -274,13 +278,13 @@ def _has_outlived_peers(history: History, process: Process, time: float) -> bool
 
 
 def _streams(history: History) -> Iterator[list[ReaderEntry]]:
-    """Yields what each reader of messages got from each run of its agent."""
+    """Yields each message reader's entries, split at restarts of its agent."""
     for reader in history.readers(CACHE):
         yield from history.seen_by_run(reader)
 
 
 def _confirmed_predecessors(history: History) -> dict[str, Message | None]:
-    """Maps each message to the last confirmed message of its node before it."""
+    """Maps each message to the previous confirmed message from the same node."""
     predecessors = {}
     last_confirmed: dict[int, Message] = {}
     for message in history.messages.values():

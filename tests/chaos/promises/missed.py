@@ -18,12 +18,12 @@ from history.entries import (
 from history.index import NEVER, History
 from promises.promise import Cases, Held, Kind, Quote, Violation, promise
 
-# How far apart two readers of one agent may see the same moment, in seconds. It includes the
-# 500 ms within which several `missed` become one (protocol.md, Records and messages).
+# The maximum skew between two readers of one agent, in seconds. Includes the 500 ms window in which
+# `missed` events are coalesced (protocol.md, Records and messages).
 EVENT_DELAY = 1.5
 # How long a join may cause `missed` (protocol.md, Records and messages, rule 5).
 JOIN_SECONDS = 5
-# After so long, each side of a partition has called the other side down, or is cut off.
+# Long enough for each side of a partition to declare the other side down, or itself cut off.
 PARTITION_DETECTION_SECONDS = 15
 
 REASONS = Quote(
@@ -94,7 +94,7 @@ def no_needless_missed(history: History) -> Cases:
 
 
 def _doubts(history: History, node: int) -> Iterator[MemberEvent]:
-    """Yields the events after which the node cannot show that it has every message."""
+    """Yields the events after which the node may have missed messages."""
     for entries in history.seen_by_run(Reader(node, EVENTS)):
         down = set()
         for entry in entries:
@@ -110,7 +110,7 @@ def _doubts(history: History, node: int) -> Iterator[MemberEvent]:
 
 
 def _deadline(history: History, node: int, time: float) -> float:
-    """Returns when the `missed` for an event is due. A frozen agent sends it when it continues."""
+    """Returns when the `missed` for an event is due. A freeze extends the deadline."""
     deadline = time + EVENT_DELAY
     thaws = [entry.time for entry in history.all(Thawed) if entry.node == node]
     for frozen in history.all(Frozen):
@@ -121,7 +121,7 @@ def _deadline(history: History, node: int, time: float) -> float:
 
 
 def _is_settled_member(history: History, node: int, time: float) -> bool:
-    """Returns whether the node's agent runs, and has had peers for longer than a join takes."""
+    """Returns whether the agent is running, and has had peers for longer than a join takes."""
     since = time - JOIN_SECONDS - EVENT_DELAY
     process = history.process_at(node, time)
     if history.started(process) > since or history.stopped(process) < time:

@@ -22,7 +22,7 @@ MAX_LOG_BYTES_PER_MINUTE = 100_000
     Quote("Tags and services that were set at run time survive an agent restart."),
 )
 def record_survives_restart(history: History) -> Cases:
-    """An agent has its last confirmed record, or the result of a change that got no answer."""
+    """An agent keeps its last confirmed record, unless an unconfirmed change took effect."""
     for read in history.all(RecordRead):
         if read.found not in read.allowed:
             detail = f"n{read.process.node} has {read.found} instead of {read.allowed[0]}"
@@ -38,7 +38,7 @@ def record_survives_restart(history: History) -> Cases:
     Quote("Otherwise the command names the missing members and exits with status 1."),
 )
 def key_rotation(history: History) -> Cases:
-    """After status 0, all members have the new key only. Otherwise the command names the culprits.
+    """A rotation either leaves all members with only the new key, or names the missing members.
 
     Without other faults, the command succeeds and no member is reported down.
     """
@@ -53,7 +53,7 @@ def key_rotation(history: History) -> Cases:
 
 @promise(Kind.SAFETY, Quote("A leader stops before its successor begins."))
 def single_leader(history: History) -> Cases:
-    """When a node begins to lead, the terms of all other nodes are over."""
+    """No two nodes have overlapping leadership terms."""
     last_terms: dict[int, Led] = {}
     previous = None
     for term in history.all(Led):
@@ -75,7 +75,7 @@ def single_leader(history: History) -> Cases:
     Quote("allows 40 MiB and fewer than 250 descriptors"),
 )
 def agent_stays_healthy(history: History) -> Cases:
-    """No agent exits by itself, panics, or leaks memory, descriptors or log lines."""
+    """No agent exits unexpectedly, panics, leaks memory or descriptors, or floods its log."""
     for exited in history.all(Exited):
         if not exited.was_stopped or exited.status not in (0, -SIGKILL):
             detail = f"n{exited.process.node} exited with status {exited.status}"
@@ -122,7 +122,7 @@ def _check_failure(history: History, round_: Round, rotation: Rotated) -> Held |
     if round_.faults == [Fault.ROTATE]:
         return Violation(rotation.time, "failed without a fault", _last_line(rotation))
     if history.stopped(rotation.process) <= rotation.time:
-        # The command has lost its agent, so it cannot know the state of the members.
+        # The agent stopped during the rotation, so the command cannot name the missing members.
         return Held()
     named = {int(number) for number in re.findall(r"\bn(\d+)@", rotation.output)}
     if not named:

@@ -1,4 +1,4 @@
-"""What a promise consists of, and what its checker yields."""
+"""The types that define a promise and its checker's results."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -13,12 +13,12 @@ GUARANTEES = "crates/chisme-book/src/explanation/guarantees.md"
 
 @dataclass(frozen=True)
 class Quote:
-    """A sentence of the guarantees page."""
+    """A sentence quoted from the guarantees page."""
 
     text: str
 
     def is_on_page(self) -> bool:
-        """Compares word for word. Line breaks do not matter."""
+        """Returns whether the page contains this exact text, ignoring line breaks."""
         page = (REPOSITORY / GUARANTEES).read_text(encoding="utf-8")
         return " ".join(self.text.split()) in " ".join(page.split())
 
@@ -26,19 +26,19 @@ class Quote:
 class Kind(Enum):
     # Must hold on any machine, under any load.
     SAFETY = "safety"
-    # Has a deadline, which a machine that starves the agents can make them miss.
+    # Has a deadline, which agents may miss on an overloaded machine.
     TIMING = "timing"
 
 
 @dataclass(frozen=True)
 class Held:
-    """A case that put the promise to the test, and in which it held."""
+    """A case in which the promise was exercised and held."""
 
 
 @dataclass(frozen=True)
 class Violation:
     time: float
-    # The same text for all violations of one kind. Known misses refer to it.
+    # Groups violations of the same kind. Known misses are matched against this text.
     cause: str
     detail: str
 

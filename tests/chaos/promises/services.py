@@ -1,4 +1,4 @@
-"""Promises about the services that an agent keeps for its own host."""
+"""Promises about an agent's local services."""
 
 from collections.abc import Iterator
 
@@ -14,7 +14,7 @@ from history.entries import (
 from history.index import NEVER, History
 from promises.promise import Cases, Held, Kind, Quote, Violation, promise
 
-# A killed agent may lose the check results of this many last seconds.
+# A killed agent may lose check results that are more recent than this.
 UNSAVED_SECONDS = 3
 
 
@@ -24,7 +24,7 @@ UNSAVED_SECONDS = 3
     Quote("A leaving agent withdraws its services until its next start."),
 )
 def services_are_kept(history: History) -> Cases:
-    """From its first answer on, an agent lists the configured and the registered services."""
+    """An agent lists its configured and registered services, even in its first response."""
     for seen in _before_leave(history):
         if "conf" not in seen.statuses:
             yield Violation(seen.time, "configured", f"n{seen.process.node} has lost conf")
@@ -49,7 +49,7 @@ def services_are_kept(history: History) -> Cases:
     ),
 )
 def failed_service_stays_out(history: History) -> Cases:
-    """Until the cause ends, the agent does not list the service as running or with a warning."""
+    """A service that is failing or in maintenance is never listed as running or warning."""
     for out in history.all(TakenOut):
         if not out.is_confirmed and _was_killed_before_saving(history, out):
             continue
@@ -65,7 +65,7 @@ def failed_service_stays_out(history: History) -> Cases:
 def _end(
     history: History, begin: Registered | TakenOut, kind: type[Deregistering | Recovering]
 ) -> float:
-    """Returns the time of the next entry of this kind about the service, or of a power loss."""
+    """Returns the time of the service's next `kind` entry, or of an earlier power loss."""
     ends = [entry.time for entry in history.all(PowerLost) if entry.node == begin.node]
     for entry in history.all(kind):
         if (entry.node, entry.service) == (begin.node, begin.service):
@@ -87,7 +87,7 @@ def _was_killed_before_saving(history: History, out: TakenOut) -> bool:
     for stopped in history.all(Stopped):
         if stopped.process.node != out.node or stopped.signal != "SIGKILL":
             continue
-        # The lab may note the result just after it has killed the agent.
+        # Allow a negative interval, because the lab may log the result just after the kill.
         if -1 < history.running_time(out.node, out.time, stopped.time) < UNSAVED_SECONDS:
             return True
     return False

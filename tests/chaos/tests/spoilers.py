@@ -1,4 +1,4 @@
-"""Edits of the good story, each of which must break one promise with one cause."""
+"""Mutations of the valid history in `story`. Each must break the promises that it declares."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -35,7 +35,7 @@ Edit = Callable[[Story], None]
 class Spoiler:
     promise: Promise
     cause: str
-    # The only fault of the story's round.
+    # The single fault injected in the story's round.
     fault: Fault
     edit: Edit
 

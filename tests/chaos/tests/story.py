@@ -93,7 +93,7 @@ class Story:
         self.entries += entries
 
     def find(self, kind: type, /, **fields: Any) -> list[Any]:
-        """Returns the entries with these field values. Fields of their reader count too."""
+        """Returns the entries that match `fields`, which may also name fields of the reader."""
         found = []
         for entry in self.entries:
             values = vars(entry) | vars(getattr(entry, "reader", entry))

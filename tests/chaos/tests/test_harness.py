@@ -1,4 +1,4 @@
-"""The parts around the checkers that work without agents."""
+"""Unit tests for the parts of the harness that need no running agents."""
 
 import unittest
 
@@ -15,7 +15,7 @@ from verdict import judge
 
 
 class Harness(unittest.TestCase):
-    def test_history_survives_its_file_format(self) -> None:
+    def test_history_round_trips_through_its_file_format(self) -> None:
         for entry in Story(Fault.KILL).entries:
             self.assertEqual(file.decode(file.encode(entry)), entry)
 

@@ -1,4 +1,4 @@
-"""Each checker accepts a good history and rejects spoiled ones, and its quotes are current."""
+"""Each checker accepts a valid history, rejects mutated histories, and has up-to-date quotes."""
 
 import unittest
 from dataclasses import replace
@@ -85,7 +85,7 @@ class Checkers(unittest.TestCase):
 
 
 class Conditions(unittest.TestCase):
-    """The conditions that the guarantees page states."""
+    """The checkers honour the exemptions on the guarantees page."""
 
     def test_message_is_due_when_the_partition_has_healed(self) -> None:
         story = Story(Fault.LEAVE)
@@ -97,7 +97,7 @@ class Conditions(unittest.TestCase):
         story.add(RoundBegan(41, [Fault.CLOCK]), replace(whole, time=50))
         self.assertEqual(status(messages.no_silent_loss, story), Status.BROKEN)
 
-    def test_sender_may_end_unheard_in_another_cluster(self) -> None:
+    def test_message_may_be_lost_if_its_sender_stops_in_another_cluster(self) -> None:
         story = Story(Fault.LEAVE)
         spoilers.message_is_lost_with_its_sender(story)
         story.change(story.find(Snapshot, run=1), up=[1, 2], members_up=2)

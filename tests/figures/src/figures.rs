@@ -1,4 +1,4 @@
-//! The contents of `figures.toml`, and how a new measurement changes them.
+//! Parses `figures.toml`, and merges new measurements into it.
 
 use std::collections::BTreeMap;
 
@@ -133,7 +133,7 @@ mod tests {
         figures = { crash = "4 s" }
     "#;
 
-    /// Records these lines, and returns the changes and the file as it is read back.
+    /// Records `lines`, and returns the changes and the figures after a round trip through TOML.
     fn record(section: &str, lines: &str) -> Result<(Vec<String>, Figures)> {
         let mut figures = Figures::parse(FILE)?;
         let changes = figures.record(section, "measure", "2026-02-02", parse_lines(lines)?);

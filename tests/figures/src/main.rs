@@ -1,7 +1,6 @@
 //! Records measured figures in `figures.toml`, and keeps the documents that quote them up to date.
 //!
-//! It measures nothing: the jobs of `.ci/nightly` and the scripts in `tests/bench` pass their
-//! results to it.
+//! The measurements come from the `.ci/nightly` jobs and the scripts in `tests/bench`.
 
 mod figures;
 mod quotes;
@@ -67,7 +66,7 @@ fn quote() -> Result<()> {
 struct Document {
     path: String,
     current: String,
-    /// The text with the values of `figures.toml`.
+    /// The text after filling in the current values from `figures.toml`.
     wanted: String,
 }
 

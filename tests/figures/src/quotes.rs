@@ -1,5 +1,4 @@
-//! Copies figures into a document, at the places that `quotes.toml` names. That file describes the
-//! syntax.
+//! Copies figures into documents. `quotes.toml` lists the locations, and documents the syntax.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +33,7 @@ impl Page {
         Ok(toml::from_str(text)?)
     }
 
-    /// Returns the document with the recorded values at all places.
+    /// Returns the document with every quoted figure updated to its recorded value.
     pub(crate) fn fill(&self, document: &str, figures: &Figures) -> Result<String> {
         let mut document = document.to_owned();
         for phrase in &self.phrases {
@@ -67,7 +66,7 @@ fn fill_table(document: &str, table: &Table, figures: &Figures) -> Result<String
     let (before, rest) = document.split_at(find_once(document, &table.header)?);
     let mut filled = before.to_owned();
     let mut lines = rest.split_inclusive('\n').peekable();
-    // The header row and the delimiter row.
+    // Copy the header row and the delimiter row unchanged.
     filled.extend(lines.by_ref().take(2));
     while let Some(line) = lines.next_if(|line| line.starts_with('|')) {
         let row: Vec<&str> = line.trim().trim_matches('|').split('|').map(str::trim).collect();
@@ -107,7 +106,7 @@ impl<'a> Template<'a> {
         Ok(Self { prefix, placeholders })
     }
 
-    /// Returns the text with its values. `row` has the cells that `$1` to `$9` stand for.
+    /// Fills in the placeholders. `$1` to `$9` expand to the cells of `row`.
     fn render(&self, row: &[&str], figures: &Figures) -> Result<String> {
         let mut text = insert_cells(self.prefix, row);
         for (placeholder, suffix) in &self.placeholders {
@@ -135,7 +134,7 @@ fn look_up(placeholder: &str, figures: &Figures) -> Result<String> {
     let (section, name) = placeholder
         .split_once(':')
         .with_context(|| format!("expected `section: name`, found {placeholder:?}"))?;
-    // An empty cell leaves two spaces in a name.
+    // Collapse whitespace, because an empty cell leaves a double space in the name.
     let name = name.split_whitespace().collect::<Vec<_>>().join(" ");
     match figures.value(section, &name) {
         Some(value) => Ok(value.to_owned()),

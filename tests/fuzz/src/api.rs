@@ -1,8 +1,8 @@
-//! Turns the bytes of a fuzzer into requests to the HTTP API.
+//! Turns fuzzer input into HTTP API requests.
 //!
-//! The paths come from the router, and their methods, parameters and bodies from `openapi.json`. So a new route is fuzzed
-//! without a change here. `consul.json` describes the routes of the Consul API that `openapi.json`
-//! leaves out.
+//! Paths come from the router, and their methods, parameters and bodies from `openapi.json`, so new
+//! routes are fuzzed automatically. `consul.json` describes the Consul API routes that
+//! `openapi.json` omits.
 //!
 //! After each input, the agent's tags, services and checks must survive a restart.
 
@@ -14,44 +14,46 @@ use chisme_cli::fuzzing::{Agent, OPENAPI, Socket, paths};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha512};
 
-/// How long the fuzzer waits for a response. Some requests wait for the network.
+/// How long to wait for a response. Kept short, because some requests block on the network.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(5);
 
-/// Raw requests with these words are dropped: a check could reach other hosts, and JSON can hide the word behind a `\u`.
+/// Raw requests that contain these strings are skipped. A health check could contact other hosts,
+/// and a JSON `\u` escape could disguise the word `check`.
 const FORBIDDEN: [&[u8]; 2] = [b"check", b"\\u"];
 
-/// The targets of generated checks, which stay on this host.
+/// Loopback targets for generated health checks, so that fuzzing never contacts other hosts.
 const CHECK_TARGETS: [&str; 2] = ["tcp://127.0.0.1:9", "http://127.0.0.1:9/"];
 
 const CONSUL: &str = include_str!("consul.json");
 
-/// Values for integer fields, at the edges of their types.
+/// Boundary values for integer fields.
 const INTEGERS: [u64; 5] = [0, 1, u16::MAX as u64, u32::MAX as u64, u64::MAX];
 
-/// Numbers within text: a small one, one that carries into the next unit, and two that overflow. Mutations of text rarely find
-/// them. Each further entry makes a given combination rarer.
+/// Numbers to embed in strings, which random mutation rarely finds: a small value, a value that
+/// carries into the next unit, and two that overflow. Keep the list short, because every entry
+/// makes each combination less likely.
 const NUMBERS: [u64; 4] = [1, 1_000, u32::MAX as u64, u64::MAX];
 
-/// No unit, a fraction of a second, a second, and a multiple.
+/// Duration suffixes to append to [`NUMBERS`].
 const UNITS: [&str; 4] = ["", "ms", "s", "y"];
 
-/// Values that get past the parsers of names, addresses, states and switches.
+/// Strings that parse as valid names, addresses, statuses or booleans.
 const WORDS: [&str; 7] = ["web", "n1@fuzz", "n2@fuzz", "127.0.0.1:9", "draining", "true", "a:b"];
 
-/// An agent, and what it can be asked.
+/// The agent under test, and the operations that its API supports.
 pub struct Api {
     agent: Agent,
     description: Value,
     operations: Vec<Operation>,
 }
 
-/// A method of a path.
+/// An OpenAPI operation: one HTTP method on one path.
 #[derive(Debug)]
 struct Operation {
     method: String,
     path: String,
     parameters: Vec<Value>,
-    /// The schema of the body. Null if there is no body.
+    /// The request body's schema, or null if there is no body.
     body: Value,
 }
 
@@ -59,7 +61,7 @@ impl Api {
     /// Starts an agent.
     ///
     /// # Panics
-    /// If the router has a path that is not described.
+    /// If a route is missing from both `openapi.json` and `consul.json`.
     pub fn start() -> Self {
         let mut description: Value = serde_json::from_str(OPENAPI).expect("JSON");
         let consul: Value = serde_json::from_str(CONSUL).expect("JSON");
@@ -73,7 +75,7 @@ impl Api {
                 }
                 let mut parameters = item["parameters"].as_array().cloned().unwrap_or_default();
                 parameters.extend(operation["parameters"].as_array().cloned().unwrap_or_default());
-                // `consul.json` does not list the parameter in a path.
+                // `consul.json` omits path parameters, so derive them from the path template.
                 if let Some((_, name)) = path.split_once('{')
                     && !parameters.iter().any(|parameter| parameter["in"] == "path")
                 {
@@ -88,14 +90,14 @@ impl Api {
         Self { agent: Agent::start(), description, operations }
     }
 
-    /// Sends one request, and restarts the agent's state.
+    /// Sends one request, and checks that the agent's state survives a restart.
     pub fn fuzz(&mut self, input: &[u8]) {
         self.send(input);
         self.agent.restart_state();
     }
 
-    /// Input that starts with a capital letter is sent as it is, and other input chooses an
-    /// operation and its values.
+    /// Sends `input` as a raw HTTP request if it starts with a capital letter. Otherwise, uses
+    /// `input` to pick an operation and generate its arguments.
     fn send(&mut self, input: &[u8]) {
         if input.first().is_some_and(u8::is_ascii_uppercase) {
             if !FORBIDDEN.iter().any(|word| contains(input, word)) {
@@ -185,13 +187,13 @@ impl Api {
     }
 }
 
-/// Appends bytes that depend on the whole input. Without them, the values that a short input does not reach would all be zero,
-/// and a mutation would change one value at most.
+/// Appends the input's hash as extra entropy. Otherwise, all values generated past the end of a
+/// short input would be zero, and a mutation would change at most one value.
 fn padded(input: &[u8]) -> Vec<u8> {
     [input, &Sha512::digest(input)].concat()
 }
 
-/// Returns a known word, numbers with units, or any text.
+/// Generates one of [`WORDS`], a duration-like string, or arbitrary text.
 fn text(input: &mut Unstructured<'_>) -> Result<String> {
     let terms = match input.int_in_range(0..=4)? {
         0 => return Ok((*input.choose(&WORDS)?).to_owned()),
@@ -200,7 +202,7 @@ fn text(input: &mut Unstructured<'_>) -> Result<String> {
     };
     let mut text = String::new();
     for _ in 0..terms {
-        // One byte chooses both, so that one mutation can change a whole term.
+        // Derive the number and the unit from one byte, so that a single mutation can change both.
         let term = input.choose_index(NUMBERS.len() * UNITS.len())?;
         text += &NUMBERS[term % NUMBERS.len()].to_string();
         text += UNITS[term / NUMBERS.len()];
@@ -232,7 +234,7 @@ mod tests {
     fn every_operation_is_reached() {
         let mut api = Api::start();
         assert!(api.operations.len() > paths().len());
-        // Registering comes before changing and deleting.
+        // Sort so that services are registered before they are updated or deleted, and leave last.
         api.operations.sort_by_key(|operation| {
             let Operation { method, path, .. } = operation;
             let removes = method == "DELETE" || path.contains("deregister");
@@ -241,12 +243,13 @@ mod tests {
         let mut most_services = 0;
         for operation in &api.operations {
             if operation.method == "DELETE" {
-                // Consul's route may have removed it.
+                // Register `web` again, because the Consul deregister route may have removed it.
                 let register =
                     b"PUT /v1/services/web HTTP/1.1\r\nContent-Length: 10\r\n\r\n{\"port\":1}";
                 api.agent.request(Socket::Control, register, Duration::from_secs(60));
             }
-            // All ones choose each optional parameter and field.
+            // An all-ones input includes every optional parameter and field. An empty input omits
+            // them.
             for input in [&[1; 64][..], &[]] {
                 let request = api.request(operation, &mut Unstructured::new(input));
                 let request = request.expect("any input is a request");
@@ -254,7 +257,7 @@ mod tests {
                 let status = api.agent.request(Socket::Control, request.as_bytes(), limit);
                 let status = status.unwrap_or_else(|| panic!("no response to {request}"));
                 assert!(![403, 405, 500].contains(&status), "{status} for {request}");
-                // Only the simplest request is sure to name a service that is registered.
+                // Only the empty input is guaranteed to name a registered service.
                 assert!(status != 404 || !input.is_empty(), "{status} for {request}");
                 most_services = most_services.max(api.agent.restart_state());
             }

@@ -1,42 +1,42 @@
-//! Valid bodies of the failure detector and of the broadcast, about the members that the node knows.
+//! Generates well-formed failure detector messages and membership updates.
 
 use arbitrary::Arbitrary;
 use chisme_proto::{Kind, Session};
 
 use crate::{NAMES, any_member, append_name_and_address, name, name_hash, session};
 
-/// The most statuses or updates in one body.
+/// The maximum number of statuses or updates in one body.
 const MAX_CLAIMS: usize = 8;
 
 /// The highest incarnation that a member may have.
 const LAST_INCARNATION: u16 = u16::MAX - 256;
 
-/// A message that travels directly or through a relay.
+/// A failure detector message, sent directly or through a relay.
 #[derive(Arbitrary, Clone, Debug)]
 pub enum DetectorMessage {
-    /// A packet of foca.
+    /// A foca packet.
     Swim(Swim),
-    /// A probe, perhaps with an incarnation to exceed.
+    /// A probe, optionally with an incarnation that the receiver must refute.
     Probe(Option<u8>),
-    /// An answer to the node's last probe, with an incarnation.
+    /// An ack for the node's last probe, with the sender's incarnation.
     ProbeAck(u8),
 }
 
-/// The way of a [`DetectorMessage`].
+/// How a [`DetectorMessage`] is routed.
 #[derive(Arbitrary, Clone, Copy, Debug)]
 pub enum Route {
-    /// From its author to the node.
+    /// Sent straight to the node under test.
     Direct,
-    /// The node is the relay to this member.
+    /// The node under test is asked to relay the message to this member.
     To(u8),
-    /// The sender relays the message of this member.
+    /// Relayed to the node under test on behalf of this member.
     From(u8),
 }
 
-/// A packet of foca.
+/// A foca packet.
 #[derive(Arbitrary, Clone, Debug)]
 pub struct Swim {
-    /// One of the seven kinds of message.
+    /// Selects one of the seven message types.
     message: u8,
     probe: u8,
     about: u8,
@@ -44,7 +44,7 @@ pub struct Swim {
     statuses: Vec<Claim>,
 }
 
-/// A status of another member, or of the receiver.
+/// A claim about the status of a member, which may be the node under test.
 #[derive(Arbitrary, Clone, Debug)]
 pub struct Claim {
     name: u8,
@@ -54,7 +54,8 @@ pub struct Claim {
 }
 
 impl DetectorMessage {
-    /// Returns the kind and the body of a datagram from `sender` to the node in session `own`. `token` is that of its last probe.
+    /// Returns the kind and body of a datagram from `sender`. `own` is the receiving node's
+    /// session, and `token` is the token of that node's last probe.
     pub(crate) fn encode(
         &self,
         route: Route,
@@ -86,7 +87,7 @@ impl DetectorMessage {
         (Kind::Relay, body)
     }
 
-    /// Returns the kind of the message, its variant in a Relay, and its fields.
+    /// Returns the message's datagram kind, its variant tag inside a Relay, and its encoded fields.
     fn fields(&self, author: [u8; 8], receiver: [u8; 8], token: [u8; 4]) -> (Kind, u8, Vec<u8>) {
         let mut fields = token.to_vec();
         match self {
@@ -114,7 +115,7 @@ impl Swim {
             packet.extend(member_id(any_member(self.about)));
         }
         if message <= 5 {
-            // foca counts its probes from 1.
+            // Keep the probe number small, so that it can match foca's counter, which starts at 1.
             packet.push(self.probe % 8);
         }
         packet.extend(author);
@@ -148,7 +149,7 @@ impl Claim {
         let state = self.status % 5;
         body.push(state);
         if state == DOWN {
-            // The reason, the milliseconds of silence, and perhaps a reporter.
+            // A Down update also carries a reason, the silence in ms, and an optional reporter.
             let has_reporter = self.status >= 128;
             body.extend([self.status / 5 % 4, 100, has_reporter.into()]);
             if has_reporter {
@@ -170,7 +171,7 @@ pub(crate) fn updates(claims: &[Claim]) -> Vec<u8> {
     body
 }
 
-/// Appends mostly a small incarnation, and sometimes one around which a node needs a new session.
+/// Appends an incarnation: usually small, but sometimes near the limit that forces a new session.
 fn append_incarnation(byte: u8, out: &mut Vec<u8>) {
     let incarnation = match byte {
         0..224 => u16::from(byte % 8),
@@ -186,7 +187,8 @@ pub(crate) fn member_id(number: u8) -> [u8; 8] {
     short_id(number, session(number))
 }
 
-/// Returns the first 4 bytes of the name hash, followed by the XOR of the two halves of the session.
+/// Returns the first 4 bytes of the name hash, followed by the XOR of the two halves of the
+/// session.
 fn short_id(number: u8, session: Session) -> [u8; 8] {
     let session = session.to_u64();
     let mut id = (session ^ session >> 32).to_be_bytes();

@@ -1,4 +1,5 @@
-//! A member of a cluster that hears what a fuzzer invents. The datagrams are written from protocol.md alone.
+//! Drives a cluster member with fuzzer-generated input. Datagrams are encoded independently of
+//! `chisme-proto`, following protocol.md.
 
 pub mod api;
 mod detector;
@@ -27,16 +28,16 @@ pub use self::detector::{Claim, DetectorMessage, Route, Swim};
 pub use self::samples::Sample;
 pub use self::wish::Wish;
 
-/// The other members. More would make interesting conflicts rarer.
+/// The initial number of peers. Kept small, so that random inputs often hit the same member.
 const PEERS: u8 = 5;
 
-/// The names that members know or invent. Those from 6 on are newcomers.
+/// The number of distinct node names. Numbers above [`PEERS`] are not members initially.
 const NAMES: u8 = 16;
 
-/// The limit of members: newcomers reach it soon.
+/// The member limit, low enough that a few joins reach it.
 const MAX_MEMBERS: usize = 8;
 
-/// One thing that happens to the member.
+/// One input to the member under test.
 #[derive(Arbitrary, Clone, Debug)]
 pub enum Step {
     /// Time passes, in units of 50 ms.
@@ -45,54 +46,54 @@ pub enum Step {
     Body(u8, u8, Vec<u8>),
     /// A member sends a foca packet, a Probe or a ProbeAck.
     Detector(u8, Route, DetectorMessage),
-    /// Bytes arrive that are not authentic.
+    /// An unauthenticated datagram arrives.
     Garbage(Vec<u8>),
-    /// The service that embeds the member wants something.
+    /// The application issues a command.
     Command(Wish),
-    /// The last step happens again, up to 32 times. So limits are reached.
+    /// Repeats the previous step up to 32 times, which helps the fuzzer reach limits.
     Again(u8),
     /// A member or a newcomer sends a valid body of any kind, or a mutation of it.
     Sample(u8, Sample),
-    /// The same arrives as the first bytes of a TCP connection.
+    /// Like `Sample`, but sent as the first bytes of a TCP connection.
     Connection(u8, Sample),
     /// A member sends a fragment of a message.
     Message(u8, Fragment),
-    /// The driver reports the result of the last output that asked for one.
+    /// The driver reports the result of a probe, a lifeline or a seed lookup.
     Report(Report),
-    /// A member broadcasts updates about members.
+    /// A member broadcasts membership updates.
     Updates(u8, Vec<Claim>),
 }
 
-/// A fragment of a message, with small numbers, so that fragments fit together.
+/// A message fragment. Its fields map to small ranges, so that random fragments often reassemble.
 #[derive(Arbitrary, Clone, Debug)]
 pub struct Fragment {
     is_requested: bool,
     origin: u8,
     number: u8,
-    /// Its position, and the number of fragments of its message.
+    /// Encodes both the fragment's index and the message's fragment count.
     shape: u8,
 }
 
-/// An input from the driver that is no datagram.
+/// A driver input other than a datagram.
 #[derive(Arbitrary, Clone, Debug)]
 pub enum Report {
-    /// The host of a member has refused the last probe.
+    /// A member's host refused the last probe.
     Refused,
-    /// The kernel of a member's host has answered.
+    /// A member's kernel answered a host probe.
     HostAnswered,
-    /// The last lifeline has ended, and was open or not.
+    /// The last lifeline closed. The flag says whether it had been established.
     LifelineEnded(bool),
     /// The seeds resolve to this member.
     Seed(u8),
-    /// The look-up of the seeds has failed.
+    /// The seed lookup failed.
     NoSeeds,
-    /// A seed was probed by TCP: which one, and the result.
+    /// A TCP probe of a seed finished. The fields select the seed and the result.
     SeedProbed(u8, u8),
-    /// The name of a seed does not exist.
+    /// A seed's DNS name does not exist.
     MissingSeeds,
 }
 
-/// A running node that knows the others.
+/// The node under test, and the state needed to check its invariants.
 pub struct Member {
     node: Node,
     now: Instant,
@@ -104,11 +105,12 @@ pub struct Member {
     secrets: Secrets,
     last_question: Option<ProbeId>,
     last_lifeline: Option<LifelineId>,
-    /// Recorded only by tests, because it slows the fuzzer down.
+    /// Handler coverage. Only tests record it, because it slows the fuzzer down.
     reach: Option<Reach>,
 }
 
-/// The random values of the node's last handshakes and probes, as they are encoded. A fuzzer cannot guess them.
+/// Random values captured from the node's latest handshakes and probes, in wire format. Valid
+/// replies must echo them, and the fuzzer cannot guess them.
 #[derive(Default)]
 struct Secrets {
     nonce: Option<Vec<u8>>,
@@ -116,22 +118,23 @@ struct Secrets {
     token: [u8; 4],
 }
 
-/// What has arrived at a handler of the node.
+/// The datagram kinds, commands and inputs that have reached the node's handlers.
 #[derive(Default)]
 struct Reach {
     kinds: BTreeSet<Kind>,
     commands: BTreeSet<String>,
     inputs: BTreeSet<String>,
-    /// Whether the node has handed a message of another member to its readers.
+    /// Whether the node has delivered a peer's message to its subscribers.
     has_delivered: bool,
 }
 
-/// Returns the element that a byte of the fuzzer selects.
+/// Selects an element using one byte of fuzzer input.
 fn pick<T>(all: &[T], byte: u8) -> &T {
     &all[usize::from(byte) % all.len()]
 }
 
-/// Returns mostly one of the other members, and sometimes a newcomer or the member itself.
+/// Maps a byte to a member number: usually a peer, sometimes an unknown node or the node under
+/// test.
 const fn any_member(byte: u8) -> u8 {
     if byte < 192 { byte % PEERS + 1 } else { byte % NAMES }
 }
@@ -140,7 +143,7 @@ fn first_word(text: &str) -> &str {
     text.split(|c: char| !c.is_alphanumeric()).next().unwrap_or_default()
 }
 
-/// Returns the cookie of the cluster, or another one.
+/// Returns a distinct cookie for each `number`. Cookie 0 is the cluster's initial cookie.
 fn a_cookie(number: u8) -> Cookie {
     Cookie::new(&format!("{:02x}", 0x5a + number).repeat(32)).expect("valid")
 }
@@ -169,16 +172,16 @@ fn addr(number: u8) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, number + 1], 4747))
 }
 
-/// Member 0 is the one that listens.
+/// Returns a member's initial session. Member 0 is the node under test.
 fn session(number: u8) -> Session {
     Session::from_u64(0x68a0_bf5b_a2f4_0000 + u64::from(number))
 }
 
 impl Member {
-    /// Returns a member that knows five others.
+    /// Starts a member with five peers.
     ///
     /// # Panics
-    /// If the node breaks one of its promises, as all functions here.
+    /// If the node violates an invariant. The same applies to all other methods.
     pub fn start() -> Self {
         let cookie = StretchedCookie::stretch(&a_cookie(0));
         let mut config = Config::new(KeyRing::new(&cookie, &ClusterName::default()));
@@ -202,7 +205,7 @@ impl Member {
         member
     }
 
-    /// Hands in a datagram that is not authentic, and expects that nothing happens.
+    /// Delivers an unauthenticated datagram, and asserts that it has no effect.
     pub fn expect_silence(&mut self, bytes: &[u8]) {
         let before = self.node.members();
         self.node.handle_input(Input::Datagram { from: addr(1), bytes }, self.now);
@@ -212,20 +215,20 @@ impl Member {
         assert_eq!(self.node.members(), before);
     }
 
-    /// Hands in an authentic datagram from a member.
+    /// Delivers an authenticated datagram from a peer.
     pub fn hear(&mut self, from: u8, kind: u8, body: &[u8]) {
         let from = from % PEERS + 1;
         self.hear_sections(from, kind, &sections(from, kind, body));
     }
 
-    /// Hands in an authentic datagram with any sections, from one of the first 16 names.
+    /// Delivers an authenticated datagram with arbitrary sections. `from` is any node number.
     pub fn hear_sections(&mut self, from: u8, kind: u8, sections: &[u8]) {
         let bytes = self.seal(from, kind, sections);
         let accepted = self.node.status().counters.datagrams_accepted;
         self.input(Input::Datagram { from: addr(from), bytes: &bytes });
         let was_accepted = self.node.status().counters.datagrams_accepted > accepted;
         let Some(kind) = Kind::from_u8(kind).filter(|_| was_accepted) else { return };
-        // In the other cases, the node accepts a datagram and ignores it.
+        // Don't count datagrams that the node accepts but then ignores.
         let is_handled = match kind {
             Kind::Lifeline => false,
             Kind::LeavingAck => self.is_leaving,
@@ -236,7 +239,7 @@ impl Member {
         }
     }
 
-    /// Hands in the first bytes of a TCP connection.
+    /// Delivers a datagram as the first bytes of an incoming TCP connection.
     fn accept(&mut self, from: u8, kind: Kind, body: &[u8]) {
         let bytes = self.seal(from, kind as u8, &sections(from, kind as u8, body));
         let is_kept = self.node.accept_lifeline(addr(from), &bytes, self.now);
@@ -248,7 +251,7 @@ impl Member {
 
     fn seal(&mut self, from: u8, kind: u8, sections: &[u8]) -> Vec<u8> {
         self.sequence += 1;
-        // Only a Hello has no receiver.
+        // Every datagram except a Hello is addressed to the receiver's session.
         let receiver = if kind == Kind::Hello as u8 {
             Session::from_u64(0)
         } else {
@@ -259,7 +262,8 @@ impl Member {
             bytes.extend(number.to_be_bytes());
         }
         bytes.extend(&sections[..sections.len().min(1_178)]);
-        // The others mostly encrypt if this member does. Datagrams about keys must be encrypted.
+        // If the node encrypts, encrypt seven in eight datagrams. Keys datagrams are always
+        // encrypted.
         let others_encrypt =
             self.node.status().encryption != Encryption::Off && !self.sequence.is_multiple_of(8);
         if others_encrypt || kind == Kind::Keys as u8 {
@@ -269,7 +273,7 @@ impl Member {
         }
     }
 
-    /// Takes up to 200 steps, and then two seconds.
+    /// Runs up to 200 steps, and then advances the clock by two seconds.
     pub fn live_through(&mut self, steps: &[Step]) {
         let mut last = &Step::Wait(0);
         for step in steps.iter().take(200) {
@@ -325,7 +329,7 @@ impl Member {
         }
     }
 
-    /// Returns none if the node has not asked for such a report yet.
+    /// Converts a report to an input. Returns `None` if there is no probe or lifeline to report on.
     fn input_of(&self, report: &Report) -> Option<Input<'static>> {
         Some(match *report {
             Report::Refused => Input::Refused(self.last_question?),
@@ -369,7 +373,7 @@ impl Member {
         }
     }
 
-    /// Takes the outputs, and checks what holds after each input.
+    /// Drains the node's outputs, and checks the invariants that must hold after every input.
     fn check_outputs(&mut self) {
         while let Some(output) = self.node.poll_output() {
             match output {
@@ -393,7 +397,7 @@ impl Member {
                     assert!(self.up.remove(&member.name), "it was not up: {member:?}");
                     self.down.insert(member.name);
                 }
-                // Left follows Down if somebody knows that the member will not return.
+                // Left may follow Down, when a down member turns out to be gone for good.
                 Output::Event(Event::Left(member)) => {
                     let was_known = self.up.remove(&member.name) || self.down.remove(&member.name);
                     assert!(was_known, "it was neither up nor down: {member:?}");
@@ -411,12 +415,12 @@ impl Member {
 }
 
 impl Secrets {
-    /// Takes the nonce of a plain Hello, the challenge of a plain HelloAck, or the token of a plain Probe.
+    /// Captures the nonce, challenge or token from an unencrypted Hello, HelloAck or Probe.
     fn read(&mut self, datagram: &[u8]) {
-        // The header has 30 bytes. The Sender section follows, and then the Body section.
+        // Skip the 30-byte header and the Sender section to reach the body.
         let sender_len = usize::from(u16::from_be_bytes([datagram[31], datagram[32]]));
         let Some(body) = datagram.get(30 + 3 + sender_len + 3..) else { return };
-        // The offsets hold for a nonce of 9 bytes and an IPv4 address.
+        // These offsets assume a 9-byte nonce and an IPv4 address.
         match Kind::from_u8(datagram[1]) {
             Some(Kind::Hello) => self.nonce = body.get(2..11).map(Vec::from),
             Some(Kind::HelloAck) => self.challenge = body.get(19..35).map(Vec::from),
@@ -441,7 +445,7 @@ impl Fragment {
         body.extend((u16::from(count) * FRAGMENT_BYTES).to_le_bytes());
         body.extend([self.shape / 4 % count, U16_FOLLOWS]);
         body.extend(FRAGMENT_BYTES.to_le_bytes());
-        // As the start of a message, that is a topic of one byte.
+        // Fill with ones, so that the reassembled message starts with a valid one-byte topic.
         body.extend([1; FRAGMENT_BYTES as usize]);
         body
     }
@@ -451,7 +455,7 @@ fn append_name_and_address(number: u8, out: &mut Vec<u8>) {
     let name = name(number);
     out.push(name.as_str().len() as u8);
     out.extend(name.as_str().bytes());
-    // An IPv4 address, and no IPv6 address.
+    // Encode the endpoints: one IPv4 address and no IPv6 address.
     out.extend([1, 10, 0, 0, number + 1, 251]);
     out.extend(4747_u16.to_le_bytes());
     out.push(0);
@@ -461,7 +465,7 @@ fn append_name_and_address(number: u8, out: &mut Vec<u8>) {
 fn sections(from: u8, kind: u8, body: &[u8]) -> Vec<u8> {
     let mut sender = Vec::new();
     append_name_and_address(from, &mut sender);
-    // The first incarnation. The flags differ between the members.
+    // Use incarnation 0, and vary the flags by member.
     sender.extend([0, from % 4]);
     let mut bytes = Vec::new();
     for (section, payload) in [(1, &sender[..]), (2, &body[..body.len().min(1_000)])] {
@@ -502,7 +506,7 @@ fn encrypt(mut bytes: Vec<u8>) -> Vec<u8> {
     [&bytes[..], &body, &tag.expect("it is short")].concat()
 }
 
-/// Turns a header and its sections into a plain datagram.
+/// Appends the HMAC tag to a header and its sections, without encrypting them.
 fn authenticate(mut bytes: Vec<u8>) -> Vec<u8> {
     let key = key_for("datagram", &mut bytes);
     let mac = Hmac::<Sha256>::new_from_slice(&key).expect("HMAC takes keys of any length");

@@ -1,6 +1,7 @@
-//! Valid bodies of every kind of datagram, for the fuzzer to mutate. Random bytes rarely get past the parser.
+//! Valid bodies of every datagram kind for the fuzzer to mutate, since random bytes rarely parse.
 //!
-//! The bodies are those of the golden vectors, so a new kind or variant is fuzzed as soon as it has a vector.
+//! The bodies come from the golden vectors, so a new kind or variant is fuzzed as soon as it has a
+//! vector.
 
 use std::sync::LazyLock;
 
@@ -18,7 +19,7 @@ const GOLDEN_FILES: [&str; 5] = [
     include_str!("../../../crates/chisme-proto/src/wire/tests/golden_lease.txt"),
 ];
 
-// Values in the golden vectors that a node accepts only if they match its own state.
+// Values in the golden vectors that `Sample::body` replaces to match the node's state.
 const GOLDEN_NAMES: [&str; 2] = ["n1@host", "n2@host"];
 const GOLDEN_SESSION: [u8; 8] = 0x5152_5354_5556_5758_u64.to_be_bytes();
 const GOLDEN_NONCE: [u8; 9] = [0xfd, 0x28, 0x27, 0x26, 0x25, 0x24, 0x23, 0x22, 0x21];
@@ -26,7 +27,7 @@ const GOLDEN_CHALLENGE: [u8; 16] = [0x33; 16];
 const GOLDEN_TOKEN: [u8; 4] = [0x61, 0x62, 0x63, 0x64];
 const GOLDEN_SHORT_ID: [u8; 8] = 0xa621_3cd5_0404_040c_u64.to_be_bytes();
 
-/// The maximum number of bytes that are changed in one body.
+/// The maximum number of mutated bytes per body.
 const MAX_EDITS: usize = 4;
 
 static BODIES: LazyLock<Vec<(Kind, Vec<u8>)>> = LazyLock::new(|| {
@@ -34,15 +35,15 @@ static BODIES: LazyLock<Vec<(Kind, Vec<u8>)>> = LazyLock::new(|| {
     paragraphs.filter_map(parse_vector).collect()
 });
 
-/// A golden body that is adapted to the cluster of the fuzzer, with a few bytes changed.
+/// A golden vector's body, adapted to the fuzzed cluster and with a few bytes mutated.
 #[derive(Arbitrary, Clone, Debug)]
 pub struct Sample {
     kind: u8,
-    /// Selects one of the vectors of that kind.
+    /// Selects among the golden vectors for `kind`.
     vector: u8,
     /// The member that the body is about.
     about: u8,
-    /// Positions and their new bytes.
+    /// The mutations, as `(offset, new byte)` pairs.
     edits: Vec<(u8, u8)>,
 }
 
@@ -51,6 +52,8 @@ impl Sample {
         *pick(Kind::ALL, self.kind)
     }
 
+    /// Returns the adapted and mutated body.
+    ///
     /// # Panics
     /// If the kind has no golden vector.
     pub(crate) fn body(&self, secrets: &Secrets) -> Vec<u8> {
@@ -87,7 +90,8 @@ impl Sample {
     }
 }
 
-/// Returns the kind and the Body section of a paragraph. None unless it describes a plain datagram.
+/// Extracts the kind and body from a golden vector. Returns `None` unless the vector is an
+/// unencrypted datagram.
 fn parse_vector(paragraph: &str) -> Option<(Kind, Vec<u8>)> {
     let mut lines = paragraph.lines().skip(1);
     let kind = lines.next()?.split(' ').nth(1)?;

@@ -1,13 +1,13 @@
-//! Checks that the steps of the target `node` reach every handler of a node. It needs no libFuzzer.
+//! Checks, without libFuzzer, that the `node` fuzz target can reach every handler.
 
 use arbitrary::Unstructured;
 
 use super::*;
 
-/// The number of random inputs. `CHISME_FUZZ_INPUTS` sets another one.
+/// The default number of random inputs. Override it with `CHISME_FUZZ_INPUTS`.
 const INPUTS: u32 = 200;
 
-/// Returns the steps of a pseudo-random input.
+/// Generates a deterministic pseudo-random sequence of steps.
 fn random_steps(seed: u32) -> Vec<Step> {
     let mut bytes = Vec::new();
     for block in 0..40 {
@@ -21,7 +21,8 @@ fn random_steps(seed: u32) -> Vec<Step> {
     steps
 }
 
-/// Returns the variants of an enum from its source. Another crate cannot match a non-exhaustive enum exhaustively.
+/// Parses an enum's variant names from its source code. A `match` cannot detect new variants,
+/// because the enums are `#[non_exhaustive]`.
 fn variants<'a>(source: &'a str, declaration: &str) -> Vec<&'a str> {
     let (_, rest) = source.split_once(declaration).expect("the enum is in this file");
     let (body, _) = rest.split_once("\n}").expect("it ends");

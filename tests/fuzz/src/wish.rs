@@ -1,4 +1,4 @@
-//! The commands that the embedding service gives to the member.
+//! Generates the commands that an application can send to the node.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use chisme_proto::{
 
 use crate::{NAMES, a_cookie, addr, contact, identity, name, pick};
 
-/// A command of the service. A test checks that every variant of [`Command`] occurs.
+/// A fuzzer-generated [`Command`]. A test checks that every `Command` variant is covered.
 #[derive(Arbitrary, Clone, Debug)]
 pub enum Wish {
     /// Connect to a member.
@@ -19,38 +19,39 @@ pub enum Wish {
     Ping(u8),
     /// Change the encryption setting.
     Encrypt(u8),
-    /// The clock of this host is set.
+    /// Set the wall clock.
     Clock(u64),
-    /// Look the seeds up.
+    /// Resolve the seeds.
     Seeds,
-    /// Change the keys of all members. The cookie is one of a few.
+    /// Change keys cluster-wide. The fields select the operation and the cookie.
     Keys(u8, u8),
-    /// The member leaves.
+    /// Leave the cluster.
     Leave,
     /// Remove a member that is down.
     Forget(u8),
-    /// Another node runs on this host.
+    /// Report another node on the same host.
     Sibling(u8),
-    /// Seal with another cookie.
+    /// Switch to a different primary cookie.
     SetKeys(u8),
-    /// A cookie has been saved.
+    /// Report that a cookie has been saved.
     Saved(u8),
-    /// Change a tag or a service: how, which one, and the length of a value.
+    /// Edit a tag or service. The fields select the operation, the name and the value's length.
     Edit(u8, u8, u16),
     /// Publish a message.
     Publish {
-        /// One of a few topics.
+        /// Selects one of four topics.
         topic: u8,
-        /// The length of its data.
+        /// Determines the payload length.
         len: u16,
     },
-    /// This host has another address.
+    /// Change the node's address.
     Move(u8),
     /// Add a member without a handshake.
     Assume(u8),
     /// Accept another cookie.
     SetAccepted(u8),
-    /// Take part in the election or the sharding of the golden vectors: which one, and how.
+    /// Act as a candidate for the golden vectors' job (`true`) or sharded service (`false`). The
+    /// byte selects the command.
     Candidacy(bool, u8),
 }
 
@@ -92,7 +93,7 @@ impl Wish {
     }
 }
 
-/// Returns a length that is mostly small, and sometimes above every limit.
+/// Returns a length that is usually small, but occasionally close to 64 KiB.
 fn length(number: u16) -> usize {
     usize::from(number >> (number % 16))
 }

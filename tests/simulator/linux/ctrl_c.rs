@@ -1,4 +1,4 @@
-//! Ctrl-C ends each command, after it has printed the results so far.
+//! Ctrl-C makes each command print its partial results and exit.
 
 use std::process::{Command, Stdio};
 
@@ -13,7 +13,7 @@ fn ctrl_c_prints_results_so_far() {
     let mut command = place.command(&["run", "split", "--seeds", "1..1000000"]);
     let mut child =
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
-    // In two seconds of processor time, some runs have ended.
+    // Wait for 2 s of CPU time, which is enough for some runs to finish.
     let has_worked = || {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", child.id())).ok()?;
         let ticks: u64 = stat.split_whitespace().nth(13)?.parse().ok()?;
@@ -30,8 +30,8 @@ fn ctrl_c_prints_results_so_far() {
     assert!(told.contains("interrupted"), "{told}");
 }
 
-/// Starts a command and sends it SIGINT as soon as it handles that signal. Returns its exit status
-/// and stderr.
+/// Starts a command, and sends SIGINT once it has installed a handler. Returns the exit code and
+/// stderr.
 fn interrupted(mut command: Command) -> (Option<i32>, String) {
     let mut child =
         command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("it starts");
@@ -59,7 +59,7 @@ fn ctrl_c_interrupts_every_command() {
     assert!(status == Some(130) && err.contains("interrupted"), "{status:?} {err}");
     let (status, err) = interrupted(place.command(&["run", "split", "--report", page]));
     assert!(status == Some(130) && err.contains("no report was written"), "{status:?} {err}");
-    // A long run of a thousand nodes is interrupted, too.
+    // Ctrl-C also interrupts a slow run with 1,000 nodes.
     let short = ScenarioDir::with(SPLIT);
     let long = ["run", "split", "--set", "nodes.count=1000"];
     let (status, err) = interrupted(short.command(&long));

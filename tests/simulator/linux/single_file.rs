@@ -1,7 +1,7 @@
-//! The playground as a single file works without a network, and gives the same results as `chisme-sim play`.
+//! The single-file playground works offline, and gives the same results as `chisme-sim play`.
 //!
-//! Building the file takes minutes, so these tests are skipped unless `CHISME_PLAYGROUND` is its path.
-//! `.ci/nightly playground` builds the file and runs them.
+//! Building the file takes minutes, so these tests are skipped unless `CHISME_PLAYGROUND` points to
+//! it. `.ci/nightly playground` builds the file and runs them.
 
 use std::fs;
 use std::io::{self, Write};
@@ -17,7 +17,7 @@ use crate::harness::needs::{say, say_skipped};
 use crate::harness::wait::until;
 use crate::unix::page::{Playground, STORY, saved, serve};
 
-/// The virtual time for which each scenario is compared, in microseconds.
+/// How much of each scenario to compare, in microseconds of virtual time.
 const COMPARED: u64 = 60_000_000;
 
 #[test]
@@ -48,12 +48,12 @@ fn copied_link_repeats_a_partition_in_the_file_and_natively() {
     let page = Browser::open(Command::new("sh"), &format!("{address}#{fragment}"));
     let mut native = Playground { page: page.expect("it is installed"), _server: Some(server) };
     assert_eq!(wait_for_partition(&mut native), shown);
-    // A report contains the whole history, with each datagram.
+    // Reports include every datagram, so equal reports prove that the runs were identical.
     assert!(download_report(native) == from_file, "the reports of {link} differ");
 }
 
 #[test]
-fn all_playable_scenarios_have_the_native_history() {
+fn all_playable_scenarios_match_the_native_build() {
     let Some(file) = built_file() else { return };
     let Some(mut playground) = open_offline(&url_of(&file)) else { return };
     playground.page.expect("All views are correct");
@@ -89,7 +89,7 @@ fn page_reports_a_damaged_module_and_a_panic() {
     let damaged = folder.path().join("damaged.html");
     for (intact, broken, messages) in [
         (r#"id="module">"#, r#"id="module">AAAA"#, ["The simulator cannot start", "complete file"]),
-        // No buffer can be this long.
+        // Request an impossibly large buffer, to make the WebAssembly module panic.
         (
             "request_buffer(request.length)",
             "request_buffer(-1)",
@@ -117,17 +117,18 @@ fn url_of(file: &Path) -> String {
     format!("file://{}", file.display())
 }
 
-/// Opens a page in a network namespace without any address. Returns none without a browser.
+/// Opens a page in an empty network namespace. Returns `None` if no browser is installed.
 fn open_offline(url: &str) -> Option<Playground> {
     let mut shell = Command::new("unshare");
     shell.args(["--net", "--map-root-user", "sh"]);
     Some(Playground { page: Browser::open(shell, url)?, _server: None })
 }
 
-/// Waits until a paused page shows the partition. Returns its time, its story and its map of all views.
+/// Waits until a paused page shows the partition. Returns the virtual time, the event log, and an
+/// image of the view matrix.
 fn wait_for_partition(playground: &mut Playground) -> Value {
     playground.page.expect("(cut off) down.");
-    // The page draws once in each frame.
+    // Wait two animation frames, so that the canvas is up to date.
     playground
         .page
         .ask("new Promise(drawn => requestAnimationFrame(() => requestAnimationFrame(drawn)))");
@@ -144,7 +145,8 @@ fn download_report(mut playground: Playground) -> String {
     report
 }
 
-/// Intercepts the next request of the page, and defines `send(path, body)`, which uses the same worker and module.
+/// Hooks the page's next worker request to define `send(path, body)`, which lets the test call the
+/// same worker and WebAssembly module.
 fn expose_worker(playground: &mut Playground) {
     playground.page.ask(
         "{ const post = Worker.prototype.postMessage; \
@@ -166,7 +168,7 @@ fn request_in_page(playground: &mut Playground, path: &str, body: &Value) -> Str
     response.as_str().expect("text").to_owned()
 }
 
-/// Returns the body of a successful response of the server at `url`.
+/// Posts `body` to the native server at `url`, and returns the response body.
 fn request_natively(url: &str, path: &str, body: &Value) -> String {
     let address = url.trim_start_matches("http://").trim_end_matches('/');
     let mut stream = TcpStream::connect(address).expect("it listens");

@@ -1,4 +1,4 @@
-//! The playground shows how soon failures are detected, and what the settings cost.
+//! The playground shows detection times, and how the settings trade them against traffic.
 
 use std::process::Command;
 
@@ -12,7 +12,7 @@ use crate::harness::wait::{until, until_some};
 const CONTROLS: &str = "['down-after', 'max-freeze'] \
      .map(id => document.getElementById(id).selectedOptions[0]?.text).join()";
 
-/// Waits until the first card has a number with this label, and returns the number.
+/// Waits until the first result card shows a number for `label`, and returns the number.
 #[track_caller]
 fn figure(all: &mut Playground, label: &str) -> f64 {
     let script = format!(
@@ -61,7 +61,7 @@ fn overlapping_one_way_cuts_are_partitions() {
 }
 
 #[test]
-fn bridge_is_no_partition_until_its_relay_dies() {
+fn bridge_is_not_a_partition_until_its_relay_dies() {
     let bridge = "fault=[{ at = '1s', cut = { bridge = 'node[0]' } }]";
     let Some(mut all) = Playground::open(&[bridge]) else { return };
     until("the cut has begun", || all.time() > 2.0);

@@ -1,4 +1,4 @@
-//! The playground in a browser, with the controls that a user has.
+//! Drives the playground's controls in a browser.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,16 +11,16 @@ use crate::harness::program::Program;
 use crate::harness::run::clean;
 use crate::harness::wait::{until, until_some};
 
-/// The story of the detector that the user has chosen.
+/// A script that returns the selected detector's event log.
 pub(crate) const STORY: &str = "document.getElementById('story').innerText";
 
-/// A page of the playground, and its server if it has one.
+/// An open playground page, and its server if it has one.
 pub(crate) struct Playground {
     pub(crate) page: Browser,
     pub(crate) _server: Option<Program>,
 }
 
-/// Starts `chisme-sim play` with changed settings, and returns the address of its page.
+/// Starts `chisme-sim play` with these `--set` overrides, and returns the process and its URL.
 pub(crate) fn serve(settings: &[&str]) -> (Program, String) {
     let mut command = Command::new(chisme_sim());
     let command = clean(&mut command).args(["play", "--port", "0"]);
@@ -31,7 +31,7 @@ pub(crate) fn serve(settings: &[&str]) -> (Program, String) {
 }
 
 impl Playground {
-    /// Opens the page with 8 nodes and 5 virtual seconds in each real one. Returns none without a browser.
+    /// Opens the playground with 8 nodes at 5x speed. Returns `None` if no browser is installed.
     pub(crate) fn open(settings: &[&str]) -> Option<Self> {
         let (server, address) = serve(&[&["nodes.count=8"], settings].concat());
         let page = Browser::open(Command::new("sh"), &address)?;
@@ -41,7 +41,7 @@ impl Playground {
         Some(playground)
     }
 
-    /// Opens a link to 12 nodes that have had these faults, and are paused after 25 s.
+    /// Opens a 12-node simulation with these faults, paused at 25 s.
     pub(crate) fn open_at_25_seconds(faults: &Value) -> Option<Self> {
         let state = json!({ "nodes": 12, "now": 25_000_000, "playing": false, "faults": faults });
         let (server, address) = serve(&[]);
@@ -58,7 +58,7 @@ impl Playground {
         self.page.ask(&format!("{found}.click()"));
     }
 
-    /// Changes an input, as a user does.
+    /// Sets an input's value, and fires the same events as a user's edit.
     pub(crate) fn set(&mut self, id: &str, value: &str) {
         self.page.ask(&format!(
             "{{ const input = document.getElementById({id:?}); input.value = {value:?}; \
@@ -73,7 +73,7 @@ impl Playground {
         number.and_then(|number| number.parse().ok()).expect("a time")
     }
 
-    /// Advances a paused playground by one step, so that the virtual time does not depend on the real one.
+    /// Advances a paused playground by one step. Unlike playing, this does not depend on real time.
     #[track_caller]
     pub(crate) fn step(&mut self) {
         let before = self.time();
@@ -81,7 +81,7 @@ impl Playground {
         until("the step is made", || self.time() > before);
     }
 
-    /// Returns whether a script is true in the page.
+    /// Returns whether `script` evaluates to `true` in the page.
     pub(crate) fn is(&mut self, script: &str) -> bool {
         self.page.ask(script) == json!(true)
     }

@@ -1,4 +1,4 @@
-//! Each control of the playground has its effect, in a real browser.
+//! Exercises each playground control in a real browser.
 
 use std::path::Path;
 use std::process::Command;
@@ -13,13 +13,13 @@ use crate::harness::run::{Run, clean};
 use crate::harness::wait::until;
 
 #[test]
-fn buttons_of_the_playground_cause_faults() {
+fn playground_buttons_inject_faults() {
     let Some(mut all) = Playground::open(&[]) else { return };
     all.press("n3");
     all.press("Kill");
     all.page.expect("n3 is killed.");
     all.page.expect("All others know that n3 is down");
-    // The counters say the same as the story.
+    // The counters must agree with the event log.
     let counted = "(() => { const took = /down, ([0-9.]+ s) after/.exec(document.getElementById('story').innerText)[1]; \
          const [detection, , downs, suspicions, sent] = [...document.querySelectorAll('#runs dd')].map(one => one.innerText); \
          return detection === took && downs === '0' && suspicions === '0' && parseInt(sent) > 0; })()";
@@ -45,12 +45,12 @@ fn buttons_of_the_playground_cause_faults() {
         all.press("End");
         all.page.expect(&format!("Ended: {}", fault.replace("Cut", "cut")));
     }
-    // A frozen node leaves, too.
+    // Leave also works on a frozen node.
     all.press("Freeze");
     all.page.expect("n5 is frozen.");
     all.press("Leave");
     all.page.expect("All others know that n5 has left.");
-    // It has no process any more.
+    // n5 has exited, so the actions that need a running process are disabled.
     let disabled = "[...document.querySelectorAll('[data-act]:disabled')].map(b => b.innerText)";
     assert_eq!(
         all.page.ask(disabled),
@@ -71,7 +71,7 @@ fn playground_explains_wrong_views() {
     let story = all.page.ask(STORY);
     let story = story.as_str().expect("text");
     assert!(story.contains("n1 (cut off) down.") && !story.contains("it is running"), "{story}");
-    // The nodes that are cut off suspect n6 before the others do.
+    // The partitioned nodes suspect n6 before the majority does, which must not read as unanimous.
     assert!(!story.contains("All others suspect n6"), "{story}");
     let colour = |of| format!("getComputedStyle(document.querySelector('{of}')).color");
     assert!(all.is(&format!("{} === {}", colour("#runs .views"), colour("#story .bad"))));
@@ -79,7 +79,7 @@ fn playground_explains_wrong_views() {
 }
 
 #[test]
-fn bar_of_a_crash_ends_at_the_restart() {
+fn crash_bar_on_the_timeline_ends_at_the_restart() {
     let faults = json!([
         { "at": 3_000_000, "kind": "kill", "nodes": [4] },
         { "at": 9_000_000, "kind": "restart", "nodes": [4] },
@@ -126,18 +126,18 @@ fn playground_works_by_keyboard() {
             "[...document.querySelectorAll('#faults button')].some(b => b.innerText === 'End')"
         )
     );
-    // A key that is held down counts once.
+    // Key auto-repeat must not inject another fault.
     let held = "document.body.dispatchEvent(new KeyboardEvent('keydown', { key: 'c', repeat: true, bubbles: true }))";
     all.page.ask(held);
     assert!(!all.is("document.querySelector('#faults li').innerText.startsWith('n2 cut off')"));
-    // A slider needs no space bar.
+    // Space pauses playback even while the slider has focus.
     all.page.ask("document.getElementById('scrub').focus()");
     all.page.press_key(" ");
     assert_eq!(all.page.ask("document.getElementById('play').innerText"), "Play");
     let paused = all.time();
     all.page.press_key(".");
     until("it makes a step", || all.time() > paused);
-    // The map says what a cell means.
+    // Arrow keys move through the view matrix, and the page describes the selected cell.
     all.page.ask("document.querySelector('#runs canvas').focus()");
     for key in ["ArrowDown", "ArrowDown", "ArrowUp", "ArrowRight", "ArrowLeft"] {
         all.page.press_key(key);
@@ -147,7 +147,7 @@ fn playground_works_by_keyboard() {
 }
 
 #[test]
-fn playground_fits_phone_and_dark_system() {
+fn playground_supports_phones_and_dark_mode() {
     let Some(mut all) = Playground::open(&[]) else { return };
     let pressed = "document.querySelectorAll('.node[aria-pressed=true]').length";
     let kill = "document.querySelector('[data-act=kill]')";
@@ -161,7 +161,7 @@ fn playground_fits_phone_and_dark_system() {
     all.page.become_dark();
     assert_ne!(all.page.ask(background), light);
     all.page.allow_clipboard();
-    // The button shows this only for a moment, so the page itself watches it.
+    // The button only shows "Copied" briefly, so use an observer instead of polling.
     all.page.ask(
         "new MutationObserver(() => window.wasCopied ||= document.getElementById('link').textContent === 'Copied') \
          .observe(document.getElementById('link'), { childList: true })",
@@ -174,7 +174,7 @@ fn playground_fits_phone_and_dark_system() {
     all.set("count", "64");
     let count = "document.querySelectorAll('.node').length";
     until("the cluster has 64 nodes", || all.page.ask(count) == 64);
-    // Nothing covers the middle of a button, and a finger can hit it.
+    // Each button must be large enough to tap, and its centre must not be covered.
     let reachable = "(button => { const { left, top, width, height } = button.getBoundingClientRect(); \
          return width >= 24 && height >= 24 && button.contains(document.elementFromPoint(left + width / 2, top + height / 2)); })";
     until("all nodes have their place", || {
@@ -182,14 +182,14 @@ fn playground_fits_phone_and_dark_system() {
     });
     assert!(all.is(&format!("{reachable}({kill})")));
     assert!(all.is("document.documentElement.scrollWidth <= 360"));
-    // Each colour of the legend is beside its word, however wide the page is.
+    // Each legend swatch must stay on the same line as its label, at any width.
     assert!(all.is(
         "[...Array(40).keys()].every(n => { document.querySelector('.legend').style.width = `${200 + 4 * n}px`; \
          return [...document.querySelectorAll('.legend i')].every(colour => { \
          const word = new Range(); word.selectNode(colour.nextSibling); \
          return Math.abs(word.getBoundingClientRect().bottom - colour.getBoundingClientRect().bottom) < 9; }); })"
     ));
-    // A finger on the map.
+    // Tapping the view matrix describes the cell.
     all.page.ask(
         "document.querySelector('#runs canvas').dispatchEvent(new PointerEvent('pointerdown', { pointerType: 'touch' }))",
     );
@@ -198,7 +198,7 @@ fn playground_fits_phone_and_dark_system() {
 }
 
 #[test]
-fn playground_goes_back_and_changes_the_past() {
+fn playground_supports_rewind_and_undo() {
     let Some(mut all) = Playground::open(&["network.loss=0.02", "network.duplicate=1.0"]) else {
         return;
     };
@@ -212,18 +212,18 @@ fn playground_goes_back_and_changes_the_past() {
     all.set("scrub", "1000");
     until("the page shows the past", || all.time() < 0.01);
     assert_eq!(all.page.ask(STORY), "Nothing yet: all nodes see each other.");
-    // As if the process had never been killed.
+    // Undo removes the kill from the history.
     all.press("Undo");
     all.press("Play");
     until("the time passes", || all.time() > paused);
     let story = all.page.ask(STORY);
     assert!(!story.as_str().expect("text").contains("n3"), "{story}");
-    // The address of the page has the whole session, for servers with other settings too.
+    // The URL captures the whole session, so it replays even on a server with different settings.
     all.press("Kill");
     all.page.expect("n3 is killed.");
     all.press("Pause");
     let paused = all.time();
-    // The map has all views, and the story the times of all changes.
+    // Compare the view matrix and the event log, which cover all views and event times.
     let shown = "[document.querySelector('#runs canvas').toDataURL(), \
          ...['story', 'loss-is'].map(id => document.getElementById(id).innerText)]";
     let before = all.page.ask(shown);
@@ -279,7 +279,7 @@ fn playground_compares_detectors_and_saves_what_happened() {
     all.press("Kill");
     all.step();
     all.page.expect("All others know that n3 is down");
-    // foca needs longer.
+    // foca alone has not detected the crash yet.
     all.press("foca alone");
     all.page.expect("What happens: foca alone");
     let story = all.page.ask(STORY);
@@ -299,7 +299,7 @@ fn playground_compares_detectors_and_saves_what_happened() {
     all.finish();
 }
 
-/// Opens a report, which has no server.
+/// Opens a report file directly, without a server.
 fn open_report(path: &Path) -> Option<Browser> {
     Browser::open(Command::new("sh"), &format!("file://{}", path.display()))
 }
@@ -313,12 +313,12 @@ fn report_shows_the_history_of_a_run() {
     command.args(["--set", "nodes.count=66", "--set", "expect.downs=9999", "--report"]).arg(&path);
     Run::of(&mut command).expect_success();
     let Some(mut page) = open_report(&path) else { return };
-    // It begins when the first fault does.
+    // The report opens at the time of the first fault.
     page.expect("Cut off half.");
     page.expect("64 of 66 nodes are shown");
     page.expect("chisme-sim replay split-half-heal --seed 1");
     assert_eq!(page.ask("document.getElementById('now').textContent"), "5.000 s");
-    // Nobody can change what has happened, by keys either.
+    // A report is read-only: it has no fault controls, and ignores their keyboard shortcuts.
     let controls = "[...document.querySelectorAll('button:not(.node), select')] \
          .filter(one => one.checkVisibility()).map(one => one.id).join()";
     assert_eq!(page.ask(controls), ",play,step,speed");
@@ -340,13 +340,13 @@ fn report_shows_the_history_of_a_run() {
 }
 
 #[test]
-fn playground_adds_faults_to_those_of_a_scenario() {
+fn playground_adds_faults_on_top_of_a_scenario() {
     let Some(mut all) = Playground::open(&[]) else { return };
     all.press("Freeze n2");
     all.page.expect("n2 is frozen.");
     all.set("scenario", "split-half-heal");
     all.page.expect("Cut off half.");
-    // A line has the time of its latest change.
+    // A log line's timestamp is its latest update: here, the crash at 5 s plus the detection time.
     all.set("scenario", "crash-one");
     all.page.expect("All others know that n13 is down");
     assert!(all.is(
@@ -359,10 +359,10 @@ fn playground_adds_faults_to_those_of_a_scenario() {
     all.set("loss", "30");
     all.set("latency", "50");
     all.page.expect("Network: 30 % loss, 50 ms latency");
-    // 2 % and 28.57 % of the rest are 30 %.
+    // Losses compound: 28.57 % on top of the scenario's 2 % gives 30 % in total.
     let added = "JSON.parse(decodeURIComponent(location.hash.slice(1))).faults[0].is.loss";
     assert_eq!(all.page.ask(added), 0.285_714);
-    // The network acts on all clusters, so some nodes are suspected although they run.
+    // The loss setting must reach the simulation: 50 % loss causes false suspicions.
     all.set("loss", "50");
     let suspicions = "[...document.querySelectorAll('#runs dd')][3].innerText !== '0'";
     until("some nodes are suspected", || all.is(suspicions));

@@ -1,4 +1,5 @@
-# A cluster of agents that discover each other through the headless Service `chisme`. First create the cookie:
+# A cluster of agents that discover each other through the headless Service `chisme`. First create
+# the cookie:
 #   chisme cookie --output cookie && kubectl create secret generic chisme --from-file=cookie
 apiVersion: v1
 kind: Service
@@ -36,11 +37,13 @@ spec:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: CHISME_NAME, value: "$(POD_NAME)@chisme.svc" }
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
-            # Pod addresses are reused. A unique cluster name keeps this cluster from merging with another.
+            # Pod addresses are reused. A unique cluster name keeps this cluster from merging with
+            # another.
             - { name: CHISME_CLUSTER, value: "chisme.$(POD_NAMESPACE)" }
             - { name: CHISME_COOKIE_FILE, value: /etc/chisme-cookie/cookie }
             - { name: CHISME_ENCRYPT, value: "true" }
-            # A pod that cannot join stays unready, so a rollout stops instead of splitting the cluster.
+            # A pod that cannot join stays unready, so a rollout stops instead of splitting the
+            # cluster.
             - { name: CHISME_REQUIRE_SEEDS, value: "true" }
             - { name: CHISME_CONNECT, value: chisme }
             # All IPv4 and IPv6 addresses.

@@ -1,5 +1,5 @@
-# A program that runs in one of three pods, under `chisme run --leader`. Replace `invoices` with your job.
-# The program's image needs the chisme binary: add `COPY --from=chisme /chisme /usr/local/bin/` to its Dockerfile.
+# Runs a program in one of three pods, with `chisme run --leader`. Replace `invoices` with your job.
+# The program's Dockerfile needs `COPY --from=chisme /chisme /usr/local/bin/`.
 # Create the cookie as shown in agents.yaml.
 apiVersion: v1
 kind: Service
@@ -13,14 +13,16 @@ spec:
     - { name: gossip, protocol: UDP, port: 4747 }
     - { name: lifelines, protocol: TCP, port: 4747 }
 ---
-# A StatefulSet runs no more pods than `replicas`, which is the condition for a single leader. A Deployment does.
+# Use a StatefulSet, because a single leader is only guaranteed with at most `replicas` pods. A
+# Deployment can exceed that number.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: invoices
 spec:
   replicas: 3 # at most --max-candidates
-  # Longer than --lease. A new pod votes only after one lease, and the rollout must wait for that to keep a majority.
+  # Must exceed --lease. A new pod cannot vote for one lease period, so the rollout has to wait to
+  # keep a majority.
   minReadySeconds: 10
   serviceName: invoices-cluster
   podManagementPolicy: Parallel
@@ -31,7 +33,7 @@ spec:
       labels: { app: invoices }
     spec:
       securityContext: { runAsNonRoot: true, fsGroup: 65532, seccompProfile: { type: RuntimeDefault } }
-      # With two candidates on one node, the loss of that node would be the loss of the majority.
+      # Spread the pods, because losing a node with two candidates would lose the majority.
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -46,11 +48,13 @@ spec:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: CHISME_NAME, value: "$(POD_NAME)@invoices.svc" }
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
-            # Pod addresses are reused. A unique cluster name keeps this cluster from merging with another.
+            # Pod addresses are reused. A unique cluster name keeps this cluster from merging with
+            # another.
             - { name: CHISME_CLUSTER, value: "invoices.$(POD_NAMESPACE)" }
             - { name: CHISME_COOKIE_FILE, value: /etc/chisme-cookie/cookie }
             - { name: CHISME_ENCRYPT, value: "true" }
-            # A pod that cannot join stays unready, so a rollout stops instead of splitting the cluster.
+            # A pod that cannot join stays unready, so a rollout stops instead of splitting the
+            # cluster.
             - { name: CHISME_REQUIRE_SEEDS, value: "true" }
             - { name: CHISME_CONNECT, value: invoices-cluster }
             # All IPv4 and IPv6 addresses.
@@ -77,7 +81,7 @@ spec:
           args: [python3, invoices.py]
           env:
             - { name: CHISME_RUNTIME_DIR, value: /run/chisme/agent }
-          # Only the agent's user can reach its socket.
+          # Run as the agent's user, because no other user can access its socket.
           securityContext: { runAsUser: 65532, allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           volumeMounts:
             - { name: run, mountPath: /run/chisme }
@@ -85,7 +89,7 @@ spec:
         - { name: run, emptyDir: { medium: Memory } }
         - { name: cookie, secret: { secretName: chisme, defaultMode: 288 } } # mode 0440
 ---
-# Draining nodes takes one candidate at a time.
+# Limits node drains to evicting one candidate at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

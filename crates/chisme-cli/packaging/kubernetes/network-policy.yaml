@@ -1,5 +1,6 @@
-# Only the agents of agents.yaml or statefulset.yaml can reach each other's cluster port. Prometheus, in the namespace
-# `monitoring`, can reach the API. Nothing listens on UDP port 4746: agents probe it to check whether the host of an unresponsive process is up.
+# Only the agents of agents.yaml or statefulset.yaml can reach each other's cluster port.
+# Prometheus, in the namespace `monitoring`, can reach the API. Nothing listens on UDP port 4746:
+# agents probe it to check whether the host of an unresponsive process is up.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,5 +1,6 @@
-# A service in any language, with an agent as a sidecar in each pod. Replace `billing` with your service.
-# The agent registers the service while its health check passes. The service discovers others at http://127.0.0.1:4780/v1/instances/NAME
+# A service in any language, with a sidecar agent in each pod. Replace `billing` with your service.
+# The agent registers the service while its health check passes.
+# The service discovers other services at http://127.0.0.1:4780/v1/instances/NAME.
 # Create the cookie as shown in agents.yaml.
 apiVersion: v1
 kind: Service
@@ -8,7 +9,7 @@ metadata:
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: { chisme-cluster: billing } # every pod with an agent of this cluster, also Traefik's
+  selector: { chisme-cluster: billing } # all pods in this chisme cluster, including Traefik's
   ports:
     - { name: gossip, protocol: UDP, port: 4747 }
     - { name: lifelines, protocol: TCP, port: 4747 }
@@ -50,11 +51,13 @@ spec:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: CHISME_NAME, value: "$(POD_NAME)@billing.svc" }
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
-            # Pod addresses are reused. A unique cluster name keeps this cluster from merging with another.
+            # Pod addresses are reused. A unique cluster name keeps this cluster from merging with
+            # another.
             - { name: CHISME_CLUSTER, value: "billing.$(POD_NAMESPACE)" }
             - { name: CHISME_COOKIE_FILE, value: /etc/chisme-cookie/cookie }
             - { name: CHISME_ENCRYPT, value: "true" }
-            # A pod that cannot join stays unready, so a rollout stops instead of splitting the cluster.
+            # A pod that cannot join stays unready, so a rollout stops instead of splitting the
+            # cluster.
             - { name: CHISME_REQUIRE_SEEDS, value: "true" }
             - { name: CHISME_CONNECT, value: "billing-cluster" }
             # All IPv4 and IPv6 addresses.
@@ -66,8 +69,8 @@ spec:
             - { name: http, protocol: TCP, containerPort: 4780 }
           startupProbe: { httpGet: { path: /ready, port: http }, periodSeconds: 1, failureThreshold: 300 }
           livenessProbe: { httpGet: { path: /v1/health, port: http } }
-          # Kubernetes runs the preStop hooks of all containers before it stops the service. Meanwhile the other nodes learn
-          # that the service is draining.
+          # Drain the service on shutdown. The service's own preStop sleep keeps it running while
+          # the other nodes learn about the drain.
           lifecycle: { preStop: { exec: { command: [/chisme, services, drain, billing, --until-restart] } } }
           resources: { requests: { cpu: 10m, memory: 16Mi }, limits: { memory: 128Mi } }
           securityContext:

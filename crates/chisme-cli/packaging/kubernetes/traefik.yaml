@@ -1,4 +1,5 @@
-# Traefik in front of the service of sidecar.yaml. Its agent joins the same cluster, and serves the Consul API inside the pod.
+# Traefik in front of the service from sidecar.yaml. Traefik's agent joins the same cluster, and
+# serves the Consul API inside the pod.
 apiVersion: v1
 kind: Service
 metadata:
@@ -32,7 +33,7 @@ spec:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: CHISME_NAME, value: "$(POD_NAME)@traefik.svc" }
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
-            # These two must match sidecar.yaml.
+            # The cluster name and the seed must match sidecar.yaml.
             - { name: CHISME_CLUSTER, value: "billing.$(POD_NAMESPACE)" }
             - { name: CHISME_CONNECT, value: "billing-cluster" }
             - { name: CHISME_COOKIE_FILE, value: /etc/chisme-cookie/cookie }

@@ -1,4 +1,4 @@
-//! Holds candidacies in leader elections for client programs, as long as the programs renew them.
+//! Runs leader election candidacies on behalf of client programs, which must keep renewing them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -23,20 +23,20 @@ pub(crate) struct Candidacies {
 
 #[derive(Default)]
 struct State {
-    /// The node limits their number.
+    /// The candidate for each job. Bounded by the node's limit on candidacies.
     by_job: BTreeMap<String, Client>,
     is_closed: bool,
-    /// Each client has a receiver, so this is closed when all are gone.
+    /// Each `Client` holds a receiver, so the channel closes when the last client is dropped.
     open: watch::Sender<()>,
 }
 
-/// The program that is a candidate for a job. Dropping it gives the votes back, so the program's
-/// work or the node must have stopped by then.
+/// A program that is a candidate for a job. Dropping this value releases the votes, so the
+/// program's work or the node must have stopped first.
 struct Client {
     owner: String,
     quorum: Quorum,
     lease: LeaseTime,
-    /// By then the program has stopped its work, unless it renews.
+    /// When the candidacy expires unless renewed. The program will have stopped working by then.
     expiry: Instant,
     term: Option<CurrentTerm>,
     candidacy: Arc<Candidacy>,
@@ -44,7 +44,7 @@ struct Client {
     _open: watch::Receiver<()>,
 }
 
-/// A term from which the program has not resigned. It may have ended.
+/// A term that the program has not yet resigned from, even if the term has expired.
 struct CurrentTerm {
     leader: Leader,
     health: ServiceHealth,
@@ -53,14 +53,14 @@ struct CurrentTerm {
 /// The health of the program's service during one term.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ServiceHealth {
-    /// The failure is from before this term, when the program did not run.
+    /// The checks have been failing since before this term, when the program was not running.
     StillFailing,
-    /// The checks pass, or have not passed for the first time yet.
+    /// The checks are passing or still starting, or the program has no checks.
     NotFailing,
     HasFailed,
 }
 
-/// Why a program is no candidate.
+/// The reason a candidacy could not be started or renewed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RenewError {
     #[error("another program on this agent is already a candidate for {0}")]
@@ -74,8 +74,7 @@ pub(crate) enum RenewError {
 }
 
 impl RenewError {
-    /// Returns whether the same request may succeed later. The last candidacy may still be ending,
-    /// for example.
+    /// Returns whether a retry may succeed, for example once the previous candidacy has ended.
     pub(crate) const fn is_temporary(&self) -> bool {
         use CandidacyError::{AlreadyCandidate, Leaving};
         matches!(
@@ -94,9 +93,10 @@ impl Candidacies {
         Arc::new(Self { cluster, state: Mutex::default() })
     }
 
-    /// Begins or renews the candidacy of a program. `service` is the health of its service.
+    /// Starts or renews a program's candidacy. `service` is the health of the program's service.
     ///
-    /// The node campaigns only while this call waits, so it stops soon after the program hangs.
+    /// The node campaigns only while this call is pending, so campaigning stops soon after the
+    /// program hangs.
     pub(crate) async fn renew(
         self: &Arc<Self>,
         job: &str,
@@ -127,7 +127,7 @@ impl Candidacies {
         };
         let leader = elected.map_err(|Stopped| RenewError::Closed)?;
         let mut state = self.state.lock();
-        // The program may have resigned meanwhile.
+        // Look the client up again, because it may have resigned while we were waiting.
         let Some(client) = state.client(job, owner)? else { return Ok(Role::Waiting) };
         client.term = Some(CurrentTerm { leader, health: ServiceHealth::StillFailing });
         Ok(client.renew(service))
@@ -163,8 +163,8 @@ impl Candidacies {
         Ok(())
     }
 
-    /// Ends one term of a program, or its whole candidacy if `term` is `None`. Another candidate
-    /// takes over at once.
+    /// Resigns from the given term, or ends the whole candidacy if `term` is `None`. Another
+    /// candidate can take over immediately.
     pub(crate) fn resign(&self, job: &str, owner: &str, term: Option<u64>) {
         let mut state = self.state.lock();
         let is_closed = state.is_closed;
@@ -178,8 +178,8 @@ impl Candidacies {
         }
     }
 
-    /// Leaves the cluster once the programs that lead have stopped. A successor waits only briefly
-    /// after a leave.
+    /// Refuses further renewals, waits for all leading programs to stop, and leaves the cluster.
+    /// The programs must stop first, because a successor takes over shortly after the node leaves.
     pub(crate) async fn close_and_leave(&self) {
         let open = {
             let mut state = self.state.lock();
@@ -193,7 +193,7 @@ impl Candidacies {
 }
 
 impl State {
-    /// Returns the candidacy that `owner` may renew, if it has begun.
+    /// Returns `owner`'s candidacy for `job`, or `None` if the job has no candidate on this agent.
     fn client(&mut self, job: &str, owner: &str) -> Result<Option<&mut Client>, RenewError> {
         if self.is_closed {
             return Err(RenewError::Closed);
@@ -206,7 +206,8 @@ impl State {
 }
 
 impl Client {
-    /// Returns the program's role, and keeps its candidacy for as long as the answer lets it work.
+    /// Returns the program's role, and extends the candidacy to cover the time that the role allows
+    /// the program to keep working.
     fn renew(&mut self, service: Option<Health>) -> Role {
         self.keep_for(idle_timeout(self.lease));
         let Some(current) = &mut self.term else { return Role::Waiting };
@@ -240,8 +241,8 @@ impl ServiceHealth {
     }
 }
 
-/// Returns how long a program without a term stays a candidate after its last request. A long lease
-/// does not stretch this time, because a restarted program has to wait for it.
+/// Returns how long a waiting candidate is kept after its last request. Capped at the default
+/// lease, because a restarted program has to wait for its old candidacy to expire.
 fn idle_timeout(lease: LeaseTime) -> Duration {
     lease.min(LeaseTime::DEFAULT).length()
 }
@@ -254,7 +255,8 @@ async fn expire(candidacies: Weak<Candidacies>, job: String, mut expiry: Instant
         let by_job = &mut candidacies.state.lock().by_job;
         let Some(client) = by_job.get_mut(&job) else { return };
         if expiry.elapsed() > client.lease.command_interval() {
-            // The agent itself was paused, so the program's requests may be waiting unread.
+            // The timer fired late, so the agent was paused. Extend the candidacy, because renewal
+            // requests may still be queued.
             client.keep_for(idle_timeout(client.lease));
         }
         expiry = client.expiry;

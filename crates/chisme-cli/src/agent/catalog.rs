@@ -1,14 +1,13 @@
 //! The service catalog: the cluster's services as DNS and the HTTP API serve them.
 //!
-//! An unknown result must not look like an empty one, so the catalog depends on the node's state:
+//! Clients must not mistake an unknown result for an empty one, so the catalog depends on the
+//! node's state:
 //!
-//! | state | the catalog |
-//! |---|---|
-//! | joining | is [`Unavailable`], so proxies keep their current backends |
-//! | cut off | keeps lost members, with their last known services, for the stale timeout |
-//! | otherwise | lists the services of a member that is down as failing, for the down retention |
+//! - While the node is joining, the catalog is [`Unavailable`], so proxies keep their backends.
+//! - While the node is isolated, lost members keep their last known services for the stale timeout.
+//! - Otherwise, a down member's services are listed as failing for the down retention period.
 //!
-//! If the record of a member is unknown, so is any service that no other member has.
+//! While any member's record is missing, a service with no known instances is also [`Unavailable`].
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
@@ -20,24 +19,26 @@ use parking_lot::Mutex;
 
 use super::desired::record::FAILURE_KEY;
 
-/// How long the other members may take to return after the first one has answered a node that was cut off.
+/// How long the remaining members get to come back after an isolated node first hears from a peer.
 const RECONNECT_GRACE: Duration = Duration::from_secs(10);
 
-/// A listing with members that are down is made again after this time, because their times may have passed.
+/// How long a listing with down members is cached. The listing must be rebuilt regularly, because
+/// their retention periods expire.
 const LISTING_LIFETIME: Duration = Duration::from_secs(1);
 
-/// How long the services of members that are down stay in the catalog.
+/// How long the services of down members stay in the catalog.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Retention {
-    /// As they were, while this node is cut off.
+    /// How long services keep their last known status while this node is isolated.
     pub(crate) stale_timeout: Duration,
-    /// As failing.
+    /// How long a down member's services are listed as failing.
     pub(crate) down_retention: Duration,
-    /// Whether the agent had peers before it started. It misses them for the stale timeout.
+    /// Whether the agent had peers before it restarted. If so, listings are incomplete until the
+    /// agent meets a peer or the stale timeout expires.
     pub(crate) had_peers: bool,
 }
 
-/// The agent does not know the services of its cluster.
+/// The reason the catalog cannot answer a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unavailable {
     #[error("the agent has not joined its cluster, and does not know its services: {0}")]
@@ -52,23 +53,24 @@ pub(crate) enum Unavailable {
     LacksRecords,
 }
 
-/// The catalog at one moment.
+/// A point-in-time view of the catalog.
 #[derive(Clone, Debug)]
 pub(crate) struct Listing {
-    /// Its members include those that are down and still listed.
+    /// The cluster snapshot, including down members that are still retained.
     pub(crate) snapshot: Arc<Snapshot>,
-    /// False while former peers are missing. The instances are real then, but others may be
-    /// missing.
+    /// False if the agent has restarted and is still waiting to meet its former peers. The listed
+    /// instances are valid, but there may be more.
     pub(crate) is_complete: bool,
 }
 
 impl Listing {
-    /// Returns the snapshot for an answer that must not leave anything out.
+    /// Returns the snapshot, or an error if the listing is incomplete.
     pub(crate) fn complete(self) -> Result<Arc<Snapshot>, Unavailable> {
         if self.is_complete { Ok(self.snapshot) } else { Err(Unavailable::MissesPeers) }
     }
 
-    /// Returns the snapshot for an answer about one service. Some of its instances are better than none.
+    /// Returns the snapshot for a query about one service. An incomplete listing is accepted if it
+    /// has an instance of that service.
     pub(crate) fn with_service(self, name: &str) -> Result<Arc<Snapshot>, Unavailable> {
         self.check_known(name)?;
         if self.is_complete || !self.snapshot.instances(name).is_empty() {
@@ -77,7 +79,8 @@ impl Listing {
         Err(Unavailable::MissesPeers)
     }
 
-    /// Fails if no member is known to have the service, and a member's record is unknown.
+    /// Fails if the service has no known instances, but could be on a member whose record is
+    /// missing.
     pub(crate) fn check_known(&self, name: &str) -> Result<(), Unavailable> {
         if self.snapshot.all_instances(name).is_empty() && lacks_records(&self.snapshot) {
             return Err(Unavailable::LacksRecords);
@@ -97,14 +100,14 @@ pub(crate) struct Catalog {
     history: Mutex<History>,
 }
 
-/// All times are by the node's clock, which does not jump.
+/// The catalog's mutable state. Timestamps come from the node's monotonic clock.
 #[derive(Default)]
 struct History {
     isolation: Option<Isolation>,
     cached: Option<Cached>,
 }
 
-/// The last time that the node was cut off.
+/// The most recent period during which the node was isolated.
 #[derive(Clone, Copy)]
 struct Isolation {
     start: SystemTime,
@@ -118,7 +121,7 @@ struct Cached {
 }
 
 impl Catalog {
-    /// Returns the catalog of a node, and keeps it up to date until the node stops.
+    /// Creates a catalog, and spawns a task that tracks the node's state until the node stops.
     pub(crate) fn follow(cluster: &Cluster, retention: Retention) -> Arc<Self> {
         let catalog = Self { cluster: cluster.clone(), retention, history: Mutex::default() };
         let catalog = Arc::new(catalog);
@@ -138,8 +141,8 @@ impl Catalog {
         catalog
     }
 
-    /// Returns the members for people to look at, in any state of the node. They include those that
-    /// are down and still listed.
+    /// Returns a snapshot for display, including retained down members. Works even if the node is
+    /// not ready.
     pub(crate) fn overview(&self) -> Arc<Snapshot> {
         let mut history = self.history.lock();
         let (state, since) = self.cluster.state_since();
@@ -147,12 +150,12 @@ impl Catalog {
         history.listing(self.cluster.snapshot(), self.retention, self.cluster.now())
     }
 
-    /// Returns the present catalog. It never waits.
+    /// Returns the current listing. Fails rather than waits if the node is not ready.
     pub(crate) fn listing(&self) -> Result<Listing, Unavailable> {
-        // A snapshot from before the node was ready may lack members.
+        // Check readiness first, because a snapshot taken while joining may lack members.
         self.cluster.readiness().map_err(Unavailable::NotReady)?;
         let snapshot = self.cluster.snapshot();
-        // A node that has stopped meanwhile is missing from its own snapshot.
+        // Check again, because a node that has just stopped is missing from its own snapshot.
         self.cluster.readiness().map_err(Unavailable::NotReady)?;
         let mut history = self.history.lock();
         let (state, since) = self.cluster.state_since();
@@ -171,7 +174,8 @@ impl History {
         let open = self.isolation.as_mut().filter(|isolation| isolation.end.is_none());
         match (open, state == NodeState::CutOff) {
             (None, true) => {
-                // One answer between two isolations has not brought the members back.
+                // Resume the previous isolation if it only just ended, because the members have not
+                // had time to come back.
                 let recent = self.isolation.filter(|last| last.is_in_grace(since));
                 let start = recent.map_or(since, |last| last.start);
                 self.isolation = Some(Isolation { start, end: None });
@@ -182,7 +186,7 @@ impl History {
         self.cached = None;
     }
 
-    /// Returns `snapshot` with the members that are down and still listed.
+    /// Returns `snapshot`, extended with the down members that are still retained.
     fn listing(
         &mut self,
         snapshot: Arc<Snapshot>,
@@ -213,7 +217,7 @@ impl History {
         Arc::clone(&self.cached.insert(cached).listing)
     }
 
-    /// Returns the record with which a departed member is listed.
+    /// Returns the record to list for a departed member, or `None` to omit the member.
     fn record_of(
         &self,
         member: &Member,
@@ -241,7 +245,8 @@ impl History {
 }
 
 impl Isolation {
-    /// Returns whether a member that has been down since then may only be hidden by this isolation.
+    /// Returns whether a member that went down at `down_since` may be alive, and only appear down
+    /// because this node was isolated.
     fn explains(self, down_since: SystemTime, retention: Retention, now: SystemTime) -> bool {
         if down_since < self.start || elapsed(self.start, now) >= retention.stale_timeout {
             return false;
@@ -270,8 +275,8 @@ mod tests {
         had_peers: false,
     };
 
-    /// Returns an empty history, and a snapshot in which a member with a service is down since the
-    /// start.
+    /// Returns an empty history, and a snapshot whose only service is on a member that went down at
+    /// the Unix epoch.
     fn history() -> (History, Arc<Snapshot>) {
         let mut member = Member::started("b@h", 0);
         member.record = Record::default().with_service(Service::new("web", 80)).into();
@@ -293,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn last_view_of_a_cut_off_node_keeps_its_unknown_records() {
+    fn isolated_node_retains_members_with_unknown_records() {
         let mut member = Member::started("b@h", 0);
         member.is_record_known = false;
         member.state = MemberState::Down;
@@ -314,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn services_of_a_down_member_fail_and_then_go() {
+    fn down_member_services_are_failing_until_retention_expires() {
         let (mut history, snapshot) = history();
         let start = SystemTime::UNIX_EPOCH;
         assert_eq!(status(&mut history, &snapshot, start), Some(ServiceStatus::Failing));

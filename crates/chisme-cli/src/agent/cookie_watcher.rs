@@ -14,42 +14,44 @@ use crate::config::cookie::generate::weakness;
 use crate::config::cookie::read::from_file;
 use crate::config::settings::Settings;
 
-/// After this time the agent seals with a new cookie even though some members lack it.
+/// How long to wait for all members to accept a new cookie before switching to it anyway.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// How often the members are asked for their keys. Each agent asks at most 20 members a second.
+/// How often to poll the members for their keys. The interval grows with the cluster, so that each
+/// agent averages at most 20 queries per second.
 const MIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(50);
 
-/// How often the files are checked while a cookie could be withdrawn. Some changes cause no event,
-/// such as that of a file that is mounted into a container.
+/// How often to poll the files while a secondary cookie is accepted, so that its removal is
+/// noticed. Some changes raise no file system event, such as edits to a file mounted into a
+/// container.
 const FILE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often a file with a problem is read again although it has not changed.
+/// How often to retry reading the files after a problem, even if they have not changed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Why the cookies of the node may have to change.
+/// An event that may require changing the node's cookies.
 pub(crate) enum CookieEvent {
     FilesChanged,
-    /// All members accept the pending cookie, or the time to wait for them is over.
+    /// The wait for all members to accept the pending cookie has finished or timed out.
     MembersReady,
 }
 
-/// Keeps the cookies of the node in line with the cookie files.
+/// Keeps the node's cookies in sync with the cookie files.
 pub(crate) struct CookieWatcher {
     state: CookieState,
-    /// The versions of the files that were read last, and when that was.
+    /// The file versions at the time of the last read.
     versions: FileVersions,
     read_at: Instant,
     /// When the pending cookie was first read.
     pending_since: Instant,
-    /// Signals that a cookie file may have changed. It also makes the agent check its description
-    /// in the runtime directory, which names the cookie file.
+    /// Signals that a cookie file may have changed. Sending on this channel also refreshes the
+    /// agent's entry in the runtime directory, which records the cookie file's path.
     dir_changes: watch::Sender<()>,
 }
 
 impl CookieWatcher {
-    /// Returns a watcher for a node that has started with `state`, read from files with `versions`.
+    /// Creates a watcher from the node's initial cookies and the file versions they were read from.
     pub(crate) fn new(
         state: CookieState,
         versions: FileVersions,
@@ -86,7 +88,8 @@ impl CookieWatcher {
         CookieEvent::FilesChanged
     }
 
-    /// Without `--cookie-file`, even the list of files depends on which default file exists.
+    /// Returns whether the cookie files have changed since the last read. The paths are recomputed
+    /// each time, because without `--cookie-file` they depend on which default file exists.
     fn have_files_changed(&self, settings: &Settings) -> bool {
         FileVersions::of(&settings.cookie_files()) != self.versions
     }
@@ -100,7 +103,7 @@ impl CookieWatcher {
     ) -> Result<(), Stopped> {
         let next = match event {
             CookieEvent::FilesChanged => {
-                // Before the files are read, so that no change is missed.
+                // Record the versions before reading, so that a concurrent write is not missed.
                 self.versions = FileVersions::of(&settings.cookie_files());
                 self.read_at = Instant::now();
                 self.read(settings, agent).await?
@@ -113,7 +116,7 @@ impl CookieWatcher {
         Ok(())
     }
 
-    /// Lets the accept files that a reload has added have weak cookies, as they could at the start.
+    /// Allows weak cookies in any `--accept-cookie-file` added by a reload, just as at startup.
     pub(crate) fn choose_new_files(&mut self, old: &Settings, new: &Settings) {
         for path in &new.args.accept_cookie_file {
             if !old.args.accept_cookie_file.contains(path)
@@ -124,7 +127,7 @@ impl CookieWatcher {
         }
     }
 
-    /// Reads the cookies that `settings` name, and returns the state that follows from them.
+    /// Reads the configured cookies, and returns the next state without applying it.
     pub(crate) async fn read(
         &mut self,
         settings: &Settings,
@@ -132,8 +135,8 @@ impl CookieWatcher {
     ) -> Result<CookieState, Stopped> {
         let is_in_use = seals_with(&agent.cluster, &self.state.primary.cookie).await?;
         let node_key = if is_in_use { NodeKey::FromFile } else { NodeKey::FromMember };
-        // The lock keeps the node from saving a member's cookie meanwhile. One that it has saved
-        // already is no change of the file.
+        // Hold the lock so that the node cannot save a rotated cookie while we read. Adopt any
+        // cookie that it has already saved, so that its own write is not mistaken for an edit.
         let file = agent.cookie_file.lock();
         if let Some(cookie) = &file.cookie {
             self.state.primary.cookie = cookie.clone();
@@ -143,8 +146,8 @@ impl CookieWatcher {
         Ok(self.state.after(Reading { primary: settings.cookie.find(), accepted, node_key }))
     }
 
-    /// Makes the node use the cookies of `next`. Returns whether the primary cookie or those of
-    /// `--accept-cookie-file` have changed. `cause` is for the log.
+    /// Applies the cookies in `next` to the node. Returns whether the primary cookie or any
+    /// `--accept-cookie-file` cookie changed. `cause` prefixes the log message.
     pub(crate) async fn apply(
         &mut self,
         mut next: CookieState,
@@ -154,8 +157,8 @@ impl CookieWatcher {
     ) -> Result<bool, Stopped> {
         let keys = agent.cluster.keys();
         let others = next.others().map(|found| found.cookie.clone()).collect();
-        // The file is compared with what it contained last, not with the node's key: an agent that
-        // cannot save a member's cookie must not return to its old one.
+        // Compare with the file's previous cookie rather than the node's current key. Otherwise an
+        // agent that could not save a rotated cookie would revert to the old cookie.
         if next.primary.cookie == self.state.primary.cookie {
             keys.set_accepted(others).await?;
         } else {
@@ -188,7 +191,7 @@ impl CookieWatcher {
         Ok(has_changed)
     }
 
-    /// Logs new problems, and the start or the withdrawal of a pending cookie.
+    /// Logs new problems, and any pending cookie that was added or withdrawn.
     async fn log_changes(&self, next: &CookieState, cluster: &Cluster) {
         for problem in &next.problems {
             if !self.state.problems.contains(problem) {
@@ -214,8 +217,8 @@ impl CookieWatcher {
         }
     }
 
-    /// Waits until the pending cookie can become the primary cookie. Without one, it waits for
-    /// ever.
+    /// Waits until the pending cookie can be promoted to primary. Never completes if no cookie is
+    /// pending.
     async fn members_ready(&self, cluster: &Cluster) {
         match &self.state.pending {
             Some(pending) => {
@@ -231,8 +234,8 @@ async fn seals_with(cluster: &Cluster, cookie: &Cookie) -> Result<bool, Stopped>
     Ok(cluster.status().await?.keys.iter().any(|known| known.seals && known.id == key))
 }
 
-/// Waits until all members that are up accept a cookie, until a member revokes it here, or until
-/// the deadline.
+/// Waits until all live members accept `cookie`, the cookie is revoked on this node, or the
+/// deadline passes.
 async fn until_accepted(cluster: &Cluster, cookie: &Cookie, deadline: Instant) {
     let key = cluster.keys().id_of(cookie.clone()).await;
     loop {

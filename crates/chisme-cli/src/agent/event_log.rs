@@ -1,7 +1,7 @@
 //! A numbered log of the agent's recent events, which clients stream.
 //!
-//! An event ID consists of the node's session and a sequence number. A client that reconnects sends the last ID it received,
-//! and the log replays the events it missed.
+//! An event ID consists of the node's session and a sequence number. A client that reconnects sends
+//! the last ID it received, and the log replays the events it missed.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use super::notices;
 use crate::api::events::{EventKind, EventLine};
 use crate::api::time::unix_nanos;
 
-/// The maximum number of events that are kept. A client that has missed more starts again with the present view.
+/// The maximum number of retained events. A client that falls further behind gets a fresh snapshot.
 const MAX_EVENTS: usize = 1024;
 
-/// The events, and the view that they have led to.
+/// Recent events, and the membership view that results from them.
 pub(crate) struct EventLog {
     node: String,
     session: String,
@@ -33,7 +33,7 @@ pub(crate) struct EventLog {
 struct State {
     view: MemberDiff,
     events: VecDeque<EventLine>,
-    /// The number of the last event.
+    /// The sequence number of the latest event.
     last: u64,
     has_ended: bool,
 }
@@ -49,7 +49,7 @@ impl EventLog {
         })
     }
 
-    /// Adds a line that says that the node is ready, and returns it.
+    /// Appends and returns a `ready` event.
     pub(crate) fn add_ready(&self, at: SystemTime) -> EventLine {
         let mut state = self.lock();
         let node = Some(self.node.clone());
@@ -59,7 +59,7 @@ impl EventLog {
         line
     }
 
-    /// Adds an event of the node, and returns its lines. It has none if it only repeats what readers know.
+    /// Records a node event, and returns the lines appended. A redundant event appends nothing.
     pub(crate) fn add(&self, event: &Event, at: SystemTime) -> Vec<EventLine> {
         let mut lines = Vec::new();
         let mut state = self.lock();
@@ -95,8 +95,8 @@ impl EventLog {
         lines
     }
 
-    /// Returns a reader that continues after the event with this id. Without an id, or if the events after it are not
-    /// known any more, the reader starts with the present view.
+    /// Returns a reader that resumes after the event ID `after`. The reader starts with a snapshot
+    /// if the ID is absent, unknown or too old.
     pub(crate) fn follow(self: &Arc<Self>, after: Option<&str>) -> EventReader {
         self.read_after(after.and_then(|id| self.number(id)))
     }
@@ -134,12 +134,13 @@ impl EventLog {
         }
     }
 
-    /// Returns the id of the event with this number.
+    /// Formats a sequence number as an event ID.
     fn id(&self, number: u64) -> String {
         format!("{}-{number}", self.session)
     }
 
-    /// Returns the number of the event with this id. None if it is of another run of the agent.
+    /// Extracts the sequence number from an event ID. Returns `None` if the ID is malformed or from
+    /// another session.
     fn number(&self, id: &str) -> Option<u64> {
         let (session, number) = id.split_once('-')?;
         if session != self.session {
@@ -163,20 +164,21 @@ impl State {
     }
 }
 
-/// The position of one client.
+/// A client's cursor into the event log.
 pub(crate) struct EventReader {
     event_log: Arc<EventLog>,
-    /// The number of the last event that the client knows.
+    /// The sequence number of the last event that the client received.
     known: Option<u64>,
     added: watch::Receiver<()>,
 }
 
 impl EventReader {
-    /// Returns the next event and its id. None after the node has stopped. Cancel safe.
+    /// Waits for the next event and its ID. Returns `None` once the node has stopped. Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<(String, EventLine)> {
         loop {
             self.added.borrow_and_update();
-            // Read first, because another thread may add the last event and end the log in between.
+            // Read `has_ended` before checking for events. Otherwise we could miss a final event
+            // that another thread appends between the two reads.
             let has_ended = self.event_log.lock().has_ended;
             if let Some((number, line)) = self.next_known() {
                 self.known = Some(number);
@@ -189,7 +191,7 @@ impl EventReader {
         }
     }
 
-    /// Returns the number and the line of the next event. None if the client knows all.
+    /// Returns the next event and its sequence number, or `None` if the client has caught up.
     fn next_known(&self) -> Option<(u64, EventLine)> {
         let state = self.event_log.lock();
         if self.known == Some(state.last) {
@@ -198,7 +200,7 @@ impl EventReader {
         let oldest = state.last + 1 - state.events.len() as u64;
         if let Some(known) = self.known
             && let Some(next) = known.checked_add(1)
-            // A client may name any number.
+            // Check both bounds, because the number comes from the client.
             && (oldest..=state.last).contains(&next)
         {
             let place = usize::try_from(next - oldest).expect("below MAX_EVENTS");
@@ -255,7 +257,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn unknown_position_starts_with_present_view() {
+    async fn unknown_event_id_starts_with_a_snapshot() {
         let event_log = event_log();
         flap(&event_log, MAX_EVENTS as u64);
         let last = 2 * MAX_EVENTS as u64;

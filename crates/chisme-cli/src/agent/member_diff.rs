@@ -1,7 +1,7 @@
-//! Turns the events of the node into member changes, by comparing them with what the event log has reported.
+//! Turns node events into membership changes by diffing against what has already been reported.
 //!
-//! After losing events, a reader receives a snapshot. [`MemberDiff`] derives the lost changes from that snapshot, and ignores
-//! events that the snapshot already reflects.
+//! After losing events, a reader receives a snapshot. [`MemberDiff`] derives the lost changes from
+//! that snapshot, and ignores events that the snapshot already reflects.
 
 use std::collections::BTreeMap;
 
@@ -15,17 +15,16 @@ pub(crate) struct MemberDiff {
     up: BTreeMap<NodeName, Member>,
 }
 
-/// One change of the view.
+/// A change to one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Change {
     pub(crate) event: EventKind,
-    /// The member.
     pub(crate) peer: NodeName,
-    /// Its current or last endpoints.
+    /// The member's current or last known endpoints.
     pub(crate) endpoints: Endpoints,
-    /// Why it is down, if it is.
+    /// The cause, if the member is down.
     pub(crate) down_cause: Option<DownCause>,
-    /// What has changed, if the member was updated.
+    /// The details of an `Updated` event.
     pub(crate) changes: Vec<ChangeRow>,
     /// The number of members that are up after the change, including this node.
     pub(crate) n: usize,
@@ -42,11 +41,11 @@ impl MemberDiff {
         self.up.keys()
     }
 
-    /// Applies `event` and returns the changes. A [`Event::Snapshot`] may cause several.
+    /// Applies `event` and returns the resulting changes. An [`Event::Snapshot`] may yield several.
     pub(crate) fn apply(&mut self, event: &Event) -> Vec<Change> {
         match event {
             Event::Snapshot(snapshot) => self.replace(snapshot),
-            // A change of this node itself is reported, but this node is not in `up`.
+            // Report updates to the local node directly, because `up` does not track it.
             Event::Updated(member, changes) if member.is_local => {
                 vec![self.updated(member, changes)]
             }
@@ -62,7 +61,7 @@ impl MemberDiff {
         }
     }
 
-    /// Replaces the view by `snapshot` and returns the changes.
+    /// Replaces the view with `snapshot` and returns the changes.
     fn replace(&mut self, snapshot: &Snapshot) -> Vec<Change> {
         let mut changes = Vec::new();
         let reported: Vec<Member> = self.up.values().cloned().collect();
@@ -84,7 +83,7 @@ impl MemberDiff {
         changes
     }
 
-    /// Compares a member that is up with its last report, and returns the changes.
+    /// Diffs a live member against its last reported state, and returns the changes.
     fn update(&mut self, member: &Member) -> Vec<Change> {
         let mut events = Vec::new();
         let before = self.up.insert(member.name.clone(), member.clone());
@@ -125,12 +124,14 @@ impl MemberDiff {
         Change { changes: ChangeRow::list(changes), ..self.change(EventKind::Updated, member) }
     }
 
-    /// Removes a member that is down or has left. Does nothing if a later process of that name is already up.
+    /// Removes a member that is down or has left, unless a newer session with its name is already
+    /// up.
     fn end(&mut self, member: &Member) -> Vec<Change> {
         let has_left = member.state == MemberState::Left;
         match self.up.get(&member.name) {
             Some(known) if known.session <= member.session => {}
-            // A member that was down has turned out to have left, or a user has removed it.
+            // Report `Left` even after `Down`. The leave may have arrived late, or an operator may
+            // have removed the member.
             None if has_left && !member.is_local => {}
             _ => return Vec::new(),
         }
@@ -215,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn end_of_older_session_is_ignored() {
+    fn down_event_for_older_session_is_ignored() {
         let mut view = MemberDiff::default();
         view.apply(&Event::Up(member("a@x", 2, MemberState::Alive)));
         let down = Event::Down(member("a@x", 1, MemberState::Down));
@@ -237,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshot_after_lost_events_gives_difference() {
+    fn snapshot_after_lost_events_yields_the_missed_changes() {
         let mut view = MemberDiff::default();
         for name in ["a@x", "b@x", "c@x"] {
             view.apply(&Event::Up(Member::started(name, 1)));

@@ -1,7 +1,7 @@
 //! A numbered log of recently received messages, which subscribers stream.
 //!
-//! A client that reconnects sends the last ID it received, and the log replays the messages it missed. If the log no longer has
-//! them, the client gets a `missed` event.
+//! A client that reconnects sends the last ID it received, and the log replays the messages it
+//! missed. If the log no longer has them, the client gets a `missed` event.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,11 +12,11 @@ use tokio::sync::watch;
 
 use crate::api::messages::{MessageEvent, MessageLine};
 
-/// The maximum number of messages that are kept, of all topics together, and of their bytes.
+/// Limits on the number and total size of retained messages, across all topics.
 const MAX_MESSAGES: usize = 1024;
 const MAX_BYTES: usize = 1024 * 1024;
 
-/// The last messages of all topics.
+/// Recent messages from all topics.
 pub(crate) struct MessageLog {
     session: String,
     state: Mutex<State>,
@@ -28,13 +28,13 @@ pub(crate) struct MessageLog {
 struct State {
     lines: VecDeque<MessageLine>,
     bytes: usize,
-    /// The number of the last one.
+    /// The sequence number of the latest message.
     last: u64,
     has_ended: bool,
 }
 
 impl MessageLog {
-    /// Follows the messages of a node until it stops.
+    /// Creates a log, and spawns a task that records received messages until the node stops.
     pub(crate) fn follow(cluster: &Cluster) -> Arc<Self> {
         let session = cluster.snapshot().local().session.to_string();
         let recent = Arc::new(Self::new(session));
@@ -68,8 +68,8 @@ impl MessageLog {
         self.added.send_replace(());
     }
 
-    /// Returns a reader of a topic that continues after the message with this id. Without an id, it starts with the next
-    /// message.
+    /// Returns a reader for `topic` that resumes after the message ID `after`. Without an ID, the
+    /// reader starts with the next message to arrive.
     pub(crate) fn read(self: &Arc<Self>, topic: String, after: Option<&str>) -> MessageReader {
         let state = self.lock();
         let position = after.and_then(|id| self.number(id)).filter(|number| *number <= state.last);
@@ -85,7 +85,8 @@ impl MessageLog {
         }
     }
 
-    /// Returns the number of the message with this id. None if it is of another run of the agent.
+    /// Extracts the sequence number from a message ID. Returns `None` if the ID is malformed or
+    /// from another session.
     fn number(&self, id: &str) -> Option<u64> {
         let (session, number) = id.split_once('-')?;
         if session == self.session { number.parse().ok() } else { None }
@@ -96,23 +97,25 @@ impl MessageLog {
     }
 }
 
-/// The position of one client.
+/// A subscriber's cursor into the message log.
 pub(crate) struct MessageReader {
     recent: Arc<MessageLog>,
     topic: String,
-    /// The `missed` that a client gets first if its position is unknown.
+    /// A `missed` event to deliver first, if the client tried to resume from an unknown ID.
     first: Option<MessageLine>,
-    /// The number of the last message that the client knows, of any topic.
+    /// The sequence number of the last message that was delivered or skipped.
     known: u64,
     added: watch::Receiver<()>,
 }
 
 impl MessageReader {
-    /// Returns the next message of the topic and its id. None after the node has stopped. Cancel safe.
+    /// Waits for the topic's next message and its ID. Returns `None` once the node has stopped.
+    /// Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<(String, MessageLine)> {
         loop {
             self.added.borrow_and_update();
-            // Read first, because another thread may add the last messages and end the stream in between.
+            // Read `has_ended` before checking for messages. Otherwise we could miss final messages
+            // that another thread appends between the two reads.
             let has_ended = self.recent.lock().has_ended;
             if let Some(line) = self.next_known() {
                 return Some((self.position(), line));
@@ -124,7 +127,7 @@ impl MessageReader {
         }
     }
 
-    /// Returns the id after which the reader goes on.
+    /// Returns the reader's position as an ID that a client can resume from.
     pub(crate) fn position(&self) -> String {
         format!("{}-{}", self.recent.session, self.known)
     }
@@ -164,12 +167,12 @@ impl MessageLine {
         }
     }
 
-    /// Returns the bytes of its content.
+    /// Returns the payload size in bytes.
     fn len(&self) -> usize {
         self.data.as_ref().map_or(0, String::len)
     }
 
-    /// Messages of any member may be missing.
+    /// Creates a `missed` event. It has no sender or topic, because any message may have been lost.
     const fn missed() -> Self {
         Self { event: MessageEvent::Missed, from: None, topic: None, data: None }
     }

@@ -1,6 +1,6 @@
 //! Records the process's metrics, and renders them in the Prometheus text format.
 //!
-//! <https://prometheus.io/docs/instrumenting/exposition_formats/#text-based-format> defines the format.
+//! See <https://prometheus.io/docs/instrumenting/exposition_formats/#text-based-format>.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
@@ -12,10 +12,10 @@ use metrics::{
 };
 use parking_lot::Mutex;
 
-/// The upper limits of the buckets of each histogram. All our histograms are about round trips, in seconds.
+/// Histogram bucket upper bounds, in seconds. All our histograms measure round-trip times.
 const BUCKET_LIMITS: [f64; 7] = [0.000_1, 0.000_5, 0.002, 0.01, 0.05, 0.2, 1.0];
 
-/// All metrics that were reported. Clones share them.
+/// The metrics registry. Clones share the same metrics.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Metrics(Arc<Mutex<BTreeMap<String, Family>>>);
 
@@ -29,19 +29,19 @@ struct Family {
 #[derive(Clone, Debug)]
 enum Series {
     Counter(Arc<AtomicU64>),
-    /// The bits of an `f64`.
+    /// An `f64`, stored as its bit pattern.
     Gauge(Arc<AtomicU64>),
     Histogram(Arc<Mutex<Buckets>>),
 }
 
 #[derive(Clone, Debug, Default)]
 struct Buckets {
-    /// How many samples are in each bucket. The last bucket has no limit.
+    /// The sample count per bucket. The last bucket is unbounded.
     counts: [u64; BUCKET_LIMITS.len() + 1],
     sum: f64,
 }
 
-/// The registry locks the buckets of one series, never two at once.
+/// A handle that records samples into one histogram series.
 #[derive(Debug)]
 struct Samples(Arc<Mutex<Buckets>>);
 
@@ -55,7 +55,7 @@ impl HistogramFn for Samples {
 }
 
 impl Metrics {
-    /// Returns all metrics as text.
+    /// Renders all metrics in the Prometheus text format.
     pub(crate) fn render(&self) -> String {
         let mut text = String::new();
         for (name, family) in &*self.0.lock() {
@@ -69,7 +69,7 @@ impl Metrics {
         families.entry(name.as_str().to_owned()).or_default().help = help.to_string();
     }
 
-    /// Returns the series with this name and these labels. Adds `new` if there is none.
+    /// Returns the series for `key`, inserting `new` if it does not exist yet.
     fn series(&self, key: &Key, new: Series) -> Series {
         let mut labels = String::new();
         for label in key.labels() {
@@ -157,7 +157,7 @@ impl Series {
 }
 
 impl Buckets {
-    /// Prints the samples up to each limit, as the format demands, and not those of each bucket.
+    /// Writes the histogram with cumulative bucket counts, as Prometheus requires.
     fn print(&self, name: &str, labels: &str, braces: &str, text: &mut String) -> fmt::Result {
         let separator = if labels.is_empty() { "" } else { "," };
         let mut count = 0;
@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_has_each_series_with_its_labels() {
+    fn renders_each_series_with_its_labels() {
         let all = Metrics::default();
         with_local_recorder(&all, || {
             describe_counter!("sent_total", "Datagrams sent");
@@ -188,7 +188,7 @@ mod tests {
             counter!("sent_total", "kind" => "a \"b\"\\\n").absolute(7);
             counter!("sent_total", "kind" => "ping").increment(1);
             gauge!("members").set(2.5);
-            // Another kind of metric with the same name is ignored.
+            // This gauge is ignored, because the series already exists as a counter.
             gauge!("sent_total", "kind" => "ping").set(9.0);
         });
         let expected = "# HELP members \n# TYPE members gauge\nmembers 2.5\n\
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn buckets_count_all_samples_up_to_their_limit() {
+    fn histogram_buckets_are_cumulative() {
         let all = Metrics::default();
         with_local_recorder(&all, || {
             describe_histogram!("trip_seconds", "Round trips");

@@ -3,10 +3,11 @@
 //! | subject | modules |
 //! |---|---|
 //! | shared state, and the status report | `state` |
-//! | the tags, services and health checks of this node, as a value | `desired` |
-//! | the owner of that value, its state file, and its probes | `registry`, `checks`, `timeout` |
-//! | SIGHUP, and cookie files that change | `reload` |
-//! | the services of the cluster, for DNS and the API | `catalog` |
+//! | this node's tags, services and health checks, without I/O | `desired` |
+//! | publishing and saving that state, and running checks | `registry`, `checks`, `timeout` |
+//! | configuration reload | `reload` |
+//! | seeds from files and commands | `seed_sources`, `seed_command`, `shell` |
+//! | the service catalog for DNS and the API | `catalog` |
 //! | leader election for client programs | `candidacies` |
 //! | key rotation through cookie files | `cookies`, `cookie_watcher` |
 //! | the tokens that allow writes | `token_file` |

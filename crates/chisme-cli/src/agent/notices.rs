@@ -10,17 +10,17 @@ use crate::api::events::EventKind;
 use crate::api::status::{Notice, StatusReport, UNENCRYPTED_HINT, WRONG_KEY_HINT};
 use crate::api::time::rfc3339;
 
-/// The maximum number of notices of one kind. Beyond it, the oldest one is removed.
+/// The maximum number of notices per kind. The oldest notice is evicted first.
 const MAX_NOTICES_PER_KIND: usize = 8;
 
-/// How long rejected datagrams of a misconfigured node count as a current problem.
+/// How long rejected datagrams from a misconfigured node are reported as a current problem.
 const MISMATCH_WINDOW: Duration = Duration::from_secs(60);
 
-/// The text for a node that may be cut off.
+/// The message shown when this node appears to be isolated.
 const CUT_OFF_TEXT: &str =
     "members are missing, and no member answers this node: it may be cut off";
 
-/// Returns what is wrong with the agent at this moment, as text for the operator.
+/// Returns operator-facing descriptions of the agent's current problems.
 pub(super) fn problems(report: &StatusReport) -> Vec<String> {
     let mut problems = Vec::new();
     if report.health.state == chisme::NodeState::CutOff {
@@ -48,7 +48,7 @@ pub(super) fn problems(report: &StatusReport) -> Vec<String> {
     problems
 }
 
-/// Returns the problem that members are up whose tags and services this agent does not have.
+/// Returns a problem description if the tags and services of any live member are unknown.
 pub(crate) fn unknown_records(snapshot: &Snapshot, report: &StatusReport) -> Option<String> {
     let mut unknown = snapshot.others().filter(|member| !member.is_record_known);
     let mut members = unknown.next()?.name.to_string();
@@ -81,20 +81,20 @@ struct Entry {
     count: u64,
 }
 
-/// An event that concerns the operator.
+/// An operator-facing description of an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NoticeText {
     pub(crate) kind: EventKind,
-    /// The text for the operator. Repetitions have the same text.
+    /// The message. Notices with the same kind and text are merged.
     pub(crate) text: String,
     /// How many occurrences the event reports.
     pub(crate) count: u64,
-    /// Whether the sender of rejected datagrams may have another cookie or encryption setting.
+    /// Whether the event suggests that a peer has a different cookie or encryption setting.
     pub(crate) is_mismatch: bool,
 }
 
 impl Notices {
-    /// Returns the first notices: what the agent could not restore at its start.
+    /// Creates the initial list from messages about state that could not be restored at startup.
     pub(crate) fn not_restored(texts: Vec<String>, at: SystemTime) -> Self {
         let mut notices = Self::default();
         for text in texts {
@@ -104,7 +104,7 @@ impl Notices {
         notices
     }
 
-    /// Adds a notice for `event`, if it concerns the operator.
+    /// Adds a notice for `event` if it is relevant to the operator.
     pub(crate) fn add(&mut self, event: &Event, at: SystemTime) {
         if let Some(described) = describe(event) {
             self.add_text(described, at);
@@ -136,7 +136,7 @@ impl Notices {
         self.entries.push_back(Entry { at, described, count });
     }
 
-    /// Returns the notices of the last minute about senders with another cookie or encryption setting.
+    /// Returns the past minute's notices about peers with a different cookie or encryption setting.
     pub(crate) fn mismatches(&self, now: SystemTime) -> Vec<String> {
         let mut texts = Vec::new();
         for entry in &self.entries {
@@ -163,7 +163,8 @@ impl Notices {
     }
 }
 
-/// Describes an event for the operator. None if it is only a change of the view.
+/// Describes an event for the operator. Returns `None` for events that need no notice, such as
+/// membership changes.
 pub(crate) fn describe(event: &Event) -> Option<NoticeText> {
     let mut count = 1;
     let mut is_mismatch = false;
@@ -246,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn flood_of_one_kind_keeps_others() {
+    fn flood_of_one_kind_does_not_evict_other_kinds() {
         let mut notices = Notices::default();
         let now = SystemTime::UNIX_EPOCH;
         let conflict = Event::NameConflict {

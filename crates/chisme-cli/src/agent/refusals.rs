@@ -1,7 +1,6 @@
-//! Shows refused API requests and DNS queries to the operator: in the status, the metrics and the
-//! log.
+//! Reports refused API requests and DNS queries in the status, the metrics and the log.
 //!
-//! Many clients do not show an error, so an operator sees only that a service is missing.
+//! Many clients swallow errors, so the operator would otherwise only see that a service is missing.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -18,12 +17,12 @@ use crate::listener::source::Source;
 
 const METRIC: &str = "chisme_requests_refused_total";
 
-/// Each reason gets at most this many log lines per window, and each line is logged once per
-/// window.
+/// The maximum number of log lines per reason in each window. Duplicate lines are suppressed.
 const MAX_LINES_PER_WINDOW: usize = 5;
 const LOG_WINDOW: Duration = Duration::from_secs(60);
 
-/// The maximum length of a request or an explanation in characters. Both may quote the client.
+/// Request descriptions and explanations are truncated to this length, because both may contain
+/// client input.
 const MAX_TEXT_CHARS: usize = 240;
 
 /// Why the agent refused a request.
@@ -35,13 +34,13 @@ pub(crate) enum Reason {
     NotLoopback,
     /// The token is missing or wrong.
     Token,
-    /// The request may come from a web page.
+    /// The request may have been sent by a web page in a browser.
     WebPage,
-    /// Only the Unix socket allows the request.
+    /// The request is only allowed on the Unix socket.
     SocketOnly,
     /// The request is malformed, or has an invalid value.
     Invalid,
-    /// The agent lacks this part of the Consul API.
+    /// The agent does not implement this part of the Consul API.
     Unsupported,
     /// A DNS query for a name outside `--dns-domain`.
     ForeignDomain,
@@ -59,7 +58,7 @@ impl Reason {
         Self::ForeignDomain,
     ];
 
-    /// Returns the value of the metric's label `reason`.
+    /// Returns the value for the metric's `reason` label.
     const fn label(self) -> &'static str {
         match self {
             Self::ReadOnly => "read_only",
@@ -74,10 +73,10 @@ impl Reason {
     }
 }
 
-/// The recent refusals. Each reason has its own limits, so a flood of one kind hides no other kind.
+/// Recent refusals. Limits apply per reason, so that a flood of one kind cannot hide other kinds.
 pub(crate) struct Refusals {
     by_reason: BTreeMap<Reason, Mutex<History>>,
-    /// The first client that sent a token to an agent without a token file.
+    /// A notice about the first client that sent a token even though no token file is configured.
     unchecked_token: OnceLock<Notice>,
 }
 
@@ -87,7 +86,7 @@ struct History {
     log_limit: LogLimit,
 }
 
-/// The lines that were logged in the current window.
+/// Deduplicates and rate-limits log lines within a fixed window.
 #[derive(Default)]
 struct LogLimit {
     window_start: Option<Instant>,
@@ -110,8 +109,8 @@ impl Refusals {
         Self { by_reason, unchecked_token: OnceLock::new() }
     }
 
-    /// Records a refusal. `why` names the setting that would allow the request, if there is one.
-    /// Neither text may contain a secret, because the status is open to all readers.
+    /// Records a refusal. `why` should name the setting that would allow the request, if any.
+    /// Neither string may contain secrets, because reading the status needs no token.
     pub(crate) fn add(&self, reason: Reason, client: Source, request: &str, why: &str) {
         let text = format!("refused {} from {client}: {}", printable(request), printable(why));
         let mut history = self.by_reason[&reason].lock();
@@ -124,8 +123,8 @@ impl Refusals {
         history.notices.add_text(notice, SystemTime::now());
     }
 
-    /// Warns once that a client sends a token. Its operator may think that tokens protect the
-    /// agent.
+    /// Warns, once, that a client's token is being ignored. The operator may wrongly believe that
+    /// tokens protect the agent.
     pub(crate) fn note_unchecked_token(&self, client: Source) {
         self.unchecked_token.get_or_init(|| {
             let text = format!(
@@ -160,7 +159,8 @@ impl LogLimit {
     }
 }
 
-/// Shortens a client's text, and removes what could forge a log line or control a terminal.
+/// Truncates client input, and replaces characters that could forge log lines or control a
+/// terminal.
 fn printable(text: &str) -> String {
     let mut safe = String::new();
     for character in text.chars().take(MAX_TEXT_CHARS) {

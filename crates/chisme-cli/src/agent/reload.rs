@@ -1,4 +1,5 @@
-//! Configuration reload: applies the reloadable settings on SIGHUP, and the cookies when their files change.
+//! Configuration reload: applies the reloadable settings on SIGHUP, and the cookies when their
+//! files change.
 
 use anyhow::bail;
 use chisme::{Cluster, Encryption};
@@ -11,7 +12,7 @@ use super::state::AgentState;
 use crate::config::seed_setting;
 use crate::config::settings::Settings;
 
-/// Compares the settings in use with the new ones.
+/// Holds the current settings, and applies the differences on reload.
 pub(crate) struct Reloader {
     settings: Settings,
     cookies: CookieWatcher,
@@ -19,7 +20,6 @@ pub(crate) struct Reloader {
 }
 
 impl Reloader {
-    /// Returns a reloader. `settings` are those in use.
     pub(crate) const fn new(
         settings: Settings,
         cookies: CookieWatcher,
@@ -28,19 +28,19 @@ impl Reloader {
         Self { settings, cookies, seeds }
     }
 
-    /// Waits until the cookies of the node may have to change. Cancel safe.
+    /// Waits for an event that may require changing the node's cookies. Cancel safe.
     pub(crate) async fn next_cookie_event(&self, cluster: &Cluster) -> CookieEvent {
         self.cookies.next_event(&self.settings, cluster).await
     }
 
     /// Applies the result of [`next_cookie_event`](Self::next_cookie_event).
     pub(crate) async fn handle_cookie_event(&mut self, event: CookieEvent, state: &AgentState) {
-        // This fails only if the node has stopped.
+        // Ignore the error, which only occurs if the node has stopped.
         _ = self.cookies.handle(event, &self.settings, state).await;
     }
 
-    /// Applies the settings of [`RELOADABLE_SETTINGS`](crate::config::flags::RELOADABLE_SETTINGS), and the tags and services of the file. If anything is
-    /// invalid, nothing changes and the error is logged.
+    /// Reloads the [`RELOADABLE_SETTINGS`](crate::config::flags::RELOADABLE_SETTINGS) and the
+    /// configured tags and services. If anything is invalid, logs the error and changes nothing.
     pub(crate) async fn reload(&mut self, state: &AgentState) {
         for path in self.settings.files() {
             until_written(&path).await;
@@ -58,15 +58,15 @@ impl Reloader {
             );
         }
         self.cookies.choose_new_files(&self.settings, &settings);
-        // A reload switches to a new cookie at once, without waiting for the members.
+        // An explicit reload switches to a new cookie without waiting for all members to accept it.
         let cookies = self.cookies.read(&settings, state).await?.switched();
         if let Some(problem) = cookies.problems.first() {
             bail!("{problem}");
         }
 
         let cluster = &state.cluster;
-        // The record comes first, because the node rejects tags and services that are too large.
-        // A restart would apply the file again, so the reload need not wait for the disk.
+        // Apply the tags and services first, because they can still be rejected as too large. Don't
+        // wait for the save, because a restart would apply the configuration file again.
         state.registry.submit(configuration(&settings)?).await?;
         let has_new_record = settings.services != self.settings.services
             || settings.sources.file.tags != self.settings.sources.file.tags;

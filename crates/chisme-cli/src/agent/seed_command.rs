@@ -1,8 +1,8 @@
 //! Seeds from the output of a command: `--connect exec:COMMAND`.
 //!
-//! A lookup uses the last output, and asks for a new run. The command runs as soon as its pause is
-//! over, and a changed output causes another lookup. So after the first run, neither a slow command
-//! nor the pause delays the other seeds.
+//! A lookup returns the cached output and requests another run. Runs are rate-limited, and a change
+//! in the output triggers a new lookup. After the first run, neither a slow command nor the rate
+//! limit delays the other seeds.
 
 use std::collections::BTreeSet;
 use std::process::Stdio;
@@ -20,35 +20,35 @@ use tokio::time::{sleep, timeout};
 use super::shell::{self, ProcessGroup};
 use crate::config::seed_setting::command_name;
 
-/// The pause after a run, because cloud APIs throttle their clients. It doubles with each further
-/// failure, and has up to a quarter of jitter on top.
+/// Bounds of the delay between runs, which avoids throttling by cloud APIs. The delay doubles on
+/// repeated failures, and up to 25% of jitter is added.
 const MIN_PAUSE: Duration = Duration::from_secs(15);
 const MAX_PAUSE: Duration = Duration::from_secs(120);
 
 const TIME_LIMIT: Duration = Duration::from_secs(20);
 
-/// The limit of stdout, and of stderr.
+/// The size limit for each of stdout and stderr.
 const MAX_OUTPUT_BYTES: u64 = 64 << 10;
 
-/// How much of the last line on stderr is reported, in characters.
+/// The maximum length of the stderr line quoted in an error.
 const MAX_MESSAGE_CHARS: usize = 200;
 
-/// The stdout of a run, or why it has failed.
+/// The command's stdout, or an error message.
 type Outcome = Result<String, String>;
 
-/// Clones share one command. Dropping the last one kills it.
+/// A seed source backed by a shell command. Dropping the last clone kills the command.
 #[derive(Clone)]
 pub(super) struct CommandSeeds {
     name: String,
     resolver: Resolver,
     wanted: Arc<Notify>,
-    /// None until the first run has ended.
+    /// The latest outcome, or `None` until the first run has finished.
     last: watch::Receiver<Option<Outcome>>,
     _task: Arc<JoinSet<()>>,
 }
 
 impl CommandSeeds {
-    /// The command does not run before `node` has the started node.
+    /// Spawns the task that runs the command. The first run waits until `node` is `Some`.
     pub(super) fn start(
         command: &str,
         resolver: Resolver,
@@ -95,9 +95,10 @@ async fn run_on_demand(
         };
         failures = if outcome.is_ok() { 0 } else { failures + 1 };
         let last = outcomes.send_replace(Some(outcome.clone()));
-        // A lookup asks for another run, so a mere change of order must not cause one.
+        // Refresh the seeds if the output changed, ignoring order. Each refresh requests another
+        // run, so a command that shuffles its output would otherwise keep triggering itself.
         if last.is_none_or(|last| words(&last) != words(&outcome)) {
-            // This fails only if the node has stopped.
+            // Ignore the error, which only occurs if the node has stopped.
             _ = cluster.refresh_seeds().await;
         }
         sleep(pause(failures).mul_f64(rand::random_range(1.0..1.25))).await;
@@ -108,7 +109,7 @@ fn words(outcome: &Outcome) -> Result<BTreeSet<&str>, &String> {
     outcome.as_ref().map(|output| output.split_whitespace().collect())
 }
 
-/// Returns the pause after so many failures in a row, without jitter.
+/// Returns the delay after `failures` consecutive failures, without jitter.
 fn pause(failures: u32) -> Duration {
     MIN_PAUSE.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(MAX_PAUSE)
 }

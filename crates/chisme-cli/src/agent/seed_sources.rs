@@ -1,4 +1,4 @@
-//! Creates the seed sources for the files and commands of `--connect`.
+//! Creates seed sources for the `file:` and `exec:` values of `--connect`.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::config::seed_setting::SeedSetting;
 pub(crate) struct SeedSources {
     resolver: Resolver,
     node: watch::Sender<Option<Cluster>>,
-    /// The commands in use. One that survives a reload keeps its pause and its last output.
+    /// The active seed commands. Reused across reloads to preserve their backoff and cached output.
     commands: BTreeMap<String, CommandSeeds>,
 }
 
@@ -21,12 +21,12 @@ impl SeedSources {
         Self { resolver, node: watch::Sender::new(None), commands: BTreeMap::new() }
     }
 
-    /// Lets the commands run, which need the address of the started node.
+    /// Provides the started node. Seed commands wait for this, because they need its address.
     pub(crate) fn set_node(&self, cluster: Cluster) {
         self.node.send_replace(Some(cluster));
     }
 
-    /// Returns a source for each file and command. They replace those of the last call.
+    /// Returns a source for each file and command in `seeds`, replacing the previous set.
     pub(crate) fn replace(&mut self, seeds: &[SeedSetting]) -> Vec<Box<dyn SeedSource>> {
         let mut old = std::mem::take(&mut self.commands);
         let mut sources: Vec<Box<dyn SeedSource>> = Vec::new();

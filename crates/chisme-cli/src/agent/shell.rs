@@ -1,4 +1,4 @@
-//! Runs the shell commands of health checks and seeds.
+//! Runs shell commands for health checks and seeds.
 
 use std::io;
 use std::process::{ExitStatus, Stdio};
@@ -8,7 +8,8 @@ use tokio::process::{Child, Command};
 
 use crate::config::secret_variables::remove_secrets;
 
-/// Returns a shell that runs `text` in a process group of its own, without the cookie.
+/// Builds an `sh -c` command that runs in its own process group, with secrets removed from its
+/// environment.
 pub(super) fn command(text: &str) -> Command {
     let mut shell = Command::new("sh");
     remove_secrets(shell.as_std_mut());
@@ -16,7 +17,7 @@ pub(super) fn command(text: &str) -> Command {
     shell
 }
 
-/// The processes of a command. Dropping it before the shell has ended kills them.
+/// A guard that kills a command's process group if dropped before the shell has exited.
 pub(super) struct ProcessGroup(Option<Pid>);
 
 impl ProcessGroup {
@@ -34,7 +35,7 @@ impl ProcessGroup {
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
         if let Some(leader) = self.0 {
-            // They may have ended meanwhile.
+            // Ignore errors, because the processes may have already exited.
             let _ = kill_process_group(leader, Signal::KILL);
         }
     }

@@ -1,4 +1,4 @@
-//! The state that the parts of a running agent share, and its `status` report.
+//! The shared state of a running agent, and its `status` report.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,65 +22,60 @@ use crate::api::status::{KeyRow, SeedRow, StatusReport};
 use crate::config::cookie::save::CookieFile;
 use crate::config::settings::Settings;
 
-/// A running agent.
+/// State shared between the components of a running agent.
 pub(crate) struct AgentState {
-    /// Its node.
     pub(crate) cluster: Cluster,
-    /// The name of its cluster.
     pub(crate) cluster_name: String,
-    /// When it started.
     pub(crate) started: Instant,
-    /// Its `--dns-ttl`.
+    /// The `--dns-ttl` setting.
     pub(crate) dns_ttl: Duration,
-    /// The services of the cluster, as DNS and the API answer with them.
+    /// The cluster's services, as served by DNS and the API.
     pub(crate) catalog: Arc<Catalog>,
-    /// The metrics of the process.
     pub(crate) metrics: Metrics,
-    /// The tags, services and health checks of its node.
+    /// The local node's tags, services and health checks.
     pub(crate) registry: Registry,
-    /// The jobs that other programs are candidates for.
+    /// Leader election candidacies held on behalf of client programs.
     pub(crate) candidacies: Arc<Candidacies>,
-    /// The latest events.
     pub(crate) event_log: Arc<EventLog>,
-    /// The last messages of members.
+    /// Recently received pub/sub messages.
     pub(crate) messages: Arc<MessageLog>,
-    /// The notices for the operator.
+    /// Operator notices for the status report.
     pub(crate) notices: Mutex<Notices>,
-    /// The origins of the settings. A reload may change them.
+    /// Where the cookie and seed settings came from. Updated on reload.
     pub(crate) origins: Mutex<Origins>,
-    /// Where the agent saves a new cookie.
+    /// The file to which a rotated cookie is saved.
     pub(crate) cookie_file: Arc<Mutex<CookieFile>>,
-    /// What is wrong with the cookie files.
+    /// Current problems with the cookie files, for the status report.
     pub(crate) cookie_problems: Mutex<Vec<String>>,
-    /// Its `--http-token-file`.
+    /// The `--http-token-file`, if configured.
     pub(crate) token_file: Option<TokenFile>,
-    /// The requests and DNS queries that it has refused.
+    /// Recently refused API requests and DNS queries.
     pub(crate) refusals: Arc<Refusals>,
 }
 
-/// The origins of settings, as text for the status.
+/// Describes where the cookie and seed settings came from, for the status report.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Origins {
     /// The origin of the cookie, never the cookie itself.
     pub(crate) cookie: String,
-    /// The cookies that these keys are derived from.
+    /// The origin of each key's cookie.
     pub(crate) keys: BTreeMap<KeyId, KeyOrigin>,
-    /// The origin of the seeds.
     pub(crate) seeds: String,
 }
 
-/// The cookie that a key is derived from.
+/// Describes the cookie that a key is derived from.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyOrigin {
     /// The origin of the cookie, never the cookie itself.
     cookie: String,
-    /// Whether a reload has found another cookie there.
+    /// Whether the source has since stopped providing this cookie.
     is_replaced: bool,
     is_weak: bool,
 }
 
 impl Origins {
-    /// Returns the origins of the settings and cookies in use. `before` has the origins of the keys before this reload.
+    /// Collects the origins of the current settings and cookies. `before` supplies the origins of
+    /// older keys that the node still accepts.
     pub(crate) async fn of(
         settings: &Settings,
         cookies: &CookieState,
@@ -109,8 +104,8 @@ impl Origins {
         }
     }
 
-    /// Returns a problem if a replaced weak cookie is still accepted. The agent may have started
-    /// while its file had a placeholder.
+    /// Returns a problem description if a retired weak cookie is still accepted. This can happen if
+    /// the cookie file held a placeholder when the agent started.
     fn weak_retired_key(&self, keys: &[KeyUse]) -> Option<String> {
         let mut retired = keys.iter().filter(|key| key.role == KeyRole::Retired);
         let origin = retired.find_map(|key| self.keys.get(&key.id).filter(|one| one.is_weak))?;
@@ -120,7 +115,7 @@ impl Origins {
         ))
     }
 
-    /// Describes the cookie of a key.
+    /// Describes where a key's cookie came from.
     fn of_key(&self, key: &KeyId) -> String {
         match self.keys.get(key) {
             None => "a cookie received from a member".to_owned(),
@@ -137,10 +132,10 @@ impl AgentState {
         self.candidacies.close_and_leave().await;
     }
 
-    /// Returns the status of the agent.
+    /// Builds the agent's status report.
     ///
     /// # Errors
-    /// [`Stopped`] if its node has stopped.
+    /// Returns [`Stopped`] if the node has stopped.
     pub(crate) async fn report(&self) -> Result<StatusReport, Stopped> {
         let status = self.cluster.status().await?;
         let snapshot = self.cluster.snapshot();

@@ -1,4 +1,4 @@
-//! A timeout that only counts time during which the agent runs.
+//! A timeout that excludes time during which the agent is stalled.
 //!
 //! A frozen or overloaded agent cannot read the response to a health check, and that must not count
 //! against the service.
@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-/// The number of steps that a timeout is divided into. A stall of the agent uses up one step, however long it lasts.
+/// The number of steps that a timeout is divided into. A stall of any length consumes only one
+/// step.
 const TIMEOUT_STEPS: u32 = 10;
 
-/// Waits for `work`. None if it takes longer than `timeout`.
+/// Awaits `work`, or returns `None` if it takes longer than `timeout`.
 pub(crate) async fn within<T>(timeout: Duration, work: impl Future<Output = T>) -> Option<T> {
     tokio::pin!(work);
     for _ in 0..TIMEOUT_STEPS {
@@ -28,11 +29,11 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn stall_of_the_agent_does_not_count() {
+    async fn agent_stall_does_not_trigger_the_timeout() {
         let timeout = Duration::from_secs(1);
         let work = async {
             tokio::task::yield_now().await;
-            // No timer fires meanwhile, as in a frozen agent.
+            // Jump the clock forward to simulate a frozen agent.
             tokio::time::advance(10 * timeout).await;
             sleep(timeout / 2).await;
         };

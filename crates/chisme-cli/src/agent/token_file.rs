@@ -1,4 +1,4 @@
-//! Reads `--http-token-file` for each request that needs a token, so a change takes effect at once.
+//! Re-reads `--http-token-file` for each request that needs a token, so edits apply immediately.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,27 +10,27 @@ use tokio::time::timeout;
 
 use crate::config::tokens::Tokens;
 
-/// How long a request waits for the file. After that, the request is refused.
+/// How long to wait for the file to be read before refusing the request.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The file with the tokens that allow writes.
+/// The file containing the tokens that authorize writes.
 pub(crate) struct TokenFile {
     path: PathBuf,
     /// Held during a read, so that a hanging disk blocks only one thread.
     reading: Arc<tokio::sync::Mutex<()>>,
-    /// The problems of the last read, which are in the log already.
+    /// The problems found by the last read, kept to avoid logging them again.
     logged: Mutex<Vec<String>>,
 }
 
 impl TokenFile {
-    /// Reads the file once, to log its problems at the start.
+    /// Creates the handle and reads the file once, so that problems are logged at startup.
     pub(crate) async fn open(path: PathBuf) -> Self {
         let file = Self { path, reading: Arc::default(), logged: Mutex::default() };
         file.read().await;
         file
     }
 
-    /// Returns the present tokens of the file, and logs new problems. Cancel safe.
+    /// Reads the current tokens, and logs any new problems. Cancel safe.
     pub(crate) async fn read(&self) -> Tokens {
         let read = async {
             let reading = Arc::clone(&self.reading).lock_owned().await;

@@ -1,4 +1,5 @@
-//! A cookie passed as text in a flag or a request. It is zeroized on drop, and redacted in errors and `Debug` output.
+//! A cookie passed as text in a flag or a request. It is zeroized on drop, and redacted in errors
+//! and `Debug` output.
 
 use std::fmt;
 
@@ -36,8 +37,8 @@ impl<'de> Deserialize<'de> for CookieText {
     }
 }
 
-/// Rejects values of other types itself, because serde's own errors would quote them, and they may
-/// be a cookie.
+/// Rejects numbers and booleans with a custom error, because serde's default error would quote the
+/// value, which may be a cookie.
 struct CookieVisitor;
 
 impl CookieVisitor {

@@ -6,11 +6,11 @@ use chisme_terminal::{DurationError, parse_duration};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serializer};
 
-/// Longer durations are shortened to a century. The text of a much longer duration could not be
-/// parsed again, and the agent saves durations as text.
+/// Durations are capped at a century. The agent saves durations as text, and much larger values
+/// would fail to parse when loaded.
 pub(crate) const MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
-/// Parses a duration of at most [`MAX`].
+/// Parses a duration, capping it at [`MAX`].
 pub(crate) fn parse(text: &str) -> Result<Duration, DurationError> {
     Ok(parse_duration(text)?.min(MAX))
 }

@@ -1,4 +1,4 @@
-//! The events of an agent, as the API streams them and `--json` prints them.
+//! Agent events, as streamed by the API and printed by `--json`.
 
 use chisme::Change;
 use chisme::json::DownCause;
@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 /// The maximum number of changes that an event lists.
 const MAX_CHANGES: usize = 16;
 
-/// An event: a line of `agent --events json` and `chisme events --json`, and the data of a server-sent event.
+/// An event: a line of `agent --events json` and `chisme events --json`, and the data of a
+/// server-sent event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Event))]
 pub(crate) struct EventLine {
@@ -15,8 +16,10 @@ pub(crate) struct EventLine {
     pub(crate) t: u64,
     /// The name of the agent's node.
     pub(crate) node: String,
-    /// `snapshot`, `ready`, `up`, `suspect`, `busy`, `recovered`, `down`, `left`, `updated`, `unreachable`, `reachable`,
-    /// `cut_off`, `reconnected`, `name_conflict`, `refused`, `unreached`, `high_latency`, `rejected`, `lagged` or `stopped`. Later versions may add others.
+    /// `snapshot`, `ready`, `up`, `suspect`, `busy`, `recovered`, `down`, `left`, `updated`,
+    /// `unreachable`, `reachable`, `cut_off`, `reconnected`, `name_conflict`, `refused`,
+    /// `unreached`, `high_latency`, `rejected`, `lagged` or `stopped`. Later versions may add
+    /// others.
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) event: EventKind,
     /// The member that the event concerns, if any.
@@ -76,11 +79,11 @@ impl ChangeRow {
     }
 }
 
-/// What an [`EventLine`] reports. The names in JSON are in snake case.
+/// The kind of an [`EventLine`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum EventKind {
-    // Members
+    // Membership events
     /// The agent's node is ready.
     Ready,
     Up,
@@ -95,7 +98,7 @@ pub(crate) enum EventKind {
     Unreachable,
     Reachable,
 
-    // The node of the agent
+    // Local node events
     /// The current membership. Sent first to a client that does not resume from an earlier event.
     Snapshot,
     CutOff,
@@ -109,14 +112,14 @@ pub(crate) enum EventKind {
     Lagged,
     Stopped,
 
-    /// An event kind from a later agent version.
+    /// Any other kind, such as a notice-only kind or an event from a newer agent version.
     #[serde(untagged)]
     Other(String),
 }
 
 impl std::fmt::Display for EventKind {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // The same name as in JSON.
+        // Serialize into the formatter, so that the name matches the JSON.
         self.serialize(f)
     }
 }

@@ -1,4 +1,5 @@
-//! Health check definitions, as given in flags, the configuration file and the API. `agent/checks` runs them.
+//! Health check definitions, as given in flags, the configuration file and the API. `agent/checks`
+//! runs them.
 
 use std::fmt;
 use std::num::NonZeroU16;
@@ -10,13 +11,13 @@ use serde::{Deserialize, Serialize};
 
 use super::http_request::{Body, Headers, HttpMethod};
 
-/// The maximum length of the target of a check in bytes. The agent saves all checks in one file.
+/// The maximum length of a check target. Bounds the size of the state file, which holds all checks.
 const MAX_CHECK_BYTES: usize = 2048;
 
-/// The maximum length of the name of a gRPC service. A longer one would need two bytes for its length.
+/// The maximum length of a gRPC service name, chosen so that the length fits in a one-byte varint.
 const MAX_GRPC_SERVICE_BYTES: usize = 127;
 
-/// What a health check tests. `Debug` hides the password of a URL.
+/// The target of a health check. The `Debug` output redacts URL credentials.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub(crate) enum Check {
@@ -28,7 +29,7 @@ pub(crate) enum Check {
     Tcp(String),
     /// The gRPC health checking protocol reports SERVING.
     Grpc {
-        /// `HOST:PORT`.
+        /// The server, as `HOST:PORT`.
         server: String,
         /// The gRPC service to check. If empty, the whole server is checked.
         service: String,
@@ -42,12 +43,13 @@ pub(crate) enum Check {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Check))]
 pub(crate) struct CheckPlan {
-    /// `http(s)://HOST:PORT/PATH`, `tcp://HOST:PORT`, `grpc://HOST:PORT[/SERVICE]`, `port` or `exec:COMMAND`. The API accepts
-    /// `exec:` on the Unix socket only.
+    /// `http(s)://HOST:PORT/PATH`, `tcp://HOST:PORT`, `grpc://HOST:PORT[/SERVICE]`, `port` or
+    /// `exec:COMMAND`. The API accepts `exec:` on the Unix socket only.
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) target: Check,
-    /// The maximum time from a successful check to the end of the next check. A failure is detected within this time, even if
-    /// the service hangs. A `timeout` of more than half the interval extends it.
+    /// The maximum time from a successful check to the end of the next check. A failure is detected
+    /// within this time, even if the service hangs. A `timeout` of more than half the interval
+    /// extends it.
     #[serde(default = "two_seconds", with = "crate::api::duration")]
     #[cfg_attr(test, schema(value_type = String, default = "2s"))]
     pub(crate) interval: Duration,
@@ -114,7 +116,7 @@ impl From<Check> for CheckPlan {
 }
 
 impl CheckPlan {
-    /// Returns whether two checks send the same request, perhaps at other intervals.
+    /// Returns whether two checks send the same request, ignoring timing and thresholds.
     pub(crate) fn sends_the_same(&self, other: &Self) -> bool {
         self.target == other.target
             && self.method == other.method
@@ -122,7 +124,7 @@ impl CheckPlan {
             && self.body == other.body
     }
 
-    /// Checks that the settings fit the target.
+    /// Rejects a method, headers or a body on a non-HTTP check.
     pub(crate) fn validate(&self) -> Result<(), ParseCheckError> {
         let has_request = self.method.is_some() || !self.headers.is_empty() || self.body.is_some();
         if has_request && !matches!(self.target, Check::Http(_)) {
@@ -132,7 +134,7 @@ impl CheckPlan {
     }
 }
 
-/// The text is not a supported health check.
+/// An invalid or unsupported health check definition.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum ParseCheckError {
     #[error(
@@ -154,7 +156,8 @@ impl FromStr for Check {
 
     fn from_str(text: &str) -> Result<Self, ParseCheckError> {
         let check = Self::parse(text)?;
-        // The agent must be able to parse the text that it saves, which may have gained a slash.
+        // Measure the normalized form, which may have gained a slash. That is the form the agent
+        // saves and must be able to parse again.
         let length = check.to_string().len();
         if length > MAX_CHECK_BYTES {
             return Err(ParseCheckError::TooLong(length));
@@ -173,7 +176,7 @@ impl Check {
         if kind == "exec" && !rest.trim().is_empty() {
             return Ok(Self::Command(rest.to_owned()));
         }
-        // `http:` alone would be the name of a host.
+        // Require the slashes, because `Uri` would parse a bare `http:` as a host name.
         let Some(rest) = rest.strip_prefix("//") else { return Err(unknown) };
         match kind {
             "http" | "https" => match text.parse::<Uri>() {
@@ -196,7 +199,7 @@ impl Check {
     }
 }
 
-/// Returns a URL without the user name and password, even if it is invalid.
+/// Redacts the user name and password in a URL, even if the URL is malformed.
 fn without_password(url: &str) -> String {
     let Some((start, host_and_path)) = url.rsplit_once('@') else { return url.to_owned() };
     match start.split_once("//") {
@@ -205,9 +208,9 @@ fn without_password(url: &str) -> String {
     }
 }
 
-/// Returns whether a text looks like `HOST:PORT`.
+/// Returns whether `server` has the form `HOST:PORT`.
 fn has_port(server: &str) -> bool {
-    // This is a URL, and the result of the check would publish its password.
+    // Reject URL syntax, because a failing check would publish any embedded password in its output.
     if server.contains(['@', '/']) {
         return false;
     }
@@ -255,7 +258,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn checks_survive_text() {
+    fn checks_round_trip_through_text() {
         for text in [
             "http://127.0.0.1:9002/healthz",
             "https://localhost/",
@@ -275,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn password_is_not_quoted() {
+    fn url_password_is_redacted() {
         let error = "htp://me:hunter2@db/".parse::<Check>().expect_err("a typo").to_string();
         assert!(error.starts_with("\"htp://(secret)@db/\""), "{error}");
         let check = "http://me:hunter2@db/".parse::<Check>().expect("valid");

@@ -10,8 +10,8 @@ use hyper::{HeaderMap, Method};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
-/// The maximum size in bytes of all headers together, and of a body. The agent saves all checks in
-/// one file.
+/// The size limit for the combined headers, and separately for the body. Bounds the size of the
+/// state file, which holds all checks.
 const MAX_BYTES: usize = 4_096;
 
 /// The maximum length of a method in bytes.
@@ -22,7 +22,7 @@ const MAX_METHOD_BYTES: usize = 32;
 #[serde(try_from = "String", into = "String")]
 pub(crate) struct HttpMethod(pub(crate) Method);
 
-/// Request headers. In JSON and TOML, each name has a string or a list of strings.
+/// Request headers. In JSON and TOML, each name maps to a string or a list of strings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Value")]
 pub(crate) struct Headers(pub(crate) Box<HeaderMap>);
@@ -32,7 +32,7 @@ pub(crate) struct Headers(pub(crate) Box<HeaderMap>);
 #[serde(try_from = "String")]
 pub(crate) struct Body(pub(crate) String);
 
-/// Why a part of the request is invalid.
+/// An invalid method, header or body.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RequestError {
     #[error("invalid check method {0:?}: expected a word such as GET or POST")]
@@ -79,7 +79,7 @@ impl TryFrom<Value> for Headers {
         let mut bytes = 0;
         for (name, values) in fields {
             let name: HeaderName = name.parse().map_err(|_| RequestError::HeaderName)?;
-            // These follow from the body.
+            // Skip the framing headers, which are derived from the body.
             if name == CONTENT_LENGTH || name == TRANSFER_ENCODING {
                 continue;
             }
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_survive_json() {
+    fn headers_round_trip_through_json() {
         let headers = Headers::try_from(json!({"X-One": "ü", "x-two": ["a", "b"]})).expect("valid");
         let json = serde_json::to_value(&headers).expect("JSON");
         assert_eq!(json, json!({"x-one": ["ü"], "x-two": ["a", "b"]}));
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn header_values_are_not_quoted() {
+    fn header_values_are_redacted() {
         for json in [
             json!("Authorization: hunter2"),
             json!(["Authorization: hunter2"]),

@@ -1,4 +1,4 @@
-//! The requests and responses of key rotation.
+//! Request and response types for key rotation.
 
 use chisme::keys::MemberKeys;
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,8 @@ pub(crate) struct NewKey {
     pub(crate) cookie: Option<CookieText>,
 }
 
-/// How members use a key from now on: accept it, send with it, or send with it and reject all other keys.
+/// How members use a key from now on: accept it, send with it, or send with it and reject all other
+/// keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "step", rename_all = "lowercase")]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
@@ -45,7 +46,8 @@ pub(crate) struct AddedKey {
 pub(crate) struct MemberKeysRow {
     /// The member's name.
     pub(crate) name: String,
-    /// The IDs of the keys that the member accepts, primary key first. Null if the member did not respond.
+    /// The IDs of the keys that the member accepts, primary key first. Null if the member did not
+    /// respond.
     #[cfg_attr(test, schema(required))]
     pub(crate) keys: Option<Vec<String>>,
     /// Whether the member will still have its primary cookie after a restart.

@@ -1,4 +1,4 @@
-//! Leader election: the jobs of the cluster, and the requests and responses of a candidate.
+//! Request and response types for leader election.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ impl From<chisme::Job> for Job {
     }
 }
 
-/// Returns the whole milliseconds of a duration.
+/// Converts a duration to whole milliseconds, saturating on overflow.
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
@@ -47,7 +47,8 @@ pub(crate) fn millis(duration: Duration) -> u64 {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct CandidacyRequest {
-    /// The maximum number of simultaneous candidates, from 1 to 256. A leader needs a majority of this number.
+    /// The maximum number of simultaneous candidates, from 1 to 256. A leader needs a majority of
+    /// this number.
     pub(crate) max_candidates: usize,
     /// The lease time of the job, from 1s to 60s. Default: 2500ms.
     #[serde(

@@ -1,4 +1,4 @@
-//! The requests about other nodes: connect, ping, forget and block.
+//! Request and response types for the connect, ping, forget and block endpoints.
 
 use std::net::SocketAddr;
 
@@ -35,7 +35,8 @@ pub(crate) struct ContactRow {
     /// The address.
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) addr: SocketAddr,
-    /// `joined`, `already_known`, `ourselves`, `somebody_else`, `refused`, `no_answer` or `not_allowed`.
+    /// `joined`, `already_known`, `ourselves`, `somebody_else`, `refused`, `no_answer` or
+    /// `not_allowed`.
     pub(crate) result: String,
     /// The result as human-readable text.
     pub(crate) detail: String,
@@ -84,7 +85,6 @@ pub(crate) struct BlockRequest {
 }
 
 impl ContactRow {
-    /// Returns the row for `report`.
     pub(crate) fn of(report: &ContactReport) -> Self {
         let result = match &report.result {
             ContactResult::Joined(_) => "joined",

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A message, or a notice of missed messages: a line of `chisme subscribe --json`, and the data of a server-sent event.
+/// A message, or a notice of missed messages: a line of `chisme subscribe --json`, and the data of
+/// a server-sent event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Message))]
 pub(crate) struct MessageLine {
@@ -30,7 +31,7 @@ pub(crate) enum MessageEvent {
 }
 
 impl MessageEvent {
-    /// Returns the same name as in JSON.
+    /// Returns the event name as it appears in JSON.
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Message => "message",

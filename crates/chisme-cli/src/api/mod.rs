@@ -1,4 +1,5 @@
-//! The JSON types that the agent and its clients share: the bodies of the HTTP API, and the output of `--json`.
+//! The JSON types that the agent and its clients share: the bodies of the HTTP API, and the output
+//! of `--json`.
 //!
 //! The field names are stable. `http` serves these types, and `client` sends them.
 

@@ -2,7 +2,8 @@
 
 use chisme::Service;
 
-/// Traefik is configured by tags, so metadata with this prefix is listed among them as `key=value`.
+/// Metadata with this prefix is also exposed as `key=value` tags, because Traefik reads its
+/// configuration from tags.
 const TRAEFIK_PREFIX: &str = "traefik.";
 
 /// Returns the tags of a service, as the Consul API lists them.
@@ -16,13 +17,14 @@ pub(crate) fn tags(service: &Service) -> Vec<String> {
     tags
 }
 
-/// Returns whether a tag selects a service: it is one of its tags in any case, or means its version.
+/// Returns whether `tag` matches one of the service's tags or its version, ignoring case.
 pub(crate) fn has_tag(service: &Service, tag: &str) -> bool {
     is_version(&service.version, tag)
         || tags(service).iter().any(|own| own.eq_ignore_ascii_case(tag))
 }
 
-/// Returns whether a tag means this version: `v2` and `2` mean 2 and 2.3.
+/// Returns whether `tag` matches `version`. For example, `v2` and `2` both match versions 2 and
+/// 2.3.
 fn is_version(version: &str, tag: &str) -> bool {
     let version = without_v(version);
     let tag = without_v(tag);

@@ -1,4 +1,4 @@
-//! The requests that change services and tags.
+//! Request types for changing services and tags.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +18,8 @@ pub(crate) struct Offer {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) name: Option<String>,
-    /// The instance ID, which is unique on this node and identifies the instance in later requests. Default: the name in the path.
+    /// The instance ID, which is unique on this node and identifies the instance in later requests.
+    /// Default: the name in the path.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) id: Option<String>,
@@ -72,7 +73,7 @@ pub(crate) const fn one() -> u16 {
 }
 
 impl Offer {
-    /// Returns the offer of a service that has neither a lease nor a check.
+    /// Creates a registration request for `service`, with no lease or checks.
     pub(crate) fn of(service: &Service) -> Self {
         Self {
             name: Some(service.name.clone()),
@@ -90,12 +91,12 @@ impl Offer {
         }
     }
 
-    /// Returns all its health checks.
+    /// Returns the health checks from both `check` and `checks`.
     pub(crate) fn plans(&self) -> Vec<CheckPlan> {
         self.check.iter().chain(&self.checks).cloned().collect()
     }
 
-    /// Returns the service that it describes. `name` stands for a name or an id that the offer lacks.
+    /// Converts this request into a service. `name` is the default for both the name and the ID.
     pub(crate) fn service(&self, name: &str) -> Service {
         let mut service = Service::new(self.name.as_deref().unwrap_or(name), self.port)
             .id(self.id.as_deref().unwrap_or(name))
@@ -129,8 +130,9 @@ pub(crate) mod as_offer {
 #[derive(Clone, Debug, Deserialize)]
 #[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(crate) struct Owner {
-    /// A random string that distinguishes this program from others that hold a lease on the same service. While one owner keeps
-    /// the service registered, other owners cannot drain or deregister it. Requests without an owner are exempt from this rule.
+    /// A random string that distinguishes this program from others that hold a lease on the same
+    /// service. While one owner keeps the service registered, other owners cannot drain or
+    /// deregister it. Requests without an owner are exempt from this rule.
     pub(crate) owner: Option<String>,
 }
 

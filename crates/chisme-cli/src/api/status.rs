@@ -1,4 +1,4 @@
-//! The status report and the readiness of an agent.
+//! Response types for the agent's status and readiness.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -108,9 +108,11 @@ pub(crate) struct KeyRow {
 pub(crate) struct SeedRow {
     /// The seed as configured.
     pub(crate) source: String,
-    /// The DNS name that resolved, including its search domain, or else all fully qualified names that were tried.
+    /// The DNS name that resolved, including its search domain, or else all fully qualified names
+    /// that were tried.
     pub(crate) full_names: Vec<String>,
-    /// `not_asked`, `found`, `no_such_name`, `no_data`, `server_failure`, `timeout`, `not_allowed`, `failed` or `unknown`.
+    /// `not_asked`, `found`, `no_such_name`, `no_data`, `server_failure`, `timeout`, `not_allowed`,
+    /// `failed` or `unknown`.
     pub(crate) last: String,
     /// The result as human-readable text.
     pub(crate) detail: String,
@@ -132,8 +134,8 @@ pub(crate) struct Notice {
     /// When the event last occurred: RFC 3339, UTC.
     #[cfg_attr(test, schema(format = DateTime))]
     pub(crate) at: String,
-    /// The event kind: `refused`, `name_conflict`, `unreached`, `high_latency`, `rejected`, `cut_off`,
-    /// `reconnected`, `not_restored`, `request_refused` or `token_ignored`.
+    /// The event kind: `refused`, `name_conflict`, `unreached`, `high_latency`, `rejected`,
+    /// `cut_off`, `reconnected`, `not_restored`, `request_refused` or `token_ignored`.
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) kind: EventKind,
     /// The human-readable text.
@@ -143,7 +145,7 @@ pub(crate) struct Notice {
 }
 
 impl KeyRow {
-    /// Returns the row for `key`. `origin` is the origin of its cookie.
+    /// Creates the row for `key`. `origin` describes where the key's cookie came from.
     pub(crate) fn of(key: &KeyUse, origin: &str) -> Self {
         let last_used = key.last_used.map(rfc3339);
         Self {
@@ -158,7 +160,6 @@ impl KeyRow {
 }
 
 impl SeedRow {
-    /// Returns the row for `status`.
     pub(crate) fn of(status: &SeedStatus) -> Self {
         let (last, detail) = match &status.last {
             SeedOutcome::NotAsked => ("not_asked", "not resolved yet".to_owned()),
@@ -190,9 +191,9 @@ const fn seed_error_word(error: &SeedError) -> &'static str {
     }
 }
 
-/// The hint for a node that may have another cookie or cluster name.
+/// The hint shown when a peer may have a different cookie or cluster name.
 pub(crate) const WRONG_KEY_HINT: &str = "different cookie or cluster name?";
 
-/// The hint for plain datagrams that arrive at a node with `--encrypt required`.
+/// The hint shown when a node with `--encrypt required` receives unencrypted datagrams.
 pub(crate) const UNENCRYPTED_HINT: &str =
     "this agent has --encrypt required: set --encrypt true or required on the sender";

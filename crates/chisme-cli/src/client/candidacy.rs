@@ -1,4 +1,4 @@
-//! Holds the leader election candidacy of `chisme run --leader` at its agent.
+//! The client side of leader election: keeps the candidacy of `chisme run --leader` alive.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -14,25 +14,25 @@ use crate::api::leaders::{CandidacyRequest, Role};
 use crate::config::flags::Target;
 use crate::process::deadline::Deadline;
 
-/// Why a term has ended at its deadline.
+/// The reason reported when a term expires without being renewed.
 pub(super) const NOT_RENEWED: &str = "the term was not renewed in time, because this node has no majority, or the agent or `chisme run` hung";
 
 pub(super) struct Candidacy<'a> {
     job: &'a str,
     request: CandidacyRequest,
     lease: LeaseTime,
-    /// Set once the program was asked to end. Its health check may then fail.
+    /// Set once shutdown has begun. From then on, a failing health check does not end the term.
     is_stopping: &'a Cell<bool>,
     target: Target,
-    /// Tells this command from others with the same job.
+    /// A random ID that distinguishes this process from other candidates for the same job.
     owner: String,
-    /// The agent that answered last.
+    /// The cached client for the agent. Cleared if the agent stops listening.
     agent: Option<Client>,
     /// The uptime at which the last request was sent.
     renewed: Duration,
 }
 
-/// A term in which this command leads.
+/// A leadership term held by this process.
 #[derive(Clone, Copy)]
 pub(super) struct Term {
     pub(super) number: u64,
@@ -58,7 +58,7 @@ impl<'a> Candidacy<'a> {
         }
     }
 
-    /// Waits until this command leads. If there is no agent, it waits for one.
+    /// Waits until this process is elected leader. Keeps retrying if no agent is running.
     pub(super) async fn elected(&mut self) -> Result<Term, UsageError> {
         let mut printed = String::new();
         loop {
@@ -68,7 +68,7 @@ impl<'a> Candidacy<'a> {
                     if deadline.time_left() > self.lease.command_interval() {
                         return Ok(Term { number: term, deadline });
                     }
-                    // After a late answer, the next one decides.
+                    // Too little of the term is left to start the program, so renew it first.
                     self.waiting()
                 }
                 Ok(Role::Waiting) => self.waiting(),
@@ -85,8 +85,8 @@ impl<'a> Candidacy<'a> {
                 notice(&status);
                 printed = status;
             }
-            // The agent holds the request of a waiting candidate for this long, so usually no time
-            // is left.
+            // Rate-limit the requests. This rarely sleeps, because the agent already holds a
+            // waiting candidate's request for the same interval.
             self.wait_for_next_request().await;
         }
     }
@@ -95,7 +95,7 @@ impl<'a> Candidacy<'a> {
         format!("waiting to lead {}: `chisme leaders` shows the candidates", self.job)
     }
 
-    /// Renews a term, and passes each new deadline to `extend`. Returns why the term has ended.
+    /// Renews `term` until it ends, and returns the reason. Passes each new deadline to `extend`.
     pub(super) async fn deposed(&mut self, term: &mut Term, extend: impl Fn(Deadline)) -> String {
         loop {
             self.wait_for_next_request().await;
@@ -116,8 +116,8 @@ impl<'a> Candidacy<'a> {
         }
     }
 
-    /// Lets another candidate take over. With `None`, the candidacy ends too. If the request fails,
-    /// the lease expires.
+    /// Resigns from `term`, or ends the whole candidacy if `term` is `None`. Errors are ignored,
+    /// because the lease will expire anyway.
     pub(super) async fn resign(&self, term: Option<u64>) {
         if let Some(agent) = &self.agent {
             let wait = self.lease.min(LeaseTime::DEFAULT).length();
@@ -125,11 +125,11 @@ impl<'a> Candidacy<'a> {
         }
     }
 
-    /// Returns the deadline that the answer to the last request sets.
+    /// Computes the deadline from a renewal response, counting from when the request was sent.
     fn deadline(&self, time_left_ms: u64, stop_time_ms: u64) -> Deadline {
         let stop_time = Duration::from_millis(stop_time_ms);
-        // The program gets the whole stop time, so its term ends early by the time that killing it
-        // may take.
+        // End the term slightly early, which leaves time to kill the program after it has used its
+        // full stop time.
         let time_left = Duration::from_millis(time_left_ms).saturating_sub(stop_time / 5);
         Deadline { term_ends: self.renewed + time_left, stop_time }
     }
@@ -144,7 +144,7 @@ impl<'a> Candidacy<'a> {
             Some(agent) => agent,
             None => {
                 let agent = find_agent(&self.target)?;
-                // Further agents may start on this host.
+                // Pin the agent by name, in case more agents start on this host later.
                 self.target.node = Some(agent.status().await?.name);
                 self.agent.insert(agent).clone()
             }
@@ -154,7 +154,7 @@ impl<'a> Candidacy<'a> {
         }
         let role = agent.renew_candidacy(self.job, &self.owner, &self.request).await;
         if matches!(role, Err(ClientError::NoAgent { .. })) {
-            // Its socket may have moved.
+            // Look up the agent again next time, because its socket may have moved.
             self.agent = None;
         }
         Ok(role?)

@@ -1,12 +1,12 @@
-//! The colours of states and events.
+//! Terminal colours for states and events.
 
 use chisme::{Member, Reachability};
 use chisme_terminal::{Cell, Colour};
 
 use crate::api::events::EventKind;
 
-/// Returns a cell with the state of a member, and whether it is busy, unreachable or without its
-/// record.
+/// Returns a table cell with a member's state, annotated if the member is busy or unreachable, or
+/// its record is unknown.
 pub(crate) fn member_state(member: &Member) -> Cell {
     let name = member.state.as_str();
     if member.is_busy {
@@ -21,12 +21,12 @@ pub(crate) fn member_state(member: &Member) -> Cell {
     state(name)
 }
 
-/// Returns a cell with a state, in the colour of that state.
+/// Returns a colour-coded table cell for a member state or service status.
 pub(crate) fn state(state: &str) -> Cell {
     Cell::new(state, colour_of(state))
 }
 
-/// Returns the name of an event in the colour of that event.
+/// Returns the event's name, colour-coded if `has_colours` is set.
 pub(crate) fn event(event: &EventKind, has_colours: bool) -> String {
     let name = event.to_string();
     match colour_of(&name) {
@@ -35,7 +35,7 @@ pub(crate) fn event(event: &EventKind, has_colours: bool) -> String {
     }
 }
 
-/// Returns the colour for the name of a state or an event. Neutral ones have none.
+/// Returns the colour for a state or event name, or `None` for the default colour.
 fn colour_of(name: &str) -> Option<Colour> {
     match name {
         "alive" | "up" | "recovered" | "reachable" | "reconnected" | "ready" | "running" => {

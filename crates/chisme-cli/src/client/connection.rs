@@ -1,4 +1,5 @@
-//! Finds a running agent, and exchanges HTTP requests and event streams with it over its control socket.
+//! Finds a running agent, and exchanges HTTP requests and event streams with it over its control
+//! socket.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,11 +21,11 @@ use crate::api::problem::Problem;
 use crate::config::flags::Target;
 use crate::runtime_dir::directory::RuntimeDir;
 
-/// The timeout of a request. It is longer than the agent's own limit for an answer.
+/// The request timeout, which is longer than the agent's own response timeout.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The maximum size of an answer, and of one event, in bytes: 65,536 members of 1 KiB each, with their tags and
-/// services.
+/// The maximum size of a response or a single event. Allows for 65,536 members at 1 KiB each,
+/// including tags and services.
 const MAX_RESPONSE_BYTES: usize = 64 * 1024 * 1024;
 
 /// A client for one control socket. Each request opens a new connection.
@@ -37,20 +38,12 @@ pub(crate) struct Client {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub(crate) enum ClientError {
-    /// No process listens on the socket.
+    /// No process is listening on the socket.
     #[error("no agent is listening at {}: {source}", .socket.display())]
-    NoAgent {
-        /// The control socket.
-        socket: PathBuf,
-        /// The error of the system.
-        source: io::Error,
-    },
+    NoAgent { socket: PathBuf, source: io::Error },
     /// The agent accepted the connection but did not answer in time.
     #[error("the agent at {} did not answer within {REQUEST_TIMEOUT:?}", .socket.display())]
-    Timeout {
-        /// The control socket.
-        socket: PathBuf,
-    },
+    Timeout { socket: PathBuf },
     /// The agent rejected the request.
     #[error("{0}")]
     Refused(String),
@@ -60,18 +53,18 @@ pub(crate) enum ClientError {
     /// The request itself is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// The answer was not valid or was cut short.
+    /// The response was malformed or truncated.
     #[error("invalid response from the agent: {0}")]
     BadResponse(String),
 }
 
 impl Client {
-    /// Returns a client for the control socket at `socket`. Sends nothing yet.
+    /// Creates a client for the given control socket, without connecting yet.
     pub(crate) fn open(socket: impl AsRef<Path>) -> Self {
         Self { socket: socket.as_ref().to_owned() }
     }
 
-    /// Returns the control socket.
+    /// Returns the control socket's path.
     pub(crate) fn socket(&self) -> &Path {
         &self.socket
     }
@@ -132,7 +125,7 @@ impl Client {
             .map_err(|source| ClientError::NoAgent { socket: self.socket.clone(), source })?;
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        // The task ends with the answer, or when the caller drops the body.
+        // Drive the connection until the response is complete or the caller drops the body.
         tokio::spawn(connection);
         let request = request
             .header("host", "chisme")
@@ -173,22 +166,23 @@ async fn collect(body: Incoming) -> Result<Bytes, ClientError> {
         .map_err(|e| ClientError::BadResponse(e.to_string()))
 }
 
-/// A stream of the agent's events.
+/// A stream of server-sent events from the agent.
 #[derive(Debug)]
 pub(crate) struct EventStream {
     body: Incoming,
     unread: Vec<u8>,
-    /// The id of the last event. The agent can go on after it in another stream.
+    /// The ID of the last event received, used to resume after reconnecting.
     pub(crate) last_id: Option<String>,
 }
 
 impl EventStream {
-    /// Returns the next event. None after the agent has stopped. Cancel safe.
+    /// Returns the next event, or `None` once the stream has ended. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Option<EventLine>, ClientError> {
         self.read().await
     }
 
-    /// Returns the data of the next event. None after the agent has stopped. Cancel safe.
+    /// Deserializes the next event's data, or returns `None` once the stream has ended. Cancel
+    /// safe.
     pub(crate) async fn read<T: DeserializeOwned>(&mut self) -> Result<Option<T>, ClientError> {
         loop {
             if let Some(end) = self.unread.iter().position(|&byte| byte == b'\n') {
@@ -196,7 +190,7 @@ impl EventStream {
                 if let Some(id) = line.strip_prefix(b"id:") {
                     self.last_id = Some(String::from_utf8_lossy(id).trim().to_owned());
                 }
-                // Other lines have the kind of the event, or keep the connection alive.
+                // Skip non-data lines, such as event types and keep-alives.
                 let Some(data) = line.strip_prefix(b"data:") else { continue };
                 return serde_json::from_slice(data)
                     .map(Some)
@@ -206,7 +200,8 @@ impl EventStream {
                 return Err(ClientError::BadResponse("event line too long".to_owned()));
             }
             match self.body.frame().await {
-                // If the agent is killed, the stream ends with an error.
+                // Treat an error as the end of the stream, because a killed agent cannot close it
+                // cleanly.
                 None | Some(Err(_)) => return Ok(None),
                 Some(Ok(frame)) => {
                     if let Some(bytes) = frame.data_ref() {
@@ -218,7 +213,7 @@ impl EventStream {
     }
 }
 
-/// A longer `--timeout` means this one. Later moments have no number.
+/// Timeouts are capped at a year, so that `Instant` cannot overflow.
 pub(super) const MAX_WAIT_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Returns a client for the agent that `target` selects.
@@ -227,10 +222,10 @@ pub(crate) fn find_agent(target: &Target) -> anyhow::Result<Client> {
     Ok(Client::open(dir.select(target.node.as_deref())?))
 }
 
-/// Changes within this time are shown together.
+/// How long to keep collecting events after the first event of a batch.
 const EVENT_BATCH_WINDOW: Duration = Duration::from_millis(50);
 
-/// Waits for events, at most for `timeout`, and returns those that come together. None if the agent has stopped.
+/// Waits up to `timeout` for a batch of events. Returns `None` if the stream has ended.
 pub(super) async fn next_events(
     events: &mut EventStream,
     timeout: Duration,
@@ -255,8 +250,8 @@ mod tests {
     use super::*;
     use crate::api::events::EventKind;
 
-    /// Starts a server that answers one request with `parts`, one after the other, and closes the
-    /// connection.
+    /// Starts a fake agent that responds to one request by writing each of `parts` in turn, and
+    /// then closes the connection.
     fn agent_that_says(dir: &Path, parts: &'static [&'static str]) -> Client {
         let socket = dir.join("agent.sock");
         let listener = UnixListener::bind(&socket).expect("made");
@@ -281,7 +276,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn rejection_keeps_text_of_agent() {
+    async fn rejection_preserves_the_error_message() {
         let dir = tempfile::tempdir().expect("made");
         let answer =
             &["HTTP/1.1 503 Busy\r\ncontent-length: 20\r\n\r\n", "{\"error\":\"too many\"}"];

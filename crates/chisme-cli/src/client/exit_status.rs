@@ -6,10 +6,10 @@ use chisme_terminal::UsageError;
 
 use super::connection::ClientError;
 
-/// Why a command that follows the cluster has failed. Its caller can start it again.
+/// The error reported when the agent stops during a streaming command.
 pub(super) const AGENT_STOPPED: &str = "the agent has stopped";
 
-/// Returns the exit status of a command that changes something. An invalid change is a usage error.
+/// Converts the result of a write request into an exit status. An invalid request is a usage error.
 pub(crate) fn changed(result: Result<(), ClientError>) -> anyhow::Result<ExitCode> {
     match result {
         Ok(()) => Ok(ExitCode::SUCCESS),
@@ -18,7 +18,7 @@ pub(crate) fn changed(result: Result<(), ClientError>) -> anyhow::Result<ExitCod
     }
 }
 
-/// An invalid change is a usage error.
+/// Maps an invalid request to a usage error, and passes other errors through.
 pub(super) fn usage_error(error: ClientError) -> anyhow::Error {
     match error {
         ClientError::Invalid(why) => UsageError::new(why).into(),

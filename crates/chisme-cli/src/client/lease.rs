@@ -19,23 +19,24 @@ use crate::config::flags::Target;
 pub(super) const LEASE_TTL: Duration = Duration::from_secs(10);
 const RENEW_INTERVAL: Duration = Duration::from_secs(3);
 
-/// How long the agent may take to answer when the service ends.
+/// The timeout for drain and deregistration requests during shutdown.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Checks a service before the agent is asked.
+/// Validates a service locally, before contacting the agent.
 pub(super) fn validate(service: &Service) -> Result<(), UsageError> {
     let record = Record::default().with_service(service.clone());
     record.check().map_err(|problem| UsageError::new(problem.to_string()))
 }
 
-/// The registration of a service that lasts as long as a command runs.
+/// A service registration held by this process.
 pub(super) struct Registration<'a> {
     name: &'a str,
     offer: &'a Offer,
     target: &'a Target,
-    /// Tells this command from others with the same service.
+    /// A random ID that distinguishes this process from other lease holders of the same service.
     owner: String,
-    /// The agent that answered last, and its name. Further agents may start on this host.
+    /// The agent in use and its node name. The name identifies the agent if more agents start on
+    /// this host later.
     agent: RefCell<Option<(Client, String)>>,
     dns_ttl: Cell<Duration>,
 }
@@ -46,8 +47,7 @@ impl<'a> Registration<'a> {
         Self { name, offer, target, owner, agent: RefCell::default(), dns_ttl: Cell::default() }
     }
 
-    /// Registers the service, and renews its lease for ever. If there is no agent, the service is registered as soon as
-    /// one runs.
+    /// Registers the service and renews its lease forever. Keeps retrying if no agent is running.
     pub(super) async fn keep(&self) -> Infallible {
         let mut printed_problem = String::new();
         loop {
@@ -76,7 +76,8 @@ impl<'a> Registration<'a> {
                 return self.outcome(registered);
             }
         }
-        // Its socket may have moved, because the user has logged out.
+        // Look up the agent, by name if we have used it before. Its socket can move when the user
+        // logs out.
         let mut target = self.target.clone();
         target.node = known.map(|(_, name)| name).or(target.node);
         let agent = find_agent(&target)?;
@@ -88,29 +89,30 @@ impl<'a> Registration<'a> {
 
     fn outcome(&self, registered: Result<(), ClientError>) -> anyhow::Result<ExitCode> {
         match registered {
-            // If a restart of the agent loses the registration, the next renewal repeats it.
+            // An unsaved lease is fine: if an agent restart loses it, the next renewal restores it.
             Err(ClientError::NotSaved(_)) if self.offer.ttl.is_some() => Ok(ExitCode::SUCCESS),
             registered => changed(registered),
         }
     }
 
-    /// Returns how long clients may keep the DNS answers of the agent.
+    /// Returns the TTL of the agent's DNS answers.
     pub(super) fn dns_ttl(&self) -> Duration {
         self.dns_ttl.get()
     }
 
-    /// Returns the agent that answered last.
+    /// Returns the agent in use, if one has been found.
     fn agent(&self) -> Option<Client> {
         self.agent.borrow().as_ref().map(|(agent, _)| agent.clone())
     }
 
-    /// Tells all members that the service takes no new requests. Returns false if the agent
-    /// refuses, as it does if another program keeps the service registered.
+    /// Marks the service as draining. Returns false if the agent is unreachable or refuses, for
+    /// example because another program also holds a lease.
     pub(super) async fn drain(&self) -> bool {
         let Some(agent) = self.agent() else { return false };
         let change = StatusChange { status: ServiceStatus::Draining, until_restart: false };
         let drained = agent.set_status(self.name, &change, Some(&self.owner));
-        // An agent that waits for its disk has drained the service already.
+        // Treat a timeout or a failed save as success, because the agent applies the drain before
+        // writing to disk.
         let answer = timeout(DEREGISTER_TIMEOUT, drained).await;
         matches!(answer, Ok(Ok(()) | Err(ClientError::NotSaved(_))) | Err(_))
     }

@@ -6,7 +6,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 
 use chisme_terminal::complain;
 
-/// The maximum number of messages that wait. Further ones are dropped.
+/// The capacity of the message queue. Messages are dropped when the queue is full.
 const MAX_WAITING: usize = 64;
 
 static MESSAGES: LazyLock<SyncSender<String>> = LazyLock::new(|| {
@@ -15,7 +15,7 @@ static MESSAGES: LazyLock<SyncSender<String>> = LazyLock::new(|| {
     sender
 });
 
-/// Prints a message to stderr, without waiting.
+/// Prints a message to stderr without blocking.
 pub(super) fn notice(message: &str) {
     _ = MESSAGES.try_send(message.to_owned());
 }

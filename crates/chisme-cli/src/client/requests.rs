@@ -1,4 +1,4 @@
-//! One method of [`Client`] for each operation of the API.
+//! [`Client`] methods for the API endpoints.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,13 +19,13 @@ use crate::api::messages::PublishRequest;
 use crate::api::services::{Offer, StatusChange, TagChanges};
 use crate::api::status::StatusReport;
 
-/// The bytes that are percent-encoded: all but the unreserved characters of RFC 3986, and the slashes within a name.
+/// Percent-encodes everything except RFC 3986 unreserved characters and `/`, which names may
+/// contain.
 const ESCAPED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 
 impl Client {
-    /// Returns all members: the agent itself, those that are up, and those that are down or have
-    /// left.
+    /// Returns all members, including the agent itself and members that are down or have left.
     pub(crate) async fn members(&self) -> Result<Vec<Member>, ClientError> {
         self.call(Method::GET, "/v1/members", &()).await
     }
@@ -40,7 +40,7 @@ impl Client {
         self.call(Method::GET, &format!("/v1/instances/{}", escape(name)), &()).await
     }
 
-    /// Registers a service at the agent's node, or renews the lease of `owner`. `name` must be valid.
+    /// Registers a local service, or renews `owner`'s lease. `name` must be valid.
     pub(crate) async fn register(
         &self,
         name: &str,
@@ -50,7 +50,7 @@ impl Client {
         self.call(Method::PUT, &service_path(name, Some(owner)), offer).await
     }
 
-    /// Changes the status of a service of the agent's node. `name` must be valid.
+    /// Changes the status of a local service. `name` must be valid.
     pub(crate) async fn set_status(
         &self,
         name: &str,
@@ -60,7 +60,7 @@ impl Client {
         self.call(Method::PATCH, &service_path(name, owner), change).await
     }
 
-    /// Deregisters a service of the agent's node. `name` must be valid.
+    /// Deregisters a local service. `name` must be valid.
     pub(crate) async fn deregister(
         &self,
         name: &str,
@@ -74,7 +74,7 @@ impl Client {
         self.call(Method::GET, "/v1/leaders", &()).await
     }
 
-    /// Begins or renews a candidacy.
+    /// Starts or renews a candidacy.
     pub(crate) async fn renew_candidacy(
         &self,
         job: &str,
@@ -84,7 +84,7 @@ impl Client {
         self.call(Method::PUT, &job_path(job, owner), request).await
     }
 
-    /// Ends one term, or the whole candidacy.
+    /// Resigns from `term`, or ends the whole candidacy if `term` is `None`.
     pub(crate) async fn resign(
         &self,
         job: &str,
@@ -121,7 +121,7 @@ impl Client {
         self.call(Method::GET, "/v1/nodes", &()).await
     }
 
-    /// Makes the agent connect to `peer`, which has the format of a seed.
+    /// Makes the agent connect to `peer`.
     pub(crate) async fn connect(&self, peer: &Seed) -> Result<ConnectAnswer, ClientError> {
         self.call(Method::POST, "/v1/connect", &ConnectRequest { peer: peer.to_string() }).await
     }
@@ -131,7 +131,7 @@ impl Client {
         self.call(Method::POST, "/v1/ping", &PingRequest { name: name.to_string() }).await
     }
 
-    /// Tells all members that this one, which is down, will not return.
+    /// Permanently removes a down member from the cluster.
     pub(crate) async fn forget(&self, name: &NodeName) -> Result<(), ClientError> {
         self.call(Method::POST, "/v1/forget", &ForgetRequest { name: name.to_string() }).await
     }
@@ -146,7 +146,7 @@ impl Client {
         self.call(Method::GET, "/v1/keys", &()).await
     }
 
-    /// Makes all members accept the key of a cookie, or of a random one.
+    /// Installs the key for `cookie` on all members. The agent generates a cookie if none is given.
     pub(crate) async fn add_key(
         &self,
         cookie: Option<CookieText>,
@@ -154,7 +154,7 @@ impl Client {
         self.call(Method::POST, "/v1/keys", &NewKey { cookie }).await
     }
 
-    /// Makes all members use the key with this id.
+    /// Applies a rotation step for the given key ID on all members.
     pub(crate) async fn use_key(
         &self,
         key: &str,
@@ -163,7 +163,7 @@ impl Client {
         self.call(Method::PUT, &format!("/v1/keys/{key}"), &step).await
     }
 
-    /// Makes all members reject the key with this id.
+    /// Revokes the given key ID on all members.
     pub(crate) async fn revoke_key(&self, key: &str) -> Result<Vec<MemberKeysRow>, ClientError> {
         self.call(Method::DELETE, &format!("/v1/keys/{key}"), &()).await
     }
@@ -173,22 +173,22 @@ impl Client {
         self.call(Method::POST, "/v1/leave", &()).await
     }
 
-    /// Makes the agent look its seeds up now.
+    /// Makes the agent re-resolve its seeds immediately.
     pub(crate) async fn refresh(&self) -> Result<(), ClientError> {
         self.call(Method::POST, "/v1/refresh", &()).await
     }
 
-    /// Makes the agent drop all datagrams from and to `addrs`. An empty list ends the block.
+    /// Makes the agent drop all datagrams to and from `addrs`. An empty list lifts the block.
     pub(crate) async fn block(&self, addrs: Vec<SocketAddr>) -> Result<(), ClientError> {
         self.call(Method::POST, "/v1/block", &BlockRequest { addrs }).await
     }
 
-    /// Follows the events of the agent, starting with a `snapshot`.
+    /// Streams the agent's events, starting with a `snapshot`.
     pub(crate) async fn events(&self) -> Result<EventStream, ClientError> {
         self.follow("/v1/events").await
     }
 
-    /// Follows the events of the agent, starting with up to `count` past ones.
+    /// Streams the agent's events, starting with up to `count` past events.
     pub(crate) async fn events_after(&self, count: usize) -> Result<EventStream, ClientError> {
         self.follow(&format!("/v1/events?past={count}")).await
     }
@@ -202,7 +202,7 @@ impl Client {
         self.call(Method::POST, &messages_path(topic), message).await
     }
 
-    /// Follows the messages of a topic, after the one with the id `known`.
+    /// Streams a topic's messages, resuming after the message ID `known` if given.
     pub(crate) async fn messages(
         &self,
         topic: &str,
@@ -224,7 +224,7 @@ fn job_path(job: &str, owner: &str) -> String {
     format!("/v1/leaders/{}?owner={}", escape(job), escape(owner))
 }
 
-/// Returns the path of a topic, which may be any text.
+/// Returns the URL path for a topic, escaped because topics can contain arbitrary text.
 fn messages_path(topic: &str) -> String {
     format!("/v1/messages/{}", escape(topic))
 }

@@ -1,4 +1,4 @@
-//! The tables of members and services, for `members`, `services`, `instances` and `watch`.
+//! Renders the member and service tables for `members`, `services`, `instances` and `watch`.
 
 use std::time::{Duration, SystemTime};
 
@@ -7,7 +7,7 @@ use chisme_terminal::Table;
 
 use super::colours;
 
-/// Returns the table with one line per member. It has the column REASON only while a member is down.
+/// Renders one row per member. The REASON column appears only if a member is down.
 pub(super) fn member_table(members: &[Member], now: SystemTime, has_colours: bool) -> String {
     let mut titles = vec!["NAME", "ADDRESS", "STATE", "SINCE", "FAMILY", "RTT"];
     let has_reasons = members.iter().any(|member| member.down_cause.is_some());
@@ -44,7 +44,7 @@ pub(super) fn member_table(members: &[Member], now: SystemTime, has_colours: boo
     table.render()
 }
 
-/// Returns a dash for an empty cell, so that other programs can split a row at its spaces.
+/// Replaces an empty cell with a dash, so that scripts can split rows on whitespace.
 pub(super) fn or_dash(text: String) -> String {
     if text.is_empty() { "-".to_owned() } else { text }
 }
@@ -55,13 +55,13 @@ fn milliseconds(rtt: Duration) -> String {
     format!("{}.{:03} ms", micros / 1_000, micros % 1_000)
 }
 
-/// Formats an age by its two largest units.
+/// Formats an age using its two largest units, such as `1h 2m`.
 pub(super) fn age(age: Duration) -> String {
     let text = humantime::format_duration(Duration::from_secs(age.as_secs())).to_string();
     text.split(' ').take(2).collect::<Vec<_>>().join(" ")
 }
 
-/// Returns the table with one line per instance.
+/// Renders one row per service instance.
 pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String {
     let titles = ["SERVICE", "NODE", "ADDRESS", "STATUS", "VERSION", "WEIGHT", "TAGS", "METADATA"];
     let mut table = Table::new(has_colours, &titles);

@@ -11,7 +11,7 @@ use super::host_address::{self, HostAddress};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Advertised {
     Address(HostAddress),
-    /// Port 0 stands for the bound port.
+    /// A host name and port. Port 0 means the bound port.
     HostName(String, u16),
 }
 
@@ -45,10 +45,10 @@ impl Advertised {
     }
 }
 
-/// Returns the addresses of the entries that need no lookup.
+/// Resolves only the entries that need no DNS lookup.
 ///
 /// # Errors
-/// Why other nodes could not use them.
+/// Fails if an address cannot be found or is unusable by other nodes.
 pub(crate) fn without_host_names(entries: &[Advertised]) -> Result<Vec<SocketAddr>, String> {
     let mut addresses = Vec::new();
     for entry in entries {
@@ -59,10 +59,11 @@ pub(crate) fn without_host_names(entries: &[Advertised]) -> Result<Vec<SocketAdd
     host_address::advertised(&addresses)
 }
 
-/// Returns the addresses to advertise now. A host name fills the families that are still free.
+/// Resolves the addresses to advertise. Host names only supply address families that no other entry
+/// has provided.
 ///
 /// # Errors
-/// Why other nodes could not use them.
+/// Fails if an entry cannot be resolved or is unusable by other nodes.
 pub(crate) async fn resolve(
     entries: &[Advertised],
     resolver: &Resolver,
@@ -86,7 +87,8 @@ async fn addresses_of(host: &str, resolver: &Resolver) -> Result<Vec<IpAddr>, St
             "cannot resolve {host}: {error}; it is no interface either: this host has {interfaces}"
         )
     })?;
-    // Debian's hosts file gives the host's own name the address 127.0.1.1.
+    // Drop loopback addresses except for `localhost`, because Debian's /etc/hosts maps the
+    // machine's own name to 127.0.1.1.
     let wants_loopback = host.eq_ignore_ascii_case("localhost");
     ips.retain(|ip| {
         ip.is_loopback() == wants_loopback && !ip.is_unspecified() && !ip.is_multicast()

@@ -2,24 +2,25 @@
 
 use std::fmt;
 
-/// The longest domain in bytes. DNS allows names of 253 bytes, so each of ours fits before it.
+/// The maximum domain length. Leaves room for our own labels within the 253-byte DNS name limit.
 const MAX_DOMAIN_BYTES: usize = 100;
 
-/// The longest part of a name between two dots, in bytes (RFC 1035, section 2.3.4).
+/// The maximum length of a DNS label (RFC 1035, section 2.3.4).
 pub(crate) const MAX_LABEL_BYTES: usize = 63;
 
-/// The domain to which all names belong: in lower case, without a dot at its end.
+/// The domain that the DNS server answers for, in lowercase and without a trailing dot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Domain(String);
 
 impl Domain {
-    /// Reads a domain. None if the text is not one, or if it is too long.
+    /// Parses a domain. Returns `None` if it is invalid or too long.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let text = text.strip_suffix('.').unwrap_or(text);
         if text.len() > MAX_DOMAIN_BYTES || !text.split('.').all(is_label) {
             return None;
         }
-        // Otherwise it could be an IPv4 address.
+        // Reject an all-numeric last label, because the domain could be mistaken for an IPv4
+        // address.
         let last = text.rsplit('.').next()?;
         if last.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;
@@ -40,7 +41,7 @@ impl fmt::Display for Domain {
     }
 }
 
-/// Returns whether a text can stand between two dots of a domain.
+/// Returns whether `text` is a valid DNS label.
 fn is_label(text: &str) -> bool {
     if text.is_empty() || text.len() > MAX_LABEL_BYTES {
         return false;

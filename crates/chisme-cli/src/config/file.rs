@@ -20,23 +20,23 @@ use crate::api::services::{one, running};
 /// The maximum size of the file in bytes.
 const MAX_CONFIG_BYTES: u64 = 4 * chisme::MAX_RECORD_BYTES as u64;
 
-/// The keys that a file must not lose while an agent runs. Of each group, one is enough. If a key is missing, somebody may still
-/// be writing the file, and a default would count that nobody has chosen.
+/// Keys that must not disappear on reload, in groups of alternatives. A missing key may mean that
+/// the file is only partly written, and would silently fall back to its default.
 const REQUIRED_ON_RELOAD: [&[&str]; 3] = [&["cookie", "cookie_file"], &["encrypt"], &["connect"]];
 
-/// The content of the file.
+/// A parsed configuration file.
 #[derive(Default)]
 pub(crate) struct ConfigFile {
     pub(crate) path: PathBuf,
-    /// The settings by key, with the texts that would follow their flags on the command line.
+    /// Maps each setting's key to its values, formatted as command-line arguments.
     pub(crate) settings: BTreeMap<String, Vec<String>>,
     pub(crate) tags: BTreeMap<String, String>,
     pub(crate) services: Vec<ServiceTable>,
-    /// Whether its last line has an end.
+    /// Whether the file ends with a newline. Used to detect truncation on reload.
     ends_line: bool,
 }
 
-/// The parts of the file that are no settings.
+/// The `[tags]` and `[[service]]` tables, which have no corresponding flags.
 #[derive(Deserialize)]
 struct Tables {
     #[serde(default)]
@@ -45,7 +45,7 @@ struct Tables {
     service: Vec<ServiceTable>,
 }
 
-/// A service that the agent registers at its start.
+/// A `[[service]]` entry, which the agent registers at startup or on reload.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ServiceTable {
@@ -70,13 +70,13 @@ pub(crate) struct ServiceTable {
 }
 
 impl ConfigFile {
-    /// Reads `path`.
+    /// Reads and parses the configuration file at `path`.
     pub(crate) fn read(path: &Path) -> Result<Self, UsageError> {
         let shown = path.display();
         let metadata = std::fs::metadata(path)
             .map_err(|error| UsageError::new(format!("config file {shown}: {}", system(&error))))?;
         if !metadata.is_file() {
-            // A pipe could be read only once, but SIGHUP reads the file again.
+            // Reject pipes and other special files, because SIGHUP has to read the file again.
             return Err(UsageError::new(format!("config file {shown} is not a file")));
         }
         if metadata.len() > MAX_CONFIG_BYTES {
@@ -111,7 +111,7 @@ impl ConfigFile {
             if key == "tags" || key == "service" {
                 continue;
             }
-            // A file cannot name another one.
+            // Reject the `config` key, because one configuration file cannot include another.
             let setting = known.iter().find(|setting| *setting.get_id() == *key && key != "config");
             let Some(setting) = setting else {
                 return Err(format!("line {line}: unknown key `{key}`: expected {}", keys(&known)));
@@ -129,7 +129,8 @@ impl ConfigFile {
         })
     }
 
-    /// Returns what the file has lost since `before`, so that a running agent must not use it.
+    /// Detects a possibly truncated file on reload. Describes the required key or final newline
+    /// that `before` had and this file lacks.
     pub(crate) fn lost_since(&self, before: &Self) -> Option<String> {
         for group in REQUIRED_ON_RELOAD {
             let was_set = group.iter().any(|key| before.settings.contains_key(*key));
@@ -145,10 +146,10 @@ impl ConfigFile {
     }
 }
 
-/// Returns the texts that stand for a value on the command line.
+/// Converts a TOML value into the equivalent command-line values for `setting`.
 ///
 /// # Errors
-/// What the setting takes.
+/// Describes the expected type if the value does not match it.
 fn texts(value: &DeValue<'_>, setting: &Arg) -> Result<Vec<String>, &'static str> {
     const LIST: &str = "expected a string or a list of strings";
     let kind = setting.get_value_parser().type_id();
@@ -163,7 +164,8 @@ fn texts(value: &DeValue<'_>, setting: &Arg) -> Result<Vec<String>, &'static str
         let flag = value.as_bool().ok_or("expected true, false or \"required\"")?;
         return Ok(vec![flag.to_string()]);
     }
-    // For a text such as a cookie, a number would be ambiguous: 1_000 is 1000.
+    // Accept integers only for numeric settings. TOML reads 1_000 as 1000, which would alter a
+    // string setting such as the cookie.
     if kind == TypeId::of::<usize>() {
         let number = value.as_integer().ok_or("expected a whole number")?;
         return Ok(vec![number.to_string()]);
@@ -183,7 +185,7 @@ fn texts(value: &DeValue<'_>, setting: &Arg) -> Result<Vec<String>, &'static str
     Ok(texts)
 }
 
-/// Lists the keys of a file.
+/// Lists the valid keys, for use in an error message.
 fn keys(known: &[Arg]) -> String {
     let mut keys = String::new();
     for setting in known {
@@ -199,7 +201,7 @@ fn with_line(text: &str, error: &toml::de::Error) -> String {
     format!("line {}: {}", line_at(text, start), error.message())
 }
 
-/// Returns the number of the line with this byte, from 1 on.
+/// Returns the 1-based line number of a byte offset.
 fn line_at(text: &str, byte: usize) -> usize {
     let before = text.as_bytes().iter().take(byte);
     before.filter(|byte| **byte == b'\n').count() + 1
@@ -217,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn file_has_texts_of_flags() {
+    fn toml_values_are_converted_to_flag_values() {
         let file = ConfigFile::parse(
             "sname = 'a'\nbind = '0.0.0.0:1'\nconnect = ['one', 'two']\nmax_members = 1_000\nencrypt = true\n",
         );
@@ -254,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_type_is_named() {
+    fn type_error_states_the_expected_type() {
         for (text, start) in [
             ("\nconnect = 7", "line 2, `connect`: expected a string or a list of strings"),
             ("sname = 7", "line 1, `sname`: expected a string"),

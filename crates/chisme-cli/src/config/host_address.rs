@@ -10,8 +10,8 @@ use chisme::{DEFAULT_PORT, IpNet};
 use chisme_terminal::system;
 use if_addrs::Interface;
 
-/// An address of this host as the user names it: `IP:PORT`, or the name of an interface or a network with an optional
-/// `:PORT`, such as `eth1` or `10.0.0.0/8:4747`.
+/// An unresolved local address: either `IP:PORT`, or an interface or network with an optional port,
+/// such as `eth1` or `10.0.0.0/8:4747`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HostAddress(String);
 
@@ -26,10 +26,11 @@ impl FromStr for HostAddress {
 }
 
 impl HostAddress {
-    /// Returns the address that it stands for now: of an interface or a network, the first one of each family.
+    /// Resolves the value to socket addresses. An interface or network yields its first address in
+    /// each address family.
     ///
     /// # Errors
-    /// If this host has no such interface or address. The text lists what it has.
+    /// Fails if this host has no such interface or address. The error lists the available ones.
     pub(crate) fn resolve(&self, default_port: u16) -> Result<Vec<SocketAddr>, String> {
         let found = find(&self.0, default_port);
         if found.is_empty() {
@@ -47,13 +48,14 @@ impl HostAddress {
         Ok(found)
     }
 
-    /// Returns whether the user has named an interface or a network. Its address may change.
+    /// Returns whether the resolved address can change, which is assumed for anything but a literal
+    /// `IP:PORT`.
     pub(crate) fn may_change(&self) -> bool {
         self.0.parse::<SocketAddr>().is_err()
     }
 }
 
-/// Returns the error for an address that cannot be bound. `origin` is the setting that names it.
+/// Builds the error for a failed bind. `origin` is the setting that the address came from.
 pub(crate) fn bind_error(
     addr: SocketAddr,
     origin: &impl Display,
@@ -79,7 +81,8 @@ fn find(text: &str, default_port: u16) -> Vec<SocketAddr> {
     }
     let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
     if let Ok(ip) = text.trim_matches(['[', ']']).parse::<IpAddr>() {
-        // `fd00::7:4747` is an address, too, but somebody has forgotten the brackets.
+        // Accept a bare IP only if it is local. This catches `fd00::7:4747`, which parses as an IP
+        // but was meant as `[fd00::7]:4747`.
         let is_ours = ip.is_loopback() || ip.is_unspecified();
         if is_ours || interfaces.iter().any(|interface| interface.ip() == ip) {
             return vec![SocketAddr::new(ip, default_port)];
@@ -106,7 +109,7 @@ fn find_among(interfaces: &[Interface], text: &str, default_port: u16) -> Vec<So
     found
 }
 
-/// Splits `PLACE:PORT`. An IPv6 network has colons, but no port.
+/// Splits off an optional `:PORT` suffix. IPv6 addresses and networks are left intact.
 pub(super) fn split(text: &str, default_port: u16) -> (&str, u16) {
     let Some((place, port)) = text.rsplit_once(':') else { return (text, default_port) };
     match port.parse() {
@@ -115,7 +118,8 @@ pub(super) fn split(text: &str, default_port: u16) -> (&str, u16) {
     }
 }
 
-/// Link-local addresses need the name of the interface on the other host, too.
+/// Returns whether `ip` is link-local. Such addresses are skipped, because a peer would also need
+/// to know which of its interfaces to use.
 const fn is_link_local(ip: IpAddr) -> bool {
     match ip {
         IpAddr::V4(ip) => ip.is_link_local(),
@@ -123,7 +127,7 @@ const fn is_link_local(ip: IpAddr) -> bool {
     }
 }
 
-/// Returns what this host has, for an error: `eth0 (10.0.0.7), eth1 (10.1.0.7)`.
+/// Lists the local interfaces for an error message, as in `eth0 (10.0.0.7), eth1 (10.1.0.7)`.
 pub(super) fn list() -> String {
     let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
     let mut all = Vec::new();
@@ -135,15 +139,15 @@ pub(super) fn list() -> String {
     all.join(", ")
 }
 
-/// Returns the addresses at which an agent would listen if it started now.
+/// Resolves the `--bind` values to the addresses to listen on.
 pub(crate) fn bound(addresses: &[HostAddress]) -> Result<Vec<SocketAddr>, String> {
     resolve(addresses, DEFAULT_PORT)
 }
 
-/// Returns the addresses that an agent advertises now. Those of interfaces and networks may change later.
+/// Resolves the `--advertise` values. The result can change over time for interfaces and networks.
 ///
 /// # Errors
-/// Why other nodes could not use them.
+/// Fails if a value cannot be resolved, or is not a unicast address.
 pub(super) fn advertised(addresses: &[HostAddress]) -> Result<Vec<SocketAddr>, String> {
     let addrs = resolve(addresses, 0)?;
     for addr in &addrs {
@@ -158,7 +162,7 @@ pub(super) fn advertised(addresses: &[HostAddress]) -> Result<Vec<SocketAddr>, S
     Ok(addrs)
 }
 
-/// Returns the addresses that these stand for, one for each family.
+/// Resolves all values, allowing at most one address per address family.
 fn resolve(addresses: &[HostAddress], default_port: u16) -> Result<Vec<SocketAddr>, String> {
     let mut addrs: Vec<SocketAddr> = Vec::new();
     for address in addresses {

@@ -1,6 +1,7 @@
 //! Configuration: the command line, the configuration file and the cookie.
 //!
-//! `flags` defines each setting once, `file` reads the same settings from TOML, and `settings` merges and validates them.
+//! `flags` defines each setting once, `file` reads the same settings from TOML, and `settings`
+//! merges and validates them.
 
 pub(crate) mod advertised;
 pub(crate) mod cookie;

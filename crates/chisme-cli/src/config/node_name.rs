@@ -3,8 +3,8 @@
 use chisme::{NameKind, NodeName};
 use chisme_proto::NameError;
 
-/// Parses the value of `--sname`. `node1` becomes `node1@HOST`, with the name of this host up to
-/// its first dot. `node1@host` is taken as it is.
+/// Parses `--sname`. A bare `node1` becomes `node1@HOST`, where `HOST` is this machine's short host
+/// name. `node1@host` is used as is.
 pub(crate) fn short(text: &str) -> Result<NodeName, String> {
     if text.is_empty() {
         return Err("\"\" is not a name: expected node1 or node1@host".to_owned());
@@ -34,7 +34,8 @@ pub(crate) fn long(text: &str) -> Result<NodeName, String> {
     }
 }
 
-/// Adds the host to a name. An error quotes only the text of the user.
+/// Appends `@host` to `text`. An error about an invalid character in `text` quotes only what the
+/// user typed.
 fn with_host(text: &str, host: &str) -> Result<NodeName, NameError> {
     NodeName::parse(&format!("{text}@{host}")).map_err(|problem| match problem {
         NameError::Character { character, .. } if text.contains(character) => {
@@ -44,7 +45,7 @@ fn with_host(text: &str, host: &str) -> Result<NodeName, NameError> {
     })
 }
 
-/// Returns the name of this host up to its first dot.
+/// Returns this machine's host name, up to the first dot.
 fn host_name() -> Result<String, String> {
     let uname = rustix::system::uname();
     let host = uname.nodename().to_string_lossy();

@@ -1,11 +1,12 @@
-//! Removes secret environment variables from child processes: services, message handlers and health checks.
+//! Removes secret environment variables from child processes: services, message handlers and health
+//! checks.
 
 use std::process::Command;
 use std::sync::LazyLock;
 
 use super::flags;
 
-/// The variables of all settings that are marked as secret with `hide_env_values`.
+/// The environment variables of secret settings, which are those marked with `hide_env_values`.
 static SECRET_VARIABLES: LazyLock<Vec<String>> = LazyLock::new(|| {
     let mut variables = Vec::new();
     for setting in flags::settings() {
@@ -16,7 +17,8 @@ static SECRET_VARIABLES: LazyLock<Vec<String>> = LazyLock::new(|| {
     variables
 });
 
-/// Keeps a child process from inheriting secrets such as `CHISME_COOKIE`, with which it could join the cluster.
+/// Prevents a child process from inheriting secrets such as `CHISME_COOKIE`, which would let it
+/// join the cluster.
 pub(crate) fn remove_secrets(command: &mut Command) {
     for variable in SECRET_VARIABLES.iter() {
         command.env_remove(variable);

@@ -1,4 +1,5 @@
-//! Parses `--connect`. Files and commands are not part of [`Seed`], so the API cannot name them.
+//! Parses `--connect`. File and command seeds are kept out of [`Seed`], so that API clients cannot
+//! specify them.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -6,7 +7,7 @@ use std::str::FromStr;
 
 use chisme::seed::{ParseSeedError, Seed};
 
-/// One entry of `--connect`.
+/// A single `--connect` entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SeedSetting {
     /// An address or a DNS name: a valid [`Seed`].
@@ -15,8 +16,8 @@ pub(crate) enum SeedSetting {
     Command(String),
 }
 
-/// One value of `--connect`: entries that are separated by commas. A command may contain commas, so
-/// it takes the rest of the value.
+/// A comma-separated `--connect` value. An `exec:` entry consumes the rest of the value, because a
+/// command may contain commas.
 #[derive(Clone, Debug)]
 pub(crate) struct SeedList(pub(crate) Vec<SeedSetting>);
 
@@ -66,7 +67,7 @@ impl fmt::Display for SeedSetting {
     }
 }
 
-/// Returns the addresses and DNS names among the seeds.
+/// Returns the seeds that are addresses or DNS names.
 pub(crate) fn names(seeds: &[SeedSetting]) -> Vec<String> {
     let mut names = Vec::new();
     for seed in seeds {
@@ -77,7 +78,8 @@ pub(crate) fn names(seeds: &[SeedSetting]) -> Vec<String> {
     names
 }
 
-/// Returns what the log and the status call a command. Its arguments and variables may be secret.
+/// Returns the label for a seed command in logs and status output. Omits arguments and variable
+/// assignments, which may contain secrets.
 pub(crate) fn command_name(command: &str) -> String {
     let first_word = command.split_whitespace().next().unwrap_or_default();
     format!("exec:{}", if first_word.contains('=') { "sh" } else { first_word })
@@ -102,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn name_of_a_command_has_no_secret() {
+    fn command_label_omits_secrets() {
         assert_eq!(command_name("psql postgres://me:secret@db"), "exec:psql");
         assert_eq!(command_name("PGPASSWORD='a secret' psql"), "exec:sh");
     }

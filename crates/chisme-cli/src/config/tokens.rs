@@ -1,4 +1,4 @@
-//! Parses a token file, and checks the tokens of clients. No error or log line shows a token.
+//! Parses a token file and verifies client tokens. Tokens never appear in errors or logs.
 
 use std::fs::OpenOptions;
 use std::io::Read;
@@ -13,30 +13,30 @@ use zeroize::Zeroizing;
 
 use super::cookie::read::is_in_folder;
 
-/// The shortest token in characters. Placeholders such as `null` and `changeme` are shorter.
+/// The minimum token length, which rules out placeholders such as `null` and `changeme`.
 pub(crate) const MIN_TOKEN_CHARS: usize = 16;
 
-/// The characters of a bearer token besides letters and digits (RFC 6750, section 2.1). A template
-/// that was not filled in, such as `${CONSUL_HTTP_TOKEN}`, has others.
+/// The punctuation allowed in a bearer token (RFC 6750, section 2.1). This rules out unexpanded
+/// templates such as `${CONSUL_HTTP_TOKEN}`.
 const TOKEN_PUNCTUATION: &[u8] = b"-._~+/=";
 
-/// The maximum size of a token file in bytes: over 400 of Consul's tokens.
+/// The maximum token file size, enough for over 400 Consul tokens.
 const MAX_TOKEN_FILE_BYTES: usize = 16 * 1024;
 
-/// The permission bits with which every user of the host can read or change a file.
+/// The permission bits that make a file world-readable or world-writable.
 const WORLD_READ_WRITE_BITS: u32 = 0o006;
 
-/// The content of a token file.
+/// A parsed token file.
 #[derive(Default)]
 pub(crate) struct Tokens {
     /// The SHA-256 digest of each token. Comparing digests does not reveal the length of a token.
     digests: Vec<Digest>,
-    /// What is wrong with the file, as text for the operator.
+    /// Problems with the file, as messages for the operator.
     pub(crate) problems: Vec<String>,
 }
 
 impl Tokens {
-    /// Reads a token file. A file that cannot be read has no tokens.
+    /// Reads a token file. An unreadable file yields no tokens.
     pub(crate) fn read(path: &Path) -> Self {
         let (bytes, mode) = match read_file(path) {
             Ok(read) => read,
@@ -52,7 +52,7 @@ impl Tokens {
         tokens
     }
 
-    /// Returns no tokens, with the reason as a problem.
+    /// Returns an empty token set that reports `why` as its problem.
     pub(crate) fn unreadable(path: &Path, why: &str) -> Self {
         let problem = format!("{}: {why}; all writes on --http are refused", name_of(path));
         Self { digests: Vec::new(), problems: vec![problem] }
@@ -83,8 +83,8 @@ impl Tokens {
         tokens
     }
 
-    /// Returns whether the file has this token. The time that this takes does not depend on the
-    /// file's tokens, only on their number.
+    /// Returns whether `token` is in the file. Compares against every token in constant time, to
+    /// prevent timing attacks.
     pub(crate) fn contains(&self, token: &[u8]) -> bool {
         let presented = digest(&SHA256, token);
         let mut is_known = Choice::from(0);
@@ -100,7 +100,8 @@ fn is_token(line: &str) -> bool {
     line.len() >= MIN_TOKEN_CHARS && line.bytes().all(is_allowed)
 }
 
-/// Returns how messages name a token file. A name without a file may be the token itself.
+/// Describes a token file for use in messages. Hides a path that does not look like a file, because
+/// the user may have passed the token itself by mistake.
 fn name_of(path: &Path) -> String {
     if path.exists() || is_in_folder(path) {
         return format!("token file {}", path.display());
@@ -108,9 +109,9 @@ fn name_of(path: &Path) -> String {
     "token file (name hidden because it may be a token)".to_owned()
 }
 
-/// Returns the content and the mode of a file.
+/// Returns a file's contents and permission bits.
 fn read_file(path: &Path) -> Result<(Zeroizing<Vec<u8>>, u32), String> {
-    // Opening a named pipe would block. With this flag it opens at once and is rejected below.
+    // Use `O_NONBLOCK`, so that a named pipe is rejected below instead of blocking the open.
     let no_wait = OFlags::NONBLOCK.bits().cast_signed();
     let file = OpenOptions::new().read(true).custom_flags(no_wait).open(path);
     let file = file.map_err(|error| system(&error))?;
@@ -131,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn placeholders_and_comments_are_no_tokens() {
+    fn placeholders_and_comments_are_not_tokens() {
         let consul = "b1gs33cr-3t00-4a0b-8c1d-0123456789ab";
         let others = [
             "null",

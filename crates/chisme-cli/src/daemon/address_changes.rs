@@ -13,8 +13,8 @@ use crate::config::host_address::{HostAddress, bound};
 /// How often an advertised host name is resolved.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Advertises the addresses that the entries stand for, until the node stops. `known` are the
-/// present ones.
+/// Re-resolves `entries` and advertises any changed addresses, until the node stops. `known` holds
+/// the currently advertised addresses.
 pub(super) async fn follow(
     cluster: Cluster,
     entries: Vec<Advertised>,
@@ -28,7 +28,8 @@ pub(super) async fn follow(
             () = addresses.changed() => {}
             () = tokio::time::sleep(LOOKUP_INTERVAL), if has_host_name => {}
         }
-        // An interface without an address may get the old one again, and DNS may recover.
+        // Keep the current addresses on failure: the interface may get its old address back, and
+        // DNS may recover.
         let Ok(now) = advertised::resolve(&entries, &resolver).await else { continue };
         if now == known {
             continue;
@@ -41,8 +42,8 @@ pub(super) async fn follow(
     }
 }
 
-/// Waits until an address at which the node listens is gone, and its interface or network has another one. Sockets cannot move
-/// there.
+/// Waits until a bound address has disappeared and its interface or network has a new address,
+/// which is returned. The agent must then restart, because its sockets cannot be rebound.
 pub(super) async fn wait_for_other_bind(
     places: &[HostAddress],
     known: &[SocketAddr],

@@ -13,7 +13,7 @@ use crate::config::flags;
 use crate::config::settings::Settings;
 use crate::config::tokens::Tokens;
 
-/// Checks the settings of an agent, and shows them with their origins.
+/// Validates the agent's settings, and prints each with its origin.
 pub(crate) fn check(words: &[OsString]) -> anyhow::Result<ExitCode> {
     let mut settings = Settings::load(words)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -27,14 +27,14 @@ pub(crate) fn check(words: &[OsString]) -> anyhow::Result<ExitCode> {
     for setting in flags::settings() {
         let key = setting.get_id().as_str();
         if key == "cookie" {
-            // It may come from a default file, which no setting names.
+            // Use the loaded cookie's origin, which may be a default file rather than a setting.
             let origin = cookies.primary.origin.clone();
             table.add_row([key.into(), "(secret)".into(), origin.into()]);
             continue;
         }
         let Some(mut value) = settings.text(key) else { continue };
         if key == "connect" && !settings.seeds.is_empty() {
-            // This hides the arguments of commands.
+            // Format the seeds with `Display`, which hides possibly secret command arguments.
             value = settings.seeds.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
         }
         let value = if setting.is_hide_env_values_set() { "(secret)".to_owned() } else { value };

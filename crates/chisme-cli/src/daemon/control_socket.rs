@@ -1,6 +1,7 @@
 //! Serves the control socket, and recreates it if it is deleted.
 //!
-//! A user's runtime directory, including the socket, is removed at logout and created again at the next login.
+//! A user's runtime directory, including the socket, is removed at logout and created again at the
+//! next login.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,9 +17,9 @@ use crate::runtime_dir::claim::Claim;
 use crate::runtime_dir::directory::RuntimeDir;
 use crate::runtime_dir::node_file::NodeFile;
 
-/// The control socket of an agent.
+/// The agent's control socket.
 pub(super) struct ControlSocket {
-    /// The directory that the user has named.
+    /// The `--runtime-dir` setting, if any.
     pub(super) runtime_dir: Option<PathBuf>,
     /// Signals that the directory or the cookie file may have changed.
     pub(super) changes: watch::Receiver<()>,
@@ -29,7 +30,7 @@ pub(super) struct ControlSocket {
 }
 
 impl ControlSocket {
-    /// Serves `api` until `stop` is true. Then the files of the agent are gone.
+    /// Serves `api` until `stop` becomes true, then removes the agent's socket and node file.
     pub(super) async fn serve(
         mut self,
         mut listener: UnixListener,
@@ -45,12 +46,13 @@ impl ControlSocket {
         }
     }
 
-    /// Waits until the socket is gone, or until commands look elsewhere. Returns a new one.
+    /// Waits until the socket is deleted or the runtime directory moves, and returns a new
+    /// listener.
     async fn replaced(&mut self) -> UnixListener {
         let mut logged_problem = String::new();
         loop {
             if self.changes.changed().await.is_err() {
-                // The agent is stopping.
+                // The agent is shutting down, so let `serve` finish through its other branch.
                 std::future::pending::<()>().await;
             }
             match self.replace_if_gone() {
@@ -77,7 +79,7 @@ impl ControlSocket {
         }
     }
 
-    /// Makes a new socket if the present one is gone, or not where commands look.
+    /// Creates a new socket if the current socket is no longer in the runtime directory.
     fn replace_if_gone(&mut self) -> anyhow::Result<Option<UnixListener>> {
         let dir = RuntimeDir::open(self.runtime_dir.as_deref())?;
         if self.claim.is_in(&dir) {
@@ -87,10 +89,10 @@ impl ControlSocket {
         Ok(Some(listener))
     }
 
-    /// Describes this agent again if its cookie comes from another file now, or if the description is gone.
+    /// Rewrites the node file if it is missing, or if the agent has switched cookie files.
     fn describe(&mut self) {
         let used = self.cookie_file.lock().used.clone();
-        // Some systems remove old files from /tmp.
+        // The node file can go missing because some systems clean up old files in /tmp.
         if used != self.node.cookie_file || !self.claim.is_described() {
             self.node.cookie_file = used;
             if let Err(error) = self.claim.publish(self.node.clone()) {
@@ -107,7 +109,7 @@ impl ControlSocket {
         self.registry.keep_saved_at(claim.store_path());
         let old = std::mem::replace(&mut self.claim, claim);
         if old.socket() == self.claim.socket() {
-            // It would remove the new files.
+            // Both claims use the same paths, so dropping the old claim would delete the new files.
             std::mem::forget(old);
         }
         Ok(listener)

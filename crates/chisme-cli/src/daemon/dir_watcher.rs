@@ -1,5 +1,5 @@
-//! Watches the runtime directory for `siblings` and `control_socket`, and the cookie files for the reloader. They share one
-//! inotify instance, because the default limit is 128 per user.
+//! Watches the runtime directory for `siblings` and `control_socket`, and the cookie files for the
+//! reloader. They share one inotify instance, because the default limit is 128 per user.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,17 +14,19 @@ use crate::runtime_dir::location::session_parents;
 /// The delay after a change, so that `rm -r` can finish before the agent creates its files again.
 const SETTLE_TIME: Duration = Duration::from_millis(250);
 
-/// The shortest time between two reads, and the poll interval without inotify.
+/// The minimum time between rescans, and the poll interval when inotify is unavailable.
 const MIN_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The longest time between two reads. Some changes cause no event, such as a killed sibling or a renamed parent directory.
+/// The maximum time between rescans. Some changes produce no inotify event, such as a killed
+/// sibling or a renamed parent directory.
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Starts a task that signals possible changes of the runtime directory and of `files`. `named` is the directory that the user
-/// has named.
+/// Spawns a task that signals whenever the runtime directory or `files` may have changed. `named`
+/// is the `--runtime-dir` setting.
 ///
-/// Call this before the node opens its sockets. The kernel closes the files of a killed process from the highest descriptor
-/// down, and closing an inotify instance takes milliseconds, which must not delay the lifelines.
+/// Call this before the node opens its sockets. The kernel closes a killed process's descriptors
+/// from highest to lowest, and closing an inotify instance takes milliseconds. The lifeline sockets
+/// must close first, so that peers detect the crash without that delay.
 pub(super) fn follow(named: Option<PathBuf>, files: Vec<PathBuf>) -> watch::Sender<()> {
     let changes = watch::Sender::new(());
     let dirs = DirWatch::new().inspect_err(|error| {
@@ -49,7 +51,8 @@ async fn signal_changes(
             continue;
         };
         if has_changed {
-            // Read once more even without an event: a login mounts the session directory some time after creating it.
+            // Rescan once more even without an event, because a login mounts the session directory
+            // some time after creating it.
             sleep(MIN_INTERVAL).await;
             has_changed = timeout(Duration::ZERO, dirs.changed(is_relevant)).await.is_ok();
             continue;
@@ -61,16 +64,19 @@ async fn signal_changes(
     }
 }
 
-/// Watches the runtime directory, which is created if it is missing. Returns false if that fails.
+/// Adds watches for `files` and the runtime directory, creating the directory if needed. Returns
+/// false if the runtime directory cannot be watched.
 fn add_watches(dirs: &DirWatch, named: Option<&Path>, files: &[PathBuf]) -> bool {
     for file in files {
-        // Kubernetes replaces a link beside the file, and an editor may replace the target of a link.
+        // Watch the parents of both the path and its symlink target: Kubernetes swaps a symlink
+        // next to the file, whereas an editor may replace the target.
         for path in [std::path::absolute(file), file.canonicalize()].into_iter().flatten() {
             _ = dirs.add(path.parent().unwrap_or(&path));
         }
     }
     if named.is_none() {
-        // The default directory moves when the user logs in. A host without login sessions lacks these parents.
+        // Watch for logins, which move the default runtime directory. Ignore errors, because these
+        // paths do not exist on a host without login sessions.
         for parent in session_parents() {
             _ = dirs.add(&parent);
         }
@@ -79,7 +85,8 @@ fn add_watches(dirs: &DirWatch, named: Option<&Path>, files: &[PathBuf]) -> bool
     dirs.add(dir.path()).is_ok()
 }
 
-/// Returns false for saved state and unfinished files, which change with every tag and health check result.
+/// Filters out state files and temporary files, which change with every tag update and health check
+/// result.
 fn is_relevant(file_name: &str) -> bool {
     !matches!(file_name.rsplit_once('.'), Some((_, "saved" | "new")))
 }

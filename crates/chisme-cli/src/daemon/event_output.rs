@@ -1,4 +1,4 @@
-//! Feeds the events of the node into the event log and the notices, and prints them for `--events json`.
+//! Feeds node events into the event log and operator notices, and prints them for `--events json`.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -20,7 +20,7 @@ pub(super) fn report_ready(state: &AgentState, stdout: Option<&LogWriter>) {
     }
 }
 
-/// Writes each event to stdout, and records the notices for the operator.
+/// Adds each event to the event log and operator notices, and prints it if `stdout` is given.
 pub(super) async fn record_events(
     mut events: Events,
     state: Arc<AgentState>,

@@ -1,7 +1,7 @@
 //! `chisme agent`: starts and stops the node and its servers.
 //!
-//! `start` defines the startup order, and `shutdown` waits for the node to stop. The other modules are startup steps and
-//! background tasks.
+//! `start` defines the startup order, and `shutdown` waits for the node to stop. The other modules
+//! are startup steps and background tasks.
 
 mod address_changes;
 pub(crate) mod check_config;

@@ -39,7 +39,7 @@ pub(super) async fn start(
     Ok(cluster)
 }
 
-/// Resolves the host names of `--advertise`.
+/// Resolves the host names in `--advertise`.
 pub(super) async fn resolve_advertised(settings: &mut Settings) -> anyhow::Result<()> {
     let resolver = Resolver::new(resolver_settings(settings));
     match advertised::resolve(&settings.args.advertise, &resolver).await {
@@ -63,7 +63,7 @@ pub(super) fn start_error(settings: &Settings, error: &StartError) -> anyhow::Er
     }
 }
 
-/// Returns a node with these settings, which is not started yet.
+/// Returns a node builder configured from `settings`.
 pub(super) fn builder(settings: &Settings, record: &Record, cookies: &Cookies) -> Builder {
     let args = &settings.args;
     let mut builder = Cluster::builder(settings.name.as_str())
@@ -115,12 +115,12 @@ pub(super) fn builder(settings: &Settings, record: &Record, cookies: &Cookies) -
     builder
 }
 
-/// Returns how the agent resolves the names of seeds and health checks.
+/// Returns the DNS resolver settings used for seeds, health checks and other host names.
 pub(super) fn resolver_settings(settings: &Settings) -> ResolverSettings {
     ResolverSettings::with_nameservers(settings.args.dns_server.clone())
 }
 
-/// Saves the cookie that a member has sent, and returns whether that succeeded.
+/// Saves a cookie received from another member. Returns whether it was saved.
 fn save(file: &Mutex<CookieFile>, cookie: &Cookie) -> bool {
     let saved = file.lock().save(cookie);
     match &saved {

@@ -1,4 +1,5 @@
-//! Records that the agent had peers, so that after a restart it does not assume it is the first node of a new cluster.
+//! Records that the agent had peers, so that after a restart it does not assume it is the first
+//! node of a new cluster.
 //!
 //! The marker is an empty file in the runtime directory.
 
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 use chisme::{Cluster, MemberState, NodeState, Snapshot, in_background};
 
-/// How often a node that is joining is checked. Its state may change without an event.
+/// How often to poll the node's state while it is joining, since it can finish without an event.
 const JOINING_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct PeerMarker {
@@ -45,7 +46,8 @@ impl PeerMarker {
             return;
         }
         let path = self.path.clone();
-        // A slow disk must not delay the health checks and the control socket on this thread.
+        // Write in the background, so that a slow disk cannot stall the health checks and control
+        // socket that share this thread.
         let result =
             in_background(
                 move || {
@@ -61,7 +63,8 @@ impl PeerMarker {
     }
 }
 
-/// A member that is down may only be unreachable, and will look for this node.
+/// Returns whether there is another member that has not left. Down members count, because they may
+/// be merely unreachable and will try to reconnect.
 fn has_peers(snapshot: &Snapshot) -> bool {
     let mut all = snapshot.members().iter().chain(snapshot.departed());
     all.any(|member| !member.is_local && member.state != MemberState::Left)

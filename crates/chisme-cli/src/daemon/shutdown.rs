@@ -14,7 +14,8 @@ use crate::agent::state::AgentState;
 use crate::process::signals::{SignalRequest, Signals};
 use crate::process::systemd;
 
-/// Signals within this time are one request: `timeout` signals the process, and then its group.
+/// Signals within this window count as one, because `timeout(1)` signals both the process and its
+/// process group.
 const REPEATED_SIGNAL_WINDOW: Duration = Duration::from_millis(100);
 
 pub(super) fn exit_code(ended: Result<(), Ended>, name: &NodeName) -> anyhow::Result<ExitCode> {
@@ -31,13 +32,13 @@ pub(super) fn exit_code(ended: Result<(), Ended>, name: &NodeName) -> anyhow::Re
     }
 }
 
-/// Why an agent ended without a normal leave.
+/// Why the agent stopped without leaving gracefully.
 pub(super) enum Ended {
     /// A second signal arrived. Contains the exit status.
     Forced(u8),
-    /// The host has lost the address at which the node listens, and has this one instead.
+    /// The bound address disappeared. Contains the host's new address.
     Moved(SocketAddr),
-    /// The node stopped for an unknown reason.
+    /// The node stopped unexpectedly.
     Unknown(StopReason),
 }
 
@@ -68,7 +69,7 @@ pub(super) async fn until_stopped(
                 leaving_since = Some(Instant::now());
                 leave(state, "the terminal was closed");
             }
-            // Both the shell and the kernel send the signal.
+            // Ignore a repeated hangup, since both the shell and the kernel send SIGHUP.
             (SignalRequest::TerminalClosed, Some(_)) => {}
             (SignalRequest::Leave { signal, .. }, None) => {
                 leaving_since = Some(Instant::now());
@@ -84,10 +85,10 @@ pub(super) async fn until_stopped(
     }
 }
 
-/// Leaves the cluster at the end of standard input, and discards all input until then.
+/// Discards standard input until EOF, then leaves the cluster.
 pub(super) fn leave_when_stdin_closes(state: Arc<AgentState>) -> io::Result<()> {
     let runtime = tokio::runtime::Handle::current();
-    // The runtime's shutdown would wait for a blocking task that reads stdin.
+    // Use a plain thread, because a `spawn_blocking` read of stdin would block runtime shutdown.
     std::thread::Builder::new().name("stdin".to_owned()).spawn(move || {
         _ = io::copy(&mut io::stdin(), &mut io::sink());
         runtime.spawn(async move { leave(&state, "standard input was closed") });
@@ -95,7 +96,7 @@ pub(super) fn leave_when_stdin_closes(state: Arc<AgentState>) -> io::Result<()> 
     Ok(())
 }
 
-/// Starts to leave the cluster. The node stops when that is done.
+/// Starts a graceful leave. The node stops once the leave completes.
 fn leave(state: &Arc<AgentState>, why: &str) {
     systemd::report_leave();
     tracing::info!("leaving the cluster: {why}");

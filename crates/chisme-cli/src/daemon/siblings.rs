@@ -10,14 +10,14 @@ use tokio::sync::watch;
 use crate::runtime_dir::directory::RuntimeDir;
 use crate::runtime_dir::node_file::NodeFile;
 
-/// A directory that has changed within this time is read again even if its modification time is the
-/// same, because two changes may have the same time stamp.
+/// A directory modified this recently is reread even if its mtime is unchanged, because two changes
+/// can share a timestamp.
 const MTIME_GRANULARITY: Duration = Duration::from_secs(5);
 
-/// Checks the directory when it may have changed. The file access blocks the task, but these few system calls
-/// on a memory file system cost less than another thread.
+/// Scans the runtime directory for sibling nodes. Uses blocking I/O, because a few system calls on
+/// an in-memory file system are cheaper than another thread.
 pub(crate) struct Siblings {
-    /// The directory that the user has named.
+    /// The `--runtime-dir` setting, if any.
     runtime_dir: Option<PathBuf>,
     name: NodeName,
     cluster: String,
@@ -31,9 +31,9 @@ impl Siblings {
         Self { runtime_dir, name, cluster, modified: None, files: Vec::new() }
     }
 
-    /// Returns the siblings that run now.
+    /// Returns the siblings that are currently running.
     pub(crate) fn scan(&mut self) -> Vec<Sibling> {
-        // The default directory goes when the user logs out.
+        // Reopen the directory on every scan, because the default directory is removed at logout.
         let Ok(dir) = RuntimeDir::open(self.runtime_dir.as_deref()) else { return Vec::new() };
         let modified = dir.modified();
         if modified != self.modified || !is_settled(modified) {
@@ -46,7 +46,7 @@ impl Siblings {
         self.files.iter().filter_map(sibling).collect()
     }
 
-    /// Updates `current` after each signal of `changes`.
+    /// Rescans and updates `current` whenever `changes` fires.
     pub(crate) async fn follow(
         mut self,
         mut changes: watch::Receiver<()>,
@@ -63,7 +63,7 @@ impl Siblings {
     }
 }
 
-/// Returns whether the next change will show. Two changes in quick succession may have the same modification time.
+/// Returns whether `modified` is old enough that the next change will get a different mtime.
 fn is_settled(modified: Option<SystemTime>) -> bool {
     let Some(modified) = modified else { return false };
     modified.elapsed().is_ok_and(|age| age > MTIME_GRANULARITY)

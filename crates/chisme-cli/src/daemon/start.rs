@@ -1,4 +1,5 @@
-//! Starts an agent: reads the settings, opens the sockets, and starts the node, its servers and its background tasks.
+//! Starts an agent: reads the settings, opens the sockets, and starts the node, its servers and its
+//! background tasks.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -55,21 +56,20 @@ use crate::runtime_dir::directory::RuntimeDir;
 use crate::runtime_dir::node_file::NodeFile;
 use crate::{dns, logging};
 
-/// The timeout for writing the last lines when the agent ends.
+/// The timeout for flushing stdout and the log at exit.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The timeout for turning the last events into lines.
+/// The timeout for draining the node's remaining events at shutdown.
 const LAST_EVENTS_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Checks the settings that belong to this command line, then runs a node until it stops. If a setting is invalid, nothing
-/// starts.
+/// Runs an agent until its node stops. Validates the settings before starting anything.
 pub(crate) fn run(words: &[OsString]) -> anyhow::Result<ExitCode> {
     crate::process::panics::install_hook();
     descriptors::raise_limit();
     die_with_parent();
     disable_core_dumps();
     let settings = Settings::load(words)?;
-    // Before the files are read, so that no change is missed.
+    // Record the file versions before reading the cookies, so that no change is missed.
     let versions = FileVersions::of(&settings.cookie_files());
     let cookies = Cookies::read(&settings.cookie, &settings.args)?;
 
@@ -80,7 +80,7 @@ pub(crate) fn run(words: &[OsString]) -> anyhow::Result<ExitCode> {
         }
         None => None,
     };
-    // No other user can read the files that the agent creates.
+    // Make the files that the agent creates private to this user.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let ended = runtime.block_on(run_node(settings, cookies, versions, stdout.clone()));
@@ -91,7 +91,7 @@ pub(crate) fn run(words: &[OsString]) -> anyhow::Result<ExitCode> {
     ended
 }
 
-/// Starts the node and all that belongs to it, waits until the node has stopped, and cleans up.
+/// Starts the node with its servers and background tasks, waits for it to stop, and cleans up.
 async fn run_node(
     mut settings: Settings,
     cookies: Cookies,
@@ -111,7 +111,7 @@ async fn run_node(
     control_listener.set_nonblocking(true)?;
     let restored = restore(&claim.store_path(), configuration)?;
 
-    // The node, with what was set before the last restart
+    // Start the node with the tags and services restored from the previous run.
     let cluster_name = settings.args.cluster.to_string();
     let dir_changes = dir_watcher::follow(runtime_dir.clone(), settings.cookie_files());
     let changes = dir_changes.subscribe();
@@ -134,7 +134,7 @@ async fn run_node(
     let registry = Registry::start(cluster.clone(), restored.state, claim.store_path(), dialer)
         .context("cannot start a thread")?;
 
-    // Now other processes may find the agent.
+    // Publish the node file, which lets other processes discover this agent.
     let node = NodeFile {
         name: settings.name.to_string(),
         pid: std::process::id(),
@@ -168,7 +168,7 @@ async fn run_node(
     let record_events = tokio::spawn(record_events(events, Arc::clone(&state), stdout));
     follow_advertised(&settings, &state.cluster, resolver.clone());
 
-    // The servers
+    // Start the servers.
     let (stop, stopping) = watch::channel(false);
     let mut servers = JoinSet::new();
     let owner_api = api("control", &state, Access::Owner)?;
@@ -197,10 +197,11 @@ async fn run_node(
     finish_node(&ended, &state.cluster, record_events).await;
     systemd.abort();
     if !matches!(ended, Err(Ended::Forced(_))) {
-        // The next agent with this name can start as soon as the control socket is gone.
+        // Finish saving state first, because a new agent with this name can start as soon as the
+        // control socket is gone.
         state.registry.close().await;
         stop.send_replace(true);
-        // The server has its own timeout for stopping.
+        // No timeout is needed here, since each server limits its own shutdown time.
         servers.join_all().await;
     }
     exit_code(ended, state.cluster.name())
@@ -223,14 +224,13 @@ fn record_metrics() -> anyhow::Result<Metrics> {
     Ok(metrics)
 }
 
-/// Waits for the last events of a node that has ended by itself, or else stops the node.
+/// Drains the remaining events after a graceful leave. Otherwise, stops the node.
 async fn finish_node(ended: &Result<(), Ended>, cluster: &Cluster, record_events: impl Future) {
     if ended.is_ok() {
-        // The task ends when the node has stopped.
         _ = tokio::time::timeout(LAST_EVENTS_TIMEOUT, record_events).await;
     } else {
-        // A leader's program may still run. Dropping its candidacy while the node runs would give
-        // its votes back, and let a successor start too early.
+        // Stop the node before its candidacies are dropped. Otherwise it would release its votes,
+        // and a successor could start while this leader's program is still running.
         cluster.stop().await;
     }
 }

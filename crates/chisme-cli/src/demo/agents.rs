@@ -19,66 +19,65 @@ use crate::client::connection::Client;
 use crate::process::demo_child::PARENT_VARIABLE;
 use crate::runtime_dir::directory::RuntimeDir;
 
-/// The number of log lines that are shown if an agent ends unexpectedly.
+/// The number of log lines to show when an agent exits unexpectedly.
 const LOG_LINES: usize = 12;
 
 /// How long an agent may take to leave when the demo ends.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long to wait for the exit status of a process that has just ended.
+/// How long to wait for the status of a process that has just exited.
 const EXIT_STATUS_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// A line of an agent, or its end.
+/// An item read from an agent's stdout.
 #[derive(Debug)]
 pub(super) enum Output {
     /// One line of `--events json`.
     Event(Box<EventLine>),
-    /// The output of an agent has ended. `agent` is its index, and `run` the number of its start.
+    /// The agent closed its stdout. `agent` is its index, and `run` tells its restarts apart.
     Ended { agent: usize, run: u32 },
 }
 
 /// The settings that all agents share.
 pub(super) struct Home {
-    /// The parent of the runtime directories of the agents.
+    /// The directory that contains the agents' runtime directories.
     pub(super) dir: tempfile::TempDir,
-    /// The cookie. It is passed in the environment, because all users can read the arguments of a
-    /// process.
+    /// The cookie. Passed in the environment, because process arguments are visible to all users.
     pub(super) cookie: String,
-    /// The only name server that they use.
+    /// The demo's DNS server, which is the agents' only name server.
     pub(super) dns: SocketAddr,
 }
 
-/// One agent, whether it runs or not.
+/// A demo agent, which may or may not be running.
 pub(super) struct Agent {
     index: usize,
-    /// Its name, such as `node1@demo`.
+    /// The node name, such as `node1@demo`.
     pub(super) name: String,
-    /// Its only seed.
+    /// The agent's only seed.
     pub(super) seed: String,
-    /// Its addresses, IPv4 first.
+    /// The bind addresses, IPv4 first.
     pub(super) addrs: Vec<SocketAddr>,
     dir: PathBuf,
     log: PathBuf,
-    /// Its process, from the start until the demo has stopped it.
+    /// The child process. `None` before the agent starts, and after the demo stops it.
     pub(super) child: Option<Child>,
-    /// How often it was started.
+    /// The number of times the agent has been started.
     pub(super) run: u32,
 }
 
 impl Agent {
-    /// Returns an agent that does not run yet.
+    /// Creates an agent without starting it.
     pub(super) fn new(home: &Home, index: usize, name: String, seed: String) -> Self {
         let dir = home.dir.path().join(index.to_string());
         let log = dir.with_extension("log");
         Self { index, name, seed, addrs: Vec::new(), dir, log, child: None, run: 0 }
     }
 
-    /// Returns its process id.
+    /// Returns the process ID, or 0 if the agent is not running.
     pub(super) fn pid(&self) -> u32 {
         self.child.as_ref().and_then(Child::id).unwrap_or_default()
     }
 
-    /// Starts it with the addresses `bind`. Its output is sent to `outputs`.
+    /// Starts the agent on the `bind` addresses, and forwards its events to `outputs`.
     pub(super) fn start(
         &mut self,
         home: &Home,
@@ -94,7 +93,7 @@ impl Agent {
         tokio::spawn(async move {
             let mut lines = BufReader::new(stdout).lines();
             while let Ok(Some(line)) = lines.next_line().await {
-                // Sending fails when the demo is over.
+                // Ignore send errors, which only mean that the demo is over.
                 match serde_json::from_str(&line) {
                     Ok(event) => _ = outputs.send(Output::Event(Box::new(event))).await,
                     Err(_) => break,
@@ -137,13 +136,13 @@ impl Agent {
         Ok(command)
     }
 
-    /// Returns a client for its control socket.
+    /// Returns a client for the agent's control socket.
     pub(super) fn client(&self) -> anyhow::Result<Client> {
         let dir = RuntimeDir::open(Some(&self.dir))?;
         Ok(Client::open(dir.select(Some(&self.name))?))
     }
 
-    /// Returns its exit status and its last log lines, if it has ended unexpectedly. `child` is None if the demo has stopped it.
+    /// Returns the agent's exit status and last log lines, if it exited without being stopped.
     pub(super) async fn unexpected_end(&mut self) -> Option<String> {
         let child = self.child.as_mut()?;
         let status = tokio::time::timeout(EXIT_STATUS_TIMEOUT, child.wait()).await.ok()?.ok()?;
@@ -156,7 +155,7 @@ impl Agent {
         Some(text)
     }
 
-    /// Kills it with SIGKILL, so that it cannot leave the cluster.
+    /// Kills the agent with SIGKILL, so that it cannot leave gracefully.
     pub(super) async fn kill(&mut self) -> anyhow::Result<()> {
         if let Some(mut child) = self.child.take() {
             child.kill().await.with_context(|| format!("cannot kill {}", self.name))?;
@@ -164,7 +163,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Waits until it has ended.
+    /// Waits for the agent to exit, and fails unless it exits successfully.
     pub(super) async fn wait(&mut self) -> anyhow::Result<()> {
         if let Some(mut child) = self.child.take() {
             let status = child.wait().await?;
@@ -173,11 +172,11 @@ impl Agent {
         Ok(())
     }
 
-    /// Sends SIGTERM, and SIGKILL if it does not end in time.
+    /// Sends SIGTERM, followed by SIGKILL if the agent does not exit in time.
     pub(super) async fn stop(&mut self) {
         let Some(mut child) = self.child.take() else { return };
         if let Some(pid) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
-            // It may have ended already.
+            // Ignore errors, since the agent may already have exited.
             _ = kill_process(pid, Signal::TERM);
         }
         if tokio::time::timeout(LEAVE_TIMEOUT, child.wait()).await.is_err() {

@@ -16,36 +16,35 @@ use super::table::{Screen, seen_after};
 use crate::api::events::EventLine;
 use crate::dns::static_zone::{Entry, StaticZone};
 
-/// The number of agents.
 pub(super) const AGENTS: usize = 5;
 
-/// The place of an agent that restarts with another address.
+/// The port offset for the agent that restarts at a new address.
 pub(super) const MOVED: usize = AGENTS;
 
 /// The DNS zone, and the name of the SRV record in it.
 pub(super) const ZONE: &str = "demo.test";
 const SERVICE: &str = "_chisme._udp.demo.test";
 
-/// The maximum number of events that wait to be processed.
+/// The capacity of the channel that carries the agents' events.
 const MAX_QUEUED_EVENTS: usize = 1024;
 
-/// All processes and the state of the demo.
+/// The demo's processes and state.
 pub(super) struct Environment {
     pub(super) agents: Vec<Agent>,
     pub(super) dns: StaticZone,
     pub(super) screen: Screen,
-    /// All events about members so far.
+    /// The membership events received so far.
     pub(super) events: Vec<EventLine>,
-    /// The outputs of all agents, and where new agents send theirs.
+    /// The merged output of all agents.
     outputs: mpsc::Receiver<Output>,
     output_sender: mpsc::Sender<Output>,
     pub(super) net: Net,
-    // The last field, so that the agents are stopped before their directories are removed.
+    // Declared last, so that on drop the agents are killed before their directories are removed.
     home: Home,
 }
 
 impl Environment {
-    /// Prepares everything. Starts no agent yet.
+    /// Sets up the DNS server, directory and cookie, without starting any agents.
     pub(super) async fn set_up() -> anyhow::Result<Self> {
         let net = Net::look()?;
         let dns = StaticZone::start(ZONE).await?;
@@ -63,7 +62,8 @@ impl Environment {
         let mut agents = Vec::new();
         for index in 0..AGENTS {
             let name = format!("node{}@demo", index + 1);
-            // Some look for an SRV record, which lists all agents. The others look for addresses, and find the first agent.
+            // The first three agents use an SRV seed, which lists every agent. The rest use an
+            // A/AAAA seed, which points to the first agent.
             let seed = if index < 3 { SERVICE.to_owned() } else { format!("{ZONE}:{}", net.port) };
             agents.push(Agent::new(&home, index, name, seed));
         }
@@ -72,8 +72,7 @@ impl Environment {
         Ok(Self { agents, dns, screen, events, outputs, output_sender, net, home })
     }
 
-    /// Starts an agent at `place`, which selects its addresses. It is the index of the agent, or
-    /// [`MOVED`] after a move.
+    /// Starts agent `index` with the port offset `place`, which is either `index` or [`MOVED`].
     pub(super) fn start(&mut self, index: usize, place: usize) -> anyhow::Result<()> {
         let mut bind = self.net.addrs(place);
         if self.net.has_v6 && index + 1 == AGENTS {
@@ -84,8 +83,7 @@ impl Environment {
         self.agents[index].start(&self.home, bind, &self.output_sender)
     }
 
-    /// Returns a description of each agent that ended unexpectedly, with its last log lines. It may
-    /// explain another error.
+    /// Describes each agent that exited unexpectedly, including its last log lines.
     pub(super) async fn ended_agents(&mut self) -> Vec<String> {
         let mut ended = Vec::new();
         for agent in &mut self.agents {
@@ -100,19 +98,19 @@ impl Environment {
         for mut agent in self.agents.drain(..) {
             ends.push(tokio::spawn(async move { agent.stop().await }));
         }
-        // No more events are read. Closing the channel keeps agents from blocking on it.
+        // Close the channel, so that agents do not block on events that will never be read.
         self.outputs.close();
         for end in ends {
             _ = end.await;
         }
     }
 
-    /// Publishes the DNS records of all running agents: an SRV record with all of them, and the
-    /// addresses of the first agent under the name of the zone.
+    /// Publishes an SRV record for each running agent, and the first agent's addresses at the zone
+    /// apex.
     pub(super) fn publish(&mut self) {
         let mut entries = Vec::new();
         let mut hosts = Vec::new();
-        // A seed with an address record has no port of its own.
+        // A/AAAA records carry no port, so the apex only lists addresses that use the seed's port.
         let mut ips = BTreeSet::new();
         for agent in self.agents.iter().filter(|agent| agent.child.is_some()) {
             let host = format!("{}.{ZONE}", agent.name.split('@').next().unwrap_or_default());
@@ -140,13 +138,13 @@ impl Environment {
         self.until(|env| env.sees_exactly(group)).await
     }
 
-    /// Lets some time pass. Events still update the table.
+    /// Sleeps for `time`, while still applying events to the table.
     pub(super) async fn pause(&mut self, time: Duration) -> anyhow::Result<()> {
         tokio::time::timeout(time, self.until(|_| false)).await.unwrap_or(Ok(()))
     }
 
-    /// Returns whether each agent in `group` sees all others in it as alive and no other agent as
-    /// up.
+    /// Returns whether every agent in `group` sees the rest of the group as alive, and no agent
+    /// outside the group as alive or suspect.
     pub(super) fn sees_exactly(&self, group: &[usize]) -> bool {
         for &observer in group {
             for peer in 0..AGENTS {
@@ -164,10 +162,10 @@ impl Environment {
         true
     }
 
-    /// Waits until `done` returns true. It is called after each event.
+    /// Processes events until `done` returns true.
     ///
     /// # Errors
-    /// If an agent ends unexpectedly.
+    /// Fails if an agent exits unexpectedly.
     pub(super) async fn until(&mut self, done: impl Fn(&Self) -> bool) -> anyhow::Result<()> {
         while !done(self) {
             match self.outputs.recv().await {
@@ -203,14 +201,14 @@ impl Environment {
 
 /// The addresses that the agents may use.
 pub(super) struct Net {
-    /// The port of the first place.
+    /// The first agent's port. The other agents use the ports that follow.
     port: u16,
     /// Whether this host has IPv6.
     pub(super) has_v6: bool,
 }
 
 impl Net {
-    /// Finds ports that are free for all agents, outside the range of ephemeral ports.
+    /// Finds enough consecutive free ports for all agents, outside the ephemeral range.
     fn look() -> anyhow::Result<Self> {
         const PORTS: std::ops::Range<u16> = 20_000..30_000;
         const TRIES: usize = 100;
@@ -225,8 +223,8 @@ impl Net {
         bail!("found no free UDP ports on loopback")
     }
 
-    /// Returns the addresses of a place, IPv4 first. Places differ in their ports, because loopback has only 127.0.0.1 and
-    /// ::1 on macOS.
+    /// Returns the addresses for the port offset `place`, IPv4 first. Agents differ by port rather
+    /// than by IP, because macOS only has 127.0.0.1 and ::1 on loopback.
     fn addrs(&self, place: usize) -> Vec<SocketAddr> {
         let port = self.port + u16::try_from(place).expect("at most MOVED");
         let mut addrs = vec![(Ipv4Addr::LOCALHOST, port).into()];

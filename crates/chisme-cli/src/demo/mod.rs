@@ -16,10 +16,10 @@ use std::time::Duration;
 use self::environment::Environment;
 use crate::process::interrupt::interrupted;
 
-/// The time limit of the whole demo. Stopping the agents then takes up to three seconds.
+/// The timeout for the whole demo. Stopping the agents takes up to three more seconds.
 const DEMO_TIMEOUT: Duration = Duration::from_secs(85);
 
-/// Runs the demo. Fails if one of the steps does not happen.
+/// Runs the demo, and fails if any step fails.
 pub(crate) fn run() -> anyhow::Result<ExitCode> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(show())
 }
@@ -48,12 +48,11 @@ async fn show() -> anyhow::Result<ExitCode> {
     if ended_agents.is_empty() {
         return Err(error);
     }
-    // The log of an agent that has ended probably has the reason.
+    // Append the logs of the agents that exited, since they probably explain the error.
     Err(anyhow::anyhow!("{error:#}\n{}", ended_agents.join("\n")))
 }
 
-/// Returns whether the demo ended because the reader of stdout has closed the pipe. That needs no
-/// error message.
+/// Returns whether the error is a broken stdout pipe, which needs no error message.
 fn nobody_watches(error: &anyhow::Error) -> bool {
     match error.root_cause().downcast_ref::<std::io::Error>() {
         Some(error) => error.kind() == std::io::ErrorKind::BrokenPipe,

@@ -11,10 +11,10 @@ use crate::api::events::{EventKind, EventLine};
 use crate::api::status::StatusReport;
 use crate::api::time::unix_nanos;
 
-/// The time to read the title of a step before it runs, and its result afterwards.
+/// How long to pause so that the user can read a step's title or result.
 const READING_TIME: Duration = Duration::from_secs(2);
 
-/// How often the demo asks an agent for its status while it waits for a change.
+/// How often to poll an agent's status while waiting for a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The number of lifelines that each agent opens in a cluster of five.
@@ -66,8 +66,8 @@ async fn start(env: &mut Environment) -> anyhow::Result<()> {
         pids.push(env.agents[n].pid().to_string());
     }
     env.until(|env| count(env, &EventKind::Ready) == AGENTS).await?;
-    // The name of the zone exists, so DNS answers "no data" for it and "no such name" for the
-    // others.
+    // Wait for each agent's first lookup to fail. The zone apex exists and yields "no data",
+    // whereas the SRV name yields "no such name".
     until_status(env, |status| {
         status.seeds.iter().any(|seed| seed.last == "no_such_name" || seed.last == "no_data")
     })
@@ -82,7 +82,8 @@ async fn form(env: &mut Environment) -> anyhow::Result<f64> {
     env.publish();
     env.until_view(&ALL).await?;
     let took = step.last_event(env);
-    // Without lifelines, the crash in the next step would only show at the next probe.
+    // Wait for the lifelines to open. Otherwise the crash in the next step would go undetected
+    // until the next probe.
     until_status(env, |status| status.counters.get("lifelines_opened") >= Some(&LIFELINES)).await?;
     end_step(env, &format!("All five see each other after {}.", short(took))).await?;
     Ok(took)
@@ -131,7 +132,7 @@ async fn partition(env: &mut Environment) -> anyhow::Result<f64> {
             env.agents[index].client()?.block(addrs.clone()).await?;
         }
     }
-    // Check both sides together: events of one side arrive while the other is not ready.
+    // Wait for both sides at once, because their events are interleaved.
     env.until(|env| SIDES.iter().all(|side| env.sees_exactly(side))).await?;
     let took = step.last_event(env);
     let reason = step.first_down_reason(env)?;
@@ -167,13 +168,13 @@ async fn leave(env: &mut Environment) -> anyhow::Result<f64> {
     Ok(took)
 }
 
-/// Prints the result of a step, and leaves time to read it.
+/// Prints a step's result, and pauses so that the user can read it.
 async fn end_step(env: &mut Environment, result: &str) -> anyhow::Result<()> {
     env.screen.end_step(result)?;
     env.pause(READING_TIME).await
 }
 
-/// Waits until the status of each agent has met a condition.
+/// Polls each agent in turn until its status satisfies `is_done`.
 async fn until_status(
     env: &mut Environment,
     is_done: impl Fn(&StatusReport) -> bool,
@@ -195,22 +196,22 @@ fn all_but(absent: usize) -> Vec<usize> {
     ALL.into_iter().filter(|&n| n != absent).collect()
 }
 
-/// A step that has begun.
+/// A step in progress.
 struct Step {
     began: SystemTime,
-    /// The number of events before it.
+    /// The number of events received before this step.
     before: usize,
 }
 
 impl Step {
-    /// Prints the title of the step, and leaves time to read it.
+    /// Prints the step's title, and pauses so that the user can read it.
     async fn begin(env: &mut Environment, title: &str) -> anyhow::Result<Self> {
         env.screen.begin_step(title)?;
         env.pause(READING_TIME).await?;
         Ok(Self { began: SystemTime::now(), before: env.events.len() })
     }
 
-    /// Returns the events since the step has begun.
+    /// Returns the events received since the step began.
     fn events<'a>(&self, env: &'a Environment) -> &'a [EventLine] {
         &env.events[self.before..]
     }
@@ -219,12 +220,12 @@ impl Step {
         Duration::from_nanos(event.t.saturating_sub(unix_nanos(self.began))).as_secs_f64()
     }
 
-    /// Returns after how many seconds the last event has happened.
+    /// Returns the time from the start of the step to its last event, in seconds.
     fn last_event(&self, env: &Environment) -> f64 {
         self.events(env).iter().map(|event| self.seconds_until(event)).fold(0.0, f64::max)
     }
 
-    /// Returns the reason of the first Down. Fails if there was none.
+    /// Returns the reason given in the step's first `Down` event. Fails if there was none.
     fn first_down_reason<'a>(&self, env: &'a Environment) -> anyhow::Result<&'a str> {
         match self.events(env).iter().find_map(|event| event.down_cause.as_ref()) {
             Some(cause) => Ok(&cause.reason),
@@ -232,8 +233,8 @@ impl Step {
         }
     }
 
-    /// Returns after how many seconds all other agents have reported `kind` about `peer`. Fails if one did not, or if a
-    /// running agent was reported as down.
+    /// Returns how many seconds it took for all other agents to report `kind` about `peer`. Fails
+    /// if a report is missing, or if a running agent was reported down.
     fn last_report(&self, env: &Environment, kind: &EventKind, peer: &str) -> anyhow::Result<f64> {
         let mut times = BTreeMap::new();
         for event in self.events(env) {
@@ -241,7 +242,7 @@ impl Step {
             if event.event == *kind && about == peer {
                 times.entry(&event.node).or_insert_with(|| self.seconds_until(event));
             } else if event.event == EventKind::Down {
-                // All other agents live.
+                // Any other `Down` event is a false positive.
                 bail!("{} reported {about} down, although it is running", event.node);
             }
         }

@@ -1,4 +1,4 @@
-//! Prints the lines of the demo, and a table that shows how each agent sees the others.
+//! Prints the demo's narration, and a table that shows how each agent sees its peers.
 
 use std::io::{self, Write};
 
@@ -7,10 +7,10 @@ use chisme_terminal::{Cell, Table, stdout_has_colours, stdout_is_live};
 use crate::api::events::EventKind;
 use crate::client::colours;
 
-/// The status of one agent in the view of another. None if it is unknown there.
+/// An agent's status as seen by an observer, or `None` if the observer does not know the agent.
 pub(super) type Seen = Option<&'static str>;
 
-/// Returns the status of a peer after an event. None if the event does not change it.
+/// Returns a peer's status after `event`, or `None` if the event does not change the status.
 pub(super) const fn seen_after(event: &EventKind) -> Seen {
     match event {
         EventKind::Up | EventKind::Recovered => Some("alive"),
@@ -21,24 +21,24 @@ pub(super) const fn seen_after(event: &EventKind) -> Seen {
     }
 }
 
-/// The row of one agent.
+/// One agent's row in the table.
 pub(super) struct Row {
     name: String,
-    /// Why it does not run: `off`, `killed` or `left`. None if it runs.
+    /// Why the agent is not running: `off`, `killed` or `left`. `None` while it runs.
     pub(super) gone: Option<&'static str>,
-    /// The status of each agent in its view, in the order of the rows. Its own entry is ignored.
+    /// How this agent sees every agent, in row order. Its own entry is ignored.
     pub(super) view: Vec<Seen>,
 }
 
 impl Row {
-    /// Forgets what a former process has seen.
+    /// Marks the agent as running, and clears the view from its previous run.
     pub(super) fn start(&mut self) {
         self.gone = None;
         self.view.fill(None);
     }
 }
 
-/// Returns the table with a row for each observer and a column for each agent that it sees. It fits
+/// Renders the table, with one row per observer and one column per observed agent. The result fits
 /// in 80 columns.
 fn render(rows: &[Row], colours: bool) -> String {
     let mut titles = vec!["SEEN BY"];
@@ -62,18 +62,19 @@ fn render(rows: &[Row], colours: bool) -> String {
     table.render()
 }
 
-/// The output of the demo: a title, a table and a result for each step. On a terminal, the table changes while the step runs.
+/// The demo's output: a title, a table and a result for each step. On a terminal, the table is
+/// updated in place while the step runs.
 pub(super) struct Screen {
     /// The rows of the table, one for each agent.
     pub(super) rows: Vec<Row>,
     live: bool,
     colours: bool,
-    /// The number of lines that the changing table takes on the terminal. None between steps, and without a terminal.
+    /// The height of the live table in lines. `None` between steps, or if stdout is not a terminal.
     drawn: Option<usize>,
 }
 
 impl Screen {
-    /// Writes to stdout, with a row for each of these agents.
+    /// Creates a screen on stdout, with one row per agent name.
     pub(super) fn new(names: impl ExactSizeIterator<Item = String>) -> Self {
         let count = names.len();
         let mut rows = Vec::new();
@@ -91,7 +92,7 @@ impl Screen {
         print(&format!("\n{text}\n"))
     }
 
-    /// Prints the title of a step. On a terminal, the table follows.
+    /// Prints a step's title, followed by the live table if stdout is a terminal.
     pub(super) fn begin_step(&mut self, title: &str) -> io::Result<()> {
         self.title(title)?;
         if self.live {
@@ -100,7 +101,7 @@ impl Screen {
         self.refresh()
     }
 
-    /// Draws the table again, if a terminal shows a running step.
+    /// Redraws the live table, if there is one.
     pub(super) fn refresh(&mut self) -> io::Result<()> {
         let Some(drawn) = self.drawn else { return Ok(()) };
         let mut text = String::new();
@@ -127,7 +128,7 @@ impl Screen {
         print(&format!("   {result}\n"))
     }
 
-    /// Returns the indented table, between empty lines.
+    /// Returns the table, indented and surrounded by blank lines.
     fn table(&self) -> String {
         let mut text = String::from("\n");
         for line in render(&self.rows, self.colours).lines() {
@@ -138,7 +139,7 @@ impl Screen {
     }
 }
 
-/// Writes to stdout. Unlike `print!`, this returns an error if the reader has gone.
+/// Writes to stdout. Unlike `print!`, returns an error on a broken pipe instead of panicking.
 pub(super) fn print(text: &str) -> io::Result<()> {
     let mut out = io::stdout().lock();
     out.write_all(text.as_bytes())?;

@@ -10,8 +10,8 @@ use rand::seq::SliceRandom;
 use super::names;
 use crate::api::service_tags::has_tag;
 
-/// How long a service is known after its last instance is gone, and how many such services are. Some clients do not query again for
-/// a name that does not exist.
+/// How long a service name stays in DNS after its last instance is gone. This avoids NXDOMAIN,
+/// which some clients never retry.
 const SERVICE_RETENTION: Duration = Duration::from_secs(600);
 const MAX_RETAINED_SERVICES: usize = 1_024;
 
@@ -22,11 +22,12 @@ pub(super) struct Directory {
     members: Arc<MemberNames>,
 }
 
-/// Keeps the DNS names from one query to the next. Most changes of the view leave them as they are.
+/// Caches the DNS name indexes across queries, since most snapshot changes do not affect them.
 #[derive(Default)]
 pub(super) struct NameCache {
-    /// A strong reference would make the node copy its snapshot for each change. While this weak
-    /// one exists, `Arc::make_mut` moves a changed snapshot, so the address identifies its content.
+    /// The last snapshot seen. Weak, because a strong reference would force the node to clone the
+    /// snapshot on every change. `Arc::make_mut` reallocates while a weak reference exists, so
+    /// comparing pointers is enough to detect a change.
     snapshot: Weak<Snapshot>,
     services: Arc<ServiceNames>,
     members: Arc<MemberNames>,
@@ -34,26 +35,26 @@ pub(super) struct NameCache {
 
 #[derive(Default)]
 struct ServiceNames {
-    /// The services from which the tree was built.
+    /// The service names that `tree` was built from.
     source: Vec<String>,
     tree: Tree<Offered>,
-    /// When the first service without instances is forgotten.
+    /// When the oldest service without instances expires from `tree`.
     expires: Option<Instant>,
 }
 
 #[derive(Default)]
 struct MemberNames {
-    /// The members from which the tree is built, and whether each is up.
+    /// The member names that `tree` is built from, and whether each member is up.
     source: Vec<(NodeName, bool)>,
-    /// The position of each member in the snapshot, or `None` if several members have the name.
-    /// Built on first use, because most queries are about services.
+    /// Maps each DNS name to the member's index in the snapshot, or to `None` if it is ambiguous.
+    /// Built lazily, because most queries are for services.
     tree: OnceLock<Tree<Option<usize>>>,
 }
 
 /// A service that has a DNS name.
 struct Offered {
     name: String,
-    /// When it was first seen without instances.
+    /// When the service was first seen without instances.
     gone_since: Option<Instant>,
 }
 
@@ -98,8 +99,10 @@ impl NameCache {
 }
 
 impl Directory {
-    /// Returns the member with a name before `node.DOMAIN`. The list is empty if several members have it, or if it is only
-    /// the end of longer names. None if no member has it.
+    /// Looks up a member by DNS name, without the `node.DOMAIN` suffix.
+    ///
+    /// Returns `None` if the name does not exist, and an empty list if it is ambiguous or only a
+    /// parent of other names.
     pub(super) fn member(&self, name: &str) -> Option<Vec<&Member>> {
         let members = self.members.tree.get_or_init(|| members(&self.snapshot));
         match members.get(name) {
@@ -109,8 +112,10 @@ impl Directory {
         }
     }
 
-    /// Returns the instances for a name before `service.DOMAIN` that should get requests, shuffled
-    /// by weight. None if there is no such name.
+    /// Looks up a service by DNS name, without the `service.DOMAIN` suffix.
+    ///
+    /// Returns the instances that should receive traffic, in weighted random order, or `None` if
+    /// the name does not exist.
     pub(super) fn instances(&self, queried: &str) -> Option<Vec<&Instance>> {
         if let Some((name, protocol)) = queried.rsplit_once("._")
             && let Some(name) = name.strip_prefix('_')
@@ -119,7 +124,7 @@ impl Directory {
             let tag = if matches!(protocol, "tcp" | "udp") { None } else { Some(protocol) };
             return self.select(self.services.tree.get(name)?, tag);
         }
-        // The name of a service may have dots, so the longest one counts. A tag stands before it.
+        // Service names may contain dots, so match the longest suffix. The remainder is a tag.
         let mut name = queried;
         loop {
             if let Some(service) = self.services.tree.get(name) {
@@ -129,13 +134,13 @@ impl Directory {
             let Some((_, shorter)) = name.split_once('.') else { break };
             name = shorter;
         }
-        // Some resolvers ask for `_tcp` before they ask for `_billing._tcp`.
+        // `_tcp` must exist, because some resolvers query it before `_billing._tcp`.
         let is_protocol = queried.starts_with('_') && !queried.contains('.');
         (is_protocol || self.services.tree.has_below(queried)).then(Vec::new)
     }
 
-    /// Returns the best group of the instances with this tag. None if no instance has the tag, in
-    /// whatever status.
+    /// Returns the preferred instances among those that have `tag`. Returns `None` if the service
+    /// has instances, but none of them has the tag, regardless of status.
     fn select(&self, offered: &Offered, tag: Option<&str>) -> Option<Vec<&Instance>> {
         let all = self.snapshot.all_instances(&offered.name);
         let preference = self.snapshot.preference();
@@ -148,7 +153,7 @@ impl Directory {
     }
 }
 
-/// Shuffles instances so that each comes first in proportion to its weight.
+/// Shuffles `instances`, so that an instance's chance of being first is proportional to its weight.
 fn shuffled(mut instances: Vec<&Instance>) -> Vec<&Instance> {
     if instances.windows(2).all(|pair| pair[0].service.weight == pair[1].service.weight) {
         instances.shuffle(&mut rand::rng());
@@ -159,8 +164,8 @@ fn shuffled(mut instances: Vec<&Instance>) -> Vec<&Instance> {
     drawn.into_iter().map(|(_, instance)| instance).collect()
 }
 
-/// Returns a random number, which is smaller on average if the weight is higher. An instance with twice the weight has the
-/// smallest number twice as often.
+/// Draws a sort key from an exponential distribution with rate `weight`. An instance with twice the
+/// weight gets the smallest key twice as often.
 fn draw(weight: u16) -> f64 {
     -rand::random::<f64>().ln() / f64::from(weight)
 }
@@ -176,15 +181,16 @@ fn members(snapshot: &Snapshot) -> Tree<Option<usize>> {
         host_names.add(&names::host_name(&member.name), place);
         whole_names.add(&names::of_member(&member.name), place);
     }
-    // Short names of members that are up replace those of members that are down. Whole names are
-    // the targets of SRV records, so they replace all others.
+    // Later entries win a name collision. Members that are up override members that are down, and
+    // full names override everything else because SRV records point to them.
     members.0.append(&mut short_names.0);
     members.0.append(&mut host_names.0);
     members.0.append(&mut whole_names.0);
     members
 }
 
-/// Entries by name. The parts of each name are in reverse order, so all names below another one follow it.
+/// A map keyed by DNS name. Labels are stored in reverse order, so a name's subdomains are
+/// adjacent.
 struct Tree<T>(BTreeMap<String, T>);
 
 impl<T> Tree<T> {
@@ -192,7 +198,7 @@ impl<T> Tree<T> {
         self.0.get(&reversed(name))
     }
 
-    /// Returns whether a longer name ends with this one.
+    /// Returns whether the tree contains a subdomain of `name`.
     fn has_below(&self, name: &str) -> bool {
         let start = format!("{}.", reversed(name));
         let next = self.0.range(start.clone()..).next();
@@ -201,7 +207,7 @@ impl<T> Tree<T> {
 }
 
 impl Tree<Offered> {
-    /// Adds the services of an earlier directory that are gone since.
+    /// Carries over the services in `last` that have since disappeared, until they expire.
     fn remember(&mut self, last: &Self, now: Instant) {
         let mut remembered = 0;
         for (name, offered) in &last.0 {
@@ -218,7 +224,7 @@ impl Tree<Offered> {
 }
 
 impl Tree<Option<usize>> {
-    /// Adds a member. A name that several members have stands for none of them.
+    /// Adds a member's index under `name`, or marks the name as ambiguous if it is already taken.
     fn add(&mut self, name: &str, place: usize) {
         let entry = self.0.entry(reversed(name));
         entry.and_modify(|known| *known = None).or_insert(Some(place));

@@ -18,7 +18,7 @@ use crate::listener::source::Source;
 pub struct NameServer(Responder);
 
 impl NameServer {
-    /// Returns a server for the domain `x`, because short names are found sooner.
+    /// Returns a server for the domain `x`, which is short enough for the fuzzer to find quickly.
     ///
     /// # Panics
     /// Never: the domain is valid.
@@ -45,10 +45,10 @@ impl NameServer {
         }))
     }
 
-    /// Answers a message, and checks the answers.
+    /// Answers a message over each transport, and validates the responses.
     ///
     /// # Panics
-    /// If an answer is longer than allowed, or if hickory cannot read it.
+    /// If a response is too long, or if hickory cannot parse it.
     pub fn ask(&self, message: &[u8]) {
         if let Some(answer) = response::truncated(message) {
             assert!(answer.len() <= message.len(), "a victim would get more than was sent");

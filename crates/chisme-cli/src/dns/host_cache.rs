@@ -1,4 +1,4 @@
-//! Resolves the host names that services have as their addresses, when a query needs them.
+//! Resolves service addresses that are host names, on demand.
 //!
 //! Stub resolvers and dnsmasq do not follow a CNAME, so the answer must contain the addresses.
 
@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 
-/// How long the result of a lookup is used.
+/// How long a lookup result stays fresh. Also the lookup timeout.
 const RESULT_LIFETIME: Duration = Duration::from_secs(5);
 
 /// How long a query waits for its lookups. Stub resolvers retry after five seconds.
@@ -22,7 +22,7 @@ const MAX_WAIT: Duration = Duration::from_secs(2);
 const MAX_HOSTS: usize = 1_024;
 const MAX_LOOKUPS: usize = 32;
 
-/// The last addresses of each host name.
+/// Caches the last known addresses of each host name.
 pub(super) struct HostCache {
     resolver: Resolver,
     runtime: Handle,
@@ -34,15 +34,15 @@ struct Host {
     ips: Vec<IpAddr>,
     /// When the last lookup began.
     started: Instant,
-    /// Closed when that lookup has ended.
+    /// Closed when the last lookup finishes.
     lookup: watch::Receiver<()>,
-    /// Whether queries wait for that lookup.
+    /// Whether queries should wait for the last lookup.
     is_awaited: bool,
-    /// Whether the name server has answered that lookup.
+    /// Whether the name server answered the last lookup.
     is_answered: bool,
 }
 
-/// The lookups whose results could improve an answer.
+/// In-flight lookups whose results could improve a response.
 #[derive(Default)]
 pub(super) struct Pending(Vec<watch::Receiver<()>>);
 
@@ -52,8 +52,8 @@ impl HostCache {
         Self { resolver, runtime, hosts: Arc::default(), lookups }
     }
 
-    /// Returns the last known addresses of a host, and starts a lookup if they are old. Adds the
-    /// lookup to `pending` if the query should wait for it.
+    /// Returns a host's cached addresses, and starts a lookup if they are stale or missing. Adds
+    /// the lookup to `pending` if the query should wait for it.
     pub(super) fn addresses(&self, name: &str, pending: &mut Pending) -> Vec<IpAddr> {
         let mut hosts = self.hosts.lock();
         if hosts.get(name).is_none_or(Host::is_outdated)
@@ -86,7 +86,7 @@ impl HostCache {
             let ips = match timeout(RESULT_LIFETIME, resolver.addresses(&name)).await {
                 Ok(Ok(ips)) => ips,
                 Ok(Err(SeedError::NoSuchName | SeedError::NoData)) => Vec::new(),
-                // An outage is no reason to forget the last addresses (RFC 8767).
+                // Keep serving the stale addresses during a name server outage (RFC 8767).
                 Ok(Err(_)) | Err(_) => return,
             };
             if let Some(host) = hosts.lock().get_mut(&name) {
@@ -120,7 +120,7 @@ impl Pending {
         self.0.is_empty()
     }
 
-    /// Waits until the lookups have ended, or for [`MAX_WAIT`].
+    /// Waits for the lookups to finish, for at most [`MAX_WAIT`].
     pub(super) async fn wait(self) {
         let ended = async {
             for mut lookup in self.0 {

@@ -1,8 +1,9 @@
 //! The DNS server: answers queries for services and members under the names that Consul uses.
 //!
-//! `server` passes a message to `responder`. `query` parses it, `zone` chooses the records, and `response` encodes them.
-//! `directory` looks up services and members by their DNS `names`. `rate_limit` prevents amplification attacks, and
-//! `host_cache` resolves the host names of services. `static_zone` serves the demo's records.
+//! `server` passes a message to `responder`. `query` parses it, `zone` chooses the records, and
+//! `response` encodes them. `directory` looks up services and members by their DNS `names`.
+//! `rate_limit` prevents amplification attacks, and `host_cache` resolves the host names of
+//! services. `static_zone` serves the demo's records.
 
 mod directory;
 pub(crate) mod fuzzing;

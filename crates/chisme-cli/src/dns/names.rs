@@ -1,4 +1,4 @@
-//! The DNS names of the domain, the services and the members.
+//! Converts service names, member names and IP addresses to DNS names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -7,27 +7,27 @@ use chisme::NodeName;
 
 use crate::config::dns_domain::MAX_LABEL_BYTES;
 
-/// The longest name of a service or member in bytes, without the domain.
+/// The maximum length of a service's or member's DNS name, excluding the domain.
 const MAX_NAME_BYTES: usize = 140;
 
-/// Returns what a member is called before `node.DOMAIN`.
+/// Returns a member's DNS name, without the `node.DOMAIN` suffix.
 pub(super) fn of_member(name: &NodeName) -> String {
     of(&name.as_str().replacen('@', ".", 1))
 }
 
-/// Returns a member's node name in the Consul API: a host name that resolves below `node.DOMAIN`.
+/// Returns a member's node name in the Consul API: a host name that resolves under `node.DOMAIN`.
 pub(crate) fn host_name(name: &NodeName) -> String {
     let with_hyphens = of_member(name).replace('_', "-");
     let labels: Vec<&str> = with_hyphens.split('.').map(|label| label.trim_matches('-')).collect();
     of(&labels.join("."))
 }
 
-/// Returns whether a client of the Consul API means this member. `name@host` works too.
+/// Returns whether `text` identifies the member `name`, as a Consul node name or as `name@host`.
 pub(crate) fn is_host_name_of(text: &str, name: &NodeName) -> bool {
     text == name.as_str() || text.eq_ignore_ascii_case(&host_name(name))
 }
 
-/// Returns what an address is called before `addr.DOMAIN`: its bytes in hexadecimal digits, as in Consul.
+/// Returns an address's label under `addr.DOMAIN`: its bytes in hex, as in Consul.
 pub(super) fn of_ip(ip: IpAddr) -> String {
     match ip {
         IpAddr::V4(ip) => format!("{:08x}", ip.to_bits()),
@@ -35,7 +35,7 @@ pub(super) fn of_ip(ip: IpAddr) -> String {
     }
 }
 
-/// The reverse of [`of_ip`].
+/// The inverse of [`of_ip`].
 pub(super) fn to_ip(name: &str) -> Option<IpAddr> {
     match name.len() {
         8 => u32::from_str_radix(name, 16).ok().map(|bits| IpAddr::V4(bits.into())),
@@ -44,8 +44,8 @@ pub(super) fn to_ip(name: &str) -> Option<IpAddr> {
     }
 }
 
-/// Returns a name that DNS can have: in lower case, with a hyphen for each character that the names of hosts do not have.
-/// Parts that are too long are cut, and empty ones are left out.
+/// Converts `text` to a valid DNS name: lowercases it, replaces invalid characters with hyphens,
+/// truncates long labels and drops empty labels.
 pub(super) fn of(text: &str) -> String {
     let mut name = String::new();
     for part in text.split('.') {
@@ -64,15 +64,15 @@ pub(super) fn of(text: &str) -> String {
         }
     }
     if name.is_empty() {
-        // The text has dots only.
+        // The text consists only of dots, so use a placeholder label.
         name.push('-');
     }
     name
 }
 
-/// Returns the services by their names in DNS. The names must be in alphabetical order and
-/// in lower case. If several are the same in DNS, it has only one of these services: that which is
-/// called so everywhere, or else the first one.
+/// Maps DNS names to service names. `names` must be sorted and lowercase.
+///
+/// If several services share a DNS name, an exact match wins. Otherwise the first service wins.
 pub(super) fn of_services<'a>(names: impl Iterator<Item = &'a str>) -> BTreeMap<String, &'a str> {
     let mut services = BTreeMap::new();
     for name in names {
@@ -86,7 +86,7 @@ pub(super) fn of_services<'a>(names: impl Iterator<Item = &'a str>) -> BTreeMap<
     services
 }
 
-/// Returns a line for each service that has another name in DNS, or none.
+/// Returns a note for each service that is renamed in DNS, or hidden by a name collision.
 pub(crate) fn notes<'a>(names: impl Iterator<Item = &'a str>) -> Vec<String> {
     let names: BTreeSet<String> = names.map(str::to_ascii_lowercase).collect();
     let services = of_services(names.iter().map(String::as_str));
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_name_can_be_said_in_dns() {
+    fn any_name_converts_to_a_valid_dns_name() {
         let long = "x".repeat(128);
         for (name, in_dns) in [
             ("billing", "billing"),
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn services_with_other_names_in_dns_are_noted() {
+    fn renamed_and_colliding_services_are_reported() {
         let names = ["Mail", "a/b", "billing", "c-d", "c/d", "mail", "x/y", "x_y", "x/Y"];
         assert_eq!(
             notes(names.into_iter()),

@@ -6,35 +6,36 @@ use hickory_proto::op::{
 use hickory_proto::rr::{DNSClass, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinDecoder, BinEncodable};
 
-/// The longest answer to a client that does not say what it can receive by UDP (RFC 1035, section 4.2.1).
+/// The maximum UDP response size for a client without EDNS (RFC 1035, section 4.2.1).
 const PLAIN_UDP_BYTES: usize = 512;
 
-/// The longest answer by UDP. Any network carries it in one piece.
+/// The maximum UDP response size, chosen to avoid IP fragmentation.
 pub(super) const MAX_UDP_BYTES: u16 = 1232;
 
-/// The longest answer by TCP.
+/// The maximum TCP response size.
 const MAX_TCP_BYTES: usize = u16::MAX as usize;
 
-/// How a query has arrived.
+/// The transport that a query arrived on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Transport {
     Udp,
     Tcp,
 }
 
-/// A query.
+/// A parsed DNS query.
 pub(super) struct Query {
-    /// The name in lower case. A character stands for each byte, so both have the same length.
+    /// The queried name in lowercase, with NUL in place of each unsupported byte.
     pub(super) name: String,
     pub(super) kind: RecordType,
-    /// The question section as the client has written it. Many clients check that the response repeats its case.
+    /// The question exactly as the client sent it. Many clients check that the response preserves
+    /// its case.
     pub(super) question: op::Query,
     pub(super) request: Metadata,
     pub(super) edns: Option<Edns>,
 }
 
 impl Query {
-    /// Returns why this server does not answer, if it never answers such queries.
+    /// Returns an error code if the query's EDNS version, type or class is unsupported.
     pub(super) fn refusal(&self) -> Option<ResponseCode> {
         if self.edns.as_ref().is_some_and(|edns| edns.version() > 0) {
             return Some(ResponseCode::BADVERS);
@@ -44,7 +45,7 @@ impl Query {
         (is_transfer || !is_internet).then_some(ResponseCode::Refused)
     }
 
-    /// Returns the maximum length of the answer in bytes.
+    /// Returns the maximum response size in bytes.
     pub(super) fn limit(&self, transport: Transport) -> usize {
         match (transport, &self.edns) {
             (Transport::Tcp, _) => MAX_TCP_BYTES,
@@ -56,15 +57,15 @@ impl Query {
     }
 }
 
-/// Reads a message.
+/// Parses a message as a query.
 ///
 /// # Errors
-/// The answer to a message that has no query, or none if it deserves no answer.
+/// Returns the error response to send, or `None` if the message should be dropped.
 pub(super) fn read(message: &[u8]) -> Result<Query, Option<Vec<u8>>> {
     let mut decoder = BinDecoder::new(message);
     let Ok(header) = Header::read(&mut decoder) else { return Err(None) };
     if header.metadata.message_type == MessageType::Response {
-        // Two servers could answer each other for ever.
+        // Never reply to a response, or two servers could reply to each other forever.
         return Err(None);
     }
     if header.metadata.op_code != OpCode::Query {
@@ -89,7 +90,8 @@ fn read_query(header: &Header, decoder: &mut BinDecoder<'_>) -> Option<Query> {
             name.push('.');
         }
         for byte in label {
-            // No name of ours has other bytes. A dot within a label does not divide it.
+            // Replace unprintable bytes with NUL, which matches no name in the zone. Do the same
+            // for a dot inside a label, so that it is not mistaken for a separator.
             let is_usual = byte.is_ascii_graphic() && *byte != b'.';
             name.push(if is_usual { char::from(byte.to_ascii_lowercase()) } else { '\0' });
         }
@@ -97,7 +99,7 @@ fn read_query(header: &Header, decoder: &mut BinDecoder<'_>) -> Option<Query> {
     Some(Query { name, kind: question.query_type, question, request: header.metadata, edns })
 }
 
-/// Returns an answer that has only a header.
+/// Builds a header-only error response.
 fn refuse(request: &Metadata, code: ResponseCode) -> Vec<u8> {
     let mut metadata = Metadata::response_from_request(request);
     metadata.response_code = code;

@@ -1,25 +1,28 @@
-//! Response rate limiting: caps the bytes sent over UDP, where the source address of a query may be spoofed.
+//! Response rate limiting: caps the bytes sent over UDP, where the source address of a query may be
+//! spoofed.
 //!
-//! Above the limit, a query gets an empty, truncated response that is no longer than the query. So a victim receives no more
-//! than the attacker sends, and a real client retries over TCP.
+//! Over the limit, a query gets an empty, truncated response that is no larger than the query. A
+//! spoofing victim thus receives no more than the attacker sends, and a real client retries over
+//! TCP.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::{Duration, Instant};
 
-/// The time after which the counts start again.
+/// How often the byte counts are reset.
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// The bytes of full responses that one address gets in a window: about 500 usual responses.
+/// The response budget per address and window, enough for about 500 typical responses.
 const MAX_BYTES_PER_ADDRESS: usize = 64 * 1024;
 
-/// The same for all addresses together, because an attacker can forge each address of the victim's network.
+/// The response budget per window across all addresses, because an attacker can spoof every address
+/// in the victim's network.
 const MAX_BYTES: usize = 1024 * 1024;
 
 /// The maximum number of addresses that get full responses in a window.
 const MAX_ADDRESSES: usize = 4096;
 
-/// The bytes of the full responses in the current window.
+/// Counts the bytes sent in full responses during the current window.
 pub(super) struct RateLimit {
     window_start: Instant,
     by_address: BTreeMap<IpAddr, usize>,
@@ -48,7 +51,7 @@ impl RateLimit {
         }
     }
 
-    /// Counts a full response.
+    /// Charges a full response to `client`'s budget.
     pub(super) fn add(&mut self, client: IpAddr, bytes: usize) {
         if !is_localhost(client) {
             *self.by_address.entry(client).or_default() += bytes;
@@ -57,7 +60,8 @@ impl RateLimit {
     }
 }
 
-/// Another host cannot forge these addresses, and a local resolver sends the queries of all its clients from them.
+/// Localhost is exempt from the limit: other hosts cannot spoof it, and a local resolver forwards
+/// all of its clients' queries from there.
 fn is_localhost(client: IpAddr) -> bool {
     client == Ipv4Addr::LOCALHOST || client == Ipv6Addr::LOCALHOST
 }
@@ -90,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn forging_many_addresses_is_limited_too() {
+    fn spoofing_many_addresses_hits_the_global_limit() {
         let now = Instant::now();
         let network: Vec<IpAddr> = (0..100_000).map(|host| Ipv4Addr::from(host).into()).collect();
         assert_eq!(flood(&mut RateLimit::new(now), &network, 1024, now), MAX_BYTES);

@@ -1,4 +1,4 @@
-//! Answers a DNS message from the catalog of the agent.
+//! Answers DNS queries from the agent's catalog.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -18,25 +18,25 @@ use crate::agent::refusals::{Reason, Refusals};
 use crate::config::dns_domain::Domain;
 use crate::listener::source::Source;
 
-/// How many names in the agent's own domain one query may resolve for its instances.
+/// The maximum number of instance host names in the agent's own domain to resolve per query.
 const MAX_OWN_NAMES: usize = 32;
 
-/// Answers queries.
+/// Builds the responses to DNS queries.
 pub(super) struct Responder {
     zone: Zone,
     refusals: Arc<Refusals>,
-    /// Returns what the agent knows now. None while it is joining.
+    /// Returns the current catalog listing, or `None` while the agent is joining.
     view: Box<dyn Fn() -> Option<Listing> + Send + Sync>,
     names: Mutex<NameCache>,
     hosts: Option<HostCache>,
 }
 
-/// The response to a message, from what the agent knows now.
+/// A response built from the data available so far.
 #[derive(Default)]
 pub(super) struct Reply {
-    /// None if the message deserves no response.
+    /// The encoded response, or `None` if the message should be dropped.
     pub(super) message: Option<Vec<u8>>,
-    /// After these lookups, the same message may get a better response.
+    /// Host name lookups still in flight. Answering again after they finish may add addresses.
     pub(super) pending: Pending,
 }
 
@@ -47,7 +47,8 @@ impl From<Option<Vec<u8>>> for Reply {
 }
 
 impl Responder {
-    /// Returns a responder for the services and members of `view`. Clients may keep answers for the time `ttl`.
+    /// Creates a responder for the services and members in `view`. Clients may cache its answers
+    /// for `ttl`.
     pub(super) fn new(
         domain: &Domain,
         cluster: &str,
@@ -59,7 +60,7 @@ impl Responder {
         Self { zone, refusals, view: Box::new(view), names: Mutex::default(), hosts: None }
     }
 
-    /// Adds the addresses of services that have a host name.
+    /// Enables resolving service addresses that are external host names.
     pub(super) fn with_hosts(self, hosts: HostCache) -> Self {
         Self { hosts: Some(hosts), ..self }
     }
@@ -102,14 +103,14 @@ impl Responder {
         Reply { message: Some(response::write(&query, &answer, &self.zone, transport)), pending }
     }
 
-    /// Returns a host name in lower case, if it is in this agent's own domain.
+    /// Returns `host` in lowercase, if it is in the agent's own domain.
     fn own_name(&self, host: &str) -> Option<String> {
         let name = host.trim_end_matches('.').to_ascii_lowercase();
         zone::before(&name, &self.zone.domain).is_some().then_some(name)
     }
 
-    /// Returns the addresses of a host name in another domain. A lookup in the own domain would
-    /// come back to this agent, and keep old addresses alive.
+    /// Resolves a host name outside the agent's domain. Skips names inside the domain, because the
+    /// lookup would loop back to this agent and keep stale addresses cached.
     fn resolve_foreign(&self, host: &str, pending: &mut Pending) -> Vec<IpAddr> {
         match &self.hosts {
             Some(hosts) if self.own_name(host).is_none() => hosts.addresses(host, pending),
@@ -117,8 +118,8 @@ impl Responder {
         }
     }
 
-    /// Records at most the domain of the name. The status is open to all readers, and a host may
-    /// send all its queries here.
+    /// Records a refused query for another domain. Omits the full name for privacy: any API client
+    /// can read the status, and a host may send all of its queries here.
     fn record_foreign_domain(&self, name: &str, client: Source) {
         let (domain, advice) = match discovery_domain(name) {
             Some(domain) => (domain, format!("unless it is started with --dns-domain {domain}")),
@@ -136,8 +137,8 @@ impl Responder {
     }
 }
 
-/// Returns the domain that a client expects, such as `consul` for `web.service.dc1.consul`. None if
-/// the name is not that of a service or a node.
+/// Returns the domain that a client expects, such as `consul` for `web.service.dc1.consul`. Returns
+/// `None` if `name` does not look like a service or node lookup.
 fn discovery_domain(name: &str) -> Option<&str> {
     if zone::before(name, "consul").is_some() {
         return Some("consul");

@@ -1,6 +1,8 @@
-//! Encodes DNS responses with hickory, and truncates them to the size that the client can receive (RFC 1035, section 4).
+//! Encodes DNS responses with hickory, and truncates them to the size that the client can receive
+//! (RFC 1035, section 4).
 //!
-//! hickory compresses only the first 120 names of a message, so a TCP response holds about 1,400 addresses.
+//! hickory compresses only the first 120 names of a message, so a TCP response holds about 1,400
+//! addresses.
 
 use std::iter::once;
 use std::net::IpAddr;
@@ -13,13 +15,13 @@ use hickory_proto::serialize::binary::BinEncoder;
 use super::query::{self, MAX_UDP_BYTES, Query, Transport};
 use super::zone::{Answer, Record, Zone};
 
-/// The other numbers of an SOA record. They are for servers that copy a zone, and nobody can copy this one.
+/// Placeholder SOA fields. Only secondary servers use them, and zone transfers are not supported.
 const SOA_SERIAL: u32 = 1;
 const SOA_REFRESH: i32 = 3600;
 const SOA_RETRY: i32 = 600;
 const SOA_EXPIRE: i32 = 86400;
 
-/// A record of the answer section, and the records that are sent with it.
+/// An answer record, together with the address records that accompany it.
 struct Entry {
     answer: rr::Record,
     /// The addresses of a CNAME's target, which follow it in the answer section.
@@ -27,13 +29,14 @@ struct Entry {
     additionals: Vec<rr::Record>,
 }
 
-/// Encodes a response. If not all records fit, it has the first ones, each with its addresses. Over UDP it is then marked as
-/// truncated, and the client retries over TCP.
+/// Encodes a response, dropping trailing records that do not fit, along with their addresses. Over
+/// UDP, dropping records sets the truncation flag, so that the client retries over TCP.
 pub(super) fn write(query: &Query, answer: &Answer, zone: &Zone, transport: Transport) -> Vec<u8> {
     let mut metadata = Metadata::response_from_request(&query.request);
     metadata.response_code = answer.code;
     metadata.authoritative = answer.zone_at.is_some();
-    // `nslookup` and `host` go on to the next server without it. Other names are refused, and shall go on.
+    // `nslookup` and `host` skip to the next server unless this flag is set. Set it only for names
+    // in the zone, so that they do skip this server for other names.
     metadata.recursion_available = answer.zone_at.is_some();
 
     let entries: Vec<Entry> =
@@ -49,8 +52,8 @@ pub(super) fn write(query: &Query, answer: &Answer, zone: &Zone, transport: Tran
         return complete;
     }
 
-    // hickory's own truncation would keep SRV records without their addresses, and drop the OPT record. So a binary search
-    // finds the number of entries that fit.
+    // Binary search for the number of entries that fit. hickory's own truncation would keep SRV
+    // records without their addresses, and drop the OPT record.
     metadata.truncation = transport == Transport::Udp;
     let mut response =
         encode(query, metadata, &[], None, limit).expect("a question is shorter than any limit");
@@ -69,7 +72,8 @@ pub(super) fn write(query: &Query, answer: &Answer, zone: &Zone, transport: Tran
     response
 }
 
-/// Returns an empty response that tells the client to retry over TCP. None if it would be longer than the message.
+/// Builds an empty response that tells the client to retry over TCP. Returns `None` if the response
+/// would be larger than `message`.
 pub(super) fn truncated(message: &[u8]) -> Option<Vec<u8>> {
     let query = match query::read(message) {
         Ok(query) => query,
@@ -77,13 +81,13 @@ pub(super) fn truncated(message: &[u8]) -> Option<Vec<u8>> {
     };
     let mut metadata = Metadata::response_from_request(&query.request);
     metadata.truncation = true;
-    // Some resolvers take an empty answer without these flags for a referral, and do not retry.
+    // Without these flags, some resolvers mistake an empty answer for a referral and do not retry.
     metadata.authoritative = true;
     metadata.recursion_available = true;
     encode(&query, metadata, &[], None, message.len())
 }
 
-/// Encodes a message. None if it is longer than `limit` bytes.
+/// Encodes a message, or returns `None` if it exceeds `limit` bytes.
 fn encode(
     query: &Query,
     metadata: Metadata,
@@ -92,7 +96,8 @@ fn encode(
     limit: usize,
 ) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
-    // The encoder does not get the limit, because it needs room for each name before it compresses the name.
+    // Check the limit afterwards instead of passing it to the encoder, which needs room for each
+    // name in full before compressing it.
     let header = emit_message_parts(
         &metadata,
         &mut [&query.question].into_iter(),
@@ -104,12 +109,12 @@ fn encode(
         &mut BinEncoder::new(&mut bytes),
     )
     .ok()?;
-    // Beyond 65,535 bytes, the encoder leaves records out and sets this flag.
+    // Beyond 65,535 bytes, the encoder drops records and sets the truncation flag.
     let has_overflowed = header.metadata.truncation && !metadata.truncation;
     (!has_overflowed && bytes.len() <= limit).then_some(bytes)
 }
 
-/// Returns the OPT record that answers that of the client (RFC 6891).
+/// Builds the OPT record to send in reply to the client's OPT record (RFC 6891).
 fn edns(request: &Edns) -> Edns {
     let mut edns = Edns::new();
     edns.set_max_payload(MAX_UDP_BYTES).set_dnssec_ok(request.flags().dnssec_ok);
@@ -154,12 +159,13 @@ fn soa(owner: Name, query: &Query, zone: &Zone) -> rr::Record {
     let domain = suffix(query, &zone.domain);
     let server = domain.prepend_label(&b"ns"[..]).expect("a domain is short");
     let mailbox = domain.prepend_label(&b"hostmaster"[..]).expect("a domain is short");
-    // The last number is how long clients remember that something does not exist.
+    // The last argument is the negative caching TTL.
     let soa = SOA::new(server, mailbox, SOA_SERIAL, SOA_REFRESH, SOA_RETRY, SOA_EXPIRE, zone.ttl);
     rr::Record::from_rdata(owner, zone.ttl, RData::SOA(soa))
 }
 
-/// Returns `domain`, with which the queried name ends, in the client's spelling. Only equal bytes are compressed.
+/// Returns the `domain` suffix of the queried name, in the client's letter case, because name
+/// compression is case-sensitive.
 fn suffix(query: &Query, domain: &str) -> Name {
     query.question.name.trim_to(domain.split('.').count())
 }

@@ -34,45 +34,46 @@ use crate::process::panics;
 /// The maximum number of TCP connections.
 pub(super) const MAX_CONNECTIONS: usize = 128;
 
-/// How long a TCP client may take for its next query, and to read an answer.
+/// The timeout for reading a query or writing a response over TCP.
 const TCP_TIMEOUT: Duration = Duration::from_secs(10);
 
 const RATE_LIMITED_METRIC: &str = "chisme_dns_rate_limited_total";
 
-/// The longest query by TCP in bytes. Those of usual clients have less than 512.
+/// The maximum size of a TCP query, or of a deferred UDP query. Typical queries are under 512
+/// bytes.
 const MAX_QUERY_BYTES: usize = 4096;
 
-/// The kernel may hand over several datagrams of a client at once. Together they have at most so many bytes.
+/// The size of the UDP receive buffer. With GRO, one read can return several datagrams.
 const MAX_RECEIVED_BYTES: usize = 1 << 16;
 
-/// The maximum number of UDP queries that wait for the lookup of a host name. Further ones are
-/// answered with what is known.
+/// The maximum number of UDP queries that can wait for host name lookups. Any further queries are
+/// answered immediately from the cache.
 const MAX_WAITING_QUERIES: usize = 256;
 
-/// How many ports are tried to find one that is free for both UDP and TCP.
+/// How many ephemeral ports to try in search of one that is free for both UDP and TCP.
 const PORT_TRIES: usize = 50;
 
-/// A DNS server that does not answer yet.
+/// A DNS server that is bound but not yet started.
 pub(crate) struct Server {
     sockets: Sockets,
-    /// The thread that the sockets belong to.
+    /// The runtime of the `dns` thread, which drives the sockets.
     runtime: Handle,
     domain: Domain,
     ttl: Duration,
     cluster: ClusterName,
 }
 
-/// The sockets of a DNS server, both at the same port.
+/// A UDP socket and a TCP listener on the same port.
 pub(super) struct Sockets {
     udp: UdpSocket,
     tcp: TcpListener,
 }
 
-/// Answers the message of a client.
+/// A callback that builds the reply to a client's message.
 type Respond = dyn Fn(&[u8], Transport, Source) -> Reply + Send + Sync;
 
 impl Server {
-    /// Opens the address that the settings name. None if they name none.
+    /// Binds the `--dns` address. Returns `None` if it is not set.
     pub(crate) async fn bind(settings: &Settings) -> anyhow::Result<Option<Self>> {
         let args = &settings.args;
         let Some(addr) = args.dns else { return Ok(None) };
@@ -89,7 +90,7 @@ impl Server {
         }))
     }
 
-    /// Answers from what the node knows, until the process ends.
+    /// Starts answering queries from `catalog`, until the process exits.
     pub(crate) fn start(
         self,
         catalog: Arc<Catalog>,
@@ -114,7 +115,7 @@ impl Sockets {
             let udp = UdpSocket::bind(addr).await?;
             match socket::bind(udp.local_addr()?) {
                 Ok(tcp) => return Ok(Self { udp, tcp }),
-                // The kernel has chosen a port that is free for UDP only.
+                // The ephemeral UDP port is taken for TCP, so try another port.
                 Err(_) if addr.port() == 0 && tries < PORT_TRIES => tries += 1,
                 Err(error) => return Err(error),
             }
@@ -125,7 +126,7 @@ impl Sockets {
         self.udp.local_addr()
     }
 
-    /// Answers all messages by `respond`, until the process ends.
+    /// Spawns tasks that answer every message with `respond`, until the process exits.
     pub(super) fn serve(
         self,
         respond: impl Fn(&[u8], Transport, Source) -> Reply + Send + Sync + 'static,
@@ -166,7 +167,8 @@ impl UdpResponder {
     }
 }
 
-/// Answers datagrams. A query that needs a lookup is answered afterwards, and delays no other.
+/// Serves UDP queries. A query that needs a host name lookup is deferred, so that it does not delay
+/// other queries.
 async fn answer_datagrams(udp: UdpSocket, messages: UdpSocketState, mut responder: UdpResponder) {
     let mut buffer = vec![0; MAX_RECEIVED_BYTES];
     let mut waiting: JoinSet<(Vec<u8>, RecvMeta)> = JoinSet::new();
@@ -185,7 +187,7 @@ async fn answer_datagrams(udp: UdpSocket, messages: UdpSocketState, mut responde
             }
         };
         if let Err(error) = received {
-            // It concerns an earlier answer.
+            // A receive error reports that an earlier response could not be delivered.
             tracing::debug!(%error, "cannot send a DNS response");
             continue;
         }
@@ -206,7 +208,8 @@ async fn answer_datagrams(udp: UdpSocket, messages: UdpSocketState, mut responde
     }
 }
 
-/// Sends a reply from the address to which the query was sent. Otherwise the client ignores it.
+/// Sends a reply from the query's destination address, since clients ignore replies from any other
+/// address.
 fn send_reply(udp: &UdpSocket, messages: &UdpSocketState, reply: &Reply, query: &RecvMeta) {
     let Some(message) = &reply.message else { return };
     let datagram = Transmit {
@@ -216,7 +219,7 @@ fn send_reply(udp: &UdpSocket, messages: &UdpSocketState, reply: &Reply, query: 
         segment_size: None,
         src_ip: query.dst_ip.map(|ip| ip.to_canonical()),
     };
-    // If the kernel does not take it, the client asks again.
+    // Ignore send errors, since the client will retry.
     _ = messages.try_send(udp.into(), &datagram);
 }
 
@@ -232,7 +235,7 @@ async fn answer_connections(listener: TcpListener, clients: Clients, respond: Ar
     served.await;
 }
 
-/// Answers the queries of a connection, one after the other (RFC 7766). Ends if the client closes it.
+/// Answers a TCP connection's queries in order (RFC 7766), until it is closed or times out.
 async fn answer_connection(
     mut stream: TcpStream,
     client: Client,

@@ -15,17 +15,17 @@ use super::server::Sockets;
 use super::zone::{Answer, Record, Target, Zone, before};
 use crate::config::dns_domain::Domain;
 
-/// How long a resolver may keep a record.
+/// How long a resolver may cache a record.
 const TTL: Duration = Duration::from_secs(5);
 
-/// A DNS server for one zone, on a free port of loopback. Its records can change while it runs.
+/// A single-zone DNS server on an ephemeral loopback port. Its records can be replaced at runtime.
 pub(crate) struct StaticZone {
     /// The address of the server, for both UDP and TCP.
     pub(crate) addr: SocketAddr,
     entries: Arc<Mutex<Vec<Entry>>>,
 }
 
-/// A record, and the name that it belongs to.
+/// A record and its owner name.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     name: String,
@@ -56,7 +56,7 @@ impl StaticZone {
     }
 }
 
-/// Returns the answer to a message, or none if it deserves none.
+/// Returns the response to a message, or `None` if the message should be dropped.
 fn answer(zone: &Zone, entries: &[Entry], message: &[u8], transport: Transport) -> Option<Vec<u8>> {
     let query = match query::read(message) {
         Ok(query) => query,

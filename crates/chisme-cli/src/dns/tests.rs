@@ -68,7 +68,7 @@ fn cluster() -> Vec<Member> {
     ]
 }
 
-/// A service of so many instances.
+/// Returns `count` members that each run one `billing` instance.
 fn crowd(count: u16) -> Vec<Member> {
     let mut members = Vec::new();
     for number in 0..count {
@@ -79,7 +79,7 @@ fn crowd(count: u16) -> Vec<Member> {
     members
 }
 
-/// Reads a name as zone files have it.
+/// Parses a name in zone file syntax, including backslash escapes.
 fn name(text: &str) -> Name {
     let mut labels = vec![Vec::new()];
     let mut bytes = text.bytes();
@@ -104,7 +104,7 @@ fn name(text: &str) -> Name {
     Name::from_labels(labels.iter().map(Vec::as_slice)).expect("a name")
 }
 
-/// Returns a query. `payload` is what the client can receive by UDP, if it says so.
+/// Encodes a query. `payload` is the EDNS UDP payload size, or `None` to omit EDNS.
 fn query(queried: &str, kind: RecordType, payload: Option<u16>) -> Vec<u8> {
     let mut message = Message::query();
     message.add_query(Query::query(name(queried), kind));
@@ -178,7 +178,7 @@ fn unusual_queries_get_the_expected_responses() {
 }
 
 #[test]
-fn answers_belong_to_the_zone_that_is_forwarded() {
+fn negative_answers_carry_the_soa_of_the_forwarded_zone() {
     for ttl in [0, 5] {
         let responder = responder(ttl, cluster());
         for (queried, zone) in [
@@ -202,7 +202,7 @@ fn answers_belong_to_the_zone_that_is_forwarded() {
 }
 
 #[test]
-fn answer_has_only_the_best_group() {
+fn answer_lists_only_preferred_instances() {
     let mut members = cluster();
     members[3].state = MemberState::Suspect;
     let all = ["n1.one", "n2.two", "n3.three.example.com"];
@@ -223,7 +223,7 @@ fn answer_has_only_the_best_group() {
 }
 
 #[test]
-fn address_in_the_own_domain_is_resolved_once() {
+fn in_zone_host_name_resolves_without_looping() {
     let mut members = crowd(2);
     let services = ["alias", "billing"]
         .map(|name| Service::new(name, 9000).address("Billing.service.chisme.internal"));
@@ -251,14 +251,14 @@ fn first_instance_follows_weights() {
 }
 
 #[test]
-fn long_answers_have_whole_records() {
+fn long_answers_are_truncated_at_record_boundaries() {
     let responder = responder(0, crowd(2_000));
     for (payload, most) in [(None, 28), (Some(4096), 73)] {
         let answer = resolve(&responder, BILLING, RecordType::A, Transport::Udp, payload);
         assert!(answer.metadata.truncation);
         assert_eq!(answer.answers.len(), most);
     }
-    // hickory compresses 120 names, and each further record repeats the name.
+    // Only 1,471 records fit, because hickory stops compressing names after the first 120.
     for (instances, expected) in [(1_400, 1_400), (2_000, 1_471)] {
         let answer = tcp(&self::responder(0, crowd(instances)), BILLING, RecordType::A);
         assert!(!answer.metadata.truncation, "no other way has more room");
@@ -269,7 +269,7 @@ fn long_answers_have_whole_records() {
     assert_ne!(targets, part_of_targets(&responder), "the part is random");
 }
 
-/// Returns the targets in an answer with more records than there is room for.
+/// Returns the SRV targets in a TCP response that cannot hold all instances.
 fn part_of_targets(responder: &Responder) -> Vec<Name> {
     let answer = tcp(responder, BILLING, RecordType::SRV);
     assert!(!answer.metadata.truncation, "no other way has more room");
@@ -303,7 +303,7 @@ fn negative_response_for_a_name_of_many_labels_stays_within_512_bytes() {
         Responder::new(&domain, "dc1", Duration::ZERO, Arc::new(Refusals::new()), move || {
             Some(Listing { snapshot: Arc::clone(&snapshot), is_complete: true })
         });
-    // hickory remembers only the first 64 labels for compression.
+    // Defeat name compression: hickory only remembers the first 64 labels.
     let queried = format!("{}service.{domain}.", "a.".repeat(70));
     let answer = resolve(&responder, &queried, RecordType::A, Transport::Udp, None);
     assert_eq!(answer.metadata.response_code, ResponseCode::NXDomain);
@@ -311,7 +311,7 @@ fn negative_response_for_a_name_of_many_labels_stays_within_512_bytes() {
 }
 
 #[test]
-fn broken_messages_do_no_harm() {
+fn malformed_messages_are_rejected_or_dropped() {
     let server = NameServer::start();
     let query = query("_s._tcp.service.x.", RecordType::SRV, Some(1232));
     for at in 0..query.len() {
@@ -340,7 +340,7 @@ fn broken_messages_do_no_harm() {
 }
 
 #[tokio::test]
-async fn oldest_connection_makes_room() {
+async fn oldest_connection_is_evicted_at_the_limit() {
     let sockets = Sockets::bind(([127, 0, 0, 1], 0).into()).await.expect("a free port");
     let addr = sockets.local_addr().expect("bound");
     let responder = responder(0, cluster());
@@ -360,7 +360,7 @@ async fn oldest_connection_makes_room() {
     let mut connections = Vec::new();
     for _ in 0..=MAX_CONNECTIONS {
         let mut connection = TcpStream::connect(addr).await.expect("it listens");
-        // Two queries in one packet.
+        // Pipeline two queries in one write.
         connection.write_all(&[&framed[..], &framed[..]].concat()).await.expect("sent");
         for _ in 0..2 {
             let len = connection.read_u16().await.expect("an answer");
@@ -376,13 +376,13 @@ async fn oldest_connection_makes_room() {
 }
 
 #[test]
-fn panic_costs_only_its_query() {
+fn panic_fails_only_its_query() {
     crate::process::panics::tests::expect_survival(|| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         runtime.expect("a runtime").block_on(async {
             let sockets = Sockets::bind(([127, 0, 0, 1], 0).into()).await.expect("a free port");
             let addr = sockets.local_addr().expect("bound");
-            // It repeats the second byte, and panics if there is none.
+            // The handler echoes the second byte, so it panics on a one-byte query.
             sockets.serve(|message, _, _| Some(vec![message[1]]).into()).expect("it starts");
 
             let udp = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");

@@ -13,19 +13,20 @@ use super::names;
 use super::query::Query;
 use crate::config::dns_domain::Domain;
 
-/// The priority of all SRV records. An answer lists only the instances that should get requests.
+/// The priority of every SRV record. One level is enough, because answers only list instances that
+/// should receive traffic.
 const PRIORITY: u16 = 1;
 
-/// Returns the known addresses of a host name.
+/// A callback that returns the known addresses of a host name.
 pub(super) type Resolve<'a> = &'a mut dyn FnMut(&str) -> Vec<IpAddr>;
 
-/// The names below a domain.
+/// The DNS zone that the server is authoritative for.
 pub(super) struct Zone {
     /// The domain, in lower case.
     pub(super) domain: String,
-    /// How long clients may keep an answer, in seconds.
+    /// How long clients may cache an answer, in seconds.
     pub(super) ttl: u32,
-    /// The parts of the domain that have services or members.
+    /// The `service`, `node` and `addr` subdomains.
     branches: Vec<Branch>,
 }
 
@@ -38,27 +39,28 @@ struct Branch {
 enum Content {
     Services,
     Members,
-    /// Names that spell an IP address, as targets of SRV records.
+    /// Names that encode an IP address, used as SRV targets.
     Addresses,
 }
 
-/// An answer, before it is written.
+/// An answer that has not been encoded yet.
 pub(super) struct Answer {
     pub(super) code: ResponseCode,
-    /// Records of the name that was queried.
+    /// The records for the queried name.
     pub(super) records: Vec<Record>,
-    /// Where in this name the zone begins that it belongs to, in bytes. None if it belongs to another server.
+    /// The byte offset of the zone apex within the queried name. `None` if the answer is not
+    /// authoritative.
     pub(super) zone_at: Option<usize>,
 }
 
 impl Answer {
-    /// Returns SERVFAIL, after which clients keep their last answer or ask another server.
+    /// Returns SERVFAIL, which makes clients keep their last answer or try another server.
     pub(super) const fn unknown() -> Self {
         Self { code: ResponseCode::ServFail, records: Vec::new(), zone_at: None }
     }
 }
 
-/// A record.
+/// The data of a DNS resource record.
 #[derive(Clone, Debug)]
 pub(super) enum Record {
     /// A or AAAA.
@@ -67,7 +69,6 @@ pub(super) enum Record {
     Alias(String, Vec<IpAddr>),
     /// SRV, with the addresses of its target.
     Srv(Target),
-    /// SOA.
     Soa,
 }
 
@@ -86,7 +87,7 @@ impl Zone {
         let domain = domain.to_string();
         let cluster = cluster.to_ascii_lowercase();
         let mut branches = Vec::new();
-        // Clients of Consul may name their data centre. Here, this is the cluster.
+        // Consul clients may include a datacenter in the name. The cluster name fills that role.
         for place in [String::new(), format!("{cluster}."), format!("{cluster}.dc.")] {
             let services = format!("service.{place}{domain}");
             let members = format!("node.{place}{domain}");
@@ -98,8 +99,8 @@ impl Zone {
         Self { domain, ttl: u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX), branches }
     }
 
-    /// Answers a query. The answer may have a few more records than fit into `limit` bytes. Without a directory, the agent does
-    /// not know the names of its domain.
+    /// Answers a query. The answer may hold more records than fit in `limit` bytes. Without a
+    /// `directory`, queries for names in the zone get SERVFAIL.
     pub(super) fn answer(
         &self,
         directory: Option<&Directory>,
@@ -115,7 +116,8 @@ impl Zone {
             return Answer { code: ResponseCode::Refused, records: Vec::new(), zone_at: None };
         }
         let Some(directory) = directory else { return Answer::unknown() };
-        // If a resolver forwards only `service.consul`, it rejects an SOA record of `consul`.
+        // Treat each branch as a separate zone, because a resolver that forwards only
+        // `service.consul` rejects an SOA record for `consul`.
         let mut zone = &self.domain;
         let mut records = None;
         for branch in &self.branches {
@@ -130,7 +132,7 @@ impl Zone {
             records = Some(if has_soa { vec![Record::Soa] } else { Vec::new() });
         }
         if records.is_none() && self.branches.iter().any(|b| before(&b.domain, name).is_some()) {
-            // There are longer names that end with this one.
+            // The name is a parent of a branch, so it exists but has no records.
             records = Some(Vec::new());
         }
         let code = if records.is_some() { ResponseCode::NoError } else { ResponseCode::NXDomain };
@@ -138,7 +140,7 @@ impl Zone {
         Answer { code, records: records.unwrap_or_default(), zone_at }
     }
 
-    /// Returns the addresses of a name in this zone, which is in lower case.
+    /// Returns the addresses of a lowercase name in this zone.
     pub(super) fn addresses_of(
         &self,
         directory: &Directory,
@@ -164,7 +166,7 @@ impl Zone {
         ips
     }
 
-    /// Returns the records of a name. None if there is no such name.
+    /// Returns the records for `name`, or `None` if the name does not exist.
     fn find(
         &self,
         directory: &Directory,
@@ -174,7 +176,7 @@ impl Zone {
         limit: usize,
         resolve: Resolve<'_>,
     ) -> Option<Vec<Record>> {
-        // One more than fits shows that the answer is not complete.
+        // Take one more record than can fit, so that the encoder sets the truncation flag.
         let most = limit / MIN_RECORD_BYTES + 1;
         match content {
             Content::Members => {
@@ -195,7 +197,7 @@ impl Zone {
         }
     }
 
-    /// Returns where to reach an instance. None if it has no port or no address.
+    /// Returns an instance's SRV target, or `None` if the instance has no port or no address.
     fn target(&self, instance: &Instance, resolve: Resolve<'_>) -> Option<Target> {
         let Instance { member, service } = instance;
         if service.port == 0 {
@@ -216,14 +218,15 @@ impl Zone {
     }
 }
 
-/// Returns the address records of a service, or a CNAME if all its instances have one host name.
+/// Returns a service's address records, or a CNAME if all its instances share one host name.
 fn service_addresses(
     instances: &[&Instance],
     kind: RecordType,
     most: usize,
     resolve: Resolve<'_>,
 ) -> Vec<Record> {
-    // A name with a CNAME record has no other records (RFC 1034, section 3.6.2).
+    // A CNAME must be a name's only record (RFC 1034, section 3.6.2), so check that all instances
+    // have the same host name.
     let host = instances.first().and_then(|first| host_name(first));
     if let Some(host) = host
         && instances.iter().all(|one| host_name(one) == Some(host))
@@ -235,13 +238,13 @@ fn service_addresses(
     }
     let mut all = instances.iter().flat_map(|instance| ips(instance, resolve)).peekable();
     match host {
-        // The agent can resolve none of the host names, but the client's resolver may.
+        // No host name resolved, so fall back to a CNAME that the client's resolver can try.
         Some(host) if all.peek().is_none() => vec![Record::Alias(host.to_owned(), Vec::new())],
         _ => addresses(all, kind, most),
     }
 }
 
-/// Returns the instance's host name without a final dot, if its address is a host name.
+/// Returns the instance's host name without the trailing dot, if its address is a host name.
 fn host_name(instance: &Instance) -> Option<&str> {
     Some(instance.host_name()?.trim_end_matches('.'))
 }
@@ -262,7 +265,7 @@ const fn is_queried(addr: IpAddr, kind: RecordType) -> bool {
     }
 }
 
-/// Returns the records of this type for the addresses, each once.
+/// Returns up to `most` deduplicated records for the addresses that match the query type.
 fn addresses(addrs: impl Iterator<Item = IpAddr>, kind: RecordType, most: usize) -> Vec<Record> {
     let mut known = BTreeSet::new();
     let mut records = Vec::new();
@@ -277,11 +280,12 @@ fn addresses(addrs: impl Iterator<Item = IpAddr>, kind: RecordType, most: usize)
     records
 }
 
-/// Returns the part of a name before a domain: empty if they are equal, none if the name ends otherwise.
+/// Strips the `domain` suffix from `name`. Returns an empty string if they are equal, and `None` if
+/// `name` is outside `domain`.
 pub(super) fn before<'a>(name: &'a str, domain: &str) -> Option<&'a str> {
     let rest = name.strip_suffix(domain)?;
     if rest.is_empty() { Some(rest) } else { rest.strip_suffix('.') }
 }
 
-/// The length of an A record, the smallest one.
+/// The encoded size of the smallest record, an A record with a compressed name.
 pub(super) const MIN_RECORD_BYTES: usize = 16;

@@ -1,7 +1,7 @@
-//! Access control for the HTTP API: decides which requests the clients of `--http` may send.
+//! Access control for the HTTP API: decides which requests `--http` clients may send.
 //!
-//! Reads are open, as DNS is. A write needs `--http-write true`, and either a token or, without a
-//! token file, a connection between two loopback addresses.
+//! Reads are unauthenticated, like DNS. A write needs `--http-write true` and a valid token.
+//! Without a token file, it needs a connection between two loopback addresses instead.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -23,26 +23,27 @@ use crate::agent::refusals::Reason;
 use crate::agent::state::AgentState;
 use crate::agent::token_file::TokenFile;
 
-/// The paths that only the Unix socket has.
+/// The path prefixes that are only allowed on the Unix socket.
 const OWNER_ONLY_PATHS: [&str; 2] = ["/v1/keys", "/v1/block"];
 
-/// The path of message subscriptions. Messages are not discovery data, and may be confidential.
+/// The path prefix of message subscriptions. Unlike other reads, they are subject to the token
+/// check, because messages may be confidential.
 const MESSAGES_PATH: &str = "/v1/messages/";
 
 /// How often an open subscription checks that its token is still in the token file.
 const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The rights of the clients of a listener.
+/// What a listener's clients are allowed to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
-    /// Everything. Only the user of the agent reaches the Unix socket.
+    /// Full access. Used for the Unix socket, which only the agent's user can open.
     Owner,
-    /// Read, and more if it is allowed.
+    /// Read access and optional write access. Used for `--http`.
     Network {
-        /// Whether clients may change the cluster and the agent. They can never run commands, revoke keys or block
-        /// addresses.
+        /// Whether write requests are allowed. Even then, clients cannot run commands, manage keys
+        /// or block addresses.
         may_write: bool,
-        /// Whether only this host reaches the listener.
+        /// Whether the listener is bound to a loopback address.
         is_local: bool,
     },
 }
@@ -57,7 +58,7 @@ enum Operation {
     Administer,
 }
 
-/// Why a request is answered with status 403.
+/// Why a request is rejected with status 403.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 enum Denied {
     #[error(
@@ -84,7 +85,7 @@ enum Denied {
     WrongToken,
 }
 
-/// The middleware.
+/// Middleware that rejects unauthorized requests, and ends subscriptions whose token is revoked.
 pub(super) async fn authorize(
     State((agent, access)): State<(Arc<AgentState>, Access)>,
     Extension(connection): Extension<Connection>,
@@ -107,7 +108,7 @@ pub(super) async fn authorize(
         Operation::Read => Ok(()),
         Operation::Administer => Err(Denied::SocketOnly),
         Operation::Write if !may_write => Err(Denied::ReadOnly),
-        // A browser sends this header with each request that can change something.
+        // Prevent cross-site request forgery: browsers send `Origin` with every write request.
         Operation::Write if request.headers().contains_key(header::ORIGIN) => Err(Denied::WebPage),
         Operation::Write | Operation::Subscribe => match &agent.token_file {
             Some(file) => check_token(file, &credentials).await,
@@ -128,7 +129,7 @@ pub(super) async fn authorize(
 }
 
 async fn respond(request: Request, next: Next) -> Response {
-    // Load balancers ask this way whether the agent is there.
+    // Accept any `OPTIONS` request, because load balancers use them as health checks.
     if request.method() == Method::OPTIONS {
         return StatusCode::NO_CONTENT.into_response();
     }
@@ -142,7 +143,7 @@ async fn check_token(file: &TokenFile, credentials: &Credentials) -> Result<(), 
     if credentials.are_in(&file.read().await) { Ok(()) } else { Err(Denied::WrongToken) }
 }
 
-/// Waits until the token file no longer has the token of a subscription.
+/// Waits until a subscription's token is removed from the token file.
 async fn until_revoked(agent: Arc<AgentState>, credentials: Credentials) {
     let Some(file) = &agent.token_file else { return std::future::pending().await };
     loop {
@@ -180,8 +181,8 @@ impl IntoResponse for Denied {
     }
 }
 
-/// Returns whether a client has addressed this host and not a name in the DNS. A web page can let its own name lead to
-/// this host, to read what the agent answers.
+/// Returns whether the `Host` header is absent, `localhost` or an IP address. This prevents DNS
+/// rebinding, where a web page points its own domain at this host to read the API.
 pub(crate) fn names_this_host(headers: &HeaderMap) -> bool {
     let Some(host) = headers.get(header::HOST) else { return true };
     let Ok(host) = Authority::try_from(host.as_bytes()) else { return false };

@@ -1,4 +1,4 @@
-//! Finds the token of a request in the three places where Consul's clients put it.
+//! Extracts a request's tokens from the three places where Consul clients put them.
 
 use axum::extract::Request;
 use axum::http::{HeaderValue, header};
@@ -6,8 +6,8 @@ use percent_encoding::percent_decode_str;
 
 use crate::config::tokens::Tokens;
 
-/// The tokens that a request presents: at most one from each place. One valid token is enough,
-/// because a proxy may add an `Authorization` header of its own.
+/// The tokens from a request's `X-Consul-Token` header, bearer authorization and `token` parameter.
+/// One valid token is enough, because a proxy may add its own `Authorization` header.
 pub(super) struct Credentials(Vec<Vec<u8>>);
 
 impl Credentials {
@@ -17,7 +17,7 @@ impl Credentials {
         tokens.extend(headers.get("x-consul-token").map(|value| value.as_bytes().to_vec()));
         tokens.extend(headers.get(header::AUTHORIZATION).and_then(bearer_token));
         tokens.extend(request.uri().query().and_then(query_token));
-        // Some clients always send the header or the parameter, even without a token.
+        // Drop empty tokens, which some clients send when no token is configured.
         tokens.retain(|token| !token.is_empty());
         Self(tokens)
     }
@@ -37,7 +37,8 @@ fn bearer_token(authorization: &HeaderValue) -> Option<Vec<u8>> {
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim().into())
 }
 
-/// A `+` stands for itself, because no token has a space.
+/// Extracts the `token` parameter. `+` is not decoded as a space, since tokens cannot contain
+/// spaces.
 fn query_token(query: &str) -> Option<Vec<u8>> {
     let token = query.split('&').find_map(|parameter| parameter.strip_prefix("token="))?;
     Some(percent_decode_str(token).collect())

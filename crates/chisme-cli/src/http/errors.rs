@@ -12,7 +12,7 @@ use crate::agent::registry::handle::RegistryError;
 use crate::api::problem::Problem;
 use crate::process::panics::Panicked;
 
-/// Returns an error response. `refusal_log` finds the error in its extensions.
+/// Builds a JSON error response. The error is also attached as an extension, for `refusal_log`.
 pub(crate) fn problem(status: StatusCode, error: impl Into<String>) -> Response {
     let problem = Problem { error: error.into() };
     (status, Extension(problem.clone()), Json(problem)).into_response()

@@ -7,11 +7,10 @@ use tokio::sync::Mutex;
 use super::access::Access;
 use crate::agent::state::AgentState;
 
-/// The state that the handlers share.
 #[derive(Clone)]
 pub(super) struct HandlerState {
     pub(super) agent: Arc<AgentState>,
-    /// Held while the node is asked for its status, so that readers do not fill the node's request queue.
+    /// Serializes status reports, so that concurrent clients cannot fill the node's request queue.
     pub(super) reporting: Arc<Mutex<()>>,
     pub(super) access: Access,
 }

@@ -10,7 +10,8 @@ use serde::de::DeserializeOwned;
 
 use super::errors::problem;
 
-/// A request body in JSON. The content type does not matter. An error is answered like all others.
+/// A JSON body extractor. Unlike [`Json`], it ignores the content type and reports parse errors in
+/// the API's error format.
 pub(super) struct JsonBody<T>(pub(super) T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for JsonBody<T> {

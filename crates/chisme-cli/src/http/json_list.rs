@@ -12,9 +12,11 @@ use serde::Serialize;
 
 use super::response_memory::ResponseMemory;
 
-/// Responds with a list from a snapshot of `cluster`. `row` makes the row for a key when the client has read the rows before it, or leaves it out.
+/// Streams a JSON array from a snapshot of `cluster`. `row` is called lazily for each key as the
+/// client reads, and may return `None` to skip the key.
 ///
-/// Keys must only point into the snapshot, because the listener cannot count other memory.
+/// Keys must not own heap memory outside the snapshot, because the listener's memory limit would
+/// not account for it.
 pub(crate) fn list<K, R>(
     cluster: &Cluster,
     snapshot: Arc<Snapshot>,
@@ -33,7 +35,7 @@ where
     (Extension(retained), [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
-/// Returns the text of a JSON array, in parts.
+/// Serializes a JSON array lazily, one row per chunk.
 fn json_array(rows: impl Iterator<Item: Serialize>) -> impl Iterator<Item = Vec<u8>> {
     let rows = rows.enumerate().map(|(number, row)| {
         let mut part = if number == 0 { Vec::new() } else { vec![b','] };
@@ -48,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_make_one_array() {
+    fn chunks_form_one_json_array() {
         for count in [0, 1, 2, 20] {
             let parts: Vec<Vec<u8>> = json_array(0..count).collect();
             let rows: Vec<u32> = serde_json::from_slice(&parts.concat()).expect("JSON");

@@ -14,8 +14,8 @@ use super::openapi::responses::Unavailable;
 use super::service_entries::by_service;
 use crate::agent::catalog::Listing;
 
-/// The start of all labels. Prometheus drops labels that start with `__` after relabeling, so a tag that changes does not start
-/// new time series unless the user has asked for it.
+/// The prefix of every label. Prometheus drops `__` labels after relabeling, so a changed tag only
+/// starts a new time series if the user opts in.
 const LABEL_PREFIX: &str = "__meta_chisme_";
 
 /// An instance of a service, with its labels.
@@ -25,12 +25,13 @@ struct TargetGroup {
     /// The address of the service.
     #[cfg_attr(test, schema(value_type = Vec<String>))]
     targets: [String; 1],
-    /// Labels with the prefix `__meta_chisme_`: `service`, `id`, `node`, `status`, `version`, `tags`, `tag_KEY` for each member
-    /// tag, and `metadata_KEY` for each service metadata entry.
+    /// Labels with the prefix `__meta_chisme_`: `service`, `id`, `node`, `status`, `version`,
+    /// `tags`, `tag_KEY` for each member tag, and `metadata_KEY` for each service metadata entry.
     labels: BTreeMap<String, String>,
 }
 
-/// Prometheus `http_sd_configs` targets: the instances of all services in any status, including those of down members.
+/// Prometheus `http_sd_configs` targets: the instances of all services in any status, including
+/// those of down members.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/prometheus",
     responses((status = 200, description = "The targets", body = Vec<TargetGroup>), Unavailable),
@@ -52,7 +53,7 @@ pub(super) async fn targets_of_service(
     answer(&shared, Some(&name))
 }
 
-/// Lists instances in any status, because the metrics of a service that fails are the most interesting ones.
+/// Lists instances in any status, because a failing service's metrics matter most.
 fn answer(shared: &HandlerState, name: Option<&str>) -> Response {
     let snapshot = match shared.agent.catalog.listing().and_then(Listing::complete) {
         Ok(snapshot) => snapshot,
@@ -65,14 +66,14 @@ fn answer(shared: &HandlerState, name: Option<&str>) -> Response {
 }
 
 impl TargetGroup {
-    /// Returns None if the service has no port.
+    /// Returns `None` if the instance has no port or no address.
     fn new(instance: Instance) -> Option<Self> {
         let addr = instance.authority()?;
         let Instance { member, service } = instance;
         let mut labels = BTreeMap::from([
             (format!("{LABEL_PREFIX}service"), service.name.clone()),
             (format!("{LABEL_PREFIX}id"), service.id.clone()),
-            // With a comma at both ends, as in Consul, so that a regular expression finds `,primary,`.
+            // Add a comma at both ends, as for Consul tags, so that a regex can match `,primary,`.
             (format!("{LABEL_PREFIX}tags"), format!(",{},", service.tags.join(","))),
             (format!("{LABEL_PREFIX}node"), member.name.to_string()),
             (format!("{LABEL_PREFIX}status"), service.status.to_string()),
@@ -88,7 +89,7 @@ impl TargetGroup {
     }
 }
 
-/// Returns the label for a key. Prometheus allows ASCII letters, digits and `_` in it.
+/// Builds a label name, replacing any character that Prometheus does not allow with `_`.
 fn label(kind: &str, key: &str) -> String {
     let key = key.replace(|character: char| !character.is_ascii_alphanumeric(), "_");
     format!("{LABEL_PREFIX}{kind}_{key}")

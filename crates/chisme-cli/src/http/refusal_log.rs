@@ -1,4 +1,4 @@
-//! Records each request that the API refuses, without the secrets that the request may contain.
+//! Records refused API requests, with any secrets redacted.
 
 use axum::Extension;
 use axum::extract::{MatchedPath, Request, State};
@@ -15,7 +15,7 @@ use crate::config::tokens::MIN_TOKEN_CHARS;
 
 const UNKNOWN_ROUTE: &str = "to an unknown path";
 
-/// The middleware.
+/// Middleware that records the route, client and reason of each refused request.
 pub(super) async fn record_refusal(
     State(shared): State<HandlerState>,
     Extension(connection): Extension<Connection>,
@@ -25,7 +25,7 @@ pub(super) async fn record_refusal(
     let method = request.method().clone();
     let route = route_of(&request);
     let response = next.run(request).await;
-    // Browsers read paths such as `/favicon.ico`, but a write to an unknown path is a mistake.
+    // For unknown paths, only record writes. Browsers routinely read paths such as `/favicon.ico`.
     let is_misdirected = route == UNKNOWN_ROUTE && !method.is_safe();
     let Some(reason) = reason_of(&response).or(is_misdirected.then_some(Reason::Invalid)) else {
         return response;
@@ -41,7 +41,8 @@ pub(super) async fn record_refusal(
     response
 }
 
-/// Returns why a request was refused. None if it was served, or failed for a passing reason.
+/// Returns why a request was refused, or `None` for other outcomes, such as success or a transient
+/// failure.
 fn reason_of(response: &Response) -> Option<Reason> {
     if let Some(reason) = response.extensions().get() {
         return Some(*reason);
@@ -57,8 +58,8 @@ fn reason_of(response: &Response) -> Option<Reason> {
     }
 }
 
-/// Returns the route of a request. The path itself may contain a token, as `/v1/acl/info/TOKEN`
-/// does.
+/// Returns a request's route pattern. The full path is unsafe to log, because it may contain a
+/// token, as in `/v1/acl/info/TOKEN`.
 fn route_of(request: &Request) -> String {
     if let Some(route) = request.extensions().get::<MatchedPath>() {
         return route.as_str().replace("{*", "{");
@@ -67,13 +68,13 @@ fn route_of(request: &Request) -> String {
     if unsupported::explain(path).is_none() {
         return UNKNOWN_ROUTE.to_owned();
     }
-    // These segments are among the known ones, such as `/v1/kv`.
+    // Keep only the known Consul prefix, such as `/v1/kv`, which is safe to log.
     let segments: Vec<&str> = path.split('/').take(3).collect();
     segments.join("/")
 }
 
-/// Hides the values that an error quotes, such as a check's URL with its password. Short words
-/// stay, such as the name of a field, unless serde has found them in the wrong place.
+/// Redacts the quoted values in an error message, such as a check URL with a password. Keeps short
+/// words such as field names, unless serde reports them as an unexpected string value.
 fn without_values(error: &str) -> String {
     let unescaped = error.replace(r"\\", "?").replace(r#"\""#, "?");
     let mut safe = String::new();

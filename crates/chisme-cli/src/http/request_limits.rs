@@ -13,17 +13,19 @@ use tokio::time::timeout;
 use super::errors::problem;
 use super::server::REQUEST_TIMEOUT;
 
-/// The timeout for preparing an answer: a DNS look-up and 16 ports that do not answer.
+/// The handler timeout. Long enough for `/v1/connect` to resolve a name and try 16 unresponsive
+/// ports.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// The maximum size of a request body in bytes: the largest record, with quotes and escapes.
+/// The maximum request body size, which fits the largest record plus JSON quoting and escapes.
 const MAX_BODY_BYTES: usize = 4 * chisme::MAX_RECORD_BYTES;
 
-/// Limits the time for receiving the request body and for preparing the answer.
+/// Middleware that enforces the body size limit, the body timeout and the handler timeout.
 pub(crate) async fn limit_request(request: Request, next: Next) -> Response {
     let (parts, mut body) = request.into_parts();
     if parts.method.is_safe() {
-        // No read has a body, and clients without write access must not fill the memory with one.
+        // Discard the body of a read request, so that unauthenticated clients cannot use it to
+        // exhaust memory.
         body = Body::empty();
     }
     let body = match timeout(REQUEST_TIMEOUT, to_bytes(body, MAX_BODY_BYTES)).await {
@@ -44,8 +46,9 @@ pub(crate) async fn limit_request(request: Request, next: Next) -> Response {
     }
 }
 
-/// Like `timeout`, but a freeze of the process counts as one second. Otherwise a request would fail when the process
-/// continues, although its answer is about to come, and the client would not learn whether its message was sent.
+/// Like `timeout`, but a process freeze of any length counts as one second. Otherwise a request
+/// that is about to complete would time out on resume, and the client would not know whether it
+/// took effect.
 async fn within_run_time<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
     let mut work = pin!(work);
     for _ in 0..limit.as_secs() {

@@ -1,20 +1,22 @@
 //! Estimates the memory that a long response keeps alive while its client reads it.
 //!
-//! A list is built from one snapshot, which costs nothing while that snapshot is current. Once it is replaced, the responses
-//! that share it split the cost of its member table and of the records that have changed since.
+//! A list is built from one snapshot, which costs nothing while that snapshot is current. Once it
+//! is replaced, the responses that share it split the cost of its member table and of the records
+//! that have changed since.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use chisme::{Cluster, Instance, Member, Snapshot};
 
-/// How often the estimate is renewed at most. It compares all members.
+/// The minimum time between measurements, each of which has to compare all members.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A service's share of the map in a snapshot's index, whose nodes may be half empty.
+/// The approximate size of one entry in a snapshot's service index, allowing for half-empty map
+/// nodes.
 const INDEX_BYTES_PER_SERVICE: usize = 48;
 
-/// The memory of a response body, besides its current chunk. It is an extension of the response.
+/// A response extension that tracks the memory held by the body, excluding its current chunk.
 #[derive(Clone)]
 pub(super) struct ResponseMemory {
     cluster: Cluster,
@@ -25,7 +27,7 @@ pub(super) struct ResponseMemory {
 }
 
 impl ResponseMemory {
-    /// Returns the estimate for a body that holds the current snapshot of `cluster`, and `own_bytes`.
+    /// Creates an estimate for a body that holds `cluster`'s current snapshot, plus `own_bytes`.
     pub(super) fn new(cluster: &Cluster, snapshot: &Arc<Snapshot>, own_bytes: usize) -> Self {
         Self {
             cluster: cluster.clone(),
@@ -40,7 +42,7 @@ impl ResponseMemory {
         self.own_bytes + self.snapshot_bytes / self.snapshot.strong_count().max(1)
     }
 
-    /// Renews the estimate, if it is due.
+    /// Updates the estimate, at most once per [`MEASURE_INTERVAL`].
     pub(super) fn measure(&mut self) {
         if self.measured.elapsed() < MEASURE_INTERVAL {
             return;
@@ -52,7 +54,7 @@ impl ResponseMemory {
     }
 }
 
-/// Returns the bytes that `old` holds, and `current` does not.
+/// Estimates how much of `old`'s memory is not shared with `current`.
 fn outdated_bytes(old: &Arc<Snapshot>, current: &Arc<Snapshot>) -> usize {
     if Arc::ptr_eq(old, current) {
         return 0;
@@ -61,14 +63,15 @@ fn outdated_bytes(old: &Arc<Snapshot>, current: &Arc<Snapshot>) -> usize {
     for (name, instances) in old.instances_by_service() {
         bytes += INDEX_BYTES_PER_SERVICE;
         if !std::ptr::eq(instances, current.all_instances(name)) {
-            // Each instance has a hash seed beside it.
+            // The index stores a `u64` hash seed for each instance.
             bytes += instances.len() * size_of::<(Instance, u64)>();
         }
     }
     for Member { name, record, .. } in old.members() {
         let is_current = current.member(name).is_some_and(|now| Arc::ptr_eq(&now.record, record));
         if !is_current {
-            // Other old snapshots may hold the same record. The index holds it once more.
+            // Split the record's size among the snapshots that hold it, not counting the extra
+            // reference from the service index.
             let holders = Arc::strong_count(record) - usize::from(!record.services.is_empty());
             bytes += size_of::<Member>() + record.memory_size() / holders.max(1);
         }

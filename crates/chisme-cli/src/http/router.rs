@@ -19,10 +19,10 @@ use super::request_limits::limit_request;
 use super::thread_selection::schedule;
 use crate::agent::state::AgentState;
 
-/// The description of this API in the format OpenAPI 3.1.
+/// The API's OpenAPI 3.1 document.
 pub(crate) const OPENAPI: &str = include_str!("openapi.json");
 
-/// Returns the service for a listener.
+/// Builds the router and middleware stack for a listener.
 pub(crate) fn router(agent: Arc<AgentState>, access: Access) -> Router {
     let mut router = Router::new();
     for (path, methods) in routes().into_iter().chain(consul_routes()) {
@@ -41,7 +41,7 @@ pub(crate) fn router(agent: Arc<AgentState>, access: Access) -> Router {
         .with_state(shared)
 }
 
-/// Returns the paths that `openapi.json` describes, with parameters as `openapi.json` writes them.
+/// Returns the paths that `openapi.json` documents, in OpenAPI's parameter syntax.
 pub(crate) fn paths() -> Vec<String> {
     routes().into_iter().map(|(path, _)| path.replace("{*", "{")).collect()
 }
@@ -90,7 +90,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<HandlerState>)> {
     ]
 }
 
-/// The rest of the Consul API. Consul's documentation describes these paths.
+/// Returns the Consul routes that `openapi.json` omits, because Consul's documentation covers them.
 fn consul_routes() -> Vec<(&'static str, MethodRouter<HandlerState>)> {
     vec![
         ("/v1/agent/members", get(agent::members)),

@@ -24,14 +24,14 @@ use crate::listener::clients::{Client, Clients};
 use crate::listener::source::Source;
 use crate::listener::{descriptors, socket};
 
-/// The maximum number of connections of one listener: 1,000 blocking queries, and room for other clients.
+/// The connection limit per listener: 1,000 blocking queries, plus headroom for other clients.
 pub(crate) const MAX_CONNECTIONS: usize = 1280;
 
-/// The timeout for receiving the headers of a request, and for its body.
+/// The timeout for receiving a request's headers, and separately for its body.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a client may read nothing of its response. Reads have no timeout, because a client that follows events sends
-/// nothing.
+/// How long a response write may stall. There is no matching read timeout, because a client that
+/// streams events sends nothing.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum size of the request headers in bytes. hyper does not allow a lower limit.
@@ -41,13 +41,13 @@ const MAX_HEADER_BYTES: usize = 8192;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Connection {
     pub(crate) source: Source,
-    /// The address that the client has connected to. None on the Unix socket.
+    /// The address that the client connected to, or `None` on the Unix socket.
     local_ip: Option<IpAddr>,
 }
 
 impl Connection {
-    /// Returns whether both ends have loopback addresses. The source alone proves nothing: the
-    /// proxy of a service mesh forwards remote clients from 127.0.0.6 to the pod's address.
+    /// Returns whether both ends have loopback addresses. Checking the source is not enough,
+    /// because a service mesh proxy forwards remote clients from 127.0.0.6 to the pod's address.
     pub(super) fn is_loopback(self) -> bool {
         match (self.source, self.local_ip) {
             (Source::Ip(source), Some(local)) => source.is_loopback() && local.is_loopback(),
@@ -56,7 +56,7 @@ impl Connection {
     }
 }
 
-/// A stream that knows the address that its client has connected to.
+/// A stream that can report the local IP address that the client connected to.
 pub(crate) trait LocalIp {
     fn local_ip(&self) -> Option<IpAddr>;
 }
@@ -73,7 +73,7 @@ impl LocalIp for UnixStream {
     }
 }
 
-/// The routes of one listener, and its clients.
+/// The HTTP server for one listener.
 #[derive(Clone)]
 pub(crate) struct Server {
     router: Router,
@@ -82,7 +82,7 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Returns a server. `name` labels its thread and its metrics.
+    /// Creates a server. `name` labels its worker thread and metrics.
     ///
     /// # Errors
     /// If the system cannot start a thread.
@@ -115,8 +115,8 @@ impl Server {
     }
 }
 
-/// Handles the request of one connection. Handlers find the [`Client`] and the [`Connection`] in
-/// the extensions of the request.
+/// Serves a single request on `stream`. Passes the [`Client`] and [`Connection`] to handlers as
+/// request extensions.
 pub(crate) async fn serve_connection<S>(
     stream: S,
     client: Client,
@@ -153,20 +153,20 @@ fn report_failure(error: &hyper::Error, source: Source, refusals: &Refusals) {
     }
 }
 
-/// The socket of `--http`, and the thread that it belongs to.
+/// The `--http` listener and the runtime that drives it.
 pub(crate) struct Http {
     pub(crate) listener: TcpListener,
     pub(crate) runtime: Handle,
 }
 
-/// Opens the address of the API, if the user wants one.
+/// Binds the `--http` address. Returns `None` if it is not set.
 pub(crate) fn bind_http(settings: &Settings) -> anyhow::Result<Option<Http>> {
     let Some(addr) = settings.args.http else { return Ok(None) };
     let runtime = socket::spawn_runtime("http").context("cannot start a thread")?;
     let _runtime = runtime.enter();
     let mut bound = socket::bind(addr);
     if addr.ip() == Ipv6Addr::UNSPECIFIED && bound.as_ref().is_err_and(lacks_ipv6) {
-        // These are all addresses of this host.
+        // The host has no IPv6, so fall back to the IPv4 wildcard address.
         bound = socket::bind((Ipv4Addr::UNSPECIFIED, addr.port()).into());
     }
     let origin = settings.sources.origin("http");

@@ -1,4 +1,4 @@
-//! Classifies the instances of a snapshot's index, for the Consul and Prometheus endpoints.
+//! Classifies a snapshot's service instances for the Consul and Prometheus endpoints.
 
 use std::hash::{Hash, Hasher};
 
@@ -12,7 +12,7 @@ pub(super) struct Entry<'a> {
     pub(super) exclusion: Option<Exclusion>,
 }
 
-/// Why a running instance gets no requests.
+/// Why a running instance should not receive traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Exclusion {
     NoWeight,
@@ -30,8 +30,8 @@ impl Exclusion {
     }
 }
 
-/// Returns the instances of the named service, or those of each service. Instances at a loopback
-/// address of another host are left out, because a client would call itself.
+/// Returns the instances grouped by service, optionally only for `name`. Omits instances on another
+/// host's loopback address, because a client would connect to its own host instead.
 pub(super) fn by_service<'a>(snapshot: &'a Snapshot, name: Option<&str>) -> Vec<Vec<&'a Instance>> {
     match name {
         Some(name) => vec![in_reach(snapshot.all_instances(name))],
@@ -43,10 +43,10 @@ fn in_reach(instances: &[Instance]) -> Vec<&Instance> {
     instances.iter().filter(|one| !one.member.is_out_of_reach(&one.service)).collect()
 }
 
-/// Returns an entry for each instance of one service, and marks the running instances outside the
-/// best group. Distance is no fault, so the preference does not apply.
+/// Returns an entry for each of a service's instances, marking the running instances that
+/// [`select::best`] excludes. Ignores `--prefer`, because a distant instance is still healthy.
 pub(super) fn all<'a>(instances: &[&'a Instance]) -> Vec<Entry<'a>> {
-    // `best` keeps the order of the instances.
+    // `best` preserves the input order, so both lists can be walked in one pass.
     let mut best = select::best(instances, &Preference::default()).into_iter().peekable();
     let mut entries = Vec::with_capacity(instances.len());
     for &instance in instances {
@@ -57,16 +57,17 @@ pub(super) fn all<'a>(instances: &[&'a Instance]) -> Vec<Entry<'a>> {
     entries
 }
 
-/// Returns the nearest instances of one service whose checks all pass in the Consul API.
+/// Returns a service's nearest instances among those that the Consul API reports as passing.
 pub(super) fn passing<'a>(instances: &[&'a Instance], preference: &Preference) -> Vec<Entry<'a>> {
-    // The panic threshold also counts instances with a warning, and the preference must not.
+    // Select in two passes. Instances with a warning count when deciding whether too many instances
+    // are suspect or unreachable to exclude, but not when choosing the nearest instances.
     let mut passing = select::best(instances, &Preference::default());
     passing.retain(|one| one.service.status == ServiceStatus::Running);
     let nearest = select::best(&passing, preference);
     nearest.into_iter().map(|&&instance| Entry { instance, exclusion: None }).collect()
 }
 
-/// Returns why an instance is not in the best group, unless its status already says so.
+/// Returns why an instance was not selected, or `None` if its status already explains that.
 fn exclusion(Instance { member, service }: &Instance) -> Option<Exclusion> {
     if !service.status.accepts_requests() {
         None
@@ -79,7 +80,7 @@ fn exclusion(Instance { member, service }: &Instance) -> Option<Exclusion> {
     }
 }
 
-/// Covers all that an answer can contain. So if the hash of a list stays the same, the answer does, too.
+/// Hashes every field that can appear in a response, so that blocking queries detect any change.
 impl Hash for Entry<'_> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let Instance { member, service } = self.instance;

@@ -1,7 +1,8 @@
 //! Chooses the thread that serves a request, and turns a handler panic into an error response.
 //!
-//! Reads are unauthenticated, so they run on the listener's worker thread, which serves client addresses round-robin. That
-//! includes the response body, one chunk per turn. Probes and writes, such as lease renewals, bypass the queue.
+//! Reads are unauthenticated, so they run on the listener's worker thread, which serves client
+//! addresses round-robin. That includes the response body, one chunk per turn. Probes and writes,
+//! such as lease renewals, bypass the queue.
 
 use axum::BoxError;
 use axum::body::{Body, BodyDataStream, Bytes, HttpBody};
@@ -18,18 +19,18 @@ use crate::process::panics;
 /// The paths that liveness and readiness probes use. Their handlers must stay cheap.
 const PROBE_PATHS: [&str; 2] = ["/v1/health", "/ready"];
 
-/// A chunk of a response ends with the row or event that reaches this size in bytes.
+/// The target size of a response chunk. Rows and events are never split, so a chunk may be larger.
 const CHUNK_BYTES: usize = 8 * 1024;
 
-/// The rest of a response body.
+/// The unsent remainder of a response body.
 struct Chunks {
     body: Fuse<BodyDataStream>,
     client: Client,
-    /// None for a stream of events, which holds no snapshot.
+    /// The memory that the body keeps alive. `None` for event streams, which hold no snapshot.
     retained: Option<ResponseMemory>,
 }
 
-/// The middleware.
+/// Middleware that runs reads on the worker thread, and probes and writes on the current thread.
 pub(super) async fn schedule(
     Extension(client): Extension<Client>,
     request: Request,
@@ -47,7 +48,7 @@ pub(super) async fn schedule(
 
 fn send_in_turns(mut response: Response, client: Client) -> Response {
     if let Some(length) = response.body().size_hint().exact() {
-        // The body is complete already.
+        // The body is already in memory, so just account for its size.
         client.set_memory(usize::try_from(length).unwrap_or(usize::MAX));
         return response;
     }
@@ -59,7 +60,8 @@ fn send_in_turns(mut response: Response, client: Client) -> Response {
 }
 
 impl Chunks {
-    /// Returns the next chunk, and the rest. hyper calls this when the socket has taken the previous chunk.
+    /// Returns the next chunk and the remaining body. hyper polls for it once the previous chunk
+    /// has been written to the socket.
     async fn next(self) -> Result<Option<(Bytes, Self)>, BoxError> {
         let client = self.client.clone();
         client.set_memory(self.retained_bytes());
@@ -68,7 +70,7 @@ impl Chunks {
         Ok(Some((chunk, rest)))
     }
 
-    /// Waits for the next part of the body, and adds the parts that are ready, too.
+    /// Waits for the next part of the body, and batches it with any other parts that are ready.
     async fn render(mut self) -> Result<Option<(Bytes, Self)>, BoxError> {
         let Some(first) = self.body.next().await else { return Ok(None) };
         let mut chunk = Vec::from(first?);
@@ -105,7 +107,7 @@ mod tests {
     use crate::listener::socket;
     use crate::process::panics::tests::expect_survival;
 
-    /// Serves `router` and a probe, as `--http` does.
+    /// Serves `router` and a liveness probe, with the same threads as `--http`.
     fn serve(router: Router) -> SocketAddr {
         let router = router.route("/v1/health", get("ok")).route("/list", get("ok"));
         let server = Server::new(
@@ -133,14 +135,14 @@ mod tests {
         response
     }
 
-    /// Panics inside a library.
+    /// Triggers a panic inside a dependency.
     #[allow(clippy::disallowed_methods, reason = "the test needs its panic")]
     fn crash() -> String {
         format!("{:?}", humantime::parse_duration("18446744073709551615s1000ms"))
     }
 
     #[test]
-    fn panic_costs_only_its_request() {
+    fn panic_fails_only_its_request() {
         expect_survival(|| {
             let router = Router::new().route("/handler", any(async || crash())).route(
                 "/body",
@@ -163,7 +165,7 @@ mod tests {
     fn probes_and_writes_do_not_wait_for_a_reader() {
         let barrier = Arc::new(Barrier::new(2));
         let reader = Arc::clone(&barrier);
-        // This handler keeps its thread busy until the test lets it go.
+        // This handler blocks the worker thread until the test releases it.
         let endless = get(async move || {
             reader.wait();
             reader.wait();

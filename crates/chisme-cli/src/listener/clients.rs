@@ -16,17 +16,17 @@ use super::source::Source;
 use super::worker::{Turn, Worker};
 use crate::process::panics::{self, Panicked};
 
-/// How long unfinished responses may take after the agent has stopped.
+/// How long in-flight responses may take to finish at shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The clients of one listener. Clones share them.
+/// A cloneable handle to a listener's connection table and worker thread.
 #[derive(Clone)]
 pub(crate) struct Clients {
     connections: Arc<Mutex<Connections>>,
     worker: Worker,
 }
 
-/// The client at the other end of one connection. Its slot is free when the last clone is dropped.
+/// A handle to one client connection. Dropping the last clone frees the connection's slot.
 #[derive(Clone)]
 pub(crate) struct Client(Arc<Slot>);
 
@@ -47,7 +47,8 @@ impl Clients {
         Ok(Self { connections: Arc::new(Mutex::new(connections)), worker: Worker::start(name)? })
     }
 
-    /// Calls `serve` for each connection, until `stop` completes. A panic in `serve` closes only that connection.
+    /// Calls `serve` for each connection, until `stop` completes. A panic in `serve` closes only
+    /// that connection.
     pub(crate) async fn accept<L, F>(
         &self,
         mut listener: L,
@@ -77,17 +78,18 @@ impl Clients {
                     }
                 });
             }
-            // Evicted connections free their descriptors before the next ones are accepted.
+            // Yield, so that evicted connections free their descriptors before the next accept.
             tokio::task::yield_now().await;
         }
-        // Connections that follow events do not end by themselves.
+        // Use a timeout, because event streams never finish on their own.
         _ = tokio::time::timeout(STOP_TIMEOUT, tasks.join_all()).await;
     }
 
-    /// Accepts the connections that wait behind `first`, and returns those to serve.
+    /// Accepts a batch of the connections queued behind `first`, and returns those to serve.
     ///
-    /// The kernel's queue knows no fairness. If it is longer than a burst, serving everybody would keep probes waiting for
-    /// over a second (8,000 clients that reconnect). So addresses that have their share already are refused, which is cheap.
+    /// A full batch indicates overload, so addresses that already have their fair share are
+    /// refused. The kernel's accept queue is not fair: serving all of it would delay health probes
+    /// by over a second when 8,000 clients reconnect.
     fn burst<L>(&self, first: (L::Io, L::Addr), listener: &mut L) -> Vec<(L::Io, Source)>
     where
         L: Listener<Addr: Into<Source>>,
@@ -106,7 +108,7 @@ impl Clients {
         burst
     }
 
-    /// Adds a connection. The receiver completes if the connection has to make room for others.
+    /// Registers a connection. The returned receiver completes if the connection is evicted.
     pub(crate) fn admit(&self, source: Source) -> (Client, oneshot::Receiver<()>) {
         let (evict, evicted) = oneshot::channel();
         let (id, turn) = self.connections.lock().add(source, evict);
@@ -115,12 +117,12 @@ impl Clients {
 }
 
 impl Client {
-    /// Returns where the connection comes from.
+    /// Returns the client's address.
     pub(crate) fn source(&self) -> Source {
         self.0.source
     }
 
-    /// Runs `work` on the worker thread, when it is the turn of this client's address.
+    /// Waits for this address's turn, then runs `work` on the worker thread.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -128,7 +130,8 @@ impl Client {
         self.0.clients.worker.run(&self.0.turn, work).await
     }
 
-    /// Runs a future on the worker thread. Each poll takes one turn, and a future that waits takes none.
+    /// Runs a future on the worker thread. Each poll uses one of this address's turns, so an idle
+    /// future uses none.
     pub(crate) async fn drive<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -136,7 +139,8 @@ impl Client {
         self.0.clients.worker.drive(&self.0.turn, work).await
     }
 
-    /// Records how much memory the response to this client holds now. This may evict connections, also this one.
+    /// Records how much memory this client's response holds. May evict connections, including this
+    /// one.
     pub(crate) fn set_memory(&self, bytes: usize) {
         self.0.clients.connections.lock().set_memory(self.0.id, bytes);
     }

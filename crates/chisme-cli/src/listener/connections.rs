@@ -1,7 +1,8 @@
 //! Tracks the open connections of a listener, and evicts connections to enforce its limits.
 //!
-//! A full listener does not refuse new clients, because early clients could then lock out all others. Instead, it evicts the
-//! largest connection (on a tie, the oldest) of the address that uses most of the exhausted resource.
+//! A full listener does not refuse new clients, because early clients could then lock everyone else
+//! out. Instead, the address that uses the most of the exhausted resource loses a connection: its
+//! oldest at the connection limit, or its largest at the memory limit.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,7 +13,7 @@ use tokio::sync::oneshot;
 use super::source::Source;
 use super::worker::Turn;
 
-/// The maximum memory that the unsent responses of one listener hold, in bytes. A single response may be larger.
+/// The memory limit for a listener's unsent responses. A single response may exceed it.
 const MAX_MEMORY_BYTES: usize = 16 * 1024 * 1024;
 
 const EVICTED_METRIC: &str = "chisme_client_connections_evicted_total";
@@ -38,17 +39,17 @@ pub(super) struct Connections {
 struct Group {
     turn: Turn,
     memory: usize,
-    /// By their numbers, so the oldest is first.
+    /// Keyed by sequence number, so the oldest connection comes first.
     connections: BTreeMap<u64, Connection>,
 }
 
 struct Connection {
     memory: usize,
-    /// Dropping it closes the connection.
+    /// Dropping this sender closes the connection.
     _evict: oneshot::Sender<()>,
 }
 
-/// What a listener has run out of.
+/// The resource that a listener has run out of.
 #[derive(Clone, Copy)]
 enum Resource {
     Connections,
@@ -71,7 +72,8 @@ impl Connections {
         }
     }
 
-    /// Adds a connection, and returns it with the turn that it shares with the other connections of its source.
+    /// Adds a connection. Returns its ID, and the worker turn shared by all connections from
+    /// `source`.
     pub(super) fn add(&mut self, source: Source, evict: oneshot::Sender<()>) -> (Id, Turn) {
         self.last_number += 1;
         let id = Id { source, number: self.last_number };
@@ -85,12 +87,14 @@ impl Connections {
         (id, turn)
     }
 
-    /// Returns how many new connections may be accepted at once. It is below the limit, so that they do not evict each other.
+    /// Returns how many connections to accept in one batch. This is below the connection limit, so
+    /// that connections in the same batch do not evict each other.
     pub(super) fn max_burst(&self) -> usize {
         self.max_connections * 4 / 5
     }
 
-    /// Returns whether to refuse a source during an overload, because it has its share of connections. Counts the refusal.
+    /// Returns whether `source` already has its fair share of connections, and should be refused
+    /// under overload. Also records the refusal in the metrics.
     pub(super) fn refuses(&self, source: Source) -> bool {
         let Some(group) = self.by_source.get(&source) else { return false };
         let share = self.max_burst() / self.by_source.len();
@@ -104,7 +108,7 @@ impl Connections {
     pub(super) fn set_memory(&mut self, id: Id, bytes: usize) {
         let Some(group) = self.by_source.get_mut(&id.source) else { return };
         let Some(connection) = group.connections.get_mut(&id.number) else { return };
-        // Otherwise a response above the limit could not be sent at all.
+        // Cap the accounted size, or a response larger than the limit would always evict itself.
         let bytes = bytes.min(MAX_MEMORY_BYTES / 2);
         self.memory = self.memory - connection.memory + bytes;
         group.memory = group.memory - connection.memory + bytes;
@@ -114,7 +118,7 @@ impl Connections {
         }
     }
 
-    /// Removes a connection, unless it was evicted before.
+    /// Removes a connection. Does nothing if it was already evicted.
     pub(super) fn remove(&mut self, id: Id) {
         let Some(group) = self.by_source.get_mut(&id.source) else { return };
         let Some(connection) = group.connections.remove(&id.number) else { return };
@@ -126,7 +130,7 @@ impl Connections {
         }
     }
 
-    /// Closes one connection of the source that uses most of `resource`.
+    /// Closes one connection from the source that uses the most of `resource`.
     fn evict(&mut self, resource: Resource) {
         let heaviest = self.by_source.iter().max_by_key(|(_, group)| group.rank(resource));
         let (&source, group) = heaviest.expect("a limit is exceeded, so there is a connection");
@@ -141,7 +145,7 @@ impl Connections {
 }
 
 impl Group {
-    /// Returns a key that is greatest for the group that loses a connection first.
+    /// Returns the eviction priority. The group with the highest rank loses a connection first.
     fn rank(&self, resource: Resource) -> (usize, Reverse<u64>) {
         let usage = match resource {
             Resource::Connections => self.connections.len(),
@@ -175,7 +179,7 @@ mod tests {
         Opened(id, evicted)
     }
 
-    /// Returns a picture of the connections: `o` is open, `x` is closed.
+    /// Renders each connection as `o` (open) or `x` (evicted).
     fn picture(opened: &mut [Opened]) -> String {
         let mut picture = String::new();
         for Opened(_, evicted) in opened {
@@ -192,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn newcomer_gets_in_if_each_address_has_one_connection() {
+    fn oldest_connection_is_evicted_when_addresses_tie() {
         let mut connections = Connections::new("test", 3);
         let mut opened = [2, 3, 1, 9, 0].map(|host| open(&mut connections, host));
         assert_eq!(picture(&mut opened), "xxooo");

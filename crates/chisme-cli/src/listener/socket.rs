@@ -9,16 +9,17 @@ use tokio::runtime::Handle;
 
 use crate::process::os;
 
-/// The number of connections that the kernel keeps until they are accepted.
+/// The length of the kernel's accept queue.
 const BACKLOG: u32 = 4096;
 
-/// How many unsent bytes the kernel takes for a connection. Its default is megabytes, even if the client reads nothing.
+/// Limits the unsent data that the kernel buffers per connection. By default it buffers megabytes,
+/// even if the client reads nothing.
 const MAX_UNSENT_BYTES: u32 = 16 * 1024;
 
-/// Starts a thread with a tokio runtime of its own, which runs until the process ends.
+/// Spawns a thread with its own tokio runtime, which runs until the process exits.
 ///
 /// # Errors
-/// If the system has no thread or file descriptor left.
+/// If the system is out of threads or file descriptors.
 pub(crate) fn spawn_runtime(name: &str) -> io::Result<Handle> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
-/// Where a connection comes from. Limits are shared between sources.
+/// Where a connection comes from. A listener divides its resources fairly between sources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Source {
     /// The Unix socket, whose clients all belong to one user.

@@ -1,7 +1,7 @@
 //! The worker thread that runs expensive requests for a listener.
 //!
-//! The queue is FIFO and holds at most one job per address. So addresses are served round-robin, however many connections they
-//! have.
+//! The queue is FIFO and holds at most one job per address, so addresses are served round-robin,
+//! however many connections they have.
 
 use std::io;
 use std::sync::Arc;
@@ -12,16 +12,17 @@ use tokio::sync::{Mutex, Notify, mpsc, oneshot};
 
 use crate::process::panics::{self, Panicked};
 
-/// The number of jobs that the thread can take without waking the thread of the sockets. Further jobs wait in their tasks.
+/// How many jobs the worker can run without waking the I/O thread. Senders wait when the queue is
+/// full.
 const QUEUE_LENGTH: usize = 8;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// The right of one address to have a job in the queue. Clones share it.
+/// A per-address lock that limits the address to one queued or running job.
 #[derive(Clone, Default)]
 pub(super) struct Turn(Arc<Mutex<()>>);
 
-/// A handle to the thread, which ends when the last handle is dropped.
+/// A handle to the worker thread, which exits when the last handle is dropped.
 #[derive(Clone)]
 pub(super) struct Worker {
     queue: mpsc::Sender<Job>,
@@ -39,19 +40,20 @@ impl Worker {
         Ok(Self { queue })
     }
 
-    /// Runs `work` on the thread. It may use the timers of the caller's runtime.
+    /// Runs `work` on the worker thread, inside the caller's runtime context so that timers work.
     pub(super) async fn run<T: Send + 'static>(
         &self,
         turn: &Turn,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Panicked> {
-        // The job keeps the turn, so that a client does not get another one by closing its connection.
+        // Move the guard into the job, so that cancelling this future does not release the turn
+        // while the job is still queued.
         let turn = Arc::clone(&turn.0).lock_owned().await;
         let runtime = Handle::current();
         let (reply, result) = oneshot::channel();
         let job = Box::new(move || {
             let _runtime = runtime.enter();
-            // The client may be gone.
+            // Ignore the send error, since the client may have disconnected.
             _ = reply.send(panics::isolate(work));
             drop(turn);
         });
@@ -59,7 +61,7 @@ impl Worker {
         result.await.map_err(|_| Panicked)?
     }
 
-    /// Polls a future on the thread whenever it can make progress.
+    /// Drives a future to completion, running each poll as a job on the worker thread.
     pub(super) async fn drive<T: Send + 'static>(
         &self,
         turn: &Turn,
@@ -82,7 +84,7 @@ impl Worker {
     }
 }
 
-/// Remembers that a future wants to be polled again.
+/// A waker that notifies [`Worker::drive`] to poll its future again.
 #[derive(Default)]
 struct Woken(Notify);
 
@@ -110,7 +112,7 @@ mod tests {
             let order = Arc::clone(&order);
             jobs.push(worker.run(&turns[address], move || order.lock().push(address)));
         }
-        // The thread is busy until all jobs wait.
+        // Keep the worker busy until all jobs have been submitted.
         let (start, started) = channel();
         let other = Turn::default();
         let busy = worker.run(&other, move || started.recv());

@@ -1,8 +1,8 @@
 //! Non-blocking output: lines go through a bounded queue to a writer thread.
 //! If the reader of a pipe is too slow, lines are dropped instead of delaying the node.
 //!
-//! tracing-appender 0.2 has a similar queue, but prints a message to stdout if the queue is full at exit. An agent whose stdout
-//! is not being read would hang there.
+//! tracing-appender 0.2 has a similar queue, but prints a message to stdout if the queue is full at
+//! exit. An agent whose stdout is not being read would hang there.
 
 use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
@@ -16,7 +16,8 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 /// The maximum number of queued lines. Further lines are dropped and counted.
 const MAX_WAITING_LINES: usize = 4096;
 
-/// The limit of bytes for which lines are joined. Linux does not mix so few with those of other writers of a pipe.
+/// The maximum size of a batch of lines. On Linux, pipe writes up to this size (`PIPE_BUF`) are not
+/// interleaved with other writers' output.
 const MAX_WRITE_BYTES: usize = 4096;
 
 /// The stack size of the writer thread.
@@ -35,9 +36,9 @@ enum Message {
 }
 
 impl LogWriter {
-    /// Starts a thread that writes to `sink`. It flushes whenever no further line waits.
+    /// Spawns a thread that writes lines to `sink`, and flushes whenever the queue is empty.
     pub(crate) fn to(name: &str, sink: impl Write + Send + 'static) -> io::Result<Self> {
-        // Unlike the one of the standard library, this channel takes memory only for what waits in it.
+        // Use tokio's channel, because std's bounded channel allocates its full capacity up front.
         let (queue, waiting) = channel(MAX_WAITING_LINES);
         std::thread::Builder::new()
             .name(name.to_owned())
@@ -58,11 +59,11 @@ impl LogWriter {
         self.dropped.load(Ordering::Relaxed)
     }
 
-    /// Waits until all queued lines are written, at most for `limit`.
+    /// Waits up to `limit` for the queued lines to be written. Does not wait if the queue is full.
     pub(crate) fn flush(&self, limit: Duration) {
         let (done, wait) = sync_channel(1);
         if self.queue.try_send(Message::Flush(done)).is_ok() {
-            // A timeout and a closed pipe are handled alike: the lines are lost.
+            // Flushing is best effort, so ignore a timeout.
             _ = wait.recv_timeout(limit);
         }
     }
@@ -89,7 +90,7 @@ fn write_all(sink: impl Write, mut waiting: Receiver<Message>) {
     }
 }
 
-/// For `tracing`, which writes each log line as a whole.
+/// Treats each write as one line, since `tracing` writes a whole log line at a time.
 impl Write for LogWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         self.send(line.to_vec());
@@ -162,7 +163,7 @@ mod tests {
         let (_go, wait) = channel();
         let lines = LogWriter::to("test", Stuck(wait)).expect("started");
         for _ in 0..MAX_WAITING_LINES + 10 {
-            // The writer thread would join shorter lines before it blocks.
+            // Use buffer-sized lines, or the writer thread would dequeue several before it blocks.
             lines.send(vec![b'\n'; MAX_WRITE_BYTES]);
         }
         // The writer thread may already have taken one line.

@@ -10,13 +10,13 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use self::log_writer::LogWriter;
 
-/// The default of `--log`. It hides messages of dependencies that do not help an operator.
+/// The default `--log` filter, which silences noise from dependencies.
 pub(crate) const DEFAULT_FILTER: &str = "info,foca=warn,hickory_proto=error,hickory_resolver=error";
 
 /// Parses the value of `--log`: a level, or `target=level,...`.
 pub(crate) fn filter(text: &str) -> Result<Targets, String> {
     for part in text.split(',') {
-        // The parser below would take a misspelled level for the name of a target.
+        // Validate bare levels here, because `Targets` would parse a misspelled level as a target.
         if !part.contains('=') && (part.is_empty() || part.parse::<LevelFilter>().is_err()) {
             return Err(INVALID_FILTER.to_owned());
         }
@@ -26,7 +26,7 @@ pub(crate) fn filter(text: &str) -> Result<Targets, String> {
 
 const INVALID_FILTER: &str = "expected off, error, warn, info, debug, trace, or target=level,...";
 
-/// Starts logging to stderr. Flush the returned lines before the process ends.
+/// Starts logging to stderr. Flush the returned writer before the process exits.
 pub(crate) fn start(filter: Targets) -> anyhow::Result<LogWriter> {
     let lines =
         LogWriter::to("stderr", std::io::stderr()).context("cannot start the log thread")?;

@@ -1,8 +1,8 @@
 //! The deadline of a leader's program, and the channel on which `chisme run` extends it.
 //!
-//! The supervisor holds the deadline, so the program ends in time even if `chisme run` hangs. The
-//! channel is a socket pair that the supervisor gets as its standard input. The first message
-//! carries the real standard input, which the supervisor passes on to the program.
+//! The supervisor enforces the deadline, so the program stops on time even if `chisme run` hangs.
+//! The channel is a socket pair, one end of which is the supervisor's standard input. The first
+//! message carries the real standard input, which the supervisor passes on to the program.
 
 use std::io::{self, ErrorKind, IoSlice, IoSliceMut, Read, Write, stdin};
 use std::mem::MaybeUninit;
@@ -19,11 +19,11 @@ use rustix::net::{
     SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
 };
 
-/// The longest wait before the supervisor reads the clock again. Timeouts stand still while the
-/// host is suspended, but the lease does not.
+/// The longest that the supervisor waits before rechecking the clock. Timeouts pause while the host
+/// is suspended, but the lease keeps running.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A deadline as two numbers of nanoseconds.
+/// An encoded [`Deadline`]: both fields as little-endian nanoseconds.
 type Message = [[u8; 8]; 2];
 
 /// When a leader's program has to stop.
@@ -31,7 +31,7 @@ type Message = [[u8; 8]; 2];
 pub(crate) struct Deadline {
     /// The [`uptime`] at which the program gets SIGTERM.
     pub(crate) term_ends: Duration,
-    /// The time from then until SIGKILL.
+    /// The grace period between SIGTERM and SIGKILL.
     pub(crate) stop_time: Duration,
 }
 
@@ -41,7 +41,8 @@ impl Deadline {
         self.term_ends.saturating_sub(uptime())
     }
 
-    /// Returns the time until SIGKILL, for a program that begins to stop now or has begun already.
+    /// Returns the remaining grace period before SIGKILL, which is the full `stop_time` if the term
+    /// has not ended yet.
     pub(crate) fn time_to_stop(self) -> Duration {
         (self.term_ends + self.stop_time).saturating_sub(uptime()).min(self.stop_time)
     }
@@ -57,11 +58,12 @@ impl Deadline {
     }
 }
 
-/// The end of the channel in `chisme run`. Dropping it ends the term.
+/// The sending half of the channel, held by `chisme run`. Dropping it ends the term.
 pub(crate) struct DeadlineSender(UnixStream);
 
 impl DeadlineSender {
-    /// Opens a channel with its first deadline. Also returns the standard input for the supervisor.
+    /// Opens a channel and sends the first deadline. Also returns the other end, to be used as the
+    /// supervisor's standard input.
     pub(crate) fn open(first: Deadline) -> io::Result<(Self, OwnedFd)> {
         let (ours, theirs) = UnixStream::pair()?;
         let stdin = stdin();
@@ -71,12 +73,12 @@ impl DeadlineSender {
         control.push(SendAncillaryMessage::ScmRights(&descriptors));
         let message = first.to_message();
         sendmsg(&ours, &[IoSlice::new(message.as_flattened())], &mut control, SendFlags::empty())?;
-        // A supervisor that is stopped must not block `chisme run`.
+        // Use non-blocking I/O, so that a frozen supervisor cannot block `chisme run`.
         ours.set_nonblocking(true)?;
         Ok((Self(ours), theirs.into()))
     }
 
-    /// Moves the deadline. If that fails, the program ends at the old deadline.
+    /// Extends the deadline. If the write fails, the old deadline stays in effect.
     pub(crate) fn extend(&self, deadline: Deadline) {
         _ = (&self.0).write(deadline.to_message().as_flattened());
     }
@@ -86,13 +88,13 @@ impl DeadlineSender {
         _ = self.0.shutdown(Shutdown::Write);
     }
 
-    /// Returns whether the supervisor has stopped the program because its term had ended.
+    /// Returns whether the supervisor stopped the program because its term ended.
     pub(crate) fn has_stopped_program(&self) -> bool {
         matches!((&self.0).read(&mut [0]), Ok(1))
     }
 }
 
-/// The end of the channel in the supervisor.
+/// The receiving half of the channel, held by the supervisor.
 pub(crate) struct DeadlineReceiver {
     socket: UnixStream,
     deadline: Mutex<Deadline>,
@@ -123,8 +125,8 @@ impl DeadlineReceiver {
     /// Blocks until the deadline has passed, or `chisme run` has ended the term or exited.
     pub(crate) fn wait_for_end_of_term(&self) {
         loop {
-            // Extensions are read first, because this process may have been stopped while they
-            // arrived.
+            // Read pending extensions before checking the deadline, because they may have arrived
+            // while this process was frozen.
             let wait = self.deadline().time_left();
             match self.receive(wait.clamp(Duration::from_millis(1), CLOCK_CHECK_INTERVAL)) {
                 Ok(deadline) => *self.deadline.lock() = deadline,
@@ -144,14 +146,14 @@ impl DeadlineReceiver {
         }
     }
 
-    /// Blocks until the stop time is over.
+    /// Blocks until the grace period after the term has elapsed.
     pub(crate) fn wait_for_stop_time(&self) {
         while !self.deadline().time_to_stop().is_zero() {
             std::thread::sleep(self.deadline().time_to_stop().min(CLOCK_CHECK_INTERVAL));
         }
     }
 
-    /// Tells `chisme run` that the exit status of the program is not its own choice.
+    /// Tells `chisme run` that the program was stopped, rather than exiting on its own.
     pub(crate) fn report_stop(&self) {
         _ = (&self.socket).write(&[0]);
     }

@@ -1,8 +1,8 @@
-//! The home directory of the user, and how paths in it are printed.
+//! Finds the user's home directory, and abbreviates it in printed paths.
 
 use std::path::{Path, PathBuf};
 
-/// Returns `path` with the home directory written as `~`.
+/// Formats `path`, abbreviating the home directory as `~`.
 pub(crate) fn tilde(path: &Path) -> String {
     match home().and_then(|home| path.strip_prefix(home).ok().map(Path::to_owned)) {
         Some(rest) => format!("~/{}", rest.display()),
@@ -10,12 +10,12 @@ pub(crate) fn tilde(path: &Path) -> String {
     }
 }
 
-/// Returns the home directory of the user, if there is one.
+/// Returns the user's home directory, if it exists.
 pub(crate) fn home() -> Option<PathBuf> {
     std::env::home_dir().filter(|home| home.is_absolute() && home.is_dir())
 }
 
-/// Describes why [`home`] returns none.
+/// Explains why [`home`] returned `None`.
 pub(crate) fn no_home() -> String {
     match std::env::home_dir() {
         Some(home) => format!("the home directory {} does not exist", home.display()),

@@ -4,7 +4,7 @@ use std::io;
 
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Returns a future that waits for a signal to stop, and returns the exit status for it.
+/// Returns a future that waits for SIGINT, SIGTERM or SIGHUP, and yields the matching exit status.
 pub(crate) fn interrupted() -> io::Result<impl Future<Output = u8>> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;

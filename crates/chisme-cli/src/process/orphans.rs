@@ -1,4 +1,4 @@
-//! Terminates orphaned processes left behind by the program of `chisme run`.
+//! Terminates orphaned processes left behind by a program under `chisme run`.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -9,26 +9,27 @@ use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
 
 use super::os;
 
-/// How long to wait for a killed process. One that waits for a disk may outlast even SIGKILL.
+/// How long to wait for a killed process. A process stuck in disk I/O can outlast even SIGKILL.
 const REAP_TIMEOUT: Duration = Duration::from_secs(10);
 const REAP_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The descendants of this process that have lost their parent.
+/// Tracks the orphaned descendants of this process.
 ///
-/// Linux finds all of them. Other systems find those in the process `groups` that the methods take.
+/// On Linux, all orphans are found. Elsewhere, only those in the given process `groups` are.
 pub(crate) struct Orphans {
-    /// Processes from before the program, such as the agent in `chisme agent & exec chisme run`.
+    /// Processes to leave alone because they predate the program, such as the agent in `chisme
+    /// agent & exec chisme run`.
     unrelated: Vec<Pid>,
 }
 
 impl Orphans {
-    /// Starts to track orphans. Call it before the program starts.
+    /// Starts tracking orphans. Call this before starting the program.
     pub(crate) fn adopt() -> io::Result<Self> {
         os::adopt_orphans()?;
         Ok(Self { unrelated: os::orphans(os::process_group().as_slice()) })
     }
 
-    /// Returns the orphans that still run, and reaps the others.
+    /// Reaps exited children, and returns the orphans that are still running.
     pub(crate) fn running(&self, groups: &[Pid]) -> Vec<Pid> {
         while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
         let mut running = os::orphans(groups);
@@ -36,7 +37,8 @@ impl Orphans {
         running
     }
 
-    /// Sends SIGTERM to all orphans, and SIGKILL after `timeout`. When an orphan ends, its children become orphans.
+    /// Sends SIGTERM to all orphans, and SIGKILL after `timeout`. Rescans until none are left,
+    /// because an orphan's exit orphans its own children.
     pub(crate) fn terminate(&self, groups: &[Pid], timeout: Duration) {
         let start = Instant::now();
         let mut signalled = BTreeSet::new();
@@ -49,7 +51,7 @@ impl Orphans {
             let signal = if is_late { Signal::KILL } else { Signal::TERM };
             for orphan in running {
                 if is_late || signalled.insert(orphan.as_raw_pid()) {
-                    // It may have ended meanwhile.
+                    // Ignore errors, since the orphan may have exited in the meantime.
                     _ = kill_process(orphan, signal);
                 }
             }

@@ -1,9 +1,9 @@
 //! Panic handling: a panic either fails one request or aborts the process.
 //!
-//! A panic in [`isolate`] or [`isolate_async`] fails only that call. Any other panic aborts the process, because an agent
-//! with a dead task or a dead node would still seem to work.
+//! A panic in [`isolate`] or [`isolate_async`] fails only that call. Any other panic aborts the
+//! process, because an agent with a dead task or a dead node would still seem to work.
 //!
-//! Locks that requests take are those of `parking_lot`, which a panic does not poison.
+//! Request handlers use `parking_lot` locks, which are not poisoned by a panic.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -15,21 +15,21 @@ use std::task::Poll;
 compile_error!("build with `panic = \"unwind\"`: otherwise one request can abort the agent");
 
 thread_local! {
-    /// Whether this thread is serving a request right now.
+    /// Whether this thread is currently inside `isolate`.
     static IS_ISOLATED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Serving a request has panicked. The log has the details.
+/// The error returned when a request panics. The details are logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this request has triggered a bug in the agent: please report it, with the agent's log")]
 pub(crate) struct Panicked;
 
-/// Installs the panic hook of an agent.
+/// Installs a panic hook that logs isolated panics, and aborts the process on any other panic.
 pub(crate) fn install_hook() {
     let report = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
         if IS_ISOLATED.get() {
-            // The log is bounded and does not block, unlike a direct write to stderr.
+            // Report through the non-blocking log, because a direct write to stderr could block.
             tracing::error!("a request has failed because of a bug: {info}");
             return;
         }
@@ -38,7 +38,7 @@ pub(crate) fn install_hook() {
     }));
 }
 
-/// Runs work for one request, and catches its panic.
+/// Runs a request's `work`, and turns a panic into an error.
 pub(crate) fn isolate<T>(work: impl FnOnce() -> T) -> Result<T, Panicked> {
     let was_isolated = IS_ISOLATED.replace(true);
     let result = panic::catch_unwind(AssertUnwindSafe(work));
@@ -46,7 +46,7 @@ pub(crate) fn isolate<T>(work: impl FnOnce() -> T) -> Result<T, Panicked> {
     result.map_err(|_| Panicked)
 }
 
-/// Runs a future for one request, and catches its panic. Tasks that the future spawns are not isolated.
+/// Like [`isolate`], but for a future. Tasks that the future spawns are not isolated.
 pub(crate) async fn isolate_async<T>(work: impl Future<Output = T>) -> Result<T, Panicked> {
     let mut work = pin!(work);
     poll_fn(|cx| match isolate(|| work.as_mut().poll(cx)) {
@@ -62,12 +62,12 @@ pub(crate) mod tests {
     use std::process::{Command, Output};
     use std::{env, thread};
 
-    /// The environment variable that tells a test that it runs in the child process.
+    /// The environment variable that marks the re-executed test process.
     const CHILD: &str = "CHISME_TEST_PANICS";
 
     const SIGABRT: i32 = 6;
 
-    /// Runs the current test again in a process of its own, which calls `test` with the panic hook of an agent.
+    /// Reruns the current test in a child process, which calls `test` under the agent's panic hook.
     fn in_child(test: impl FnOnce()) -> Output {
         if env::var_os(CHILD).is_some() {
             super::install_hook();
@@ -81,7 +81,7 @@ pub(crate) mod tests {
         child.env(CHILD, "1").output().expect("it starts once more")
     }
 
-    /// Checks that `test` runs to its end with the panic hook of an agent.
+    /// Asserts that `test` runs to completion under the agent's panic hook.
     #[track_caller]
     pub(crate) fn expect_survival(test: impl FnOnce()) {
         let output = in_child(test);
@@ -97,7 +97,7 @@ pub(crate) mod tests {
                 _ = super::isolate(|| panic!("an earlier request"));
                 panic!("a task is dead");
             });
-            // A request on another thread does not protect the node.
+            // Isolating this thread must not prevent the abort on the other thread.
             _ = super::isolate(|| node.join());
         });
         assert_eq!(output.status.signal(), Some(SIGABRT), "{output:?}");

@@ -10,18 +10,20 @@ use signal_hook::iterator::exfiltrator::WithOrigin;
 
 use super::os::disable_core_dumps;
 
-/// The signals for which an agent has a handler. Others would end it without a leave.
+/// The signals to forward: those that the agent handles. Others could kill it without a graceful
+/// leave.
 const AGENT_SIGNALS: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::HUP];
 
-/// If this is process 1, starts the same program as a child, and collects orphans until the child has ended. Returns its
-/// exit status then. Returns none in any other process, and if there can be no child.
+/// If running as PID 1, re-executes this program as a child and reaps orphans until the child
+/// exits. Returns the child's exit status, or `None` if this is not PID 1 or the child cannot be
+/// started.
 pub(crate) fn run_as_init() -> Option<ExitCode> {
     if !getpid().is_init() {
         return None;
     }
-    // The cookie may be among its variables and arguments.
+    // This process may have the cookie in its environment or arguments, so protect it too.
     disable_core_dumps();
-    // The kernel ignores signals to process 1 for which it has no handler.
+    // Install handlers, because the kernel drops unhandled signals sent to PID 1.
     let mut received = SignalsInfo::<WithOrigin>::new(AGENT_SIGNALS.map(Signal::as_raw)).ok()?;
     let program = env::current_exe().ok()?;
     let child = Command::new(program).args(env::args_os().skip(1)).spawn().ok()?;
@@ -29,7 +31,8 @@ pub(crate) fn run_as_init() -> Option<ExitCode> {
     std::thread::spawn(move || {
         for origin in received.forever() {
             let signal = AGENT_SIGNALS.into_iter().find(|one| one.as_raw() == origin.signal);
-            // Ctrl-C has no sender. The terminal sends it to the child as well.
+            // Skip signals without a sender, such as Ctrl-C, which the child gets directly from the
+            // terminal.
             if let (Some(signal), Some(_sender)) = (signal, origin.process) {
                 _ = kill_process(child, signal);
             }
@@ -38,14 +41,14 @@ pub(crate) fn run_as_init() -> Option<ExitCode> {
     Some(ExitCode::from(wait_for(child)))
 }
 
-/// Collects all processes that end, until this child has. Returns its exit status, or 128 and the number of the signal that
-/// has ended it, as shells do.
+/// Reaps child processes until `child` exits. Returns its exit code or, as shells do, 128 plus the
+/// number of the signal that killed it.
 pub(crate) fn wait_for(child: Pid) -> u8 {
     loop {
         let ended = match wait(WaitOptions::empty()) {
             Ok(ended) => ended,
             Err(Errno::INTR) => continue,
-            // The kernel has collected the child, because SIGCHLD is ignored.
+            // If SIGCHLD is ignored, the kernel reaps the child and its exit status is lost.
             Err(_) => return 1,
         };
         let Some((_, status)) = ended.filter(|(pid, _)| *pid == child) else { continue };

@@ -11,37 +11,38 @@ use tokio::time::{sleep, timeout};
 
 use super::os;
 
-/// When a terminal closes, SIGHUP comes a moment before it is gone, or after.
+/// The maximum expected gap between a terminal closing and its SIGHUP, which can come in either
+/// order.
 const TERMINAL_CLOSE_DELAY: Duration = Duration::from_millis(100);
 
-/// How often an agent checks its terminal if it cannot watch the leader of its session.
+/// How often to poll the terminal if the session leader cannot be watched.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often it checks otherwise, because a leader may outlive its terminal.
+/// How often to poll the terminal while watching the session leader, which may outlive it.
 const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The signals that an agent handles. They are registered before anything else starts.
+/// The agent's signal streams, which are registered before the node starts.
 pub(crate) struct Signals {
     terminate: Signal,
     interrupt: Signal,
     hangup: Signal,
-    /// Whether the agent leaves when its terminal closes: it has one, and was not started by `nohup`.
+    /// Whether to leave when the terminal closes. False without a terminal, or under `nohup`.
     ends_with_terminal: bool,
 }
 
 /// The action requested by a signal.
 pub(crate) enum SignalRequest {
-    /// Leave the cluster. `status` is the exit status for this signal, as shells define it.
+    /// Leave the cluster. `status` is the conventional exit status: 128 plus the signal number.
     Leave { signal: &'static str, status: u8 },
-    /// Leave the cluster, because nobody can stop the agent by Ctrl-C any more.
+    /// Leave the cluster, because the controlling terminal has closed.
     TerminalClosed,
-    /// Read the settings again.
+    /// Reload the settings.
     Reload,
 }
 
 impl Signals {
     pub(crate) fn listen() -> io::Result<Self> {
-        // Look at this first: a signal with a handler is not ignored any more.
+        // Check for `nohup` first, because installing a handler overwrites SIGHUP's disposition.
         let ends_with_terminal = open_terminal().is_ok() && !os::ignores_hangup();
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
@@ -74,7 +75,8 @@ impl Signals {
                     if timeout(TERMINAL_CLOSE_DELAY, self.hangup.recv()).await.is_ok() {
                         return SignalRequest::TerminalClosed;
                     }
-                    // Its shell has ended without a signal, so the agent goes on. A later SIGHUP asks it to reload.
+                    // The shell exited without sending SIGHUP, so keep running, and treat any later
+                    // SIGHUP as a reload.
                     tracing::info!("the terminal has closed; the agent keeps running");
                     self.ends_with_terminal = false;
                 }
@@ -83,7 +85,8 @@ impl Signals {
     }
 }
 
-/// Waits until this process has lost its terminal. That happens when the leader of its session, usually a shell, exits.
+/// Waits until this process loses its controlling terminal, which happens when the session leader
+/// (usually a shell) exits.
 async fn until_terminal_is_gone() {
     while !is_terminal_gone() {
         let Ok(exited) = timeout(SLOW_POLL_INTERVAL, os::session_leader_exit()).await else {
@@ -100,7 +103,7 @@ fn is_terminal_gone() -> bool {
     matches!(open_terminal(), Err(Errno::NXIO | Errno::IO))
 }
 
-/// Opens the terminal that controls this process. Fails if there is none.
+/// Opens the controlling terminal. Fails if there is none.
 fn open_terminal() -> Result<OwnedFd, Errno> {
     let flags = OFlags::RDONLY | OFlags::NOCTTY | OFlags::NONBLOCK | OFlags::CLOEXEC;
     rustix::fs::open("/dev/tty", flags, Mode::empty())

@@ -5,8 +5,8 @@
 //! exits. If a signal terminated the program, the supervisor also terminates the program's
 //! remaining processes. If the supervisor itself is killed, `chisme run` does this cleanup.
 //!
-//! The supervisor of a leader also holds the term's deadline, and ends the program when nobody
-//! extends it.
+//! A leader's supervisor also enforces the term's deadline, and stops the program unless the
+//! deadline is extended.
 //!
 //! | process group of | a service on a terminal | otherwise on Linux | otherwise on macOS |
 //! |---|---|---|---|
@@ -33,36 +33,36 @@ use super::orphans::Orphans;
 use super::os::{self, ignores_hangup, process_group};
 use super::pid1::wait_for;
 
-/// The signals that reach the program through `chisme run`.
+/// The signals that `chisme run` forwards to the program.
 pub(crate) const FORWARDED_SIGNALS: [Signal; 6] =
     [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2];
 
-/// The signals that ask the program to end.
+/// The signals that ask the program to exit.
 pub(crate) const TERMINATING_SIGNALS: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
 
-/// How long a service's program may take to end if `chisme run` was killed, and how long its other
-/// processes may take when it has ended. Then they are killed.
+/// The grace period before SIGKILL. Applies to a service's program after `chisme run` is killed,
+/// and to the processes that the program leaves behind.
 pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A higher exit status means that a signal has ended the program.
+/// An exit status above this value means that the program was killed by a signal.
 pub(crate) const SIGNAL_EXIT_BASE: u8 = 128;
 
-/// Whether a signal has asked the program to end.
+/// Whether the program has been sent a terminating signal.
 static IS_ENDING: AtomicBool = AtomicBool::new(false);
 
-/// Whether the program has ended. Another process may have its id by now.
+/// Whether the program has been reaped. If so, its PID may be reused and must not be signalled.
 static HAS_ENDED: AtomicBool = AtomicBool::new(false);
 
-/// What a program is run as.
+/// The role of a supervised program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Program {
     Service,
-    /// None of its processes may remain when its successor starts.
+    /// A leader, whose processes must all be gone before its successor starts.
     Leader,
 }
 
 impl Program {
-    /// Returns the arguments of `chisme guard` that select this kind.
+    /// Returns the `chisme guard` flags that select this role.
     pub(crate) const fn flags(self) -> &'static [&'static str] {
         match self {
             Self::Service => &[],
@@ -70,21 +70,23 @@ impl Program {
         }
     }
 
-    /// Returns whether the program gets Ctrl-C and Ctrl-Z from the terminal of `chisme run`, which has this process id. A leader
-    /// does not, because it must end even if it ignores them.
+    /// Returns whether the program receives Ctrl-C and Ctrl-Z directly from the terminal. A leader
+    /// never does, because it must stop even if it ignores them. `run` is the PID of `chisme run`.
     pub(crate) fn shares_terminal(self, run: Option<Pid>) -> bool {
         self == Self::Service && has_terminal(run)
     }
 }
 
-/// Returns whether an interactive shell has started `chisme run`, with this process id, in the foreground of its terminal.
-/// Then the program belongs to the same process group: it can read from the terminal, and gets Ctrl-C from there.
+/// Returns whether `chisme run` (PID `run`) is the terminal's foreground job. If so, a service
+/// joins its process group, so that it can read from the terminal and receive Ctrl-C.
 fn has_terminal(run: Option<Pid>) -> bool {
     run.is_some() && run == process_group() && tcgetpgrp(stdin()).ok() == run
 }
 
-/// Returns the signals to pass on. SIGHUP is none after `nohup`. Shells start programs in the background with SIGINT ignored,
-/// but who sends that to `chisme run` alone means the program.
+/// Returns the signals to forward, leaving out SIGHUP under `nohup`.
+///
+/// SIGINT is forwarded even if it was ignored, as in a shell's background job, because a SIGINT
+/// sent explicitly to `chisme run` is meant for the program.
 pub(crate) fn forwarded() -> Vec<i32> {
     let mut signals = FORWARDED_SIGNALS.map(Signal::as_raw).to_vec();
     if ignores_hangup() {
@@ -93,12 +95,13 @@ pub(crate) fn forwarded() -> Vec<i32> {
     signals
 }
 
-/// Returns a command that runs `chisme` again.
+/// Returns a command that re-executes the `chisme` binary.
 pub(crate) fn this_program() -> anyhow::Result<Command> {
     Ok(Command::new(os::own_executable().context("cannot find the program chisme")?))
 }
 
-/// Runs a program for the process `parent`, which is `chisme run`. Returns the exit status of the program.
+/// Runs and supervises a program for `chisme run` (PID `parent`). Returns the program's exit
+/// status.
 pub(crate) fn supervise(
     parent: u32,
     kind: Program,
@@ -106,17 +109,18 @@ pub(crate) fn supervise(
 ) -> anyhow::Result<ExitCode> {
     let parent = i32::try_from(parent).ok().and_then(Pid::from_raw);
     let received = SignalsInfo::<WithOrigin>::new(forwarded())?;
-    // A program that uses the terminal from the background stops its whole group, which may contain this process.
+    // Catch these signals, so that the supervisor keeps running. Terminal I/O from the background
+    // stops the program's whole process group, which may include the supervisor.
     for signal in [Signal::TTIN, Signal::TTOU] {
         signal_hook::flag::register(signal.as_raw(), Arc::default())?;
     }
     if kind == Program::Service {
-        // The supervisor of a leader learns that from the channel of its deadline.
+        // A leader's supervisor needs no signal: its deadline channel closes when the parent exits.
         os::signal_on_parent_exit(Signal::TERM)?;
     }
     let orphans = Orphans::adopt()?;
     if getppid() != parent {
-        // It was killed in this moment.
+        // `chisme run` has already exited, so do not start the program.
         return Ok(ExitCode::FAILURE);
     }
     let mut program = this_program()?;
@@ -144,7 +148,7 @@ pub(crate) fn supervise(
     }
     let status = wait_for(program);
     HAS_ENDED.store(true, Ordering::Relaxed);
-    // The program may have started a process group of its own.
+    // Also look for orphans in the program's own process group, if it has one.
     let groups = Vec::from_iter(process_group().into_iter().chain([program]));
     let was_signalled = status > SIGNAL_EXIT_BASE;
     let was_ended = was_signalled || IS_ENDING.load(Ordering::Relaxed);
@@ -162,7 +166,8 @@ pub(crate) fn supervise(
     Ok(ExitCode::from(status))
 }
 
-/// Becomes the program. On Linux, it ends with the supervisor, which has the process id `supervisor`.
+/// Replaces this process with the program. On Linux, the program is signalled when `supervisor`
+/// exits.
 pub(crate) fn become_program(
     supervisor: u32,
     kind: Program,
@@ -178,12 +183,11 @@ pub(crate) fn become_program(
     if getppid().map(Pid::as_raw_pid) != i32::try_from(supervisor).ok() {
         return Ok(ExitCode::FAILURE);
     }
-    // This returns only if the program cannot start.
+    // `exec` only returns on failure.
     Err(Command::new(program).args(arguments).exec()).with_context(|| program.clone())
 }
 
-/// Ends a leader's program when its term ends: first with SIGTERM, and after the stop time with
-/// SIGKILL.
+/// Stops a leader's program when its term ends: sends SIGTERM, then SIGKILL after the grace period.
 fn stop_after_term(term: &DeadlineReceiver, program: Pid) {
     term.wait_for_end_of_term();
     if HAS_ENDED.load(Ordering::Relaxed) {
@@ -198,7 +202,7 @@ fn stop_after_term(term: &DeadlineReceiver, program: Pid) {
     }
 }
 
-/// Passes the signals of `chisme run` on. Ends the program if `chisme run` has ended.
+/// Forwards signals from `chisme run` to the program, and stops the program if `chisme run` exits.
 fn forward(mut received: SignalsInfo<WithOrigin>, program: Pid, parent: Option<Pid>) {
     let shares_terminal = parent == process_group();
     for origin in received.forever() {
@@ -207,16 +211,17 @@ fn forward(mut received: SignalsInfo<WithOrigin>, program: Pid, parent: Option<P
             continue;
         };
         let is_orphan = getppid() != parent;
-        // The program gets Ctrl-C from the terminal itself.
+        // Do not forward Ctrl-C, which the program gets directly from the terminal.
         let is_typed = shares_terminal && os::is_from_terminal(&origin);
-        // Others may signal the whole group, but the service has to drain before the program hears of it.
+        // Ignore senders other than `chisme run`. They may signal the whole process group, but the
+        // service must drain before the program gets the signal.
         if !is_orphan && (is_typed || !os::may_be_from(&origin, parent)) {
             continue;
         }
         if TERMINATING_SIGNALS.contains(&signal) {
             IS_ENDING.store(true, Ordering::Relaxed);
         }
-        // Only the program: many end their other processes themselves, after the last request.
+        // Signal only the main process, since many servers stop their own workers gracefully.
         _ = kill_process(program, signal);
         if is_orphan {
             sleep(KILL_TIMEOUT);

@@ -5,13 +5,13 @@ use std::time::Duration;
 use chisme::Cluster;
 use sd_notify::NotifyState;
 
-/// How often the status line is updated if systemd expects no signs of life.
+/// How often to update the status line when the systemd watchdog is disabled.
 const STATUS_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Tells systemd that the agent is ready, and then regularly the number of members.
+/// Tells systemd that the agent is ready, then periodically reports the member count.
 ///
-/// Each report is a sign of life for the watchdog. The node itself must answer first, so systemd restarts an agent whose
-/// node hangs.
+/// Each report doubles as a watchdog keep-alive. It is only sent after the node responds, so
+/// systemd restarts an agent whose node hangs.
 pub(crate) async fn notify(cluster: Cluster) {
     if std::env::var_os("NOTIFY_SOCKET").is_none() {
         return;

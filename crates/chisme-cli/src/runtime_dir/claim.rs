@@ -1,4 +1,5 @@
-//! Claims a node name in the runtime directory, and creates the control socket. A second agent of that name is rejected here.
+//! Claims a node name in the runtime directory, and creates the control socket. A second agent of
+//! that name is rejected here.
 
 use std::fs::{self, Permissions};
 use std::hash::Hasher;
@@ -13,11 +14,11 @@ use fnv::FnvHasher;
 use super::directory::RuntimeDir;
 use super::node_file::{NodeFile, read_node, replace_file};
 
-/// The maximum length of the path of a Unix socket in bytes, on the system with the lowest limit.
+/// The longest Unix socket path that all supported systems accept, in bytes.
 pub(super) const MAX_SOCKET_PATH: usize = 103;
 
-/// The exclusive right to run an agent of one name in one directory. Removes the agent's files on
-/// drop.
+/// An exclusive claim on a node name in a runtime directory. Removes the control socket and node
+/// file on drop.
 #[derive(Debug)]
 pub(crate) struct Claim {
     pub(super) json: PathBuf,
@@ -25,10 +26,10 @@ pub(crate) struct Claim {
 }
 
 impl RuntimeDir {
-    /// Creates the control socket of `name`, with mode 0600.
+    /// Claims `name` by creating its control socket, with mode 0600.
     ///
     /// # Errors
-    /// If an agent of that name already runs here, or the socket cannot be created.
+    /// If an agent with that name is already running here, or the socket cannot be created.
     pub(crate) fn claim(&self, name: &NodeName) -> anyhow::Result<(Claim, UnixListener)> {
         let stem = self.stem(name.as_str())?;
         let claim = Claim {
@@ -57,8 +58,8 @@ impl RuntimeDir {
         Ok((claim, listener))
     }
 
-    /// Returns the file name for an agent without its extension: the name itself, or a hash of it
-    /// if the path would be too long.
+    /// Returns the stem for an agent's file names: its name, or a hash of the name if the socket
+    /// path would be too long.
     fn stem(&self, name: &str) -> anyhow::Result<String> {
         let room = MAX_SOCKET_PATH.saturating_sub(self.path.as_os_str().len() + "/.json".len());
         if name.len() <= room {
@@ -79,19 +80,19 @@ impl RuntimeDir {
 }
 
 impl Claim {
-    /// Writes the description of this agent.
+    /// Writes this agent's node file.
     pub(crate) fn publish(&self, mut node: NodeFile) -> anyhow::Result<()> {
         node.socket = self.socket.file_name().unwrap_or_default().to_string_lossy().into_owned();
         replace_file(&self.json, &serde_json::to_vec(&node)?)
             .with_context(|| format!("cannot write {}", self.json.display()))
     }
 
-    /// Returns whether the socket is there, in this directory.
+    /// Returns whether the control socket still exists and is in `dir`.
     pub(crate) fn is_in(&self, dir: &RuntimeDir) -> bool {
         self.socket.parent() == Some(&dir.path) && self.socket.exists()
     }
 
-    /// Returns whether others find the description of this agent.
+    /// Returns whether this agent's node file exists.
     pub(crate) fn is_described(&self) -> bool {
         self.json.exists()
     }
@@ -101,18 +102,18 @@ impl Claim {
         &self.socket
     }
 
-    /// Returns the path of the state file, which has the tags and services for the next start.
+    /// Returns the path of the state file, which preserves tags and services across restarts.
     pub(crate) fn store_path(&self) -> PathBuf {
         self.json.with_extension("services.saved")
     }
 
-    /// Returns the path of the file that tells the next agent with this name that this one had peers.
+    /// Returns the path of the marker file that records whether this agent had peers.
     pub(crate) fn peer_marker_path(&self) -> PathBuf {
         self.json.with_extension("peers")
     }
 
     fn remove_files(&self) {
-        // They may be missing: an agent that is starting has no JSON file yet.
+        // Ignore errors, since the files may not exist yet.
         _ = fs::remove_file(&self.json);
         _ = fs::remove_file(&self.socket);
     }
@@ -128,7 +129,7 @@ pub(super) fn is_listening(socket: &Path) -> bool {
     UnixStream::connect(socket).is_ok()
 }
 
-/// FNV-1a with 64 bits. It is the same in all builds, unlike the hash of the standard library.
+/// Computes a 64-bit FNV-1a hash, which is stable across builds, unlike std's default hasher.
 fn fnv(bytes: &[u8]) -> u64 {
     let mut hasher = FnvHasher::default();
     hasher.write(bytes);

@@ -12,20 +12,21 @@ use rustix::process::getuid;
 
 use super::location;
 
-/// The advice in errors about the directory.
+/// The hint appended to runtime directory errors.
 const RUNTIME_DIR_ADVICE: &str = "choose another with --runtime-dir or CHISME_RUNTIME_DIR";
 
-/// The directory. It belongs to this user, and nobody else can write to it.
+/// A runtime directory that has the expected owner, and is not writable by other users.
 #[derive(Clone, Debug)]
 pub(crate) struct RuntimeDir {
     pub(super) path: PathBuf,
 }
 
 impl RuntimeDir {
-    /// Opens the directory that the user has named, or the default one. Creates it with mode 0700 if it is missing.
+    /// Opens the `named` directory, or else the default. Creates it with mode 0700 if it is
+    /// missing.
     ///
     /// # Errors
-    /// If it is a symbolic link, belongs to another user, or others can write to it.
+    /// If the directory is a symlink, is owned by another user, or is writable by other users.
     pub(crate) fn open(named: Option<&Path>) -> anyhow::Result<Self> {
         let path = match named {
             Some(path) => path.to_owned(),
@@ -72,7 +73,7 @@ impl RuntimeDir {
         Ok(Self { path })
     }
 
-    /// Returns when an agent last started or ended.
+    /// Returns the directory's mtime, which changes whenever an agent starts or stops.
     pub(crate) fn modified(&self) -> Option<SystemTime> {
         fs::metadata(&self.path).and_then(|metadata| metadata.modified()).ok()
     }
@@ -82,7 +83,7 @@ impl RuntimeDir {
         &self.path
     }
 
-    /// Locks the directory itself, so that claims and removals do not overlap.
+    /// Locks the directory, so that claiming a name cannot race with cleaning up a dead agent.
     pub(super) fn lock(&self) -> io::Result<File> {
         let dir = File::open(&self.path)?;
         dir.lock()?;

@@ -1,7 +1,8 @@
 //! Chooses the default runtime directory.
 //!
-//! A user without a login session gets a directory in `/tmp`, where any other user can take a predictable name first. So only
-//! ownership counts there: if `chisme-UID` belongs to somebody else, the agent creates `chisme-UID-RANDOM`.
+//! A user without a login session gets a directory in `/tmp`, where another user could squat on a
+//! predictable name. If `chisme-UID` is owned by someone else, the agent creates
+//! `chisme-UID-RANDOM` instead.
 
 use std::env;
 use std::fs::{self, DirBuilder};
@@ -11,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::getuid;
 
-/// Returns the default directory as it is when nobody else has taken its name. It may not exist.
+/// Returns the usual default directory, without checking whether it exists or who owns it.
 pub(super) fn preferred() -> PathBuf {
     in_session().unwrap_or_else(in_temp_dir)
 }
@@ -24,7 +25,8 @@ pub(super) fn existing_default() -> Option<PathBuf> {
     }
 }
 
-/// Returns the default directory for an agent. Creates it if it is in the temporary folder, to learn whether the name is free.
+/// Returns an agent's default directory. In `/tmp`, also tries to create it, and falls back to a
+/// random name if the usual name is taken.
 pub(super) fn default_for_agent() -> PathBuf {
     if let Some(path) = in_session().or_else(find_in_temp_dir) {
         return path;
@@ -45,14 +47,14 @@ pub(super) fn default_for_agent() -> PathBuf {
     other
 }
 
-/// Returns the directories in which a login of this user creates a session directory.
+/// Returns the directories in which this user's session directory may appear at login.
 pub(crate) fn session_parents() -> Vec<PathBuf> {
     let mut parents = session_dirs();
     parents.retain_mut(PathBuf::pop);
     parents
 }
 
-/// Returns the directories that may belong to a login session of this user, in order of priority.
+/// Returns the candidates for this user's login session directory, in priority order.
 fn session_dirs() -> Vec<PathBuf> {
     let mut dirs = Vec::new();
     if let Some(dir) = env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from)
@@ -74,14 +76,14 @@ pub(super) fn user_in_name(name: &str) -> Option<u32> {
     user.parse().ok()
 }
 
-/// Returns whether this is a directory of the user in which other users cannot create anything.
+/// Returns whether `path` is a directory that this user owns and that is not world-writable.
 pub(super) fn is_ours(path: &Path) -> bool {
     let Ok(metadata) = fs::metadata(path) else { return false };
     metadata.is_dir() && metadata.uid() == getuid().as_raw() && metadata.mode() & 0o002 == 0
 }
 
 fn in_session() -> Option<PathBuf> {
-    // The environment may name the directory of another user, for example after `sudo`.
+    // Check ownership, because `XDG_RUNTIME_DIR` may belong to another user, as after `sudo`.
     let dir = session_dirs().into_iter().find(|dir| is_ours(dir))?;
     Some(dir.join("chisme"))
 }
@@ -90,7 +92,8 @@ fn in_temp_dir() -> PathBuf {
     env::temp_dir().join(format!("chisme-{}", getuid().as_raw()))
 }
 
-/// Returns this user's directory in `/tmp`. If two agents have each created one, all processes choose the same.
+/// Finds this user's directory in `/tmp`. If there are several, picks the first by name, so that
+/// all processes agree.
 fn find_in_temp_dir() -> Option<PathBuf> {
     let usual = in_temp_dir();
     if is_own_entry(&usual) {
@@ -107,11 +110,13 @@ fn find_in_temp_dir() -> Option<PathBuf> {
     own.into_iter().min()
 }
 
-/// Returns whether this is a directory of the user, and not a link to one, which anybody can create.
+/// Returns whether `path` is a directory that this user owns. Does not follow symlinks, which any
+/// user could have planted.
 fn is_own_entry(path: &Path) -> bool {
     let Ok(metadata) = fs::symlink_metadata(path) else { return false };
     metadata.is_dir() && metadata.uid() == getuid().as_raw()
 }
 
-/// The directory of an agent that systemd runs. Commands look there if their user has none.
+/// The systemd service's runtime directory. Client commands fall back to it if the user has no
+/// agent.
 pub(super) const SYSTEM_DIR: &str = "/run/chisme";

@@ -12,11 +12,13 @@ use super::location::{self, SYSTEM_DIR, is_ours};
 use super::no_agent_hint::no_agent_message;
 
 impl RuntimeDir {
-    /// Opens the directory for a command that looks for agents. Does not create it. The superuser may name the directory of
-    /// another user, unless everybody could have made it, as in `/tmp`: that user would get the cookies of the superuser.
+    /// Opens the runtime directory for a client command, without creating it.
+    ///
+    /// Root may name another user's directory, except in a world-writable location such as `/tmp`,
+    /// where an attacker could have created it to capture root's cookies.
     ///
     /// # Errors
-    /// As for [`open`](Self::open), and if the directory is missing, because then no agent runs.
+    /// Same as [`open`](Self::open). A missing directory is reported as "no agent is running".
     pub(crate) fn find(named: Option<&Path>) -> anyhow::Result<Self> {
         let path = match named {
             Some(path) => path.to_owned(),
@@ -25,17 +27,18 @@ impl RuntimeDir {
         let metadata = match fs::symlink_metadata(&path) {
             Ok(metadata) => metadata,
             Err(e) if e.kind() == io::ErrorKind::NotFound => bail!(no_agent_message(&path)),
-            // The check below says what is wrong.
+            // Let `checked` produce the error message.
             Err(_) => return Self::checked(path, getuid().as_raw()),
         };
-        // Only the superuser can make the directory of the system.
+        // `SYSTEM_DIR` is trusted because only root can create it.
         let is_safe =
             path == Path::new(SYSTEM_DIR) || (named.is_some() && !is_in_public_folder(&path));
         let owner = if getuid().is_root() && is_safe { metadata.uid() } else { getuid().as_raw() };
         Self::checked(path, owner)
     }
 
-    /// Returns the user's default directory if an agent runs there, else that of the system's agent if this user may use it.
+    /// Returns the user's default directory. If no agent is running there, falls back to
+    /// [`SYSTEM_DIR`], provided that this user may access it.
     fn default_for_command() -> anyhow::Result<PathBuf> {
         let system_dir = PathBuf::from(SYSTEM_DIR);
         let may_use_system_dir =
@@ -53,7 +56,7 @@ impl RuntimeDir {
     }
 }
 
-/// Returns whether every user can make such a path, as in `/tmp`.
+/// Returns whether any user could have created `path`, as in `/tmp`.
 fn is_in_public_folder(path: &Path) -> bool {
     let Ok(path) = path.canonicalize() else { return true };
     for folder in path.ancestors().skip(1) {
@@ -62,7 +65,7 @@ fn is_in_public_folder(path: &Path) -> bool {
             return true;
         }
         if metadata.uid() == 0 {
-            // Only the superuser makes something here.
+            // Only root can create entries in this directory, so the search can stop here.
             return false;
         }
     }

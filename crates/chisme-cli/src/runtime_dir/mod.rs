@@ -1,8 +1,9 @@
-//! The per-user directory with the control sockets of the agents. This module does not know the protocol of the sockets.
+//! The per-user directory that holds the agents' control sockets. The protocol spoken on the
+//! sockets is implemented elsewhere.
 //!
-//! Each agent has two files: `NAME.sock`, its control socket, and `NAME.json`, its description. If the socket refuses
-//! connections, the agent is dead and both files are removed. `NAME.services.saved` is for its next
-//! start.
+//! Each agent has a control socket, `NAME.sock`, and a node file, `NAME.json`. If the socket
+//! refuses connections, the agent is dead and both files are removed. The state file,
+//! `NAME.services.saved`, is kept across restarts.
 
 pub(crate) mod claim;
 pub(crate) mod directory;

@@ -16,10 +16,10 @@ pub(super) fn no_agent_message(path: &Path) -> String {
     if path != location::existing_default().unwrap_or_else(location::preferred) {
         return plain;
     }
-    // Everybody can read this list of the kernel, but not the directories of other users.
+    // Search the kernel's socket table, which is world-readable, unlike other users' directories.
     let sockets = os::unix_socket_table();
     let Some((user, dir)) = agent_elsewhere(&sockets, path) else { return plain };
-    // Any user can put a socket into a directory that is named after somebody else.
+    // Verify the owner, because anyone can create a directory named after another user's ID.
     if dir != SYSTEM_DIR && fs::symlink_metadata(dir).is_ok_and(|found| found.uid() != user) {
         return plain;
     }
@@ -33,8 +33,8 @@ pub(super) fn no_agent_message(path: &Path) -> String {
     )
 }
 
-/// Returns the user and the directory of an agent that runs in another default directory than `path`. `sockets` is the
-/// content of `/proc/net/unix`.
+/// Finds an agent in a default runtime directory other than `path`, and returns its user ID and
+/// directory. `sockets` is the contents of `/proc/net/unix`.
 pub(super) fn agent_elsewhere<'a>(sockets: &'a str, path: &Path) -> Option<(u32, &'a str)> {
     for line in sockets.lines() {
         let Some(start) = line.find('/') else { continue };
@@ -49,7 +49,8 @@ pub(super) fn agent_elsewhere<'a>(sockets: &'a str, path: &Path) -> Option<(u32,
     None
 }
 
-/// Returns the user whose agents use this directory by default. For the agent that systemd runs, returns root, who can ask it.
+/// Returns the ID of the user whose default runtime directory is `dir`. The system directory maps
+/// to root, who can always query its agent.
 fn user_of(dir: &str) -> Option<u32> {
     if dir == SYSTEM_DIR {
         return Some(0);

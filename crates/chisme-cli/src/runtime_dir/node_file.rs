@@ -1,4 +1,4 @@
-//! The file `NAME.json`, which describes an agent to other processes.
+//! The node file, `NAME.json`, which describes an agent to other processes.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -11,26 +11,23 @@ use serde::{Deserialize, Serialize};
 /// The maximum size of a [`NodeFile`] in bytes.
 const MAX_NODE_FILE_BYTES: u64 = 4096;
 
-/// The description of an agent for other processes of the same user and host.
+/// Describes a running agent to the user's other processes on this host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NodeFile {
-    /// Its name.
     pub(crate) name: String,
-    /// Its process id.
     pub(crate) pid: u32,
-    /// Its session.
     pub(crate) session: String,
-    /// The name of its cluster.
+    /// The cluster name.
     pub(crate) cluster: String,
-    /// The addresses that it is bound to.
+    /// The addresses that the node is bound to.
     pub(crate) addrs: Vec<SocketAddr>,
-    /// The file name of its control socket, in the same directory.
+    /// The control socket's file name, relative to the runtime directory.
     pub(crate) socket: String,
-    /// The file from which it has its cookie.
+    /// The file that the cookie was read from, if any.
     pub(crate) cookie_file: Option<PathBuf>,
 }
 
-/// Writes a file that only this user can read. It is replaced at once, so that readers never see half of it.
+/// Replaces a file atomically, so that readers never see a partial write. Sets its mode to 0600.
 pub(crate) fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut unfinished = path.as_os_str().to_owned();
     unfinished.push(".new");
@@ -45,7 +42,7 @@ pub(super) fn read_node(path: &Path) -> Option<NodeFile> {
         return None;
     }
     let node: NodeFile = serde_json::from_slice(&fs::read(path).ok()?).ok()?;
-    // Accept only a plain file name, so that the path cannot lead to another directory.
+    // Accept only a plain file name, to prevent path traversal.
     if Path::new(&node.socket).file_name() != Some(node.socket.as_ref()) {
         return None;
     }

@@ -1,4 +1,4 @@
-//! Lists the agents that run in the runtime directory, selects one for a command, and removes the files of dead ones.
+//! Lists the running agents, selects one for a client command, and cleans up after dead agents.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,11 +13,11 @@ use super::directory::RuntimeDir;
 use super::no_agent_hint::no_agent_message;
 use super::node_file::{NodeFile, read_node};
 
-/// The maximum number of agents that are read from the directory.
+/// The maximum number of node files to read from the directory.
 const MAX_NODES: usize = 1024;
 
 impl RuntimeDir {
-    /// Returns all running agents, sorted by name. Removes the files of dead ones.
+    /// Returns all running agents, sorted by name. Also removes dead agents' files.
     pub(crate) fn nodes(&self) -> Vec<NodeFile> {
         let mut nodes = Vec::new();
         for node in self.node_files() {
@@ -31,9 +31,10 @@ impl RuntimeDir {
         nodes
     }
 
-    /// Returns whether the agent of `node` seems to run. The check of its process is one system
-    /// call, which is cheaper than a connection. Only if no such process is found, this connects to
-    /// the socket, because the agent may run in another PID namespace.
+    /// Returns whether an agent appears to be running, and removes its files if not.
+    ///
+    /// Checks the PID first, which is cheap. Falls back to connecting to the socket, because the
+    /// agent may be in another PID namespace.
     pub(crate) fn seems_live(&self, node: &NodeFile) -> bool {
         let live = process_lives(node.pid) || is_listening(&self.path.join(&node.socket));
         if !live {
@@ -42,7 +43,7 @@ impl RuntimeDir {
         live
     }
 
-    /// Returns an agent of another cluster that has its cookie from the same file.
+    /// Returns a running agent that uses the same cookie file but belongs to a different cluster.
     pub(crate) fn other_user_of(&self, cookie_file: &Path, cluster: &str) -> Option<NodeFile> {
         for node in self.node_files() {
             let has_same_file = node.cookie_file.as_deref() == Some(cookie_file);
@@ -57,14 +58,14 @@ impl RuntimeDir {
     fn clean(&self, node: &NodeFile) {
         let socket = self.path.join(&node.socket);
         if let Ok(_lock) = self.lock() {
-            // A new agent may have claimed the name in the meantime.
+            // Recheck under the lock, since a new agent may have claimed the name in the meantime.
             if !is_listening(&socket) {
                 drop(Claim { json: socket.with_extension("json"), socket });
             }
         }
     }
 
-    /// Returns the descriptions of all agents, including dead ones.
+    /// Reads all node files, including those left by dead agents.
     pub(crate) fn node_files(&self) -> Vec<NodeFile> {
         let Ok(entries) = fs::read_dir(&self.path) else { return Vec::new() };
         let mut nodes = Vec::new();
@@ -78,8 +79,8 @@ impl RuntimeDir {
         nodes
     }
 
-    /// Returns the control socket of the agent `wanted` (`node1` or `node1@host`), or of the only
-    /// agent.
+    /// Returns the control socket path of the `wanted` agent (`node1` or `node1@host`). Defaults to
+    /// the only running agent.
     ///
     /// # Errors
     /// If no agent matches, or several do. The error lists the choices.
@@ -114,6 +115,6 @@ fn names(nodes: &[NodeFile]) -> String {
 
 fn process_lives(pid: u32) -> bool {
     let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) else { return false };
-    // A process of another user lives, too, although it must not be signalled.
+    // Only ESRCH means that the process is gone. EPERM means that it belongs to another user.
     test_kill_process(pid) != Err(Errno::SRCH)
 }

@@ -107,11 +107,11 @@ fn name_is_claimed_once_and_released() {
 fn files_of_dead_agent_are_removed() {
     let (_temp, dir) = fresh();
     let (claim, listener) = dir.claim(&name("n1@a")).expect("free");
-    // No process has this id: Linux allows at most 2^22.
+    // Use a PID that cannot exist: Linux allows at most 2^22.
     claim.publish(node("n1@a", 1 << 30)).expect("written");
     assert_eq!(dir.nodes().len(), 1, "its socket answers although its pid does not exist");
     drop(listener);
-    // A process that another test is starting holds a copy of the socket until its `exec`.
+    // Wait for the socket to close. A child forked by another test may hold it open until `exec`.
     while is_listening(&claim.socket) {
         std::thread::park_timeout(Duration::from_millis(10));
     }

@@ -1,12 +1,12 @@
-// Sends the requests of the page to the engine: the server of `chisme-sim play`, or the WebAssembly module that the
-// single file contains.
+// Sends the page's requests to the engine, which is either the `chisme-sim play` server or the
+// WebAssembly module embedded in the single-file build.
 
-/** The module, compressed with gzip and encoded in Base64, if this page is the single file. */
+/** The gzipped, Base64-encoded WebAssembly module. Only present in the single-file build. */
 const packedModule = document.getElementById("module")?.textContent;
-/** A promise of the compiled module and its worker. The first request starts them. */
+/** A promise for the compiled module and its worker, created on the first request. */
 let embedded;
 
-/** Returns the body of the response to a request. Throws an error whose message is meant for the user. */
+/** Sends a request, and returns the response body. Throws errors with user-facing messages. */
 export async function request(path, content = null) {
   const send = packedModule === undefined ? sendToServer : sendToWorker;
   const { status, body } = await send(path, JSON.stringify(content));

@@ -1,29 +1,30 @@
-// The history of a run: each node's view over time, as data and as timeline text. Times are in microseconds.
+// The history of a run: each node's view over time, as data and as timeline text. Times are in
+// microseconds.
 
 export const SECOND = 1e6;
-/** The most datagrams that a history keeps. */
+/** The number of datagrams to keep when a history is trimmed. */
 const MAX_FLIGHTS = 300_000;
-/** The page marks the nodes that have a message, for so long after it was sent. */
+/** How long after a message is sent its recipients stay highlighted. */
 const MARKED = 3 * SECOND;
-/** Equal changes within this time are one line of the story. */
+/** Similar changes within this window are merged into one timeline entry. */
 const TOGETHER = 10 * SECOND;
-/** The faults that explain why others consider a running node down, and what the story calls the affected nodes. */
+/** The faults that can explain a running node being marked down, with their timeline labels. */
 const EXCUSES = {
   freeze: "frozen", pause: "paused", stall: "stalled", slow: "slow", cut: "cut off", crash: "restarted", restart: "restarted", rolling_restart: "restarted",
 };
-/** A fault explains what happens until so long after its end. The counters of the simulator have the same rule. */
+/** How long after it ends a fault can still explain a Down. Matches the simulator's counters. */
 const GRACE = 20 * SECOND;
-/** The current traffic is the average over this time. */
+/** The window over which the displayed traffic is averaged. */
 const TRAFFIC_WINDOW = 5 * SECOND;
 
-/** The states of a member in a view. Their places are the codes of the server. */
+/** The member states, indexed by the engine's state code. */
 export const STATES = ["unknown", "alive", "suspect", "down", "left"];
 export const [, ALIVE, SUSPECT, DOWN, LEFT] = STATES.keys();
-/** The states of a process, in the same way. "absent" means that it has not started. */
+/** The process states, indexed by the engine's state code. "absent" means not yet started. */
 export const PROCESSES = ["absent", "running", "frozen", "crashed", "gone"];
 const [, RUNNING, FROZEN, CRASHED, GONE] = PROCESSES.keys();
 
-/** The names of the shown nodes, if a report shows only some. */
+/** The node names in a report, which may show only a subset of the cluster. */
 let shownNames;
 export const setNames = (names) => { shownNames = names; };
 export const name = (node) => shownNames?.[node] ?? `n${node}`;
@@ -53,7 +54,7 @@ function networkEvents(faults, since, until) {
   });
 }
 
-/** What all nodes believe at one moment, and what is true. */
+/** Every node's view at one point in time, along with the actual process and network state. */
 class Views {
   constructor(count) {
     this.count = count;
@@ -74,29 +75,32 @@ class Views {
     return exists(this.process[node]);
   }
 
-  /** Returns how many processes exist, `except` not counted. */
+  /** Counts the live processes, excluding node `except`. */
   others(except) {
     return this.process.reduce((sum, process, node) => sum + (exists(process) && node !== except), 0);
   }
 
-  /** Returns whether a node has a process, on a host that is not paused. */
+  /** Returns whether a node has a live process, and its host is not paused. */
   isOnline(node) {
     return this.exists(node) && !this.paused.has(node);
   }
 
-  /** A probe needs an answer, so a missing path in one direction separates both nodes. */
+  /** Returns whether either direction lacks a path, since a probe needs a round trip. */
   areSeparated(one, other) {
     return !this.paths[one * this.count + other] || !this.paths[other * this.count + one];
   }
 
-  /** A view is correct if exactly the reachable members are up. A paused host has no view. */
+  /**
+   * Returns whether `observer` sees a reachable `subject` as not up, or an unreachable `subject` as
+   * up. Offline observers are ignored.
+   */
   isWrong(observer, subject) {
     if (observer === subject || !this.isOnline(observer)) return false;
     const isReachable = this.isOnline(subject) && !this.areSeparated(observer, subject);
     return isUp(this.state(observer, subject)) !== isReachable;
   }
 
-  /** Returns the indices in `seen` of the pairs of observer and subject that pass a test. */
+  /** Returns the indices into `seen` of the (observer, subject) pairs that satisfy `test`. */
   pairs(test) {
     const pairs = [];
     for (let pair = 0; pair < this.seen.length; pair++) {
@@ -105,7 +109,7 @@ class Views {
     return pairs;
   }
 
-  /** Finds all paths with Warshall's algorithm, and counts the wrong views again. */
+  /** Recomputes reachability with Warshall's algorithm, and recounts the wrong views. */
   reassess() {
     const { count, paths, blocked } = this;
     paths.fill(1);
@@ -121,14 +125,14 @@ class Views {
   }
 
   apply(event) {
-    if (event.from !== undefined) return; // A message changes no view.
+    if (event.from !== undefined) return; // Message deliveries do not affect views.
     if (event.blocked) {
       this.blocked = event.blocked;
       this.paused = event.paused;
       this.reassess();
     } else if (event.node !== undefined) {
       const { node, to } = event;
-      // A new process knows nobody.
+      // A newly started process has an empty view.
       if (exists(to) && !this.exists(node)) this.seen.fill(0, node * this.count, (node + 1) * this.count);
       this.process[node] = to;
       this.reassess();
@@ -150,20 +154,20 @@ class Views {
   }
 }
 
-/** The history of one detector, as far as it is known. */
+/** The history received so far for one detector's run. */
 export class History {
   constructor(detector, count) {
     Object.assign(this, { detector, count, events: [], faults: [], flights: [], counts: [], ended: null });
     this.replay();
   }
 
-  /** Works out again all that follows from the events. */
+  /** Rebuilds all derived state from the events. */
   replay() {
     this.shown = new Views(this.count);
     this.next = 0;
     this.at = -Infinity;
     this.latest = new Views(this.count);
-    /** Times, with the number of wrong views from then on. */
+    /** The number of wrong views over time, as `[time, count]` steps. */
     this.wrong = [[0, 0]];
     this.mostWrong = 1;
     this.lines = [];
@@ -171,7 +175,7 @@ export class History {
     this.died = [];
     /** Each message, with the times at which nodes received it. */
     this.messages = [];
-    /** Each failure, with the pairs that have to detect it, and the time at which all had. */
+    /** Each failure, with the pairs that must detect it and the time the last pair did. */
     this.failures = [];
     this.undetected = [];
     /** The pairs that a partition separates. */
@@ -179,7 +183,7 @@ export class History {
     for (const event of this.events) this.follow(event);
   }
 
-  /** Adds what has happened in `(since, until]`, and replaces the faults that have caused it. */
+  /** Appends the events in `(since, until]`, and replaces the fault list. */
   add(part, faults, since, until) {
     this.faults = faults;
     const events = networkEvents(faults, since, until)
@@ -223,11 +227,11 @@ export class History {
     const last = this.wrong.at(-1);
     if (last[0] === Math.max(event.at, 0)) last[1] = views.wrong;
     else if (last[1] !== views.wrong) this.wrong.push([event.at, views.wrong]);
-    // While the cluster forms, nearly all views are wrong.
+    // Exclude cluster formation from the peak, because nearly all views are wrong then.
     if (event.at > 0) this.mostWrong = Math.max(this.mostWrong, views.wrong);
   }
 
-  /** Notes the failures that begin with a change of a process or of the network. */
+  /** Records any failures caused by a process or network event. */
   noteFailures({ at, node, to }) {
     const views = this.latest;
     if (to === CRASHED || to === FROZEN) {
@@ -240,7 +244,10 @@ export class History {
     this.separated = new Set(separated);
   }
 
-  /** Simultaneous failures of one kind count as one. Members that are down need no detection. */
+  /**
+   * Records a failure, merging it with a simultaneous failure of the same kind. Skips pairs whose
+   * observer already sees the subject as down.
+   */
   addFailure(at, what, affected) {
     const pairs = affected.filter((pair) => isUp(this.latest.seen[pair]));
     const same = this.undetected.find((failure) => failure.at === at && failure.what === what);
@@ -253,7 +260,10 @@ export class History {
     }
   }
 
-  /** Returns whether a failure has ended or all running nodes have detected it, and notes when. */
+  /**
+   * Returns whether a failure has ended or been detected by all running nodes. In the latter case,
+   * records the detection time.
+   */
   settle(failure, at) {
     const { process, seen, count } = this.latest;
     const isPartition = failure.what === "Partition";
@@ -282,7 +292,7 @@ export class History {
     this.lines.push({ at, isBad: !exists(to), texts: [[at, `${name(node)} ${text}.`]] });
   }
 
-  /** A message is one line, which says how many nodes have it. */
+  /** Records a delivery, and updates the recipient count in the message's timeline entry. */
   tellReceipt({ at, receiver, from, number }) {
     let message = this.messages.findLast((one) => one.from === from && one.number === number);
     if (!message) {
@@ -298,7 +308,7 @@ export class History {
   }
 
   tellMissed({ at, receiver }) {
-    // Every join and every Down causes that. It is of interest only where somebody sends messages.
+    // Every join and Down triggers a `Missed`, so only show it once a message has been sent.
     if (this.messages.length === 0) return;
     const key = "missed";
     let line = this.openLines.get(key);
@@ -313,27 +323,33 @@ export class History {
     line.texts.push([at, `${who} that messages may be missing.`]);
   }
 
-  /** Returns the nodes that have the last message, if it was sent a moment ago. */
+  /** Returns the nodes that have received the latest message, if it was sent recently. */
   informedAt(time) {
     const last = this.messages[countUntil(this.messages, time, (message) => message.at) - 1];
     if (!last || time - last.at > MARKED) return new Set();
     return new Set(last.receipts.filter(([at]) => at <= time).map(([, receiver]) => receiver));
   }
 
-  /** Returns the words that explain a wrong Down: after its observer, and after its subject. */
+  /**
+   * Returns suffixes such as " (frozen)" for the observer's and the subject's names, which explain
+   * why a running node was marked down.
+   */
   excuse({ at, observer, subject }) {
-    // The latest fault is the most likely reason.
+    // Search backwards, because the latest fault is the most likely cause.
     for (const { from, to, kind, nodes } of [...this.faults].reverse()) {
       if (!EXCUSES[kind] || from > at || (to ?? at) + GRACE < at) continue;
       const [isBySubject, isByObserver] = [nodes.includes(subject), nodes.includes(observer)];
-      // Nodes that are cut off together reach each other.
+      // Skip a fault that affects neither node, or a partition with both nodes on the same side.
       if (isBySubject === isByObserver && (kind === "cut" || !isBySubject)) continue;
       return isBySubject ? ["", ` (${EXCUSES[kind]})`] : [` (${EXCUSES[kind]})`, ""];
     }
     return ["", ""];
   }
 
-  /** Equal changes that one node sees, or that several see of one node, become one line. A fault begins new ones. */
+  /**
+   * Adds a view change to the timeline. Similar changes with the same observer or the same subject
+   * share an entry, unless a fault starts between them.
+   */
   tellChange({ at, observer, subject, to, cause }, before) {
     const views = this.latest;
     const isThere = views.exists(subject);
@@ -369,7 +385,10 @@ export class History {
     }[kind] + this.reason(line)]);
   }
 
-  /** Returns the sentence that says why the first Down of a line happened. Other lines, and those of the baseline, have none. */
+  /**
+   * Returns a sentence with the cause of an entry's first Down. It is empty for other entries, and
+   * for the baseline detector.
+   */
   reason({ who, whom, first: { observer, subject, cause } }) {
     if (!cause) return "";
     const about = whom.size > 1 ? ` for ${name(subject)}` : "";
@@ -377,7 +396,7 @@ export class History {
     return ` Reason${about}${where}: ${cause}.`;
   }
 
-  /** Returns the last lines of the story at this moment, each with the time of its latest change. */
+  /** Returns up to `most` recent timeline entries as of `time`, each dated by its last update. */
   storyAt(time, most) {
     const until = countUntil(this.lines, time, (line) => line.at);
     return this.lines.slice(Math.max(until - most, 0), until).reverse().map(({ isBad, texts }) => {
@@ -386,7 +405,7 @@ export class History {
     });
   }
 
-  /** Returns what all nodes believe at this moment. */
+  /** Returns every node's view at `time`. */
   viewsAt(time) {
     if (time < this.at) {
       this.shown = new Views(this.count);
@@ -397,12 +416,12 @@ export class History {
     return this.shown;
   }
 
-  /** Returns the counters of the server at this moment. */
+  /** Returns the latest counter sample at or before `time`. */
   countsAt(time) {
     return this.counts[countUntil(this.counts, time, ([at]) => at) - 1]?.[1] ?? {};
   }
 
-  /** Returns the kind of the latest failure, and its detection time if all have detected it. */
+  /** Returns the latest failure's kind, and its detection time once all nodes have detected it. */
   detectionAt(time) {
     const failure = this.failures[countUntil(this.failures, time, ({ at }) => at) - 1];
     if (!failure) return { what: "Failure" };
@@ -410,7 +429,7 @@ export class History {
     return { what, took: detected <= time ? detected - at : undefined };
   }
 
-  /** Returns the bytes that a node sends per second at this moment, if the counters show it yet. */
+  /** Returns the bytes sent per node per second at `time`, if there are enough samples. */
   trafficAt(time) {
     const known = countUntil(this.counts, time, ([at]) => at);
     if (!known) return undefined;
@@ -421,7 +440,7 @@ export class History {
     return Math.round((bytes - before.bytes) * SECOND / (until - since) / processes);
   }
 
-  /** Returns how many of the datagrams had been sent at this moment. */
+  /** Returns how many of the recorded datagrams had been sent by `time`. */
   sentAt(time) {
     return countUntil(this.flights, time, (flight) => flight.sent);
   }

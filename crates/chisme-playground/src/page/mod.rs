@@ -1,7 +1,9 @@
-//! The page: as separate files for a server, and as a single file with the engine or a history embedded.
+//! The page: as separate files for a server, and as a single file with the engine or a history
+//! embedded.
 //!
-//! `play.js` has the controls, `history.js` the data from the simulator, and `picture.js` the drawings. `engine.js` sends
-//! requests to the server, or to `worker.js`, which runs the WebAssembly module.
+//! `play.js` has the controls, `history.js` the data from the simulator, and `picture.js` the
+//! drawings. `engine.js` sends requests to the server, or to `worker.js`, which runs the
+//! WebAssembly module.
 
 use std::time::Duration;
 
@@ -16,17 +18,17 @@ use crate::history::{History, MAX_NODES, Network, Part, Settings, ShownNodes, fa
 
 pub(crate) const PAGE: &str = include_str!("page.html");
 pub(crate) const STYLE: &str = include_str!("play.css");
-/// The modules of the page. Each of them imports only those before it.
+/// The page's JavaScript modules, in dependency order.
 pub(crate) const ENGINE: &str = include_str!("engine.js");
 pub(crate) const HISTORY: &str = include_str!("history.js");
 pub(crate) const PICTURE: &str = include_str!("picture.js");
 pub(crate) const PLAY: &str = include_str!("play.js");
 const WORKER: &str = include_str!("worker.js");
 
-/// The number of times at which a report has the counters of a long run.
+/// The target number of counter samples in the report for a long run.
 const MAX_COUNTS: u32 = 1_000;
 
-/// Returns what the page needs before it asks for a history: the experiment that it begins with, and what users can choose.
+/// Returns the page's startup data: the initial experiment, and the available options and limits.
 pub(crate) fn offer(experiment: &Experiment, scenarios: &[Value], longest: Duration) -> Value {
     let mut detectors = Vec::new();
     for one in &DETECTORS {
@@ -40,7 +42,8 @@ pub(crate) fn offer(experiment: &Experiment, scenarios: &[Value], longest: Durat
 
 /// Returns the playground as a single file that needs no server and no network.
 ///
-/// `module` is this crate compiled to WebAssembly, compressed with gzip, and encoded in Base64. The `build` script produces it.
+/// `module` is this crate compiled to WebAssembly, compressed with gzip, and encoded in Base64. The
+/// `build` script produces it.
 pub fn single_file(module: &str) -> String {
     let data = format!(
         "<script type=\"text/plain\" id=\"module\">{module}</script>\n\
@@ -91,7 +94,7 @@ pub fn report(text: &str, scenario: &Scenario, run: &Outcome) -> Result<String, 
     Ok(with_history(&text, &experiment, names, length, &history))
 }
 
-/// Returns the page as a single file that needs no server. It shows a history below a text.
+/// Renders a self-contained page that shows `text` above an embedded `history`.
 pub(crate) fn with_history(
     text: &str,
     experiment: &Experiment,
@@ -101,7 +104,7 @@ pub(crate) fn with_history(
 ) -> String {
     let offer = offer(experiment, &[], length);
     let saved = json!({ "offer": offer, "names": names, "history": history });
-    // Otherwise, a text in the data could end the element.
+    // Escape `<`, so that a `</script>` in the data cannot close the element.
     let saved = saved.to_string().replace('<', "\\u003c");
     let title = match experiment.scenario.as_str() {
         "" => "playground".to_owned(),
@@ -117,7 +120,8 @@ pub(crate) fn with_history(
     inline(&page, &format!(r#"<script type="application/json" id="saved">{saved}</script>"#))
 }
 
-/// Puts the style and the scripts into the page, with the elements `data` that the scripts read.
+/// Inlines the stylesheet and scripts into the page, along with the `data` elements that the
+/// scripts read.
 fn inline(page: &str, data: &str) -> String {
     let style = format!("<style>{STYLE}</style>");
     let script = [ENGINE, HISTORY, PICTURE, PLAY].map(without_imports).concat();
@@ -131,12 +135,12 @@ fn replace(page: &str, place: &str, content: &str) -> String {
     page.replacen(place, content, 1)
 }
 
-/// Escapes a text for an element.
+/// Escapes text for use as HTML element content.
 fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;")
 }
 
-/// Returns a module without its imports and exports, because all modules of a single file are one script.
+/// Strips a module's imports and `export` keywords, so that modules can be joined into one script.
 fn without_imports(module: &str) -> String {
     let mut script = String::new();
     for line in module.lines() {
@@ -153,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_of_a_scenario_are_escaped() {
+    fn report_escapes_scenario_text() {
         let evil = "</script><script>alert(1)</script>";
         let text = "why = ''\nexpected = ''\nsource = ''\nnodes = { count = 3 }";
         let scenario = Scenario::parse(evil, text).expect("valid");

@@ -2,15 +2,18 @@
 
 import { ALIVE, DOWN, LEFT, PROCESSES, SECOND, STATES, SUSPECT, name } from "./history.js";
 
-/** How long a datagram is shown at least, in real time. */
+/** The minimum wall-clock time for which a datagram stays visible. */
 const SHOWN = 0.3 * SECOND;
 const MAX_DOTS = 700;
-/** With more nodes, every other one is on an inner ring, and those that are cut off keep their place. */
+/**
+ * The most nodes that fit on one ring. Larger clusters alternate between two rings, and do not move
+ * partitioned nodes outwards.
+ */
 const ONE_RING = 24;
 
 const css = (variable) => getComputedStyle(document.documentElement).getPropertyValue(variable).trim();
 
-/** Prepares a canvas for the resolution of the screen. */
+/** Clears a canvas, and scales it to the device pixel ratio. */
 function paint(canvas) {
   const { clientWidth: width, clientHeight: height } = canvas;
   const scale = window.devicePixelRatio || 1;
@@ -24,7 +27,10 @@ function paint(canvas) {
   return { brush, width, height };
 }
 
-/** Returns the place of each node on the stage, in percent. If there is room, those that are cut off stand `apart`. */
+/**
+ * Returns each node's position on the stage, in percent. On a single ring, the partitioned nodes in
+ * `apart` are moved outwards.
+ */
 export function placesOf(count, apart) {
   return Array.from({ length: count }, (_, node) => {
     const angle = (node / count) * 2 * Math.PI - Math.PI / 2;
@@ -33,9 +39,12 @@ export function placesOf(count, apart) {
   });
 }
 
-/** Draws each node with a ring of what the others believe, and marks those that are cut off or slow, or have the last message. */
+/**
+ * Draws each node with a ring that shows how its peers see it. Highlights nodes that are
+ * partitioned, are slow, or have received the latest message.
+ */
 export function drawNodes(box, views, places, apart, slow, informed) {
-  // In percent of the stage. A finger can hit the smallest one on a phone.
+  // The node size, as a percentage of the stage. The smallest size is still tappable on a phone.
   box.style.setProperty("--size", views.count > ONE_RING ? 7.4 : Math.min(200 / views.count, 12));
   [...box.children].forEach((button, node) => {
     const beliefs = views.beliefs(node);
@@ -59,7 +68,7 @@ export function drawNodes(box, views, places, apart, slow, informed) {
   });
 }
 
-/** Draws the datagrams of a history that are on their way. */
+/** Draws the datagrams that are in flight. */
 export function drawFlights(canvas, history, places, now, speed) {
   const { brush, width } = paint(canvas);
   const point = (node) => places[node].map((part) => (part / 100) * width);
@@ -76,7 +85,7 @@ export function drawFlights(canvas, history, places, now, speed) {
     if (part > 1 || !places[from] || !places[to] || from === to) continue;
     dots++;
     const [[x0, y0], [x1, y1]] = [point(from), point(to)];
-    // A lost datagram fades half way.
+    // A lost datagram stops halfway and fades out.
     const way = arrived === null ? Math.min(part, 0.5) : part;
     const [x, y] = [x0 + (x1 - x0) * way, y0 + (y1 - y0) * way];
     const isLost = arrived === null && part >= 0.5;
@@ -102,10 +111,10 @@ export function drawFlights(canvas, history, places, now, speed) {
   brush.globalAlpha = 1;
 }
 
-/** A sign for each state of a view, so that colour is not needed. */
+/** A symbol for each member state, so that the matrix is readable without colour. */
 const SIGNS = ["", "", "?", "×", "–"];
 
-/** Draws the map of all views, and a frame around one cell. Each row has what one node believes. */
+/** Draws the view matrix with one row per observer, and outlines `cell`. */
 export function drawMap(canvas, views, cell) {
   const { brush, width } = paint(canvas);
   const size = width / views.count;
@@ -137,26 +146,26 @@ export function drawMap(canvas, views, cell) {
   brush.strokeRect(...box(...cell));
 }
 
-/** Returns the row and the column of the map at the place of a pointer. */
+/** Returns the matrix row and column under the pointer. */
 export function cellAt(canvas, count, event) {
   return [event.offsetY / canvas.clientHeight, event.offsetX / canvas.clientWidth]
     .map((part) => Math.min(Math.max(Math.floor(part * count), 0), count - 1));
 }
 
-/** Returns in words what a cell of the map shows. */
+/** Describes a matrix cell in a sentence. */
 export function describeCell(views, [row, column]) {
   if (!views.exists(row)) return `${name(row)} is not running.`;
   return row === column ? `This is ${name(row)} itself.` : `${name(row)} sees ${name(column)} as ${STATES[views.state(row, column)]}.`;
 }
 
-/** Draws when faults were active, and how many views were wrong. */
+/** Draws the time bar: when faults were active, and how many views were wrong. */
 export function drawTrack(canvas, history, faults, end, span) {
   const { brush, width, height } = paint(canvas);
   const x = (time) => 8 + (Math.max(time, 0) / span) * (width - 16);
   brush.fillStyle = css("--accent");
   faults.forEach(({ from, to }, place) => {
     const until = Math.min(to ?? end, span);
-    // A momentary fault is a mark.
+    // Draw instantaneous faults more opaquely, since they are only a thin mark.
     brush.globalAlpha = to === from ? 0.8 : 0.25;
     if (from < span) brush.fillRect(x(from), 2 + (place % 4) * 6, Math.max(x(until) - x(from), 3), 5);
   });

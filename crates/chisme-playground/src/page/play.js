@@ -1,14 +1,16 @@
-// The page describes an experiment: the cluster, and the faults with their times. The engine simulates it, and returns
-// what happens from one moment to the next. The same experiment always has the same history, so the page can show each
-// past moment, and a fault that is added or removed changes only what comes after it. Times are in microseconds.
+// The page defines an experiment: a cluster and a list of timed faults. The engine simulates it,
+// and returns the history in time slices. Simulations are deterministic, so the page can seek to
+// any earlier time, and adding or removing a fault only changes what follows it. Times are in
+// microseconds.
 //
-// A report is this page with a history inside. It has no engine, and no controls that need one.
+// A report is this page with an embedded history. It has no engine, and hides the controls that
+// need one.
 
 import { request } from "./engine.js";
 import { History, SECOND, inSeconds, name, setNames } from "./history.js";
 import { cellAt, describeCell, drawFlights, drawMap, drawNodes, drawTrack, placesOf } from "./picture.js";
 
-/** The longest part of the history that the page requests at once. */
+/** The longest time slice to request at once. */
 const LONGEST_PART = 60 * SECOND;
 const MAX_LINES = 60;
 /** The defaults of `Detector::new`, and the values that the controls offer. */
@@ -16,7 +18,7 @@ const DEFAULT_DOWN_AFTER = 4 * SECOND;
 const DEFAULT_MAX_FREEZE = 10 * SECOND;
 const TIMEOUTS = [0.5, 1, 2, 4, 10, 30, 60, 120, 300].map((seconds) => seconds * SECOND);
 
-/** The faults that the page offers: what they are in a scenario file, and what the list says of their nodes. */
+/** The faults that the user can inject, with their scenario file syntax and fault list label. */
 const FAULTS = {
   kill: { table: (group) => ({ crash: group }), words: "killed" },
   restart: { table: (group) => ({ restart: { nodes: group } }), words: "restarted" },
@@ -30,15 +32,15 @@ const FAULTS = {
   outbound: { lasts: true, table: (group) => ({ cut: { from: group, to: "rest" } }), words: "cut outbound" },
   link: { lasts: true, table: (_, is) => ({ link: { from: "all", to: "all", is } }), words: "" },
 };
-/** These need a node that they do not affect. */
+/** Faults that cannot be applied to all nodes at once. */
 const NOT_FOR_ALL = ["kill", "leave", "cut", "inbound", "outbound"];
-/** These have no effect on a node without a process. */
+/** Faults that only affect nodes with a live process. */
 const NEED_PROCESS = ["kill", "leave", "freeze", "pause", "message"];
-/** These suspend a process. */
+/** Faults that suspend a process. */
 const SUSPENDING = ["freeze", "pause"];
-/** The longest time that a node needs to leave. */
+/** The maximum duration of a graceful leave. */
 const LEAVE_TIME = 1.5 * SECOND;
-/** The story tells these by their effects. */
+/** Faults without their own timeline entry, because their effects already appear there. */
 const TOLD_BY_EFFECT = ["message", "crash", "restart", "leave", "rolling_restart", "freeze", "pause", "reuse_address"];
 
 const byId = (id) => document.getElementById(id);
@@ -47,7 +49,7 @@ const capitalised = (text) => text[0].toUpperCase() + text.slice(1);
 const inPercent = (part) => Math.round(part * 1000) / 10;
 const isOpen = (fault) => FAULTS[fault.kind].lasts && fault.lasts === undefined;
 
-/** What the engine would answer, if this page is a report. */
+/** The engine responses embedded in a report, or null in the live playground. */
 const saved = JSON.parse(byId("saved")?.textContent ?? "null");
 
 function element(tag, attributes, ...content) {
@@ -56,39 +58,39 @@ function element(tag, attributes, ...content) {
   return made;
 }
 
-/** What the engine offers: scenarios, detectors, limits, and the first experiment. */
+/** The engine's startup data: scenarios, detectors, limits and the initial experiment. */
 let offer;
 let experiment = { scenario: "", set: {}, nodes: 12, seed: 1, detectors: ["chisme"], faults: [] };
 /** The last experiment that the engine has accepted. */
 let accepted;
-/** One for each detector. */
+/** One history per detector. */
 let histories = [];
-/** The place of the detector whose datagrams and story are shown. */
+/** The index of the detector whose datagrams and timeline are shown. */
 let chosen = 0;
-/** The row and the column of the map that the user points at. It is the same for all detectors. */
+/** The highlighted matrix cell as `[row, column]`, shared by all detectors. */
 let cell;
-/** The network of the scenario, without faults. */
+/** The scenario's network conditions in the absence of faults. */
 let network = { loss: 0, latency: "" };
-/** The failure detection settings of the first detector. Null stands for the default. */
+/** The first detector's settings. Null means the default. */
 let settings = { down_after: null, max_freeze: null };
-/** All faults as the engine reads them, those of the scenario too, with the ends and the nodes that the page shows. */
+/** The scenario's and the user's faults, as reported by the engine and adjusted by `asShown`. */
 let planned = [];
 const selected = new Set();
 
-/** The moment that the page shows, and the end of the known history. */
+/** The playback position, and the end of the history fetched so far. */
 let now = 0;
 let end = -1;
 let playing = true;
 let speed = 1;
-/** Increases with each change of the experiment. Answers about an older one are ignored. */
+/** Incremented whenever the experiment changes, so that stale responses can be ignored. */
 let version = 0;
-/** The version that the engine has refused, or could not be asked about. */
+/** The experiment version whose request failed. It is not retried until playback resumes. */
 let refused;
 let asking = false;
 
 // ---- The engine
 
-/** Returns the experiment as the engine reads it. Open faults last until `closed`, if that is given. */
+/** Converts the experiment to the engine's format. Ongoing faults end at `closed`, if given. */
 function requested(closed) {
   const faults = experiment.faults.map((fault) => {
     const { at, kind, nodes, is } = fault;
@@ -104,7 +106,7 @@ function complain(text) {
   byId("problem").hidden = !text;
 }
 
-/** Requests the history until a moment, or a part of it. */
+/** Fetches the next slice of the history, up to `until`. */
 async function ask(until) {
   if (asking || refused === version) return;
   asking = true;
@@ -143,21 +145,21 @@ async function ask(until) {
   }
 }
 
-/** Returns a fault of the engine with the end and the nodes that the page shows. */
+/** Adjusts a fault for display. A crash is shown as ending once all its nodes have restarted. */
 function asShown(fault, _, all) {
   const { kind, from, to, nodes } = fault;
   if (kind === "crash") {
     const starts = nodes.map((node) => all.find((one) => one.kind === "restart" && one.from >= from && one.nodes.includes(node))?.from);
     return starts.includes(undefined) ? fault : { ...fault, to: Math.min(to ?? Infinity, Math.max(...starts)) };
   }
-  // Of a cut between two groups, the smaller one is apart.
+  // Show the smaller side of a partition as the side that is cut off.
   const others = Array.from({ length: experiment.nodes }, (_, node) => node).filter((node) => !nodes.includes(node));
   return kind === "cut" && nodes.length > others.length ? { ...fault, nodes: others } : fault;
 }
 
 // ---- The experiment
 
-/** Forgets the history from `since` on, because the experiment differs from then on. */
+/** Discards the history from `since` onwards after the experiment changes, and updates the UI. */
 function changed(since) {
   version++;
   end = Math.min(end, Math.round(since) - 1);
@@ -169,7 +171,7 @@ function changed(since) {
   remember();
 }
 
-/** Begins with another cluster. */
+/** Starts a new experiment with `changes` applied, and clears the user's faults. */
 function begin(changes) {
   experiment = { ...experiment, faults: [], ...changes };
   now = 0;
@@ -183,7 +185,7 @@ function begin(changes) {
   play(true);
 }
 
-/** Removes the faults after the present moment. Those that would end after it are open again. */
+/** Removes the faults that start after `now`, and reopens those that would end after it. */
 function discardFuture() {
   complain("");
   now = Math.round(now);
@@ -193,7 +195,10 @@ function discardFuture() {
   }
 }
 
-/** Ends the open faults of a kind for some nodes, now or some microseconds later. Returns the time of the first change. */
+/**
+ * Ends the ongoing faults of `kind` for `nodes`, `later` microseconds from now. Returns the
+ * earliest time at which the experiment changed.
+ */
 function endFaults(kind, nodes, later = 0) {
   let since = now;
   for (const fault of experiment.faults.filter((fault) => fault.kind === kind && isOpen(fault))) {
@@ -202,7 +207,7 @@ function endFaults(kind, nodes, later = 0) {
     fault.lasts = now - fault.at + later;
     if (!rest.length) continue;
     if (SUSPENDING.includes(kind)) {
-      // The others must not wake for a moment, so they get a fault of their own from the start.
+      // Split the fault from its start, so that the remaining nodes do not briefly resume.
       experiment.faults.push({ ...fault, nodes: rest, lasts: undefined });
       fault.nodes = fault.nodes.filter((node) => nodes.includes(node));
       since = Math.min(since, fault.at);
@@ -214,7 +219,7 @@ function endFaults(kind, nodes, later = 0) {
   return since;
 }
 
-/** Returns whether a node has a process. What the last faults do is known before the engine has told it. */
+/** Returns whether a node has a live process, anticipating the effect of very recent faults. */
 function isRunning(node) {
   const isLast = ({ at, kind, nodes }) => at <= now && ["kill", "leave", "restart"].includes(kind) && nodes.includes(node);
   const last = experiment.faults.findLast(isLast);
@@ -222,13 +227,13 @@ function isRunning(node) {
   return !histories.length || histories[0].viewsAt(now).exists(node);
 }
 
-/** Returns the selected nodes on which a fault has an effect. */
+/** Returns the selected nodes that a fault of this kind would affect. */
 function targetsOf(kind) {
   const nodes = [...selected].sort((one, other) => one - other);
   return NEED_PROCESS.includes(kind) ? nodes.filter(isRunning) : nodes;
 }
 
-/** Causes a fault for the selected nodes. If all of them have it already, ends it. */
+/** Injects a fault into the selected nodes, or ends it if they all have it already. */
 function act(kind) {
   discardFuture();
   const nodes = targetsOf(kind);
@@ -238,7 +243,8 @@ function act(kind) {
   if (FAULTS[kind].lasts && nodes.every((node) => affected.has(node))) {
     since = endFaults(kind, nodes);
   } else {
-    // A new process is not frozen, and a process has to run before it can leave.
+    // End any freeze or pause: a new process must not inherit it, and only a running process can
+    // leave.
     if (!FAULTS[kind].lasts && kind !== "message") {
       since = Math.min(...SUSPENDING.map((one) => endFaults(one, nodes, kind === "leave" ? 0 : 1)));
     }
@@ -253,7 +259,7 @@ function endAll() {
   changed(Math.min(...Object.keys(FAULTS).map((kind) => endFaults(kind, all))));
 }
 
-/** Returns the loss in percent of the scenario together with that of a fault. Each loses a part of what the other leaves. */
+/** Combines a fault's loss rate with the scenario's independent loss rate, as a percentage. */
 const totalLoss = (loss = 0) => inPercent(1 - (1 - loss) * (1 - network.loss));
 
 function changeNetwork() {
@@ -282,7 +288,7 @@ function showSliders() {
 /** Replays the same faults with other failure detection settings. */
 function changeSettings(changes) {
   settings = { ...settings, ...changes };
-  // Without a value of its own, the scenario's grid might exceed `max_freeze`.
+  // Always set `down_after`, or a value from the scenario's grid might exceed `max_freeze`.
   settings.down_after ??= DEFAULT_DOWN_AFTER;
   settings.max_freeze &&= Math.max(settings.max_freeze, settings.down_after);
   for (const [key, time] of Object.entries(settings)) {
@@ -300,7 +306,7 @@ function showSettings() {
   showTimeouts("max-freeze", TIMEOUTS.filter((time) => time >= downAfter), maxFreeze);
 }
 
-/** Fills a control. The current value may come from a scenario, and be none of the choices. */
+/** Fills a timeout dropdown, adding the current value if it is not one of the choices. */
 function showTimeouts(id, choices, current) {
   const times = [...new Set([...choices, current])].sort((one, other) => one - other);
   byId(id).replaceChildren(...times.map((value) => element("option", { value }, withUnit(value))));
@@ -312,13 +318,13 @@ function withUnit(time) {
   return time % (60 * SECOND) ? `${time / SECOND} s` : `${time / (60 * SECOND)} min`;
 }
 
-/** Keeps the experiment in the address of the page, which can be shared. */
+/** Stores the experiment in the URL fragment, so that the link can be shared. */
 function remember() {
   const state = { ...experiment, now: Math.round(now), playing, speed };
   history.replaceState(null, "", `#${encodeURIComponent(JSON.stringify(state))}`);
 }
 
-/** Takes the experiment from the address of the page, if it has one. Throws if the link is damaged. */
+/** Restores the experiment from the URL fragment, if there is one. Throws if it is invalid. */
 function recall() {
   if (!location.hash.slice(1)) return;
   const state = parseLink();
@@ -330,7 +336,7 @@ function recall() {
   speed = Number(fast) || 1;
 }
 
-/** Returns the state in the address, unless the page cannot show it. The engine checks the rest. */
+/** Parses the URL fragment. Only validates what the page needs; the engine checks the rest. */
 function parseLink() {
   try {
     const state = JSON.parse(decodeURIComponent(location.hash.slice(1)));
@@ -344,7 +350,7 @@ function parseLink() {
 
 // ---- The page
 
-/** Makes a button for each node. */
+/** Creates a button for each node. */
 function arrange() {
   const box = byId("nodes");
   const count = experiment.nodes;
@@ -381,7 +387,7 @@ function showActions() {
   }
 }
 
-/** Returns the nodes that an active fault of these kinds affects. */
+/** Returns the nodes currently affected by a fault of one of these kinds. */
 function affectedBy(...kinds) {
   const active = planned.filter((fault) => kinds.includes(fault.kind) && fault.from <= now && (fault.to ?? Infinity) > now);
   return new Set(active.flatMap(({ nodes }) => nodes));
@@ -400,7 +406,7 @@ function drawRuns() {
     drawMap(map, views, cell);
     const words = cell ? describeCell(views, cell) : "Each row is the view of one node.";
     const detail = card.querySelector(".cell");
-    // Otherwise, each detector would read it out.
+    // Only announce the focused matrix, or screen readers would read the cell once per detector.
     detail.ariaLive = document.activeElement === map ? "polite" : "off";
     if (detail.textContent !== words) detail.textContent = words;
     const title = card.querySelector("h2 button");
@@ -437,7 +443,7 @@ function newCard(place) {
   for (const kind of ["pointerdown", "pointermove"]) {
     map.addEventListener(kind, (event) => { cell = cellAt(map, experiment.nodes, event); });
   }
-  // A finger leaves when it is lifted.
+  // Keep the cell selected on touch screens, where lifting the finger also fires this event.
   map.addEventListener("pointerleave", ({ pointerType }) => { if (pointerType === "mouse") cell = undefined; });
   map.addEventListener("keydown", (event) => {
     const step = { ArrowUp: [-1, 0], ArrowDown: [1, 0], ArrowLeft: [0, -1], ArrowRight: [0, 1] }[event.key];
@@ -455,7 +461,7 @@ function newCard(place) {
 let told;
 function drawStory() {
   const faults = planned.filter((fault) => fault.from <= now && !TOLD_BY_EFFECT.includes(fault.kind)).flatMap(({ from, to, kind, label }) => {
-    // The engine does not know that the page shows the loss together with that of the scenario.
+    // Relabel the user's link faults, because the engine's label omits the scenario's own loss.
     const own = kind === "link" && experiment.faults.find((fault) => fault.kind === kind && fault.at === from);
     const words = own ? describeLink(own.is) : label;
     return [{ at: from, text: `${capitalised(words)}.` }, ...(to !== null && from < to && to <= now ? [{ at: to, text: `Ended: ${words}.` }] : [])];
@@ -473,7 +479,7 @@ function describeLink({ loss, latency }) {
   return [loss && `${totalLoss(loss)} % loss`, latency && `${parseInt(latency, 10)} ms latency`].filter(Boolean).join(", ");
 }
 
-/** Returns buttons that show a beginner what to try. */
+/** Returns buttons that inject example faults, for first-time users. */
 function examples() {
   const half = Array.from({ length: Math.floor(experiment.nodes / 2) }, (_, node) => node);
   return [["Kill n1", "kill", [1]], ["Freeze n2", "freeze", [2]], ["Pause n0's host", "pause", [0]], ["Cut off half", "cut", half]].map(([text, kind, nodes]) => {
@@ -515,7 +521,7 @@ function listFaults() {
   if (hadFocus) (list.querySelector("button") ?? byId("play")).focus();
 }
 
-// ---- Time passes
+// ---- Playback
 
 let last = performance.now();
 function frame(real) {
@@ -635,7 +641,7 @@ function listen() {
   let moved;
   for (const id of ["loss", "latency"]) {
     on(id, "input", showSliders);
-    // An arrow key changes the value step by step, and only the last one counts.
+    // Debounce, because each arrow key press fires a change event.
     on(id, "change", () => {
       clearTimeout(moved);
       moved = setTimeout(changeNetwork, 250);
@@ -655,7 +661,7 @@ function listen() {
     now = Math.min(Number(target.value), Math.max(end, 0));
   });
   on("scrub", "change", remember);
-  // Open faults end where the known history does.
+  // In exports, ongoing faults stop at the end of the simulated history.
   on("save", "click", () => download("scenario", requested(Math.max(end, 0)), "playground.toml", "application/toml"));
   on("report", "click", () => {
     const to = Math.max(end, 0);
@@ -667,7 +673,7 @@ function listen() {
     byId("link").textContent = copied ? "Copied" : "Copy the address above";
     setTimeout(() => { byId("link").textContent = "Copy link"; }, 2500);
   });
-  // Another link was opened in this tab.
+  // Reload when another playground link is opened in this tab.
   addEventListener("hashchange", () => location.reload());
   document.addEventListener("keydown", (event) => {
     const isTyping = event.target.tagName === "SELECT" || event.target.type === "number";

@@ -1,7 +1,7 @@
-// Runs the WebAssembly module of the single file in a worker, so that the page stays responsive. `wasm.rs` describes
-// the exports. Each message is a request, with the compiled module and a port for the response.
+// Runs the embedded WebAssembly module in a worker, so that the page stays responsive. Each message
+// carries a request, the compiled module and a reply port. `wasm.rs` documents the exports.
 
-/** A promise of the exports of the current instance. */
+/** A promise for the current WebAssembly instance's exports. */
 let instance;
 
 async function instantiate(module) {
@@ -11,7 +11,7 @@ async function instantiate(module) {
 }
 
 function readResponse(exports) {
-  // Addresses above 2 GiB arrive as negative numbers.
+  // Convert to unsigned, because addresses above 2 GiB arrive as negative numbers.
   const address = exports.response_address() >>> 0;
   return new TextDecoder().decode(new Uint8Array(exports.memory.buffer, address, exports.response_length()));
 }
@@ -24,7 +24,8 @@ function respond(exports, path, body) {
     const status = exports.respond();
     return { status, body: readResponse(exports) };
   } catch (trap) {
-    // A panic leaves its message. Running out of memory or stack leaves none.
+    // A panic leaves its message in the response buffer. Other traps, such as running out of memory
+    // or stack, leave the buffer empty.
     throw new Error(readResponse(exports) || trap.message);
   }
 }

@@ -7,80 +7,83 @@ use crate::types::{Id, Incarnation, Status};
 use crate::wire::{Body, ContentId, Item};
 use crate::{DownCause, LifelineId, Output, Participant, ProbeId, Session, StopReason, Subject};
 
-/// An action that several components ask for.
+/// A request that a component queues for `Node` to execute.
 #[derive(Debug)]
 pub(crate) enum Action {
-    /// Send a body to a process.
+    /// Send a body to a specific address and session.
     Send { to: SocketAddr, session: Session, body: Body<'static>, by: Carrier },
-    /// Send a body to a member on its path. If the path is unknown, the datagram waits for it.
+    /// Send a body on a member's path. If no path is known yet, queue the body until one is found.
     SendTo { to: Id, body: Body<'static> },
-    /// Send a body of the failure detector to a member. It does not wait for a path.
+    /// Send a failure detector message to a member immediately, without waiting for a path.
     SendNow { to: Id, body: Body<'static>, transmission: Transmission },
-    /// Change the status of a member, and spread the change.
+    /// Change a member's status, and broadcast the change.
     Apply(Id, Status),
-    /// Declare a member down in this incarnation, and spread that.
+    /// Declare a member down at the given incarnation, and broadcast the change.
     DeclareDown(Id, Incarnation, DownCause),
-    /// Broadcast the present status and endpoints of a member.
+    /// Broadcast a member's current status and endpoints.
     Broadcast(Id),
     /// Broadcast fragments or a checkpoint.
     BroadcastItems(Vec<Item>),
-    /// Send items to one member, within the rate limits of transfers.
+    /// Send items to one member, subject to the transfer rate limits.
     SendItems { to: Id, items: Vec<Item> },
-    /// Request records or messages, first from this member.
+    /// Fetch records or messages, trying `source` first.
     Fetch { ids: Vec<ContentId>, source: Id },
-    /// A member that is down here, or has left, may be alive. Give it the chance to refute that.
+    /// Give a member that is marked down or left, but may be alive, a chance to refute that status.
     CheckReturn(Id),
-    /// Tell a process that its session is not the newest of its name.
+    /// Tell a peer that a newer session exists under its name.
     NotifyStaleSession(Box<Peer>),
-    /// Ask a member at all its addresses, because it does not answer on its path or has none yet.
+    /// Probe all of a member's addresses, because it has no path yet or its path has stopped
+    /// working.
     FindPath(Id),
-    /// Dial addresses to compare views. With a member, its limit for unrequested datagrams applies.
+    /// Dial addresses to compare views. If `member` is set, its rate limit for unsolicited
+    /// datagrams applies.
     Dial { addrs: Vec<SocketAddr>, member: Option<Id> },
     /// Add, change or remove a candidacy in this node's record.
     Announce(Subject, Option<Participant>),
-    /// Note that this node knows all members that another member knows.
+    /// Stop waiting for the member list, because this node knows every member that a peer knows.
     MemberListComplete,
-    /// Report the fate of the longest datagrams to MTU discovery.
+    /// Tell MTU discovery whether full-size datagrams are arriving.
     Mtu(MtuSignal),
-    /// Drop out of the cluster, because another process has the name of this node.
+    /// Drop out of the cluster, because this node lost a name conflict.
     GiveWay,
     /// Stop the node.
     Stop(StopReason),
-    /// Hand something to the driver.
+    /// Pass an output to the driver.
     Output(Output),
 }
 
-/// The way on which a body travels to a process.
+/// The transport for an [`Action::Send`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Carrier {
-    /// A datagram from the socket of this node.
+    /// A datagram from this node's main socket.
     Datagram,
-    /// A datagram from a new socket. Behind a virtual address, it may lead to another host.
+    /// A datagram from a new socket, which a load balancer may route to a different host.
     NewSocket,
     /// A new TCP connection, which stays open as a lifeline.
     Lifeline(LifelineId),
 }
 
-/// How a body of the failure detector is sent.
+/// How a failure detector message is sent.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Transmission {
-    /// It carries the digest for anti-entropy: it begins a probe period, or is relayed.
+    /// Piggyback the anti-entropy digest. Used for a probe's first transmission and when relaying.
     WithDigest,
     Plain,
-    /// The driver reports if the host of the member refuses it.
+    /// Ask the driver to report if the member's host refuses the datagram (port unreachable).
     Watched(ProbeId),
-    /// It answers a datagram from this address.
+    /// Send as a reply to a datagram from this address.
     Reply(SocketAddr),
 }
 
-/// What anti-entropy observes. Its pages fill whole datagrams, so they serve as MTU probes.
+/// An anti-entropy event for MTU discovery. Anti-entropy pages fill whole datagrams, so they double
+/// as MTU probes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum MtuSignal {
-    /// A periodic round has started.
+    /// A periodic anti-entropy round has started.
     RoundStarted,
-    /// This node has requested buckets that differ, so a page should arrive.
+    /// This node has requested the buckets whose digests differ, so it expects a page.
     PageRequested,
     PageReceived,
-    /// There is a gap between two pages.
+    /// A gap between two received pages shows that a page was lost.
     PageLost,
 }

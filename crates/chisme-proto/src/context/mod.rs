@@ -1,8 +1,9 @@
-//! The context of a component: the state that it can read, and the actions that it can request.
+//! A component's context: the state that it can read, and the actions that it can request.
 //!
-//! A component owns its state, reads shared state here, and does not call other components. If only one caller needs a
-//! result, the method returns it to `Node`. Requests that several components make are an [`Action`]. `Node` executes the
-//! actions in order after the component returns. Until then, `members` and `local` do not change.
+//! A component owns its state, reads shared state through [`Context`], and never calls other
+//! components. A result that only one caller needs is returned to `Node`, while requests common to
+//! several components are [`Action`]s. `Node` executes the actions in order after the component
+//! returns. Until then, `members` and `local` do not change.
 
 mod action;
 mod timers;
@@ -21,14 +22,14 @@ use crate::{Config, Counters, Endpoints, Event, Instant, Output, Session};
 pub(crate) use action::{Action, Carrier, MtuSignal, Transmission};
 pub(crate) use timers::{LONG_STALL_THRESHOLD, Timer, Timers};
 
-/// A process that has echoed a challenge, and wants to be a member.
+/// A peer that has answered the handshake challenge, and is asking to join.
 #[derive(Debug)]
 pub(crate) struct Newcomer {
     pub(crate) peer: Peer,
     pub(crate) proof: Proof,
 }
 
-/// Whether this node tells others of a change.
+/// Whether to gossip a change to other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Spread {
     Yes,
@@ -47,7 +48,7 @@ pub(crate) struct Context<'a> {
     pub(crate) actions: &'a mut Vec<Action>,
 }
 
-/// The Ping with which foca has begun a probe.
+/// The Ping that foca produced to start a probe.
 #[derive(Debug)]
 pub(crate) struct Ping {
     pub(crate) to: Id,
@@ -73,13 +74,14 @@ impl<'a> Context<'a> {
         self.act(Action::SendNow { to, body, transmission });
     }
 
-    /// Returns the present moment without the stops of this process.
+    /// Returns the current time on a clock that excludes process stalls.
     pub(crate) fn run_time(&self) -> RunTime {
         self.local.health.run_time(self.now)
     }
 
-    /// Dials the sender of a datagram, to compare views. The source address of its datagram does not count: an attacker
-    /// that redirects a datagram must not make this node send to a stranger.
+    /// Dials a datagram's sender at its known and advertised addresses, to compare views. Ignores
+    /// the datagram's source address, which an attacker could spoof to direct traffic at a third
+    /// party.
     pub(crate) fn dial_back(&mut self, peer: &Peer) {
         let Some(entry) = self.members.find(peer.hash) else { return };
         let mut addrs = self.dial_addresses(entry);
@@ -91,7 +93,7 @@ impl<'a> Context<'a> {
         self.act(Action::Dial { addrs, member: Some(entry.id()) });
     }
 
-    /// Returns the addresses at which to dial a member: where it has answered, and those that it names.
+    /// Returns the addresses to dial for a member: its path first, then its advertised endpoints.
     pub(crate) fn dial_addresses(&self, entry: &Entry) -> Vec<SocketAddr> {
         let mut addrs = self.local.candidates(&entry.endpoints());
         if let Some(path) = entry.path() {
@@ -109,12 +111,12 @@ impl<'a> Context<'a> {
         self.output(Output::Event(event));
     }
 
-    /// Returns whether the settings allow another node to have this address.
+    /// Returns whether a peer address is within the allowed networks.
     pub(crate) fn allows(&self, addr: SocketAddr) -> bool {
         is_allowed(addr.ip(), &self.config.allowed)
     }
 
-    /// Returns those endpoints of another node that are allowed.
+    /// Filters a peer's endpoints down to those within the allowed networks.
     pub(crate) fn restrict(&self, endpoints: Endpoints) -> Endpoints {
         if self.config.allowed.is_empty() && endpoints.more[0].is_none() {
             return endpoints;
@@ -138,37 +140,37 @@ impl<'a> Context<'a> {
         allowed
     }
 
-    /// Returns whether many members join or leave at present.
+    /// Returns whether many members are currently joining or leaving.
     pub(crate) fn has_high_churn(&self) -> bool {
         self.members.churn.is_high(self.now)
     }
 
-    /// Returns a duration spread evenly by a quarter either way.
+    /// Returns `around` with a uniform jitter of ±25%.
     pub(crate) fn jittered(&mut self, around: Duration) -> Duration {
         around.saturating_mul(self.rng.random_range(75..=125)) / 100
     }
 
-    /// Returns the member that has sent a datagram, if it is up in that session.
+    /// Returns the member table entry for a datagram's sender, if it is up and its session matches.
     pub(crate) fn sender(&self, peer: &Peer) -> Option<&'a Entry> {
         let entry = self.members.in_session(peer.hash, peer.session)?;
         if entry.is_up() { Some(entry) } else { None }
     }
 
-    /// Returns the digest of all members that this node knows, itself included.
+    /// Returns the digest of all known members, including this node.
     pub(crate) const fn cluster_digest(&self) -> Digest {
         let mut digest = self.members.digests_of_others().all;
         digest.add(self.local.hash, self.local.session, self.local.progress);
         digest
     }
 
-    /// Returns the digests of all buckets, this node included.
+    /// Returns the per-bucket digests of all known members, including this node.
     pub(crate) fn bucket_digests(&self) -> Digests {
         let mut digests = self.members.digests_of_others().clone();
         digests.add(self.local.hash, self.local.session, self.local.progress);
         digests
     }
 
-    /// Returns whether a session is more than ten years ahead of this node's clock.
+    /// Returns whether a session's timestamp is more than ten years ahead of this node's clock.
     pub(crate) fn is_too_far_ahead(&self, session: Session) -> bool {
         self.local.clock.is_too_far_ahead(session, self.now)
     }

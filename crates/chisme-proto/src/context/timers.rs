@@ -1,4 +1,4 @@
-//! The timers of a node, and the detection of a stalled process from a late timer.
+//! A node's timers. A timer that fires late also reveals that the process has stalled.
 
 use std::time::Duration;
 
@@ -6,81 +6,82 @@ use crate::types::{Index, NameHash};
 use crate::wire::Nonce;
 use crate::{Instant, RequestId};
 
-/// After a shorter stop, this node still spreads updates in time. Otherwise a process that waits a second for a processor, again and
-/// again, would hardly ever do that: members would stay suspect because their refutations do not spread.
+/// Stalls shorter than this do not postpone the timers that spread updates. Otherwise a CPU-starved
+/// process that stalls repeatedly would rarely gossip, and members would stay suspect because their
+/// refutations would not spread.
 pub(crate) const LONG_STALL_THRESHOLD: Duration = Duration::from_secs(3);
 
-/// The reason for a timer. Each has one timer: if it is set again, the earlier moment is void.
+/// Identifies a timer by what to do when it fires. Setting a timer again replaces its deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Timer {
-    /// The next probe period begins.
+    /// Start the next probe period.
     Probe,
-    /// Relays are asked if the present probe of foca has no answer.
+    /// Send indirect probes if foca's current probe is still unanswered.
     Relays,
-    /// foca gossips the suspicions and refutations that wait.
+    /// Let foca gossip its queued suspicions and refutations.
     Gossip,
-    /// Updates are forwarded to the neighbours of this node.
+    /// Forward queued updates to this node's neighbours.
     Forward,
-    /// So are records, messages and checkpoints.
+    /// Forward queued records, messages and checkpoints to this node's neighbours.
     ForwardItems,
-    /// A probe is retransmitted, or a state of the verifier ends.
+    /// Retransmit a probe, or time out a verifier state.
     Verifier,
-    /// The seeds are looked up.
+    /// Resolve the seeds.
     Seeds,
     /// Dial a random missing member.
     Reconnect,
     /// Dial the next missing member on the ring.
     ReconnectSweep,
-    /// This node compares what it knows with a random member.
+    /// Start an anti-entropy round with a random member.
     AntiEntropy,
-    /// A member that has reached its limit gets further pages.
+    /// Resume sending anti-entropy pages to a rate-limited member.
     Pages(Index),
-    /// The next version of this node's record is published.
+    /// Publish the next version of this node's record.
     Record,
-    /// Users see the members whose records have not arrived in time.
+    /// Stop waiting for overdue records, and make their members visible to users.
     AwaitedRecords,
-    /// The records of departed members are dropped.
+    /// Drop departed members' expired records.
     Retention,
-    /// A joining node no longer waits for the member list.
+    /// Stop waiting for the member list while joining.
     MemberList,
-    /// Records and messages are requested.
+    /// Request missing records and messages.
     Fetch,
-    /// Messages of this node are sent again, or time out.
+    /// Retransmit or time out this node's pending publishes.
     Publish,
-    /// This node announces the number of its last message.
+    /// Announce the sequence number of this node's latest message.
     Checkpoint,
-    /// Gaps between messages are filled or given up, and checkpoints of departed senders are repeated.
+    /// Repair or give up on gaps in message sequences, and repeat departed senders' checkpoints.
     Gaps,
-    /// Look for message numbers that their senders have not announced.
+    /// Announce sequence numbers on behalf of senders that have not done so themselves.
     Unannounced,
-    /// Readers get a `Missed` that had to wait.
+    /// Deliver a deferred `Missed` to subscribers.
     Missed,
-    /// This node no longer waits for the peers of its previous process.
+    /// Stop waiting for the peers that this node had before it restarted.
     FormerPeers,
-    /// An address is dialled again.
+    /// Retry or time out a dial.
     Dial(Nonce),
-    /// The holder of a disputed name is asked again.
+    /// Probe the current holder of a conflicting name again, or resolve the conflict.
     Conflict(NameHash),
-    /// A `ping` of the embedder is repeated.
+    /// Retry or time out a user-requested ping.
     Ping(RequestId),
-    /// The lifelines move to the members that are next now.
+    /// Update which members have a lifeline.
     Lifelines,
-    /// The members are told again that this node leaves.
+    /// Retransmit this node's leave announcement.
     Leave,
-    /// Members that have not reported their keys are asked again.
+    /// Resend a key request to the members that have not reported their keys.
     KeyChanges,
-    /// The addresses of a member are tested.
+    /// Test which of a member's addresses are reachable.
     AddressTests,
-    /// A candidacy asks for votes, or its grant ends.
+    /// Request votes for a candidacy, or expire its lease.
     Leases,
 }
 
-/// A timer that is set.
+/// A pending timer.
 #[derive(Clone, Copy, Debug)]
 struct SetTimer {
     timer: Timer,
     at: Instant,
-    /// How many timers were set before it. That decides between equal moments.
+    /// A sequence number, so that timers with equal deadlines fire in the order they were set.
     number: u64,
 }
 
@@ -93,19 +94,20 @@ impl Timer {
         )
     }
 
-    /// Returns whether the timer only spreads what this node knows. The others may conclude something from silence.
+    /// Returns whether the timer only spreads updates, and is thus safe to fire right after a
+    /// stall. Other timers may treat a missing reply as a failure.
     const fn only_spreads_updates(self) -> bool {
         matches!(self, Self::Gossip | Self::Forward | Self::ForwardItems | Self::AntiEntropy)
     }
 }
 
-/// A node at rest has a handful of timers, so a list is the fastest.
+/// A node's pending timers. An idle node has only a handful, so a linear scan is fastest.
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
     set: Vec<SetTimer>,
-    /// How many timers were ever set.
+    /// The last sequence number assigned to a timer.
     count: u64,
-    /// When the last input came.
+    /// When the node last received an input.
     last_input: Instant,
 }
 
@@ -123,7 +125,7 @@ impl Timers {
         }
     }
 
-    /// Sets a timer, unless it is set for an earlier moment.
+    /// Sets a timer, unless it already has an earlier deadline.
     pub(crate) fn set_earlier(&mut self, timer: Timer, at: Instant) {
         if self.at(timer).is_none_or(|known| at < known) {
             self.set(timer, at);
@@ -143,7 +145,7 @@ impl Timers {
         self.set.iter().map(|known| known.at).min()
     }
 
-    /// Takes the first timer that is due.
+    /// Removes and returns the earliest timer, if it is due.
     pub(crate) fn pop_due(&mut self, now: Instant) -> Option<Timer> {
         let all = self.set.iter().enumerate();
         let (place, first) = all.min_by_key(|(_, known)| (known.at, known.number))?;
@@ -153,10 +155,12 @@ impl Timers {
         Some(self.set.swap_remove(place).timer)
     }
 
-    /// Detects that the process was stopped: this input comes over `tolerance` after both the first
-    /// timer and the last input. Then postpones the timers by the delay, and returns the delay.
+    /// Detects a process stall, postpones the timers by its length, and returns that length. The
+    /// process has stalled if `now` is more than `tolerance` past both the earliest timer and the
+    /// last input.
     ///
-    /// Timers that only spread updates stay if the stop was shorter than [`LONG_STALL_THRESHOLD`].
+    /// Timers that only spread updates are not postponed by a stall shorter than
+    /// [`LONG_STALL_THRESHOLD`].
     pub(crate) fn shift_if_late(&mut self, now: Instant, tolerance: Duration) -> Option<Duration> {
         let last_input = std::mem::replace(&mut self.last_input, now);
         let next = self.next()?;
@@ -168,7 +172,7 @@ impl Timers {
             if late >= LONG_STALL_THRESHOLD || !timer.timer.only_spreads_updates() {
                 timer.at = timer.at + late;
             } else {
-                // The next stop must not count this one again.
+                // Move an overdue timer up to `now`, so that this stall is not counted twice.
                 timer.at = timer.at.max(now);
             }
         }

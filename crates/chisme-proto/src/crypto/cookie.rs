@@ -9,8 +9,8 @@ use secrecy::{ExposeSecret, SecretBox};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-/// A guess costs as much as with 120,000 rounds of HMAC-SHA-256, by the ratio that OWASP recommends: 210,000 to
-/// 600,000.
+/// Rounds of HMAC-SHA-512. Equivalent to 120,000 rounds of HMAC-SHA-256, going by the ratio of
+/// OWASP's recommendations for the two hashes (210,000 to 600,000).
 const PBKDF2_ROUNDS: NonZeroU32 = NonZeroU32::new(42_000).expect("not zero");
 const PBKDF2_SALT: &[u8] = b"chisme cookie v1";
 
@@ -33,8 +33,8 @@ pub enum CookieError {
 impl Cookie {
     /// Creates a cookie of 1 to 1,024 bytes.
     ///
-    /// Trailing whitespace is ignored, because files and environment variables often end with some. Leading whitespace is
-    /// significant, unless the rest is a random key of 64 hexadecimal digits.
+    /// Trailing whitespace is ignored, because files and environment variables often end with some.
+    /// Leading whitespace is significant, unless the rest is a random key of 64 hexadecimal digits.
     ///
     /// # Errors
     /// [`CookieError`] if it is empty or too long.
@@ -47,10 +47,11 @@ impl Cookie {
         }
     }
 
-    /// Returns a cookie of 32 random bytes, which needs no stretching: for tests, and for clusters within one process.
-    /// To share a cookie between hosts, generate it with `chisme cookie`.
+    /// Returns a cookie of 32 random bytes, which needs no stretching: for tests, and for clusters
+    /// within one process. To share a cookie between hosts, generate it with `chisme cookie`.
     ///
-    /// This is the only function of the crate that uses the randomness of the operating system. No node calls it.
+    /// This is the only function of the crate that uses the randomness of the operating system. No
+    /// node calls it.
     ///
     /// # Panics
     /// If the operating system's random number generator fails.
@@ -60,10 +61,10 @@ impl Cookie {
         Self::spelling(&key)
     }
 
-    /// Returns the cookie that spells a random key.
+    /// Hex-encodes `key` as a cookie.
     fn spelling(key: &[u8; 32]) -> Self {
         const DIGITS: &[u8; 16] = b"0123456789abcdef";
-        // A growing buffer would leave copies of the secret in memory.
+        // Allocate up front, because reallocating would leave copies of the secret in memory.
         let mut text = Vec::with_capacity(64);
         for byte in key {
             text.push(DIGITS[usize::from(byte >> 4)]);
@@ -77,16 +78,17 @@ impl Cookie {
         self.0.expose_secret()
     }
 
-    /// Returns whether the cookie is not 64 hexadecimal digits, the form of [`Cookie::random`] and `chisme cookie`.
+    /// Returns whether the cookie is not 64 hexadecimal digits, the form of [`Cookie::random`] and
+    /// `chisme cookie`.
     ///
     /// Length does not show how hard a text is to guess, so every other cookie counts as weak.
     pub fn is_weak(&self) -> bool {
         self.as_random_key().is_none()
     }
 
-    /// Returns the random key that the cookie spells as 64 hexadecimal digits, if it does.
+    /// Decodes the cookie as a raw key, or returns `None` if it is not 64 hexadecimal digits.
     fn as_random_key(&self) -> Option<Zeroizing<[u8; 32]>> {
-        // Editors and secret stores add line ends, blanks and byte-order marks.
+        // Strip any byte-order mark and whitespace added by an editor or secret store.
         let text = self.0.expose_secret();
         let digits = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text).trim_ascii();
         if digits.len() != 64 {

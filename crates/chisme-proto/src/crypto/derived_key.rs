@@ -13,10 +13,10 @@ use super::StretchedCookie;
 use crate::types::numbered;
 use crate::{ClusterName, Instant};
 
-/// Bytes of HMAC-SHA-256, or of Poly1305, that end a datagram.
+/// The length of a datagram's trailing authentication tag (truncated HMAC-SHA-256, or Poly1305).
 pub(crate) const TAG_LEN: usize = 16;
 
-/// Bytes of a nonce, which may be used once with each key.
+/// The length of an XChaCha20-Poly1305 nonce. A nonce must never be reused with the same key.
 pub(crate) const NONCE_LEN: usize = 24;
 
 const HKDF_INFO: &[u8] = b"chisme datagram key v1 ";
@@ -39,7 +39,8 @@ numbered! {
     }
 }
 
-/// The id of a key, as it appears in the header of unencrypted datagrams. The id does not reveal the cookie.
+/// The id of a key, as it appears in the header of unencrypted datagrams. The id does not reveal
+/// the cookie.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyId(pub(crate) u32);
 
@@ -58,7 +59,7 @@ impl FromStr for KeyId {
     type Err = ParseKeyIdError;
 
     fn from_str(text: &str) -> Result<Self, ParseKeyIdError> {
-        // The standard library would also take a sign.
+        // Check the digits first, because `from_str_radix` also accepts a leading `+`.
         if text.len() != 8 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return Err(ParseKeyIdError);
         }
@@ -66,27 +67,26 @@ impl FromStr for KeyId {
     }
 }
 
-/// One key, prepared: the state of the HMAC is made once and copied for every datagram. Clones are the
-/// same key in the same memory.
+/// A datagram key with precomputed HMAC state. Clones share the key material.
 #[derive(Clone)]
 pub(crate) struct Key {
     pub(crate) id: KeyId,
-    /// The first field of encrypted datagrams.
+    /// The id that identifies this key in the header of encrypted datagrams.
     pub(crate) encrypted_id: KeyId,
-    /// The secret that the key is derived from, for members that do not have it yet.
+    /// The secret this key was derived from, kept so that it can be sent to members that lack it.
     pub(crate) cookie: StretchedCookie,
-    /// ring does not wipe it when it is dropped.
+    /// The HMAC key. Note that `ring` does not zeroize it on drop.
     mac: Arc<hmac::Key>,
-    /// For XChaCha20-Poly1305.
+    /// The XChaCha20-Poly1305 key.
     encryption: Arc<Zeroizing<[u8; 32]>>,
     pub(super) role: KeyRole,
     pub(super) last_used: Option<Instant>,
 }
 
-/// The length of a derived key with its id.
+/// The HKDF output length: a 32-byte key followed by a 4-byte id.
 const KEY_AND_ID: usize = 36;
 
-/// Tells HKDF that length.
+/// Requests [`KEY_AND_ID`] bytes of output from HKDF.
 struct KeyAndId;
 
 impl hkdf::KeyType for KeyAndId {
@@ -95,7 +95,7 @@ impl hkdf::KeyType for KeyAndId {
     }
 }
 
-/// Derives a key and its id for one purpose and one cluster.
+/// Derives a key and its id, bound to `purpose` and the cluster name.
 fn expand(
     secret: &hkdf::Prk,
     purpose: &[u8],
@@ -133,7 +133,7 @@ impl Key {
         self.id == id || self.encrypted_id == id
     }
 
-    /// Encrypts `body`, and returns the tag of `header` and `body`.
+    /// Encrypts `body` in place, and returns a tag that authenticates both `header` and `body`.
     pub(crate) fn encrypt(
         &self,
         nonce: [u8; NONCE_LEN],
@@ -146,7 +146,7 @@ impl Key {
         tag.as_ref().try_into().expect("Poly1305 has 16 bytes")
     }
 
-    /// Decrypts `body`. Returns false if the tag is wrong.
+    /// Decrypts `body` in place. Returns `false` if authentication fails.
     pub(crate) fn decrypt(
         &self,
         nonce: [u8; NONCE_LEN],
@@ -158,8 +158,10 @@ impl Key {
         key.open_in_place_separate_tag(nonce, Aad::from(header), (*tag).into(), body, 0..).is_ok()
     }
 
-    /// Returns the key and the nonce of ChaCha20-Poly1305 for a nonce of XChaCha20-Poly1305. The crate `chacha20poly1305`
-    /// would do all of it, but takes five times as long for a short datagram.
+    /// Derives the ChaCha20-Poly1305 subkey and nonce from an XChaCha20-Poly1305 nonce.
+    ///
+    /// The `chacha20poly1305` crate implements the whole construction, but is five times slower on
+    /// short datagrams.
     fn cipher(&self, nonce: [u8; NONCE_LEN]) -> (LessSafeKey, Nonce) {
         let (first, last) = nonce.split_at(16);
         let first = first.try_into().expect("16 bytes");
@@ -171,13 +173,13 @@ impl Key {
         (LessSafeKey::new(cipher), Nonce::assume_unique_for_key(nonce))
     }
 
-    /// Returns the tag of `bytes`.
+    /// Returns the truncated HMAC of `bytes`.
     pub(crate) fn tag(&self, bytes: &[u8]) -> [u8; TAG_LEN] {
         let full = hmac::sign(&self.mac, bytes);
         full.as_ref()[..TAG_LEN].try_into().expect("SHA-256 has 32 bytes")
     }
 
-    /// Returns whether `tag` is the tag of `bytes`. That takes the same time either way.
+    /// Checks in constant time that `tag` authenticates `bytes`.
     pub(crate) fn verify(&self, bytes: &[u8], tag: &[u8; TAG_LEN]) -> bool {
         self.tag(bytes).ct_eq(tag).into()
     }

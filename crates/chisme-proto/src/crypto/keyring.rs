@@ -1,8 +1,8 @@
 //! The keyring: the key that seals datagrams, the keys that open them, and revoked keys.
 //!
-//! A cookie may be chosen by a person, so it is stretched (PBKDF2) before keys are derived from it. A random 32-byte key,
-//! written as 64 hexadecimal digits, is used as it is. HKDF then binds the key to the cluster name, so a different cluster
-//! name has the same effect as a different cookie.
+//! A cookie may be chosen by a person, so it is stretched (PBKDF2) before keys are derived from it.
+//! A random 32-byte key, written as 64 hexadecimal digits, is used as it is. HKDF then binds the
+//! key to the cluster name, so a different cluster name has the same effect as a different cookie.
 
 use super::{Key, KeyId, KeyRole, StretchedCookie};
 use crate::types::numbered;
@@ -11,17 +11,18 @@ use crate::{ClusterName, Instant};
 /// The maximum number of keys that a ring accepts in addition to the sealing key.
 pub const MAX_ACCEPTED_KEYS: usize = 4;
 
-/// The same limit, with the keys of earlier rings.
+/// The maximum number of accepted keys, including those carried over from earlier keyrings.
 const MAX_KEPT_KEYS: usize = 2 * MAX_ACCEPTED_KEYS;
 
-/// The limit of revoked keys that a ring remembers.
+/// The maximum number of revoked keys that a keyring remembers.
 const MAX_REVOKED_KEYS: usize = 16;
 
 numbered! {
-    /// Whether a node encrypts its datagrams, and whether it requires other nodes to. All datagrams are authenticated.
+    /// Whether a node encrypts its datagrams, and whether it requires other nodes to. All datagrams
+    /// are authenticated.
     ///
-    /// To change a running cluster without downtime, set every node to `On` before any node is set to `Required`.
-    /// The names in text are `false`, `true` and `required`.
+    /// To change a running cluster without downtime, set every node to `On` before any node is set
+    /// to `Required`. The names in text are `false`, `true` and `required`.
     #[derive(Default)]
     pub enum Encryption {
         /// Sends plain datagrams, and accepts both kinds.
@@ -29,20 +30,21 @@ numbered! {
         Off = 0 "false",
         /// Sends encrypted datagrams, and accepts both kinds.
         On = 1 "true",
-        /// Sends encrypted datagrams, and drops plain ones as [`Rejection::Unencrypted`](crate::Rejection::Unencrypted).
+        /// Sends encrypted datagrams, and drops plain ones as
+        /// [`Rejection::Unencrypted`](crate::Rejection::Unencrypted).
         Required = 2 "required",
     }
 }
 
-/// The keys of a node. One key seals (authenticates and optionally encrypts) outgoing datagrams; every key opens incoming
-/// ones.
+/// The keys of a node. One key seals (authenticates and optionally encrypts) outgoing datagrams;
+/// every key opens incoming ones.
 #[derive(Clone, Debug)]
 pub struct KeyRing {
     cluster: ClusterName,
     primary: Key,
     /// Keys that only open datagrams, newest first.
     accepted: Vec<Key>,
-    /// Keys that stay closed whatever the next ring accepts, oldest first.
+    /// Revoked keys, oldest first. They stay revoked even if a new configuration lists them.
     revoked: Vec<Key>,
     encryption: Encryption,
 }
@@ -83,7 +85,7 @@ impl KeyRing {
         }
     }
 
-    /// Returns a ring of the same cluster that has only the key of this cookie.
+    /// Returns a keyring for the same cluster that contains only the key derived from `cookie`.
     #[doc(hidden)]
     pub fn replaced(&self, cookie: &StretchedCookie) -> Self {
         Self::new(cookie, &self.cluster).encrypting(self.encryption)
@@ -125,7 +127,7 @@ impl KeyRing {
         self.primary.id
     }
 
-    /// Returns this ring with the keys of `cookies` in place of its configured keys.
+    /// Returns a copy of this keyring whose configured keys are replaced by those of `cookies`.
     pub(crate) fn with_configured(&self, cookies: &[StretchedCookie]) -> Self {
         let mut ring = self.replaced(&self.primary.cookie);
         for cookie in cookies {
@@ -134,11 +136,11 @@ impl KeyRing {
         ring.succeeding(self.clone())
     }
 
-    /// Returns this ring as the successor of the one `before` it.
+    /// Carries over the state of `before`, the keyring that this one replaces.
     ///
-    /// Configured keys that this ring lacks are withdrawn, and so is a primary key that no peer has
-    /// used. All other keys stay until they are revoked, because peers may still use them. Beyond
-    /// [`MAX_KEPT_KEYS`] the oldest keys go.
+    /// Drops keys that are no longer configured, including the old primary key if no peer ever used
+    /// it. All other keys are kept until revoked, because peers may still use them. The oldest keys
+    /// are evicted beyond [`MAX_KEPT_KEYS`].
     pub(crate) fn succeeding(mut self, before: Self) -> Self {
         if before.find_revoked(self.primary.id).is_some() {
             let revoked = self.primary.id;
@@ -162,7 +164,8 @@ impl KeyRing {
                 continue;
             }
             if key.role == KeyRole::Primary {
-                // If no peer has used it, it was a wrong cookie or a placeholder.
+                // Retire the old primary key only if a peer has used it. Otherwise it was a wrong
+                // cookie or a placeholder, and need not be kept.
                 key.role =
                     if key.last_used.is_some() { KeyRole::Retired } else { KeyRole::Configured };
             }
@@ -186,8 +189,8 @@ impl KeyRing {
         self.accepted.truncate(MAX_KEPT_KEYS);
     }
 
-    /// Opens datagrams with the key of `cookie` in this role, unless the key was revoked or is the
-    /// primary key. Returns its id.
+    /// Accepts the key derived from `cookie` with the given role, and returns its id. Has no effect
+    /// if the key is revoked or is the primary key.
     pub(crate) fn accept(&mut self, cookie: &StretchedCookie, role: KeyRole) -> KeyId {
         let key = Key::derive(cookie, &self.cluster, role);
         let id = key.id;
@@ -200,7 +203,8 @@ impl KeyRing {
         id
     }
 
-    /// Seals datagrams with an accepted key. Returns false if that is not new, or if the key is not accepted.
+    /// Promotes an accepted key to primary, and retires the old primary key. Returns `false` if the
+    /// key is already primary or is not accepted.
     pub(crate) fn seal_with(&mut self, id: KeyId) -> bool {
         let Some(key) = self.accepted.iter_mut().find(|key| key.id == id) else { return false };
         std::mem::swap(key, &mut self.primary);
@@ -209,8 +213,10 @@ impl KeyRing {
         true
     }
 
-    /// Retires the keys that members have installed. Call it after a switch that no member has
-    /// ordered: the old cookie may have leaked, and then a thief may have installed them.
+    /// Retires the keys that members installed for a rotation.
+    ///
+    /// Call this after a locally initiated key switch: if the old cookie leaked, an attacker may
+    /// have installed those keys.
     pub(crate) fn retire_next_keys(&mut self) {
         for key in self.accepted.iter_mut().filter(|key| key.role == KeyRole::Next) {
             key.role = KeyRole::Retired;
@@ -222,7 +228,7 @@ impl KeyRing {
         self.find(id).is_some_and(|key| matches!(key.role, KeyRole::Primary | KeyRole::Next))
     }
 
-    /// Closes a key that only opens datagrams.
+    /// Revokes an accepted key. The primary key cannot be revoked.
     pub(crate) fn revoke(&mut self, id: KeyId) {
         if let Some(place) = self.accepted.iter().position(|key| key.id == id) {
             tracing::info!(key = %id, "a member has revoked this key");
@@ -233,7 +239,7 @@ impl KeyRing {
         }
     }
 
-    /// Closes all keys but the one that seals.
+    /// Revokes every key except the primary key.
     pub(crate) fn revoke_others(&mut self) {
         let others: Vec<KeyId> = self.accepted.iter().map(|key| key.id).collect();
         for id in others {
@@ -241,21 +247,21 @@ impl KeyRing {
         }
     }
 
-    /// Returns the key that has last opened a datagram, without the primary key and retired keys.
+    /// Returns the key that most recently opened a datagram, ignoring primary and retired keys.
     pub(crate) fn last_used_by_others(&self) -> Option<&Key> {
         let current = self.accepted.iter().filter(|key| key.role != KeyRole::Retired);
         let used = current.filter(|key| key.last_used.is_some());
         used.max_by_key(|key| key.last_used)
     }
 
-    /// Notes that the key with this id has opened a datagram.
+    /// Records that key `id` opened a datagram at `now`.
     pub(crate) fn note_use(&mut self, id: KeyId, now: Instant) {
         if let Some(key) = self.find_mut(id) {
             key.last_used = Some(now);
         }
     }
 
-    /// Returns the keys in use, the one that seals first.
+    /// Returns the status of each key in use, primary key first.
     pub(crate) fn status(&self) -> Vec<KeyStatus> {
         let mut all = Vec::new();
         for key in self.keys() {
@@ -271,17 +277,15 @@ impl KeyRing {
         &self.primary
     }
 
-    /// Returns the key with this id, which may be its id for encrypted datagrams.
+    /// Looks up a key by either its plaintext id or its encrypted-datagram id.
     pub(crate) fn find(&self, id: KeyId) -> Option<&Key> {
         self.keys().find(|key| key.has_id(id))
     }
 
-    /// Returns the ids of the keys that were revoked.
     pub(crate) fn revoked(&self) -> Vec<KeyId> {
         self.revoked.iter().map(|key| key.id).collect()
     }
 
-    /// Returns the revoked key with this id.
     pub(crate) fn find_revoked(&self, id: KeyId) -> Option<&Key> {
         self.revoked.iter().find(|key| key.has_id(id))
     }
@@ -324,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn earlier_keys_open_until_they_are_revoked() {
+    fn old_keys_are_accepted_until_revoked() {
         let [old, new, later] = ["old", "new", "later"]
             .map(|cookie| StretchedCookie::stretch(&Cookie::new(cookie).expect("valid")));
         let cluster = ClusterName::default();
@@ -333,7 +337,7 @@ mod tests {
 
         let mut ring = only(&old).accepting(&new);
         ring.note_use(ring.id(), Instant::from_nanos(1));
-        // The new cookie seals; then the configuration is read again, twice.
+        // Switch to the new cookie, then reload the configuration twice.
         for next in [only(&new).accepting(&old), only(&new), only(&new)] {
             ring = next.succeeding(ring);
             assert!(opens(&ring, &old) && opens(&ring, &new), "{ring:?}");
@@ -369,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn key_id_reads_back() {
+    fn key_id_round_trips_through_text() {
         let id = ring("malla_secret", "default").id();
         assert_eq!(id.to_string().parse(), Ok(id));
         for wrong in ["", "8157f99", "8157f9988", "8157f99g", "+157f998"] {

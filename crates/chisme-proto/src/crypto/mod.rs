@@ -1,4 +1,5 @@
-//! Secrets and cryptography: from the shared cookie to the keys that authenticate and encrypt datagrams.
+//! Secrets and cryptography: from the shared cookie to the keys that authenticate and encrypt
+//! datagrams.
 
 mod cookie;
 mod derived_key;

@@ -1,6 +1,7 @@
-//! Detects that this node is cut off, or that no member reaches it at its advertised address.
+//! Detects that this node is isolated, or unreachable at its advertised address.
 //!
-//! It changes no status: a member that does not answer this node may answer others.
+//! This component never changes a member's status, because a member that does not answer this node
+//! may still answer other nodes.
 
 use std::time::Duration;
 
@@ -11,16 +12,15 @@ use crate::membership::{Entry, StatusChange};
 use crate::wire::{Body, Token};
 use crate::{DownReason, Event, Instant, MemberState};
 
-/// How long the members may take to reach this node at the address that it advertises.
+/// How long to wait for a member to reach the advertised address before warning the user.
 const UNREACHED_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(crate) struct Isolation {
     is_cut_off: bool,
-    /// The last Echo that was sent because nobody had answered.
+    /// The token of the latest Echo sent to check for isolation.
     isolation_probe: Option<Token>,
-    /// When this node first had a member, until it is clear whether others reach it at the address that it was told to
-    /// advertise.
+    /// When this node started waiting for a member to reach it at its advertised address.
     unreached_since: Option<Instant>,
     is_reach_known: bool,
 }
@@ -30,14 +30,14 @@ impl Isolation {
         self.is_cut_off
     }
 
-    /// A member has answered a probe of this node, of whatever kind.
+    /// Clears the isolated state. Called when a member answers any kind of probe.
     pub(crate) fn answered(&mut self, cx: &mut Context<'_>) {
         if std::mem::take(&mut self.is_cut_off) {
             cx.event(Event::Reconnected);
         }
     }
 
-    /// A node is no longer cut off if the last unreachable member turns out to have left or exited.
+    /// Clears the isolated state if the last unreachable member turns out to have left or exited.
     pub(crate) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
         if self.is_cut_off
             && !change.status.is_up()
@@ -47,11 +47,11 @@ impl Isolation {
         }
     }
 
-    /// Checks once in a probe period whether somebody answers. If nobody does, and a member is missing, this node may be
-    /// cut off.
+    /// Reports isolation if probes keep going unanswered while a member is unreachable. Called once
+    /// per probe period.
     ///
-    /// Several probes in a row may go to the members that are missing. So after the first one without an answer, this node
-    /// asks its neighbours, too.
+    /// Consecutive probes may all happen to target failed members, so after the first unanswered
+    /// probe this node also sends an Echo to its neighbours.
     pub(crate) fn check(&mut self, cx: &mut Context<'_>) {
         let Some(silence) = cx.local.health.unanswered_for(cx.now) else { return };
         if self.is_cut_off {
@@ -65,7 +65,7 @@ impl Isolation {
         {
             self.is_cut_off = true;
             cx.event(Event::CutOff);
-            // The others may be at new addresses.
+            // Retry the seeds now, in case the other members have moved to new addresses.
             cx.timers.set_earlier(Timer::Seeds, cx.now);
             return;
         }
@@ -76,9 +76,11 @@ impl Isolation {
         }
     }
 
-    /// Tells the user once if no member reaches this node at an address that it names. Members ask there before they send
-    /// anything else. If the node has found its addresses itself, membership works without them, but clients of its services
-    /// do not.
+    /// Warns once if no member reaches this node at an advertised address.
+    ///
+    /// Members try the advertised addresses first, so a working address is confirmed quickly.
+    /// Auto-detected addresses are checked only if the node has services: membership works without
+    /// them, but service clients need them.
     pub(crate) fn check_advertised(&mut self, has_services: bool, cx: &mut Context<'_>) {
         let is_needed = has_services || !cx.config.endpoint_is_guess;
         if self.is_reach_known || !is_needed || cx.members.up() == 0 {
@@ -98,13 +100,13 @@ impl Isolation {
         }
     }
 
-    /// Returns whether this is the token of the Echo that was sent because nobody had answered.
+    /// Returns whether `token` belongs to the latest Echo sent to check for isolation.
     pub(crate) fn is_isolation_probe(&self, token: Token) -> bool {
         self.isolation_probe == Some(token)
     }
 }
 
-/// Returns whether a member is silent and should not be. One that has left or crashed is not missed.
+/// Returns whether a member is unexpectedly silent, as opposed to having left or exited.
 fn is_unreachable(entry: &Entry, cx: &Context<'_>) -> bool {
     match entry.state() {
         MemberState::Suspect => true,

@@ -1,7 +1,8 @@
 //! Chooses the members to which this node keeps a lifeline: an idle TCP connection.
 //!
-//! When a member's process exits, its kernel closes the lifeline immediately, and this node probes the member. A lifeline
-//! carries no gossip, and a closed lifeline alone proves nothing. The driver owns the sockets.
+//! When a member's process exits, its kernel closes the lifeline immediately, and this node probes
+//! the member. A lifeline carries no gossip, and a closed lifeline alone proves nothing. The driver
+//! owns the sockets.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,54 +13,59 @@ use crate::types::Id;
 use crate::wire::Body;
 use crate::{Instant, LifelineId, Output, Usage};
 
-/// How many members this node keeps a lifeline to.
+/// The maximum number of outgoing lifelines.
 const MAX_LIFELINES: usize = 3;
 
-/// How long after a change of the members the lifelines move. Then the changes of a moment count together.
+/// Debounces rebalancing, because many members may change at once.
 const REBALANCE_DELAY: Duration = Duration::from_millis(50);
 
-/// The same while churn is high. A newcomer gets the member table in the order of name hashes. If it chose from the first pages,
-/// all newcomers would open lifelines to the same three members.
+/// Replaces [`REBALANCE_DELAY`] while churn is high.
+///
+/// A joining node receives the member table in name hash order. If it picked targets from the first
+/// pages, every joining node would connect to the same three members.
 const REBALANCE_DELAY_IN_CHURN: Duration = Duration::from_secs(2);
 
-/// The wait before this node opens a lifeline again. It doubles after each lifeline that was shorter than [`STABLE_LIFELINE_THRESHOLD`].
+/// The initial reconnect delay. It doubles each time a lifeline closes within
+/// [`STABLE_LIFELINE_THRESHOLD`] of being opened.
 const MIN_RECONNECT_BACKOFF: Duration = Duration::from_secs(1);
 const STABLE_LIFELINE_THRESHOLD: Duration = Duration::from_secs(10);
 
-/// Until the next attempt after TCP works again, a crash takes 4 s to detect instead of
-/// milliseconds (`lifelines_return_soon_after_a_firewall_has_reset_them`).
+/// Kept short, because without a lifeline a crash takes 4 s to detect instead of milliseconds
+/// (`lifelines_return_soon_after_a_firewall_has_reset_them`).
 const MAX_RECONNECT_BACKOFF: Duration = Duration::from_secs(8);
 
-/// The wait for the path of a member, which doubles, too. A path that is found ends the wait.
+/// The initial retry delay while a member has no usable path. It doubles with each attempt, and is
+/// cut short when a path is found.
 const MIN_PATH_BACKOFF: Duration = Duration::from_millis(200);
 const MAX_PATH_BACKOFF: Duration = Duration::from_secs(300);
 
-/// The lifelines of this node.
+/// This node's outgoing lifelines.
 #[derive(Debug, Default)]
 pub(crate) struct Lifelines {
     watched: Vec<Watched>,
     last: u64,
-    /// Whether the timer waits for [`REBALANCE_DELAY_IN_CHURN`].
+    /// Whether a rebalance is already scheduled with [`REBALANCE_DELAY_IN_CHURN`].
     is_postponed: bool,
 }
 
-/// A member to which this node keeps a lifeline, or would like to.
+/// A member chosen as a lifeline target, whether or not it is currently connected.
 #[derive(Debug)]
 struct Watched {
     member: Id,
     lifeline: Option<LifelineId>,
-    /// Where the last lifeline went.
+    /// The remote address of the most recent lifeline.
     addr: Option<SocketAddr>,
-    /// When the lifeline was opened, or will be.
+    /// When the lifeline was opened or, while disconnected, when the next attempt is due.
     at: Instant,
-    /// How often it has failed in a row.
+    /// The number of consecutive lifelines that failed or closed early.
     failures: u32,
-    /// How often it had to wait, because the member had no path to an address that it names.
+    /// The number of attempts deferred because the member had no path to an advertised address.
     waits: u32,
 }
 
 impl Watched {
-    /// Returns whether this watches a member. A connection to an address that the member has given up never ends.
+    /// Returns whether this lifeline targets `member` at an address that it still advertises. A
+    /// connection to an abandoned address would stay open when the member exits.
     fn leads_to(&self, member: &Entry) -> bool {
         self.member == member.id() && self.addr.is_none_or(|addr| member.endpoints().contains(addr))
     }
@@ -76,7 +82,8 @@ impl Lifelines {
         }
     }
 
-    /// This host has lost an address. Connections from it would stay silent when a member exits.
+    /// Reopens all lifelines after this host loses an address, because connections from that
+    /// address would no longer see a member exit.
     pub(crate) fn reopen(&mut self, cx: &mut Context<'_>) {
         for lifeline in std::mem::take(&mut self.watched).into_iter().filter_map(|one| one.lifeline)
         {
@@ -85,7 +92,7 @@ impl Lifelines {
         self.rebalance(cx);
     }
 
-    /// The members or their addresses have changed, so the lifelines may have to move.
+    /// Schedules a new choice of lifeline targets after members or their addresses change.
     pub(crate) fn rebalance(&mut self, cx: &mut Context<'_>) {
         if !cx.config.lifelines {
             return;
@@ -98,7 +105,7 @@ impl Lifelines {
         }
     }
 
-    /// Opens the lifelines that are missing.
+    /// Updates the lifeline targets, and opens any connections that are due.
     pub(crate) fn due(&mut self, cx: &mut Context<'_>) {
         self.is_postponed = false;
         self.choose(cx);
@@ -111,7 +118,8 @@ impl Lifelines {
                 continue;
             }
             let Some(entry) = cx.members.at(one.member.index) else { continue };
-            // A connection to an address that the member does not name would end at a balancer or a NAT.
+            // Connect only to an advertised address. Any other address probably belongs to a load
+            // balancer or NAT rather than to the member.
             let Some(addr) = entry.named_path() else {
                 if entry.path().is_none() {
                     cx.act(Action::FindPath(one.member));
@@ -137,8 +145,8 @@ impl Lifelines {
         }
     }
 
-    /// Watches the next members in the order of name hashes, as far as they listen. Closes the
-    /// lifelines to others.
+    /// Targets this node's next successors on the name hash ring, omitting those that do not accept
+    /// lifelines. Closes the lifelines to former targets.
     fn choose(&mut self, cx: &mut Context<'_>) {
         let mut old = std::mem::take(&mut self.watched);
         for entry in cx.members.up_after(cx.local.hash).take(MAX_LIFELINES) {
@@ -166,7 +174,7 @@ impl Lifelines {
         }
     }
 
-    /// A member answers at another address than before. Its lifeline may have waited for that.
+    /// Retries immediately if the lifeline to `member` was waiting for a path.
     pub(crate) fn path_found(&mut self, member: &Id, cx: &mut Context<'_>) {
         for one in &mut self.watched {
             if one.member.index == member.index && one.waits > 0 {
@@ -177,7 +185,8 @@ impl Lifelines {
         }
     }
 
-    /// A lifeline has ended. Returns the member at its other end, if this node still wants to watch it.
+    /// Schedules a reconnect for a closed lifeline. Returns the remote member, or `None` if it is
+    /// no longer a target.
     pub(crate) fn ended(&mut self, lifeline: LifelineId, cx: &mut Context<'_>) -> Option<Id> {
         let one = self.watched.iter_mut().find(|one| one.lifeline == Some(lifeline))?;
         cx.counters.lifelines_ended += 1;

@@ -1,14 +1,14 @@
-//! The probe period. In one period foca probes a random member, and in the next one the verifier probes the successor of this
-//! node on the ring of name hashes.
+//! Times the probe periods. They alternate between foca, which probes a random member, and the
+//! verifier, which probes this node's successor on the name hash ring.
 //!
-//! So each member is probed at least in every second period. With random probes alone, the 99th percentile of `crash-one` is
-//! 7.7 s instead of 5.3 s.
+//! Every member is therefore probed at least every other period. With random probes alone, the 99th
+//! percentile detection time in `crash-one` rises from 5.3 s to 7.7 s.
 
 use rand::RngExt;
 
 use crate::context::{Context, Timer};
 
-/// Who probes in a period.
+/// Which prober owns a probe period.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Turn {
     #[default]
@@ -22,7 +22,8 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    /// Starts the probe periods, unless they run. The phase is random, so that nodes that start together do not probe together.
+    /// Starts the probe timer if it is not running. The phase is randomized so that nodes started
+    /// together do not probe in lockstep.
     pub(crate) fn start(&mut self, cx: &mut Context<'_>) {
         if cx.timers.at(Timer::Probe).is_some() {
             return;
@@ -32,7 +33,7 @@ impl Schedule {
         self.next = if cx.rng.random() { Turn::Foca } else { Turn::Ring };
     }
 
-    /// Begins a period. It is the last one if no member is up.
+    /// Starts a probe period and returns whose turn it is. The timer stops once no member is up.
     pub(crate) fn begin_period(&mut self, cx: &mut Context<'_>) -> Turn {
         if cx.members.up() > 0 {
             cx.timers.set(Timer::Probe, cx.now + cx.config.detector.probe_period);

@@ -1,11 +1,9 @@
 //! Gossip: four independent components that spread updates, records and messages.
 //!
-//! | component | subject |
-//! |---|---|
-//! | `broadcast` | pushes what is new to the neighbours (`membership::neighbours`) |
-//! | `anti_entropy` | finds out what the broadcast has missed |
-//! | `transfer` | requests records and messages, reassembles their fragments, and sends answers |
-//! | `record_history` | keeps and applies the recent deltas of records, and answers requests |
+//! - `broadcast` pushes new information to the neighbours (`membership::neighbours`).
+//! - `anti_entropy` repairs what the broadcast missed.
+//! - `transfer` requests and serves records and messages, and reassembles their fragments.
+//! - `record_history` stores and applies recent record deltas, and answers record requests.
 
 pub(crate) mod anti_entropy;
 pub(crate) mod broadcast;

@@ -1,8 +1,8 @@
-//! The recent deltas and versions of records: applies deltas in order, and answers requests.
+//! Stores recent record deltas and versions, applies deltas in order, and answers requests.
 //!
-//! A long record takes several round trips to fetch, and its owner may change it meanwhile. So a
-//! node that sends a version keeps it for further requests, and a node that fetches one keeps the
-//! deltas that follow. Without both, a newcomer would start again with each change.
+//! A large record takes several round trips to fetch, and its owner may change it in the meantime.
+//! The sender therefore keeps the version that it is serving, and the receiver buffers the deltas
+//! that follow. Otherwise every change would restart the download.
 
 use crate::content_log::ContentLog;
 use crate::limit::{Rate, TokenBucket};
@@ -12,18 +12,20 @@ use crate::wire::{
 };
 use crate::{Instant, Usage};
 
-/// The limit of the deltas and old versions that are kept, in bytes.
+/// The maximum total size of the stored deltas and old versions.
 const MAX_HISTORY_BYTES: usize = 2 * 1024 * 1024;
 
-/// A member that is more versions behind gets the whole record instead of deltas.
+/// A member that is further behind than this gets the whole record instead of deltas.
 const MAX_DELTAS_PER_ANSWER: u64 = 16;
 
-/// The bytes of records that deltas may rebuild. A delta of 40 bytes makes this node decode a whole
-/// record, so a faulty member could otherwise keep it from answering probes.
+/// The rate limit for rebuilding records from deltas, in bytes. Even a 40-byte delta requires
+/// decoding a whole record, so a faulty member could otherwise keep this node too busy to answer
+/// probes.
 const REBUILD_RATE: Rate = Rate { per_second: 8 << 20, burst: 16 << 20 };
 
-/// Applying a delta is at least so many times cheaper than checking and decoding its result. So a
-/// node that has fallen behind catches up, by decoding one version for many deltas.
+/// A lower bound on how much cheaper applying a delta is than verifying and decoding the result.
+/// Only the last version in a chain is decoded, so the other deltas get this discount on the rate
+/// limit, which lets a lagging node catch up.
 const COPY_SPEEDUP: usize = 16;
 
 #[derive(Debug)]
@@ -32,7 +34,7 @@ pub(crate) struct RecordHistory {
     rebuilt: TokenBucket,
 }
 
-/// A version of a record that deltas have led to.
+/// A record version rebuilt from deltas.
 pub(crate) struct Rebuilt {
     pub(crate) version: u64,
     pub(crate) bytes: Vec<u8>,
@@ -55,8 +57,8 @@ impl RecordHistory {
         self.log.add(id, delta.into(), now);
     }
 
-    /// Applies the deltas that follow `known` without a gap, as far as the rate limit allows.
-    /// Returns `None` if there is none. The next delta or anti-entropy brings up the rest again.
+    /// Applies consecutive deltas on top of `known`, or returns `None` if none could be applied.
+    /// Deltas held back by the rate limit are retried on the next delta or anti-entropy round.
     pub(crate) fn rebuild(
         &mut self,
         origin: Origin,

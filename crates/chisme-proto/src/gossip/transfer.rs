@@ -1,4 +1,5 @@
-//! Transfers records and messages between two members: requests them, reassembles their fragments, and answers requests.
+//! Transfers records and messages between two members: requests them, reassembles their fragments,
+//! and answers requests.
 //!
 //! A delta counts as a record here. This component does not interpret the content. `Node` decides
 //! what to request, and supplies the content for answers.
@@ -17,35 +18,37 @@ use crate::wire::{
 };
 use crate::{Instant, Usage};
 
-/// The limit of records and messages that are fetched at one time.
+/// The maximum number of concurrent fetches.
 const MAX_FETCHES: usize = 4_096;
 
-/// The limit of all reassembly buffers, in bytes. Records get only half of it, so that a newcomer
-/// that downloads many of them still receives long messages.
+/// The maximum total size of the reassembly buffers. Records may use only half, so that a joining
+/// node can still receive large messages while it downloads records.
 const MAX_PARTIAL_BYTES: usize = 2 * 1024 * 1024;
 
-/// The fragments of records that all fetches together request at a time. Their answers fit the
-/// default receive buffer of a socket, and leave room for probes.
+/// The number of record fragments requested at a time, shared among all fetches. Sized so that the
+/// replies fit in a default socket receive buffer, with room to spare for probes.
 const WINDOW: usize = 256;
 
-/// The limits of a fetch's share of the window. The shortest share has a whole short record, and
-/// the longest a whole message.
+/// The bounds on one fetch's share of [`WINDOW`]. The minimum covers a small record, and the
+/// maximum covers a whole message.
 const MIN_SHARE: u8 = 3;
 const MAX_SHARE: u8 = 64;
 
-/// The limit of members that wait for one record. A node has at most so many neighbours.
+/// The maximum number of members waiting for one record. Matches the maximum neighbour count.
 const MAX_WAITING: usize = 32;
 
-/// How long a fetch waits for a fragment before it asks the next member, and how often in a row it does so.
+/// How long a fetch waits for a fragment before retrying. It gives up after [`MAX_TRIES`] requests
+/// without progress.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_TRIES: usize = 15;
 
-/// The datagrams that this component sends: to one address, and in all.
+/// The rate limit for datagrams sent to one address. [`RATE`] limits the total.
 const RATE_PER_ADDRESS: Rate = Rate { per_second: 1_000, burst: 128 };
 const RATE: Rate = Rate { per_second: 2_000, burst: 1_000 };
 const MAX_ADDRESSES: usize = 1_024;
 
-/// Whom a fetch asks, in turn. The source may be unreachable, or lack the content itself.
+/// The members that a fetch tries, in order. Fallbacks are needed because the source may be
+/// unreachable, or may not have the content itself.
 const HOLDERS: [Holder; 5] =
     [Holder::Source, Holder::Source, Holder::Owner, Holder::LastHeard, Holder::Random];
 
@@ -60,32 +63,32 @@ enum Holder {
 #[derive(Debug)]
 pub(crate) struct Transfer {
     fetches: BTreeMap<ContentId, Fetch>,
-    /// The length of the buffers of all fetches.
+    /// The total size of all reassembly buffers.
     partial_bytes: usize,
     sent: RateLimiter,
 }
 
-/// A record or message that this node lacks.
+/// An in-progress download of a record or message.
 #[derive(Debug)]
 struct Fetch {
-    /// The length of the content, once a fragment has told it.
+    /// The content length, known once the first fragment arrives.
     len: Option<usize>,
-    /// Empty until a fragment arrives while there is room for the content.
+    /// The reassembly buffer. Allocated when a fragment arrives, if the memory limit allows.
     buffer: Vec<u8>,
     received: FragmentSet,
-    /// Whether the broadcast has brought a fragment or an offer, so that this node forwards the content.
+    /// Whether to rebroadcast the content. Set if a fragment or an offer arrived by broadcast.
     spread: Spread,
-    /// The member that has told this node of it.
+    /// The member that announced the content, or that sent the latest fragment.
     source: Id,
     request_at: Instant,
-    /// The fragment that ends the answer to the last request.
+    /// The index of the last fragment covered by the latest request.
     last_requested: Option<u16>,
-    /// The requests since the last fragment.
+    /// The number of requests sent since a new fragment last arrived.
     tries: usize,
     waiting: Vec<Waiting>,
 }
 
-/// A request for a record that this node was still fetching itself.
+/// A request that is deferred until this node has finished fetching the record itself.
 #[derive(Debug)]
 pub(crate) struct Waiting {
     pub(crate) member: Id,
@@ -120,7 +123,8 @@ impl Fetch {
         }
     }
 
-    /// Stores a fragment, and requests the next fragments at once if it ends an answer.
+    /// Stores a fragment. If it is the last of the requested batch, the next request becomes due
+    /// immediately.
     fn store(&mut self, fragment: &Fragment, from: Id, now: Instant) {
         let len = fragment.content_len();
         if self.buffer.len() != len {
@@ -164,7 +168,7 @@ impl Transfer {
         ]
     }
 
-    /// Requests a record or message that `source` knows of, unless that is under way.
+    /// Starts fetching a record or message from `source`, unless a fetch is already in progress.
     pub(crate) fn fetch(
         &mut self,
         id: ContentId,
@@ -177,13 +181,13 @@ impl Transfer {
         self.keep(id, fetch, cx);
     }
 
-    /// Returns whether a whole record of this member is being fetched.
+    /// Returns whether a full record, as opposed to a delta, is being fetched for `origin`.
     pub(crate) fn is_fetching_record(&self, origin: Origin) -> bool {
         self.fetches.range(versions_of(origin)).next().is_some()
     }
 
-    /// Keeps a request for a record that this node is fetching. An update about a new member
-    /// travels faster than its record, and each hop would otherwise wait for a retry.
+    /// Defers a request until this node's own fetch of the record completes. A join update spreads
+    /// faster than the new member's record, so each hop would otherwise have to wait for a retry.
     pub(crate) fn answer_later(&mut self, request: Request, member: Id) {
         let mut fetches = self.fetches.range_mut(versions_of(request.id.origin));
         let Some((_, fetch)) = fetches.next() else { return };
@@ -193,7 +197,7 @@ impl Transfer {
         }
     }
 
-    /// Takes a fragment of content that this node lacks. Returns the content if it is complete now.
+    /// Adds a received fragment to its fetch. Returns the content once it is complete.
     pub(crate) fn add(
         &mut self,
         fragment: Fragment,
@@ -223,7 +227,7 @@ impl Transfer {
         None
     }
 
-    /// Ends a fetch that has asked for an older version or a delta, and got this record instead.
+    /// Removes and returns a fetch for an older version or a delta that the record `id` supersedes.
     fn end_answered_by(&mut self, id: &ContentId) -> Option<Fetch> {
         if id.kind != ContentKind::Record {
             return None;
@@ -235,7 +239,7 @@ impl Transfer {
         self.end(&answered)
     }
 
-    /// Sends the requests that are due. Ends the fetches that are no longer needed, or that nobody answers.
+    /// Sends due requests, and drops fetches that are no longer needed or have run out of retries.
     pub(crate) fn due(
         &mut self,
         is_needed: impl Fn(&ContentId, &Context<'_>) -> bool,
@@ -281,7 +285,8 @@ impl Transfer {
                 _ => *random.get_or_insert_with(|| cx.members.random_reached(cx.rng)),
             };
             fetch.tries += 1;
-            // Readers wait for the first missing message, so messages do not share the window.
+            // Exempt messages from the shared window, because one missing message blocks the
+            // delivery of later messages.
             let limit = if id.kind == ContentKind::Message { MAX_SHARE } else { share };
             if let Some(to) = holder.map(Entry::id) {
                 let (_, items) = requests.entry(to.index).or_insert((to, Vec::new()));
@@ -296,8 +301,10 @@ impl Transfer {
         }
     }
 
-    /// Sends items to one member, as far as the rate limits allow. The datagrams are short: they often repeat what a
-    /// tunnel has dropped for its length (`narrow-tunnel`).
+    /// Sends items to one member, dropping any that exceed the rate limit.
+    ///
+    /// Uses minimum-size datagrams, because the items often replace a broadcast that was too large
+    /// for the path MTU (`narrow-tunnel`).
     pub(crate) fn send(&mut self, to: Id, items: &[Item], cx: &mut Context<'_>) {
         let Some(member) = cx.members.exactly(&to) else { return };
         let Some(addr) = cx.local.address_of(member) else { return };
@@ -327,7 +334,7 @@ impl Transfer {
     }
 }
 
-/// Returns whether a buffer of `len` bytes fits beside the buffers that exist.
+/// Returns whether a new reassembly buffer of `len` bytes fits within the memory limit.
 fn has_room(kind: ContentKind, len: usize, partial_bytes: usize) -> bool {
     let limit = match kind {
         ContentKind::Message => MAX_PARTIAL_BYTES,

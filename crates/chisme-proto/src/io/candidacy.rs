@@ -29,7 +29,7 @@ pub enum Goal {
 }
 
 impl Goal {
-    /// Returns what the participants with this goal decide together.
+    /// Returns the job or key space that participants with this goal compete for.
     pub fn subject(&self) -> Subject {
         match self {
             Self::Lead(job) => Subject::Job(job.clone()),
@@ -40,8 +40,9 @@ impl Goal {
 
 /// A command for one candidacy.
 ///
-/// A candidacy votes by itself. It asks for votes only while the application repeats `Campaign` or
-/// `Renew` every [`LeaseTime::command_interval`], so an application that hangs loses what it holds.
+/// A candidacy votes automatically, but requests votes only while the application repeats
+/// `Campaign` or `Renew` every [`LeaseTime::command_interval`]. An application that hangs therefore
+/// loses its leadership or keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CandidacyCommand {
@@ -57,11 +58,11 @@ pub enum CandidacyCommand {
     },
     /// Try to become the leader. For keys: take the instance's share, and keep it.
     Campaign,
-    /// Keep this term.
+    /// Renew the lease for this term.
     Renew(Term),
-    /// Give the votes of this term back, because its work has stopped.
+    /// Release this term's votes. The leader's work must already have stopped.
     Resign(Term),
-    /// End the candidacy. Its work has stopped.
+    /// End the candidacy. Its work must already have stopped.
     Withdraw,
 }
 
@@ -77,7 +78,7 @@ pub enum CandidacyError {
     /// The bound is 0, or more than [`MAX_PARTICIPANTS`].
     #[error("invalid bound {0}: expected a number from 1 to {MAX_PARTICIPANTS}")]
     Bound(usize),
-    /// A node has one vote for each subject.
+    /// This node already has a candidacy for the subject. Each node gets only one vote.
     #[error("this node is already a candidate for {0}")]
     AlreadyCandidate(Subject),
     /// The node has [`MAX_CANDIDACIES`] candidacies.
@@ -96,7 +97,7 @@ pub struct Grant {
     pub right: Right,
     /// When the grant ends, unless a later output extends it.
     pub until: Instant,
-    /// How long the work may go on after that.
+    /// How long the work may take to stop after the grant ends.
     pub stop_time: Duration,
 }
 

@@ -21,7 +21,8 @@ pub enum Command {
     Connect {
         /// The id that the result will carry.
         request: RequestId,
-        /// At most [`MAX_CONTACTS`]. Further contacts are not dialled, and are reported as `NoAnswer`.
+        /// At most [`MAX_CONTACTS`]. Further contacts are not dialled, and are reported as
+        /// `NoAnswer`.
         contacts: Vec<Contact>,
     },
     /// Measure the round-trip time to a member. The result is [`Output::Ponged`].
@@ -44,7 +45,8 @@ pub enum Command {
     SetKeys(KeyRing),
     /// Replace the [configured](crate::KeyRole::Configured) keys. The sealing key does not change.
     SetAccepted(Vec<StretchedCookie>),
-    /// Record that the cookie of this key is saved for the next start: see [`KeyReport::saved`](crate::KeyReport::saved).
+    /// Record that the cookie of this key is saved for the next start: see
+    /// [`KeyReport::saved`](crate::KeyReport::saved).
     SetSaved(KeyId),
     /// Change the keys of all members. The result is [`Output::KeysChanged`].
     ChangeKeys {
@@ -71,10 +73,11 @@ pub enum Command {
     },
     /// Begin, continue or end a candidacy for a job, or for the keys of a service.
     Candidacy(CandidacyId, CandidacyCommand),
-    /// Set the time of day, in Unix milliseconds. Without it, the node derives the time from its session.
+    /// Set the time of day, in Unix milliseconds. Without it, the node derives the time from its
+    /// session.
     SetClock(u64),
-    /// Report that the addresses of this host have changed. The node advertises these endpoints, and keeps a current
-    /// endpoint first if the host still has its address.
+    /// Report that the addresses of this host have changed. The node advertises these endpoints,
+    /// and keeps a current endpoint first if the host still has its address.
     SetAddresses {
         /// The endpoints to advertise, best first.
         endpoints: Endpoints,
@@ -83,9 +86,9 @@ pub enum Command {
     },
     /// Resolve the seeds now, without waiting for the next interval.
     ResolveSeeds,
-    /// Add these members as if a peer had reported them, without broadcasting the updates. Members that do not exist are
-    /// detected as down in the usual way. The node skips itself, members for which it has newer information, and unusable
-    /// endpoints.
+    /// Add these members as if a peer had reported them, without broadcasting the updates. Members
+    /// that do not exist are detected as down in the usual way. The node skips itself, members for
+    /// which it has newer information, and unusable endpoints.
     Assume(Vec<Identity>),
 }
 
@@ -94,8 +97,8 @@ pub enum Command {
 pub struct Contact {
     /// The address to dial.
     pub addr: SocketAddr,
-    /// If set, join only the node with this name. If a different node answers, it is asked for the address of the wanted
-    /// node.
+    /// If set, join only the node with this name. If a different node answers, it is asked for the
+    /// address of the wanted node.
     pub wanted_name: Option<NodeName>,
 }
 
@@ -108,22 +111,24 @@ pub struct Sibling {
     pub port: u16,
 }
 
-/// A change of the keys of all members.
+/// A cluster-wide key change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyChange {
-    /// Change no key. The members only report theirs.
+    /// Change nothing, and only collect each member's key report.
     None,
-    /// Accept the key of this cookie, unless it was revoked. The cookie is sent encrypted with the current key.
+    /// Accept the key of this cookie, unless it was revoked. The cookie is sent encrypted with the
+    /// current key.
     Accept(StretchedCookie),
     /// Make the members accept a key that this node already accepts.
     Share(KeyId),
-    /// Seal datagrams with a key that this node accepts. Members that do not have the key yet receive it.
+    /// Seal datagrams with a key that this node accepts. Members that do not have the key yet
+    /// receive it.
     Seal(KeyId),
     /// Reject datagrams with this key. A member that still seals with it keeps it.
     Revoke(KeyId),
     /// Seal with this key, and reject all others.
     ///
-    /// Send [`Seal`](Self::Seal) first. If a member then reports a different sealing key, another key rotation is in
-    /// progress, and `Only` would split the cluster.
+    /// Send [`Seal`](Self::Seal) first. If a member then reports a different sealing key, another
+    /// key rotation is in progress, and `Only` would split the cluster.
     Only(KeyId),
 }

@@ -25,7 +25,8 @@ pub struct MemberView {
     pub state: MemberState,
     /// The session of its process. A restart begins a new session.
     pub session: Session,
-    /// Its addresses. Its services are offered at the first one of each family, which is where it answers this node.
+    /// Its addresses. Services are offered at the first address of each family, which is where the
+    /// member answers this node.
     pub endpoints: Endpoints,
     /// Whether it answers this node directly.
     pub reachability: Reachability,
@@ -33,10 +34,11 @@ pub struct MemberView {
     pub host_ip: Option<IpAddr>,
     /// Whether it runs on the same host as this node, so that both share a loopback interface.
     pub is_on_this_host: bool,
-    /// Whether the member is suspect while its host still answers this node: the process is busy, and may recover.
+    /// Whether the member is suspect while its host still answers this node: the process is busy,
+    /// and may recover.
     pub is_busy: bool,
-    /// Whether the member is shown as left without having announced it: a user removed it, or this node lost its name and
-    /// with it all members.
+    /// Whether the member is shown as left without having announced it. Either a user removed it,
+    /// or this node dropped all members after losing a name conflict.
     pub is_forgotten: bool,
     /// Why it is down. None in every other state.
     pub down_cause: Option<DownCause>,
@@ -189,7 +191,7 @@ impl<M, S> Event<M, S> {
 }
 
 impl Event {
-    /// Returns the same event with another type of member.
+    /// Converts the event's member to another type.
     #[doc(hidden)]
     pub fn map<M, S>(self, convert: &dyn Fn(MemberView) -> M) -> Event<M, S> {
         match self {
@@ -247,7 +249,7 @@ pub struct Connectivity {
     pub not_ready: Option<NotReady>,
 }
 
-/// The counters and sizes of a node at one moment.
+/// A snapshot of a node's counters and sizes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeStatus {
     /// The counters since the start.

@@ -9,18 +9,21 @@ use super::{Command, Contact, LifelineId, ProbeId};
 /// The maximum number of seed addresses that a node keeps. Further addresses are dropped.
 pub const MAX_SEEDS: usize = 256;
 
-/// An input of a node: see [`Node::handle_input`](crate::Node::handle_input).
+/// An input to a node: see [`Node::handle_input`](crate::Node::handle_input).
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Input<'a> {
     /// A datagram has arrived.
     Datagram {
-        /// The source address. With a transport other than UDP, the address to which replies are sent.
+        /// The source address. With a transport other than UDP, the address to which replies are
+        /// sent.
         from: SocketAddr,
-        /// The payload. The node rejects it if it is longer than [`MAX_DATAGRAM`](crate::MAX_DATAGRAM) bytes.
+        /// The payload. The node rejects it if it is longer than
+        /// [`MAX_DATAGRAM`](crate::MAX_DATAGRAM) bytes.
         bytes: &'a [u8],
     },
-    /// A member's host refused a probe with ICMP "port unreachable": no process listens on the port.
+    /// A member's host refused a probe with ICMP "port unreachable": no process listens on the
+    /// port.
     Refused(ProbeId),
     /// The kernel of a member's host has answered [`Output::ProbeHost`].
     HostAnswered(ProbeId),
@@ -39,8 +42,9 @@ pub enum Input<'a> {
     /// The answer to [`Output::ResolveSeeds`] if each seed was resolved, but one has no address,
     /// for example because its name does not exist.
     SeedsMissing(Vec<Contact>),
-    /// The answer to [`Output::ResolveSeeds`] if a seed could not be resolved: the addresses that are known anyway. An
-    /// incomplete list is no evidence that this node is the [first](crate::NodeState::First).
+    /// The answer to [`Output::ResolveSeeds`] if a seed could not be resolved: the addresses that
+    /// are known anyway. An incomplete list is no evidence that this node is the
+    /// [first](crate::NodeState::First).
     SeedsUnanswered(Vec<Contact>),
     /// The answer to [`Output::ProbeSeed`].
     SeedProbed {
@@ -60,6 +64,6 @@ pub enum SeedPort {
     Node(crate::Greeting),
     /// The host is up, and has refused the connection.
     Closed,
-    /// The host has not answered, or something else than a node has, such as a proxy.
+    /// The host did not answer, or something other than a node did, such as a proxy.
     Silent,
 }

@@ -1,4 +1,5 @@
-//! The interface between a node and its driver: inputs and commands go in, outputs and events come out.
+//! The interface between a node and its driver: inputs and commands go in, outputs and events come
+//! out.
 
 mod candidacy;
 mod command;

@@ -7,7 +7,8 @@ use super::{CandidacyError, CandidacyId, ContactReport, Event, Grant, MemberKeys
 use crate::types::{Index, ProbeToken};
 use crate::{KeyId, PublishError, Received, RecordError, RequestId, StretchedCookie};
 
-/// An opaque id of a probe, which the driver returns if the target host refuses or answers the probe.
+/// An opaque id of a probe, which the driver returns if the target host refuses or answers the
+/// probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProbeId {
     pub(crate) index: Index,
@@ -29,47 +30,50 @@ pub enum Output {
         to: SocketAddr,
         /// The payload, at most [`MAX_DATAGRAM`](crate::MAX_DATAGRAM) bytes.
         bytes: Vec<u8>,
-        /// If set, send the datagram from a dedicated socket that is connected to the receiver, and pass
-        /// [`Input::Refused`](crate::Input::Refused) if the kernel reports "connection refused". A driver may instead send
-        /// it like any other datagram, which makes crash detection slower.
+        /// If set, send the datagram from a dedicated socket that is connected to the receiver, and
+        /// pass [`Input::Refused`](crate::Input::Refused) if the kernel reports "connection
+        /// refused". A driver may instead send it like any other datagram, which makes crash
+        /// detection slower.
         probe: Option<ProbeId>,
     },
-    /// Send a datagram from a new socket, and pass any reply within a second to the node as a datagram from `to`. Behind a
-    /// virtual address, a new flow may reach a different host. A driver that cannot do this drops the datagram.
+    /// Send a datagram from a new socket, and pass any reply within a second to the node as a
+    /// datagram from `to`. Behind a virtual address, a new flow may reach a different host. A
+    /// driver that cannot do this drops the datagram.
     TransmitFromNewSocket {
         /// The receiver.
         to: SocketAddr,
         /// The payload, at most [`MAX_DATAGRAM`](crate::MAX_DATAGRAM) bytes.
         bytes: Vec<u8>,
     },
-    /// Probe a member's host: send an empty datagram to its [`KERNEL_PORT`](crate::KERNEL_PORT), and pass
-    /// [`Input::HostAnswered`](crate::Input::HostAnswered) if the host itself replies "port unreachable" within a second.
+    /// Probe a member's host: send an empty datagram to its [`KERNEL_PORT`](crate::KERNEL_PORT),
+    /// and pass [`Input::HostAnswered`](crate::Input::HostAnswered) if the host itself replies
+    /// "port unreachable" within a second.
     ///
-    /// Neither a router's reply nor an open connection counts, because both can stand in for a dead host. A driver that
-    /// cannot tell the difference ignores this output.
+    /// Neither a router's reply nor an open connection counts, because both can stand in for a dead
+    /// host. A driver that cannot tell the difference ignores this output.
     ProbeHost {
         /// The address of the member.
         member: SocketAddr,
         /// Returned with the answer.
         probe: ProbeId,
     },
-    /// Open a TCP connection, send `bytes`, and keep it open without further traffic. When it closes, pass
-    /// [`Input::LifelineEnded`](crate::Input::LifelineEnded).
+    /// Open a TCP connection, send `bytes`, and keep it open without further traffic. When it
+    /// closes, pass [`Input::LifelineEnded`](crate::Input::LifelineEnded).
     OpenLifeline {
         /// The id to pass back when the connection closes.
         lifeline: LifelineId,
         /// The address of the member.
         to: SocketAddr,
-        /// The only bytes to send. Prefix them with their length as two bytes, big endian. The member passes them
-        /// to [`Node::accept_lifeline`](crate::Node::accept_lifeline).
+        /// The only bytes to send. Prefix them with their length as two bytes, big endian. The
+        /// member passes them to [`Node::accept_lifeline`](crate::Node::accept_lifeline).
         bytes: Vec<u8>,
     },
     /// Close this connection, or stop opening it.
     CloseLifeline(LifelineId),
     /// An event for the application.
     Event(Event),
-    /// A node has answered at a seed address, or at an address from [`Command::Connect`](crate::Command::Connect). It may
-    /// still refuse this node.
+    /// A node has answered at a seed address, or at an address from
+    /// [`Command::Connect`](crate::Command::Connect). It may still refuse this node.
     Answered {
         /// The address that was dialled.
         addr: SocketAddr,
@@ -81,51 +85,56 @@ pub enum Output {
     /// [`Input::SeedsUnanswered`](crate::Input::SeedsUnanswered).
     ResolveSeeds,
     /// Open a TCP connection to a seed that does not answer, read its greeting, and answer with
-    /// [`Input::SeedProbed`](crate::Input::SeedProbed). Without that answer, the node keeps waiting for the seed.
+    /// [`Input::SeedProbed`](crate::Input::SeedProbed). Without that answer, the node keeps waiting
+    /// for the seed.
     ProbeSeed(SocketAddr),
     /// The answer to [`Command::Connect`](crate::Command::Connect).
     Connected {
         /// The id of the request.
         request: RequestId,
-        /// One report for each contact, in the given order, followed by reports about discovered siblings. Once a node that
-        /// was wanted by name is found, contacts that have not answered get no report.
+        /// One report for each contact, in the given order, followed by reports about discovered
+        /// siblings. Once a node that was wanted by name is found, contacts that have not answered
+        /// get no report.
         report: Vec<ContactReport>,
     },
     /// The answer to [`Command::Ping`](crate::Command::Ping).
     Ponged {
         /// The id of the request.
         request: RequestId,
-        /// The round-trip time, or `None` if the member is unknown or did not answer three attempts within 1 s.
+        /// The round-trip time, or `None` if the member is unknown or did not answer three attempts
+        /// within 1 s.
         rtt: Option<Duration>,
     },
-    /// The answer to [`Command::EditRecord`](crate::Command::EditRecord). The change normally reaches other members within a
-    /// second.
+    /// The answer to [`Command::EditRecord`](crate::Command::EditRecord). The change normally
+    /// reaches other members within a second.
     RecordEdited {
         /// The id of the request.
         request: RequestId,
-        /// The reason if the record has not changed.
+        /// An error if the edit was rejected.
         result: Result<(), RecordError>,
     },
-    /// A message for the subscribers on this node, including its own messages, or a notice that messages may be missing.
+    /// A message for the subscribers on this node, including its own messages, or a notice that
+    /// messages may be missing.
     Received(Received),
-    /// The answer to [`Command::Publish`](crate::Command::Publish), once two members have confirmed the message. After a
-    /// second, one confirmation is enough.
+    /// The answer to [`Command::Publish`](crate::Command::Publish), once two members have confirmed
+    /// the message. After a second, one confirmation is enough.
     Published {
         /// The id of the request.
         request: RequestId,
-        /// The reason if the message was not sent, or if no member has confirmed it.
+        /// An error if the message was not sent, or if no member confirmed it.
         result: Result<(), PublishError>,
     },
     /// The answer to [`Command::ChangeKeys`](crate::Command::ChangeKeys).
     KeysChanged {
         /// The id of the request.
         request: RequestId,
-        /// One report for each member that is up, including this node, sorted by name. Empty if this node does not accept
-        /// the key, if a rotation to another key is in progress, or if too many changes are pending.
+        /// One report for each member that is up, including this node, sorted by name. Empty if
+        /// this node does not accept the key, if a rotation to another key is in progress, or if
+        /// too many changes are pending.
         members: Vec<MemberKeys>,
     },
-    /// A member has rotated this node's sealing key. Save the cookie for the next start, and then pass
-    /// [`Command::SetSaved`](crate::Command::SetSaved).
+    /// A member has rotated this node's sealing key. Save the cookie for the next start, and then
+    /// pass [`Command::SetSaved`](crate::Command::SetSaved).
     NewCookie {
         /// The key.
         key: KeyId,
@@ -136,11 +145,11 @@ pub enum Output {
     CandidacyBegun {
         /// The id from the command.
         candidacy: CandidacyId,
-        /// The reason if there is no such candidacy.
+        /// An error if the candidacy could not begin.
         result: Result<(), CandidacyError>,
     },
-    /// What a candidacy may do has changed. Make this visible to the application before you handle
-    /// the next output, which may let another node take over.
+    /// A candidacy's grant has changed. Make this visible to the application before you handle the
+    /// next output, which may let another node take over.
     Granted {
         /// The candidacy.
         candidacy: CandidacyId,

@@ -1,4 +1,4 @@
-//! The reports that answer commands: the result of each contact, refusals, and the keys of members.
+//! Command results: contact reports, refusals and member key reports.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -75,7 +75,7 @@ pub enum Refusal {
         by: NodeName,
         /// The kind of its name.
         theirs: NameKind,
-        /// The kind of the name of this node.
+        /// The kind of this node's name.
         ours: NameKind,
     },
     /// A live node already has the name.
@@ -88,12 +88,12 @@ pub enum Refusal {
         /// The address of its holder.
         holder: SocketAddr,
     },
-    /// The clock of the newcomer is more than ten years ahead.
+    /// The joining node's clock is more than ten years ahead.
     #[error(
         "the clock of {name} is more than ten years ahead of the cluster's: correct the clock and restart the node"
     )]
     SessionTooFar {
-        /// The newcomer.
+        /// The joining node.
         name: NodeName,
     },
     /// The cluster has reached `max_members`.
@@ -102,7 +102,7 @@ pub enum Refusal {
         /// The node that refused.
         by: NodeName,
     },
-    /// The cookie of the newcomer was revoked.
+    /// The joining node's cookie was revoked.
     #[error("{by} reports that this cookie was revoked: get the current cookie from a member")]
     RevokedKey {
         /// The node that refused.

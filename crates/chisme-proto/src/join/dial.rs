@@ -15,29 +15,30 @@ use crate::types::is_usable;
 use crate::wire::{Body, Challenge, Hello, HelloAck, Nonce, Proof, RefusalBody, Welcome};
 use crate::{ContactResult, Detector, Instant, NodeName, Output, Refusal, RequestId, Session};
 
-/// The waits after each Hello. Then it is given up.
+/// The timeout after each Hello. The attempt fails when the last timeout expires.
 const HELLO_WAITS_MS: [u64; 5] = [200, 300, 500, 1000, 1000];
-/// The same for a seed. If its host is overloaded, it may need seconds to answer, and each further Hello makes it slower.
+/// Hello timeouts for seeds. These are longer, because an overloaded seed may take seconds to
+/// answer and each retry adds to its load.
 const SEED_WAITS_MS: [u64; 6] = [200, 300, 500, 1000, 2000, 4000];
-/// With this Hello, a searching node also probes the seed by TCP, to learn whether a node runs
-/// there.
+/// The number of Hellos after which a searching node also probes the seed over TCP, to find out
+/// whether a node is running there.
 const HELLOS_BEFORE_SEED_PROBE: usize = 3;
-/// The waits for a member that is missing. The node dials it again soon enough.
+/// Hello timeouts for reconnects. Two tries are enough, because the member is redialled regularly.
 const RECONNECT_WAITS_MS: [u64; 2] = [200, 300];
-/// The waits after each Proof. The last is longer, because the other side may first have to ask an old holder of
-/// this node's name.
+/// The timeout after each Proof. The last is longer, because the peer may first have to probe the
+/// previous holder of this node's name.
 const PROOF_WAITS_MS: [u64; 5] = [200, 300, 500, 1000, 3000];
-/// How often a seed is asked again from a new port, if it leads back to this node or to a known member. It may be a virtual
-/// address in front of several nodes.
+/// How many times to redial a seed from a new source port when it leads back to this node or, for
+/// the lower limit, to a known member. The seed may be a virtual address in front of several nodes.
 const MAX_NEW_PORT_RETRIES: u8 = 8;
 const MAX_NEW_PORT_RETRIES_IF_KNOWN: u8 = 2;
-/// The limit of addresses that are dialled side by side for seeds and missing members.
+/// The maximum number of concurrent dials to seeds and missing members.
 pub(super) const MAX_BACKGROUND_ATTEMPTS: usize = 128;
 
-/// One address being dialled.
+/// An outgoing handshake with one address.
 #[derive(Debug)]
 pub(super) struct Attempt {
-    /// Where the next datagram goes: the dialled address, and after a HelloAck the one from which that came.
+    /// The destination address: initially the dialled address, then the source of the HelloAck.
     pub(super) addr: SocketAddr,
     pub(super) wanted_name: Option<NodeName>,
     pub(super) dial_reason: DialReason,
@@ -45,7 +46,7 @@ pub(super) struct Attempt {
     pub(super) tries: usize,
     /// When the first datagram of this stage was sent.
     started: Instant,
-    /// How often the address was asked again from a new port.
+    /// The number of times that the address was redialled from a new source port.
     new_port_retries: u8,
 }
 
@@ -54,17 +55,17 @@ pub(super) struct Attempt {
 pub(super) enum DialReason {
     Connect(RequestId),
     Seed,
-    /// A member that is down, or has left a short time ago.
+    /// Reconnecting to a known node, usually a member that is down or recently left.
     Reconnect,
-    /// A port after that of a seed, whose own port is closed.
+    /// Scanning the ports above a seed's default port, which was closed.
     NextPort,
 }
 
-/// The datagram that is sent until it is answered.
+/// The handshake stage, named after the datagram being retransmitted.
 #[derive(Debug)]
 pub(super) enum Stage {
     Hello,
-    /// `was_up` says whether the peer was a member before.
+    /// Waiting for a Welcome. `was_up` records whether the peer was already a member.
     Proof {
         peer: Box<Peer>,
         challenge: Challenge,
@@ -72,12 +73,13 @@ pub(super) enum Stage {
     },
 }
 
-/// What this node does after the answer to a Hello.
+/// What to do after receiving a HelloAck.
 #[derive(Debug)]
 pub(crate) enum NextStep {
-    /// It asks the peer to let it in: [`Join::prove`].
+    /// Continue the handshake by calling [`Join::prove`].
     Prove,
-    /// A newer session of its name is over. It takes a session above that one, and dials again.
+    /// The peer knows a newer, defunct session for this node's name. Start a session above it, and
+    /// dial again.
     Supersede(Session),
 }
 
@@ -105,7 +107,8 @@ impl Join {
         nonce
     }
 
-    /// Dials an address for seeds or missing members, unless that is under way or there are too many. Returns whether it does.
+    /// Dials a seed or missing member. Returns `false` if the dial was skipped, for example because
+    /// the address is already being dialled or too many dials are in progress.
     pub(super) fn dial_in_background(
         &mut self,
         addr: SocketAddr,
@@ -132,7 +135,7 @@ impl Join {
         true
     }
 
-    /// Dials a member, to compare views.
+    /// Starts a handshake with a member at each of `addrs`, in order to sync with it.
     pub(crate) fn dial_member(&mut self, addrs: Vec<SocketAddr>, cx: &mut Context<'_>) {
         for addr in addrs {
             if !cx.local.endpoints.contains(addr) {
@@ -141,14 +144,14 @@ impl Join {
         }
     }
 
-    /// Starts the present stage of an attempt from its first try.
+    /// Restarts an attempt's current stage with a fresh retry count.
     fn restart_attempt(&mut self, nonce: Nonce, cx: &mut Context<'_>) {
         let Some(attempt) = self.attempts.get_mut(&nonce) else { return };
         attempt.tries = 0;
         self.attempt_due(nonce, cx);
     }
 
-    /// Dials all addresses again, because this node has another session.
+    /// Restarts every handshake from the Hello, after this node's session has changed.
     pub(crate) fn restart(&mut self, cx: &mut Context<'_>) {
         for attempt in self.attempts.values_mut() {
             attempt.stage = Stage::Hello;
@@ -159,7 +162,7 @@ impl Join {
         }
     }
 
-    /// Asks an address again, or gives it up.
+    /// Sends an attempt's next datagram, or fails the attempt if it has run out of retries.
     pub(crate) fn attempt_due(&mut self, nonce: Nonce, cx: &mut Context<'_>) {
         let Some(attempt) = self.attempts.get_mut(&nonce) else { return };
         let waits: &[u64] = match (&attempt.stage, attempt.dial_reason) {
@@ -177,8 +180,9 @@ impl Join {
         }
         let mut due = cx.now + Duration::from_millis(wait);
         if attempt.tries == waits.len() {
-            // Outlast the round trip of a distant member. With a short `down_after`, the probes
-            // after the handshake still lead to the latency warning.
+            // Make the final timeout long enough for a distant member to answer. Allow at least the
+            // default, so that a node whose `down_after` is too short still joins and gets the
+            // latency warning.
             let default = Detector::default().max_round_trip();
             due = due.max(attempt.started + cx.config.detector.max_round_trip().max(default));
         }
@@ -186,7 +190,8 @@ impl Join {
         attempt.send(nonce, cx);
         let is_silent_seed =
             attempt.dial_reason == DialReason::Seed && matches!(attempt.stage, Stage::Hello);
-        // A node may have started there, or become ready, since the first probe.
+        // Probe the seed again on the last try, in case it has started or become ready since the
+        // first probe.
         let is_last_chance = cx.config.require_seeds && attempt.tries == waits.len();
         let is_probe_due = attempt.tries == HELLOS_BEFORE_SEED_PROBE || is_last_chance;
         if is_silent_seed && is_probe_due && is_searching(cx) {
@@ -194,7 +199,7 @@ impl Join {
         }
     }
 
-    /// A peer has answered a Hello of this node. protocol.md lists the cases under "Joining".
+    /// Handles the reply to a Hello. protocol.md lists the cases under "Joining".
     pub(crate) fn handle_hello_ack(
         &mut self,
         peer: &Peer,
@@ -217,7 +222,8 @@ impl Join {
         }
         let max_retries = if is_own { MAX_NEW_PORT_RETRIES } else { MAX_NEW_PORT_RETRIES_IF_KNOWN };
         if dial_reason == DialReason::Seed && is_known && new_port_retries < max_retries {
-            // Behind a virtual address, another flow may lead to a node that this one does not know.
+            // The seed may be a virtual address, where a new source port can reach a different
+            // node.
             self.retry_from_new_port(ack.nonce, cx);
             return None;
         }
@@ -248,7 +254,8 @@ impl Join {
             self.end_attempt(ack.nonce, ContactResult::AlreadyKnown(name), cx);
             return None;
         }
-        // Another node behind the same virtual address. This one dials it where it is itself.
+        // The retry found a new node behind the virtual address. Dial it directly at its advertised
+        // addresses.
         self.end_attempt(ack.nonce, ContactResult::SomebodyElse(name), cx);
         for addr in cx.local.candidates(&peer.sender.endpoints) {
             self.dial_in_background(addr, None, DialReason::Seed, cx);
@@ -256,7 +263,7 @@ impl Join {
         None
     }
 
-    /// Asks a seed again from a new port.
+    /// Redials a seed from a new source port.
     fn retry_from_new_port(&mut self, nonce: Nonce, cx: &mut Context<'_>) {
         if let Some(attempt) = self.attempts.get_mut(&nonce) {
             attempt.new_port_retries += 1;
@@ -268,7 +275,7 @@ impl Join {
         self.restart_attempt(nonce, cx);
     }
 
-    /// Asks a peer that has answered a Hello to let this node in. If the two cannot be members of one cluster, refuses it.
+    /// Responds to a HelloAck with a Proof, or with a refusal if the peer is incompatible.
     pub(crate) fn prove(&mut self, peer: &Peer, ack: &HelloAck, cx: &mut Context<'_>) {
         if let Some(reason) = refusals::incompatibility(peer, ack.versions, cx) {
             let refusal = refusals::to_wire(&reason, ack.nonce, ack.challenge, cx);
@@ -286,8 +293,8 @@ impl Join {
         self.restart_attempt(ack.nonce, cx);
     }
 
-    /// If a Welcome answers a Proof of this node, returns the address to which the Proof went. The peer is proved to be
-    /// there, wherever the Welcome comes from.
+    /// Returns the address that the Proof was sent to, if `welcome` answers a pending Proof. The
+    /// Welcome validates that address, regardless of its own source address.
     pub(crate) fn proved_address(&self, peer: &Peer, welcome: &Welcome) -> Option<SocketAddr> {
         let attempt = self.attempts.get(&welcome.nonce)?;
         match &attempt.stage {
@@ -298,7 +305,7 @@ impl Join {
         }
     }
 
-    /// The peer has let this node in.
+    /// Completes an attempt after the peer has admitted this node.
     pub(crate) fn welcomed(&mut self, peer: &Peer, nonce: Nonce, cx: &mut Context<'_>) {
         let name = peer.sender.name.clone();
         let stage = self.attempts.get(&nonce).map(|attempt| &attempt.stage);
@@ -309,8 +316,8 @@ impl Join {
         self.end_attempt(nonce, result, cx);
     }
 
-    /// The peer that this node asked, or a newcomer that asked this node, refuses. Returns whether the reason is that the key
-    /// of this node was revoked.
+    /// Handles a refusal of an outgoing or incoming handshake. Returns whether this node was
+    /// refused because its key is revoked.
     pub(crate) fn handle_refusal(
         &mut self,
         peer: &Peer,
@@ -325,7 +332,7 @@ impl Join {
         let Some(attempt) = self.attempts.get(&body.nonce) else { return false };
         let is_key_revoked = matches!(reason, Refusal::RevokedKey { .. });
         let is_answer = match &attempt.stage {
-            // A node with a revoked key gets no HelloAck.
+            // Only a revoked key is refused at the Hello stage.
             Stage::Hello => is_key_revoked,
             Stage::Proof { peer: dialled, .. } => dialled.session == peer.session,
         };
@@ -373,14 +380,15 @@ impl Attempt {
         if self.new_port_retries > 0 {
             return send_from_new_socket(to, hello, cx);
         }
-        // A NAT or a balancer remembers where the flow from the usual port leads. There may be nobody any more.
+        // A NAT or load balancer may have pinned the usual source port to a dead backend, so one
+        // retry is also sent from a new port.
         let may_be_elsewhere = match self.dial_reason {
             DialReason::Reconnect => self.tries == 2,
             DialReason::Seed => self.tries == 5,
             DialReason::Connect(_) | DialReason::NextPort => false,
         };
         if may_be_elsewhere {
-            // The node that gets this dials this one. The answer does not count.
+            // Use a throwaway nonce, since this Hello only prompts the receiver to dial back.
             let nonce = Nonce(cx.rng.random());
             send_from_new_socket(to, Hello { nonce, ..hello.clone() }, cx);
         }

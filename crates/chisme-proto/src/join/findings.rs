@@ -1,4 +1,4 @@
-//! What a node has found at one seed address, and what that means for its readiness.
+//! Per-seed dial and probe results, and how they affect this node's readiness.
 
 use std::net::SocketAddr;
 
@@ -6,15 +6,15 @@ use crate::context::Context;
 use crate::membership::LocalMember;
 use crate::{Config, Greeting, NodeState, NotReady, SeedPort};
 
-/// What this node has found at a seed address.
+/// The dial and TCP probe results for one seed address.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Finding {
     pub(super) dial: Dial,
-    /// None until the address has been probed.
+    /// The result of the TCP probe, or `None` if there is none yet.
     pub(super) port: Option<SeedPort>,
 }
 
-/// How the last dial of a seed has ended.
+/// The outcome of the latest dial to a seed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Dial {
     #[default]
@@ -24,19 +24,20 @@ pub(super) enum Dial {
     /// A member has answered, perhaps behind a virtual address.
     Answered,
     Refused,
-    /// The wanted node has not answered.
+    /// Nothing answered, or a node other than the expected one did.
     Unanswered,
 }
 
-/// What a seed means for a node that wants to become ready.
+/// How a seed affects this node's readiness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Untried,
     /// The seed leads to a member, or did when it was last tried.
     Member,
-    /// Nothing answers there, which a broken network would explain too.
+    /// Nothing answers at the address, so either the host or the network is down.
     Silent,
-    /// No node runs there, or one that has no better claim to be the cluster.
+    /// The seed does not block readiness: no node runs there, or that node does not take precedence
+    /// over this node.
     Harmless,
     Rejects(NotReady),
 }
@@ -55,12 +56,14 @@ impl Finding {
             (Dial::Unanswered, Some(SeedPort::Node(greeting))) => greeting,
             (Dial::Unanswered, Some(SeedPort::Closed)) => return Verdict::Harmless,
             (Dial::Unanswered, Some(SeedPort::Silent)) => {
-                // The seed's name may list an address of this host that the node has not bound.
+                // Silence is expected if the seed resolves to a local address that this node has
+                // not bound.
                 let is_this_host = config.addresses.contains(&addr.ip()) && has_port(local, addr);
                 return if is_this_host { Verdict::Harmless } else { Verdict::Silent };
             }
         };
-        // Of two nodes that ignore each other, the one with the lower address goes first.
+        // If two starting nodes ignore each other, the lower address wins the tie and becomes
+        // ready.
         let is_lower = local.endpoints.of_family(addr).is_none_or(|own| addr < own);
         match greeting {
             Greeting::Ready => Verdict::Rejects(NotReady::SeedIgnoresNode(addr)),

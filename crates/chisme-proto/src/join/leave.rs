@@ -9,11 +9,11 @@ use crate::types::NameHash;
 use crate::wire::Body;
 use crate::{Instant, StopReason};
 
-/// How many members are told, and how many acknowledgements are enough.
+/// The number of members notified per attempt. [`LEAVE_ACK_THRESHOLD`] acks complete the leave.
 const LEAVE_FANOUT: usize = 8;
 const LEAVE_ACK_THRESHOLD: usize = 3;
 
-/// How often the others are told again, and when the node stops in any case.
+/// How often the leave is resent. After [`LEAVE_TIMEOUT`], the node stops even without acks.
 const LEAVE_RETRY_INTERVAL: Duration = Duration::from_millis(150);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -21,7 +21,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Leave {
     acknowledged: BTreeSet<NameHash>,
     since: Instant,
-    /// The number of the last message of this node. It shows readers whether they have all.
+    /// The sequence number of this node's last message, so that subscribers can detect a gap.
     last_number: u64,
 }
 
@@ -32,12 +32,13 @@ impl Leave {
         self.due(cx);
     }
 
-    /// Tells members that have not acknowledged it.
+    /// Notifies members that have not acknowledged the leave yet, or stops the node on timeout.
     pub(crate) fn due(&self, cx: &mut Context<'_>) {
         if cx.now - self.since >= LEAVE_TIMEOUT {
             return cx.act(Action::Stop(StopReason::Left));
         }
-        // The members before this one keep lifelines to it. They must know before these end.
+        // Notify the ring predecessors first. They hold lifelines to this node, and would mistake
+        // its exit for a crash.
         let up = cx.members.up_after(cx.local.hash).rev();
         for entry in up.filter(|entry| !self.has_acknowledged(entry)).take(LEAVE_FANOUT) {
             cx.send_to(entry.id(), Body::Leaving(self.last_number));
@@ -52,7 +53,8 @@ impl Leave {
         self.stop_if_known(cx);
     }
 
-    /// Stops if enough members know, or if nobody is left to be told. Those who leave too do not count.
+    /// Stops the node once enough members, or all remaining members, have acknowledged. Acks from
+    /// members that are no longer up are not counted.
     pub(crate) fn stop_if_known(&self, cx: &mut Context<'_>) {
         let acknowledged =
             cx.members.iter().filter(|entry| entry.is_up() && self.has_acknowledged(entry)).count();
@@ -61,7 +63,6 @@ impl Leave {
         }
     }
 
-    /// Returns whether a member has acknowledged that this node leaves.
     fn has_acknowledged(&self, entry: &Entry) -> bool {
         self.acknowledged.contains(&entry.hash())
     }

@@ -1,5 +1,5 @@
-//! Resolves name conflicts between two processes. The node checks that the current holder of the name is still alive. If
-//! this node is the holder, it checks the newer process.
+//! Resolves name conflicts between two processes. The node checks that the current holder of the
+//! name is still alive. If this node is the holder, it checks the newer process.
 //!
 //! protocol.md lists the cases under "Name conflicts".
 
@@ -17,22 +17,22 @@ use crate::types::NameHash;
 use crate::wire::{Body, Notice, Token, Update};
 use crate::{DownCause, Event, Instant, NodeName, Refusal, Session, Usage};
 
-/// The holder is asked three times, and has to answer within half a second.
+/// The number of probes per round. A round gives the holder about half a second to answer.
 const HOLDER_PROBES: u8 = 3;
 const HOLDER_PROBE_INTERVAL: Duration = Duration::from_millis(166);
 
-/// How long another process must answer under this node's own name before this node gives way. A faulty member can make up
-/// such a process, and should not take a node out of the cluster with one datagram.
+/// How long a rival process must keep answering before this node gives up its name. The delay
+/// prevents a faulty member from evicting a node with a single forged datagram.
 const NAME_LOST_AFTER: Duration = Duration::from_secs(10);
 
-/// How many rounds of probes in a row may stay unanswered by a process that has answered before. One that never
-/// answers has a single round.
+/// The number of consecutive probe rounds that a rival may miss once it has answered. A rival that
+/// has never answered gets only one round.
 const MAX_MISSED_ROUNDS: u8 = 3;
 
-/// How often a conflict about the same name is reported.
+/// The minimum interval between conflict events for the same name.
 const REPORT_PERIOD: Duration = Duration::from_secs(10);
 
-/// The limit of names that are in conflict at a time.
+/// The maximum number of concurrent name conflicts.
 const MAX_CONFLICTS: usize = 64;
 
 pub(super) struct Conflicts {
@@ -40,16 +40,17 @@ pub(super) struct Conflicts {
     reported: OncePer<NameHash>,
 }
 
-/// Whether this node has ever had to give way to another process with its name.
+/// Whether this node has ever lost its name to another process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OwnName {
     Kept,
     Lost,
-    /// The other process is silent now.
+    /// This node took its name back after the other process stopped answering.
     Reclaimed,
 }
 
-/// One name, and the process that is asked whether it is there.
+/// An unresolved name conflict. `process` keeps the name if it answers a probe, and otherwise
+/// `claimant` gets it.
 #[derive(Debug)]
 pub(super) struct Conflict {
     name: NodeName,
@@ -59,41 +60,42 @@ pub(super) struct Conflict {
     claimant: Claimant,
 }
 
-/// The process that is asked.
+/// The process whose liveness decides a conflict.
 #[derive(Debug)]
 struct Process {
     session: Session,
-    /// Where it may be; there is at least one. The first one is told to others: the one from which it has answered, if it has.
+    /// The addresses to probe, never empty. The first is used in conflict reports, so an address
+    /// that answers is moved to the front.
     addrs: Vec<SocketAddr>,
 }
 
-/// The other process that wants the name.
+/// The process that gets the name if the probed process does not answer.
 #[derive(Debug)]
 enum Claimant {
-    /// A newcomer asks this node to let it in.
+    /// A node that is joining through this node.
     Newcomer(Box<Newcomer>),
-    /// Another member reports a newer session.
+    /// A newer session reported by another member.
     Report(Box<Update>),
-    /// This node itself. The process that is asked has a newer session.
+    /// This node itself, probing a rival that has a newer session.
     ThisNode(Contest),
 }
 
-/// How another process with the name of this node has answered.
+/// The probe history of a rival process that uses this node's name.
 #[derive(Clone, Copy, Debug, Default)]
 struct Contest {
-    /// When it first answered.
+    /// When the rival first answered.
     answered_since: Option<Instant>,
-    /// How many rounds of probes in a row have had no answer.
+    /// The number of consecutive unanswered probe rounds.
     missed: u8,
 }
 
-/// The process that gets a name. Another one had it, was asked, and does not answer.
+/// The process that wins a name after the other contender fails to answer.
 #[derive(Debug)]
 pub(crate) enum NameWinner {
     Newcomer(Newcomer),
-    /// The process that another member has reported.
+    /// A process reported by another member.
     Reported(Update),
-    /// This node, which takes a session above the one of the silent process.
+    /// This node, which must start a session above its rival's.
     ThisNode {
         above: Session,
     },
@@ -111,7 +113,7 @@ impl Conflicts {
         ]
     }
 
-    /// Tells the user of a conflict, at most once in [`REPORT_PERIOD`] for each name.
+    /// Emits a `NameConflict` event, at most once per [`REPORT_PERIOD`] for each name.
     pub(super) fn report(
         &mut self,
         name: NodeName,
@@ -127,19 +129,20 @@ impl Conflicts {
 }
 
 impl Join {
-    /// A newcomer wants a name that is up. It gets the name if the holder does not answer.
+    /// Opens a conflict for a newcomer whose name is in use. The newcomer gets the name if the
+    /// current holder does not answer.
     pub(super) fn dispute_newcomer(&mut self, newcomer: Newcomer, cx: &mut Context<'_>) {
         let name = newcomer.peer.sender.name.clone();
         self.probe_holder(name, Claimant::Newcomer(Box::new(newcomer)), cx);
     }
 
-    /// Others know a newer session of a name that this node holds up.
+    /// Opens a conflict when gossip reports a newer session for a member that is still up.
     pub(crate) fn dispute_report(&mut self, update: &Update, cx: &mut Context<'_>) {
         if let Some(conflict) = self.conflicts.open.get_mut(&update.hash())
             && let Claimant::Report(known) = &mut conflict.claimant
             && !update.status().is_up()
         {
-            // The newer process has left or crashed before the conflict was settled.
+            // The newer process left or crashed mid-conflict, so keep its latest status.
             **known = update.clone();
             return;
         }
@@ -149,13 +152,13 @@ impl Join {
 
     fn probe_holder(&mut self, name: NodeName, claimant: Claimant, cx: &mut Context<'_>) {
         let Some(entry) = cx.members.find(NameHash::of(&name)) else { return };
-        // It may have moved a moment ago, so it is asked wherever it may be.
+        // Probe every known address, in case the holder has just moved.
         let process = Process { session: entry.id().session, addrs: cx.dial_addresses(entry) };
         self.open_conflict(name, process, claimant, cx);
     }
 
-    /// Another process tells this node something about the node's own name. Returns a newer session of it that is over. The
-    /// node takes one above that.
+    /// Handles a Notice about this node's name. If it reports a newer, defunct session, returns
+    /// that session so that the caller can supersede it.
     pub(crate) fn handle_notice(
         &mut self,
         peer: &Peer,
@@ -179,7 +182,7 @@ impl Join {
         None
     }
 
-    /// Asks a process whether it is there, unless there is a conflict about the name already.
+    /// Opens a conflict and starts probing `process`, unless the name already has an open conflict.
     fn open_conflict(
         &mut self,
         name: NodeName,
@@ -193,7 +196,7 @@ impl Join {
             return;
         }
         if process.addrs.is_empty() {
-            // Its silence would prove nothing.
+            // A process that cannot be probed must not lose its name for failing to answer.
             return;
         }
         let token = Token(cx.rng.random());
@@ -210,8 +213,8 @@ impl Join {
         cx.timers.set(Timer::Conflict(hash), cx.now + HOLDER_PROBE_INTERVAL);
     }
 
-    /// Asks the process of a conflict again. If it has not answered any probe, ends the conflict, and returns who gets the
-    /// name.
+    /// Sends a conflict's next probe. Once the probes are exhausted, closes the conflict and
+    /// returns the winner.
     pub(crate) fn conflict_due(
         &mut self,
         hash: NameHash,
@@ -238,7 +241,7 @@ impl Join {
             Claimant::Newcomer(newcomer) => NameWinner::Newcomer(*newcomer),
             Claimant::Report(update) => NameWinner::Reported(*update),
         };
-        // If the holder has another session by now, somebody else has settled the conflict.
+        // Stop if the name's session has changed, since the conflict was then resolved elsewhere.
         let holder = cx.members.in_session(hash, process.session)?;
         if holder.is_up() {
             cx.act(Action::DeclareDown(
@@ -250,7 +253,7 @@ impl Join {
         Some(winner)
     }
 
-    /// A process has answered an Echo. If it is the process of a conflict, it keeps the name.
+    /// Handles an Echo reply. If it answers a conflict probe, its sender keeps the name.
     pub(super) fn holder_answered(&mut self, peer: &Peer, token: Token, cx: &mut Context<'_>) {
         let Some(conflict) = self.conflicts.open.get(&peer.hash) else { return };
         if conflict.token != token || conflict.process.session != peer.session {
@@ -267,7 +270,7 @@ impl Join {
             Claimant::ThisNode(contest) => {
                 self.continue_contest(process, contest.answered_since.unwrap_or(cx.now), 0, cx);
             }
-            // The holder has another session by now, so somebody else has settled the conflict.
+            // The name's session has changed, so the conflict was already resolved elsewhere.
             _ if is_settled => {}
             Claimant::Newcomer(newcomer) => {
                 let claimed = Notice::Claimed { claimant: newcomer.peer.from };
@@ -275,7 +278,8 @@ impl Join {
                 self.refuse(&newcomer, Refusal::NameConflict { name, holder }, cx);
             }
             Claimant::Report(update) => {
-                // The holder asks the other process, and gives way if that answers.
+                // Notify the holder, which probes the newer process itself and yields if it is
+                // alive.
                 let conflict =
                     Notice::Conflict { session: update.session, holder: update.endpoints };
                 cx.send(holder, process.session, Body::Notice(conflict));
@@ -283,8 +287,11 @@ impl Join {
         }
     }
 
-    /// Begins another round of probes to a newer process with the name of this node, which has answered `since`. If that
-    /// is long ago, this node gives way. The probes go on, so that it takes the name back when the process is gone.
+    /// Starts another round of probes to a rival for this node's name, which first answered at
+    /// `since`.
+    ///
+    /// This node yields after [`NAME_LOST_AFTER`], but keeps probing so that it can reclaim the
+    /// name when the rival exits.
     fn continue_contest(
         &mut self,
         process: Process,
@@ -315,7 +322,7 @@ impl Join {
         cx.act(Action::GiveWay);
     }
 
-    /// Returns whether another process has the name of this node, so that this node stays silent.
+    /// Returns whether this node has yielded its name to another process, and must stay silent.
     pub(crate) fn has_lost_name(&self) -> bool {
         self.own_name == OwnName::Lost
     }

@@ -1,8 +1,8 @@
 //! Reconnects to members that are down, which heals partitions.
 //!
-//! If a member answers the handshake, the verifier probes it, and it refutes the Down with a higher
-//! incarnation. So two halves of a partition become one cluster again. The longer a member is
-//! missing, the less often it is dialled at random.
+//! If a member answers the handshake, the verifier probes it, and the member refutes the Down with
+//! a higher incarnation. This merges the two sides of a partition. Random dials back off the longer
+//! a member is missing.
 //!
 //! As in the probe schedule, random choice makes the usual case fast, and a [`Sweep`] in ring order
 //! bounds the worst case.
@@ -20,23 +20,23 @@ use crate::types::{Id, NameHash};
 use crate::wire::{Body, Introduction};
 use crate::{Endpoints, Instant, MemberState};
 
-/// The shortest and the longest interval in which a node may dial one of the members that are missing.
+/// The lower bound on the interval between random reconnect attempts.
 const MIN_RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_RECONNECT_INTERVAL: Duration = Duration::from_secs(20);
 
-/// Between these limits, the interval is this fraction of the time for which a member has been missing. Without the backoff, one
-/// dead member of five multiplies the idle traffic by seven.
+/// The reconnect interval is the time that a member has been missing, divided by this value.
+/// Without the backoff, one dead member in a five-node cluster increases idle traffic sevenfold.
 const ABSENCE_PER_INTERVAL: u32 = 100;
 
-/// How many members that are missing the whole cluster dials in a period.
+/// The expected number of random reconnect attempts per interval, across the whole cluster.
 const DIALS_PER_CLUSTER: u32 = 3;
 
-/// The time in which a cluster dials every member that is down. Any of them may be the only
-/// survivor behind a partition, which must merge within 60 s.
+/// The period within which the cluster dials every down member. Any of them may be the only
+/// survivor on the other side of a partition, and a healed partition must merge within 60 s.
 const SWEEP_PERIOD: Duration = Duration::from_secs(45);
 
-/// Dials this node's share of the down members in turn. With random dials alone,
-/// `heal-among-the-dead` takes 297 s, and 1,109 s for a pair.
+/// Dials this node's share of the down members, round-robin. With random dials alone,
+/// `heal-among-the-dead` takes 297 s to heal, or 1,109 s with only two survivors.
 #[derive(Debug, Default)]
 pub(crate) struct Sweep {
     /// The member that was dialled last.
@@ -44,11 +44,11 @@ pub(crate) struct Sweep {
 }
 
 impl Sweep {
-    /// Dials the next member, and sets the timer so that a full turn takes [`SWEEP_PERIOD`].
+    /// Dials the next member, pacing the timer so that a full pass takes [`SWEEP_PERIOD`].
     pub(crate) fn due(&mut self, cx: &mut Context<'_>) {
         let share = own_share(cx);
         let after_last = share.iter().find(|entry| Some(entry.hash()) > self.last);
-        // `on_change` sets the timer again.
+        // With nothing to dial, leave the timer unset until `on_change` restarts it.
         let Some(next) = after_last.or(share.first()) else { return };
         self.last = Some(next.hash());
         dial(next, cx);
@@ -59,8 +59,8 @@ impl Sweep {
 
 /// Returns the down members that this node sweeps, sorted by name hash.
 ///
-/// Each belongs to its nearest predecessor on the ring that saw it go down. Members that joined
-/// later have never heard of it.
+/// Each down member is assigned to its nearest ring predecessor that saw it go down, because
+/// members that joined later have never heard of it.
 fn own_share<'a>(cx: &Context<'a>) -> Vec<&'a Entry> {
     let mut share = Vec::new();
     // The earliest time at which a member between this node and `entry` came up. For a down
@@ -77,10 +77,10 @@ fn own_share<'a>(cx: &Context<'a>) -> Vec<&'a Entry> {
     share
 }
 
-/// If a member is missing, this node dials it from time to time.
+/// Schedules reconnect attempts after a membership change.
 pub(crate) fn on_change(change: &StatusChange, cx: &mut Context<'_>) {
     if change.changes_who_is_up && cx.members.tombstones() > 0 {
-        // The share may have grown.
+        // Bring the sweep forward, because this node's share of down members may have grown.
         cx.timers.set_earlier(Timer::ReconnectSweep, cx.now + SWEEP_PERIOD / 4);
     }
     if change.status.is_up() {
@@ -93,7 +93,7 @@ pub(crate) fn on_change(change: &StatusChange, cx: &mut Context<'_>) {
     }
 }
 
-/// Dials a random member that is missing. The more nodes there are, the more rarely each of them does so.
+/// Dials a random missing member, with a probability that falls as the cluster grows.
 ///
 /// `vacant_seeds` are the seed addresses at which no member is up.
 pub(crate) fn due(vacant_seeds: &BTreeSet<SocketAddr>, cx: &mut Context<'_>) {
@@ -102,9 +102,9 @@ pub(crate) fn due(vacant_seeds: &BTreeSet<SocketAddr>, cx: &mut Context<'_>) {
     let missing: Vec<&Entry> =
         members.gone().filter(|entry| should_reconnect(entry, vacant_seeds, now)).collect();
     let Some(shortest) = missing.iter().map(|entry| interval_for(entry, now)).min() else {
-        // The next member that is missing sets the timer to an earlier time.
+        // There is nothing to dial. `on_change` reschedules the timer when a member goes missing.
         if cx.members.tombstones() > 0 {
-            // Then it is time to forget those that have left.
+            // The same timer expires old tombstones, so keep it running.
             cx.timers.set(Timer::Reconnect, cx.now + cx.config.forget_after);
         }
         return;
@@ -114,7 +114,7 @@ pub(crate) fn due(vacant_seeds: &BTreeSet<SocketAddr>, cx: &mut Context<'_>) {
     if cx.rng.random_range(0..nodes) >= DIALS_PER_CLUSTER {
         return;
     }
-    // Members that died long ago must not delay the healing of a new partition.
+    // Favour recent failures, so that long-dead members do not delay healing a new partition.
     let chosen = missing.choose_weighted(cx.rng, |entry| {
         MAX_RECONNECT_INTERVAL.as_millis() / interval_for(entry, now).as_millis()
     });
@@ -132,7 +132,8 @@ fn should_reconnect(entry: &Entry, vacant_seeds: &BTreeSet<SocketAddr>, now: Ins
     match entry.state() {
         MemberState::Down => true,
         MemberState::Left if now - entry.since < RESTART_WINDOW => true,
-        // A seed that has rebooted may know nobody else. Without this, it stays alone for 21 to 35 s.
+        // Keep dialling a seed that has left, because it may restart without knowing any peers. It
+        // would otherwise stay alone for 21 to 35 s.
         MemberState::Left => {
             entry.endpoints().all().chain(entry.path()).any(|addr| vacant_seeds.contains(&addr))
         }
@@ -150,8 +151,8 @@ fn set_timer(interval: Duration, cx: &mut Context<'_>) {
     cx.timers.set(Timer::Reconnect, at);
 }
 
-/// A member cannot reach another one, which answers this node at an address that it does not name itself, such as that of a
-/// published port. Tells the member that address.
+/// Sends this node's path to `target` to a member that cannot reach it. Only applies if the path is
+/// an address that `target` does not advertise, such as a published container port.
 pub(crate) fn introduce(target: &Entry, to: Id, cx: &mut Context<'_>) {
     let Some(path) = target.path() else { return };
     if !target.endpoints().contains(path) {
@@ -161,13 +162,13 @@ pub(crate) fn introduce(target: &Entry, to: Id, cx: &mut Context<'_>) {
     }
 }
 
-/// A member knows where another one answers that this node cannot reach. This node dials it there.
+/// Dials an unreachable member at the address that `peer` has suggested.
 pub(crate) fn handle_introduction(peer: &Peer, introduction: &Introduction, cx: &mut Context<'_>) {
     let Some(entry) = cx.members.find(peer.hash) else { return };
     if introduction.name == cx.local.name {
         return;
     }
-    // One small datagram must not make this node send to many addresses.
+    // Dial at most one address per family, to limit traffic amplification.
     let addrs = introduction.endpoints.iter().collect();
     cx.act(Action::Dial { addrs, member: Some(entry.id()) });
 }

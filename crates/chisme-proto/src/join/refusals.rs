@@ -1,4 +1,4 @@
-//! Why two nodes refuse each other: version, kind of name, clock, or a full cluster. Both ends of the handshake check this.
+//! Handshake refusals: a protocol version or name kind mismatch, a broken clock, or a full cluster.
 
 use std::net::SocketAddr;
 
@@ -7,7 +7,7 @@ use crate::membership::Peer;
 use crate::wire::{Challenge, Nonce, RefusalBody};
 use crate::{Event, Refusal, VersionRange};
 
-/// Returns why this node cannot have a peer as a member. The dialling node and the dialled one both check this.
+/// Returns the reason to refuse `peer`, if any. Both sides of the handshake run this check.
 pub(super) fn incompatibility(
     peer: &Peer,
     theirs: VersionRange,
@@ -35,14 +35,16 @@ pub(super) fn incompatibility(
 fn has_room_for(peer: &Peer, cx: &Context<'_>) -> bool {
     let limit = match cx.members.find(peer.hash) {
         Some(entry) if entry.is_up() => return true,
-        // This process was only cut off.
+        // A member that returns in the same session is not a new join, so it may exceed
+        // `max_members`.
         Some(entry) if entry.id().session == peer.session => cx.config.room_for_members(),
         _ => cx.config.max_members,
     };
     cx.members.up() < limit
 }
 
-/// Returns why this node rejects a newcomer, apart from conflicts with other members about its name.
+/// Returns the reason to refuse a newcomer, if any. Name conflicts with other members are checked
+/// separately.
 pub(super) fn refusal_for(newcomer: &Newcomer, cx: &Context<'_>) -> Option<Refusal> {
     let Newcomer { peer, proof } = newcomer;
     if peer.hash == cx.local.hash {
@@ -52,7 +54,7 @@ pub(super) fn refusal_for(newcomer: &Newcomer, cx: &Context<'_>) -> Option<Refus
     incompatibility(peer, proof.versions, cx)
 }
 
-/// Returns a refusal as it travels. The peer believes it because of the nonce or the challenge.
+/// Converts a refusal to its wire form. The echoed nonce or challenge ties it to the handshake.
 pub(super) fn to_wire(
     reason: &Refusal,
     nonce: Nonce,
@@ -71,7 +73,7 @@ pub(super) fn to_wire(
     RefusalBody { nonce, challenge, code, versions: cx.config.versions, addr }
 }
 
-/// Returns why a peer refuses this node.
+/// Converts a refusal received from `peer` from its wire form.
 pub(super) fn from_wire(body: &RefusalBody, peer: &Peer, cx: &Context<'_>) -> Refusal {
     let by = peer.sender.name.clone();
     let name = cx.local.name.clone();
@@ -90,7 +92,7 @@ pub(super) fn from_wire(body: &RefusalBody, peer: &Peer, cx: &Context<'_>) -> Re
     }
 }
 
-/// This node refuses a peer. Counts that, and tells the user.
+/// Updates the counters and emits an event after this node refuses a peer.
 pub(super) fn report_refusal_sent(peer: SocketAddr, reason: Refusal, cx: &mut Context<'_>) {
     cx.counters.refusals += 1;
     if matches!(reason, Refusal::Full { .. }) {
@@ -99,7 +101,7 @@ pub(super) fn report_refusal_sent(peer: SocketAddr, reason: Refusal, cx: &mut Co
     cx.event(Event::Refused { peer, by_peer: false, reason });
 }
 
-/// A peer refuses this node. Counts that, and tells the user.
+/// Updates the counters and emits an event after a peer refuses this node.
 pub(super) fn report_refusal_received(peer: SocketAddr, reason: Refusal, cx: &mut Context<'_>) {
     cx.counters.refusals += 1;
     cx.event(Event::Refused { peer, by_peer: true, reason });

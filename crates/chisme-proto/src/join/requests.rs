@@ -16,33 +16,34 @@ use crate::{
     Contact, ContactReport, ContactResult, Instant, MAX_CONTACTS, NodeName, Output, RequestId,
 };
 
-/// The limit of requests of the embedder that wait for an answer.
+/// The maximum number of concurrent `connect` requests.
 pub(super) const MAX_REQUESTS: usize = 64;
 
-/// The maximum number of pings that wait for an answer. Each election of the embedder may have dozens.
+/// The maximum number of concurrent `ping` requests.
 pub(super) const MAX_PINGS: usize = 4_096;
 
-/// Three tries, then a ping is given up.
+/// The number of Echos sent before a ping fails.
 const PING_TRIES: u8 = 3;
 const PING_PERIOD: Duration = Duration::from_millis(333);
 
-/// A `connect` of the embedder: done when all its attempts are.
+/// A pending `connect` request. It completes when all of its attempts have ended.
 #[derive(Debug)]
 pub(super) struct ConnectRequest {
-    /// One for each contact, in the order given.
+    /// One report per contact, in request order.
     reports: Vec<PendingReport>,
-    /// The attempts under way, and the places of the lines that they will fill.
+    /// Maps each attempt in progress to its index in `reports`.
     waiting: BTreeMap<Nonce, usize>,
 }
 
-/// The report about one contact. If the request ends before the contact has answered, the line stays empty.
+/// The report for one contact. `result` stays `None` if the request completes before the contact
+/// answers.
 #[derive(Debug)]
 struct PendingReport {
     addr: SocketAddr,
     result: Option<ContactResult>,
 }
 
-/// A `ping` of the embedder.
+/// A pending `ping` request.
 #[derive(Debug)]
 pub(super) struct PingRequest {
     id: Id,
@@ -52,7 +53,7 @@ pub(super) struct PingRequest {
 }
 
 impl Join {
-    /// Dials contacts of the embedder. Answers with [`Output::Connected`].
+    /// Dials the application's contacts, and reports the results as [`Output::Connected`].
     pub(crate) fn connect(&mut self, id: RequestId, contacts: Vec<Contact>, cx: &mut Context<'_>) {
         let mut request = ConnectRequest { reports: Vec::new(), waiting: BTreeMap::new() };
         let has_room = self.requests.len() < MAX_REQUESTS;
@@ -73,7 +74,8 @@ impl Join {
         self.finish_request(id, cx);
     }
 
-    /// The node that this node looks for lives on the same host as `peer`, behind another port.
+    /// Follows a HelloAck's redirect to the wanted node, which runs on another port of `peer`'s
+    /// host.
     pub(super) fn dial_sibling(
         &mut self,
         peer: &Peer,
@@ -103,7 +105,7 @@ impl Join {
         }
     }
 
-    /// An attempt on behalf of a request has come to its end.
+    /// Records the result of one attempt of a `connect` request.
     pub(super) fn request_attempt_ended(
         &mut self,
         id: RequestId,
@@ -117,7 +119,7 @@ impl Join {
         if let Some(line) = request.waiting.remove(&nonce) {
             request.reports[line].result = Some(result);
         }
-        // The node that the caller looked for is found. The other attempts end.
+        // Once the named node is found, cancel the remaining attempts.
         if is_found && attempt.wanted_name.is_some() {
             for other in std::mem::take(&mut request.waiting).into_keys() {
                 self.attempts.remove(&other);
@@ -127,7 +129,7 @@ impl Join {
         self.finish_request(id, cx);
     }
 
-    /// Answers a request if none of its attempts is under way.
+    /// Completes a request if all of its attempts have ended.
     fn finish_request(&mut self, id: RequestId, cx: &mut Context<'_>) {
         let is_done = self.requests.get(&id).is_some_and(|request| request.waiting.is_empty());
         if !is_done {
@@ -143,7 +145,7 @@ impl Join {
         cx.output(Output::Connected { request: id, report });
     }
 
-    /// Measures the round trip to a member. Answers with [`Output::Ponged`].
+    /// Measures the round-trip time to a member, and reports it as [`Output::Ponged`].
     pub(crate) fn ping(&mut self, request: RequestId, name: &NodeName, cx: &mut Context<'_>) {
         match cx.members.find(NameHash::of(name)) {
             Some(entry) if entry.is_up() && self.pings.len() < MAX_PINGS => {
@@ -156,7 +158,7 @@ impl Join {
         }
     }
 
-    /// Asks the member of a `ping` again, or gives it up.
+    /// Sends a ping's next Echo, or fails the ping if it has run out of tries.
     pub(crate) fn ping_due(&mut self, request: RequestId, cx: &mut Context<'_>) {
         let Some(ping) = self.pings.get_mut(&request) else { return };
         if ping.tries == PING_TRIES {
@@ -167,7 +169,7 @@ impl Join {
         ping.started = cx.now;
         cx.timers.set(Timer::Ping(request), cx.now + PING_PERIOD);
         let Some(entry) = cx.members.at(ping.id.index) else { return };
-        // A search of the path before the ping would count as part of the round trip.
+        // Bypass path validation, which would inflate the measured round-trip time.
         let addrs = match entry.path() {
             Some(path) => vec![path],
             None => cx.local.candidates(&entry.endpoints()),
@@ -177,8 +179,10 @@ impl Join {
         }
     }
 
-    /// A process has answered an Echo: a ping of the embedder, or a probe to the holder of a name. Returns the
-    /// member and the round trip of a ping if they are certain: a late answer to an earlier try looks short.
+    /// Handles an Echo reply to an application ping or a name conflict probe.
+    ///
+    /// Returns an RTT sample only for a ping that was sent once, because a late reply to an earlier
+    /// try would look too fast.
     pub(crate) fn handle_echo_reply(
         &mut self,
         peer: &Peer,

@@ -1,5 +1,4 @@
-//! One candidacy of this node: finds its voters, carries its messages, and reports what it is
-//! granted.
+//! Drives one local candidacy: finds its voters, routes its messages and reports its grants.
 
 use std::collections::VecDeque;
 
@@ -17,8 +16,8 @@ use crate::{
     Output, Participant, QuorumConflict, Record, Right, Subject,
 };
 
-/// The maximum number of voters that a candidacy asks. Crashed participants stay in the member
-/// table for a while, beside their replacements.
+/// The maximum number of voters to contact. Twice the participant limit, because crashed
+/// participants linger in the member table alongside their replacements.
 const MAX_VOTERS: usize = 2 * MAX_PARTICIPANTS;
 
 #[derive(Debug)]
@@ -26,15 +25,15 @@ pub(super) struct Candidacy {
     pub(super) id: CandidacyId,
     subject: Subject,
     role: Role,
-    /// What this node's record says about the candidacy.
+    /// The candidacy as published in this node's record.
     announced: Participant,
     /// The longest lease that this candidacy has seen.
     lease: LeaseTime,
     voters: Vec<NameHash>,
     majority: usize,
-    /// Since when the member table has called for a larger majority than a grant rests on.
+    /// When the required majority first rose above `majority` while a grant was held.
     larger_majority_since: Option<Instant>,
-    /// What the driver was last told.
+    /// The grant last reported to the driver.
     grant: Option<Grant>,
     logged_conflict: Option<QuorumConflict>,
     pub(super) deadline: Option<Instant>,
@@ -104,7 +103,8 @@ impl Candidacy {
             self.role.forget_votes();
         }
         if is_answer(&body.message) {
-            // The voter has promised less than this candidacy would count on.
+            // Ignore an answer based on a shorter lease, because its promise would expire too
+            // early.
             if body.lease < self.lease {
                 return;
             }
@@ -115,7 +115,7 @@ impl Candidacy {
         self.run(Some(peer), cx, |role, round| role.handle_message(peer.hash, body.message, round));
     }
 
-    /// Follows a change of this node's services.
+    /// Updates the sharding claim after this node's services change.
     pub(super) fn follow(&mut self, record: &Record, cx: &mut Context<'_>) {
         self.find_voters(cx);
         self.run(None, cx, |role, round| {
@@ -125,7 +125,7 @@ impl Candidacy {
         });
     }
 
-    /// Ends the candidacy, and gives its votes back.
+    /// Ends the candidacy and releases its votes.
     pub(super) fn end(mut self, work: Work, cx: &mut Context<'_>) {
         self.find_voters(cx);
         let mut round = round(self.lease, &self.voters, self.majority, cx);
@@ -150,7 +150,8 @@ impl Candidacy {
             if member.is_up() {
                 participants.push(*other);
             }
-            // A long lease outlasts a short partition, but membership may take longer to heal.
+            // Keep contacting a down member for one lease. After a short partition, it may be
+            // reachable before membership has healed.
             let may_return =
                 member.state() == MemberState::Down && cx.now - member.since < self.lease.length();
             if member.is_up() || may_return {
@@ -169,9 +170,11 @@ impl Candidacy {
         self.logged_conflict = conflict;
     }
 
-    /// A holder raises its majority only after two leases, when new participants can vote for it.
-    /// Otherwise a crashed participant and its replacement, which both count for a few seconds,
-    /// would end a healthy leader's term.
+    /// Updates the required majority.
+    ///
+    /// While a grant is held, an increase is deferred for two leases, until new participants can
+    /// vote. Otherwise a healthy leader would lose its term when a crashed participant briefly
+    /// overlaps with its replacement.
     fn set_majority(&mut self, majority: usize, now: Instant) {
         if majority > self.majority && self.grant.is_some() {
             let since = *self.larger_majority_since.get_or_insert(now);
@@ -183,8 +186,8 @@ impl Candidacy {
         self.majority = majority;
     }
 
-    /// Handles one input, and then the messages that this node sends to itself as one of the
-    /// voters.
+    /// Runs one input through the role, then sends the resulting messages. Messages to this node's
+    /// own voter are handled inline.
     fn run(
         &mut self,
         sender: Option<&Peer>,
@@ -208,7 +211,8 @@ impl Candidacy {
         let grant_end = grant.as_ref().map(|grant| grant.until);
         self.deadline = self.role.deadline(&round).into_iter().chain(grant_end).min();
 
-        // The application must know that a grant has ended before a release lets others take over.
+        // Report before sending, so that the application learns that its grant has ended before a
+        // release lets another node take over.
         self.report(grant, cx);
         for (to, message) in outgoing {
             self.send(to, message, sender, cx);
@@ -300,7 +304,8 @@ impl Role {
             (Self::Sharding(sharding), LeaseMessage::ReleaseClaim(id)) => {
                 sharding.handle_release(id, round);
             }
-            // Only a faulty member sends anything else.
+            // Ignore messages for the wrong role or with a future timestamp. Only a faulty member
+            // sends them.
             _ => {}
         }
     }

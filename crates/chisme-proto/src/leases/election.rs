@@ -6,7 +6,8 @@
 //!           is free       wait        is free         has promised
 //! ```
 //!
-//! Every state leads back to `Following`. The backoff and the poll only help an election to finish.
+//! Every state can return to `Following`. The backoff and the poll are needed only for liveness,
+//! not for safety.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,15 +28,17 @@ enum State {
     BackingOff {
         until: Instant,
     },
-    /// Without a poll, a candidate that can send but not receive would bind the voters for ever.
+    /// Running a non-binding pre-vote. Without it, a candidate that can send but not receive would
+    /// tie up the voters forever.
     Polling,
-    /// Ends when one of the voters that were `free` in the poll refuses.
+    /// Requesting binding votes. The campaign fails if a voter that was `free` in the poll refuses.
     Campaigning {
         term: Term,
         until: Instant,
         free: Vec<NameHash>,
     },
-    /// Lasts for `stop_time` after the end of the term, unless the application resigns earlier.
+    /// Holding the lease. The state lasts for `stop_time` past `until`, unless the application
+    /// resigns earlier.
     Leading {
         term: Term,
         until: Instant,
@@ -48,16 +51,15 @@ pub(super) struct Election {
     holder: Holder,
     voter: Voter,
     state: State,
-    /// For each voter, when this candidate sent the last request that the voter has granted in this
-    /// state.
+    /// The send time of the latest request that each voter granted in the current state.
     votes: BTreeMap<NameHash, Instant>,
     next_requests: Instant,
     /// The highest term that this candidate has used or heard of.
     highest_term: Term,
     /// The number of failed campaigns since this candidate last saw a leader.
     failures: u32,
-    /// Until when the application wants to become the leader, and until when it wants to stay the
-    /// leader.
+    /// When the application's last `Campaign` command expires. `renew_until` is the equivalent for
+    /// `Renew`.
     campaign_until: Instant,
     renew_until: Instant,
 }
@@ -94,13 +96,13 @@ impl Election {
 
     pub(super) fn resign(&mut self, term: Term, round: &mut Round<'_>) {
         if self.term() == Some(term) {
-            // The other candidates go first.
+            // Delay the next campaign, to give the other candidates a head start.
             self.enter(State::Following { not_before: round.now + round.lease.command_interval() });
         }
         self.release(term, Work::Stopped, round);
     }
 
-    /// Ends the present campaign or term.
+    /// Abandons the current campaign or term, and releases its votes.
     pub(super) fn give_up(&mut self, work: Work, round: &mut Round<'_>) {
         match self.state {
             State::Campaigning { term, .. } => self.release(term, Work::Stopped, round),
@@ -110,13 +112,13 @@ impl Election {
         self.enter(State::Following { not_before: round.now });
     }
 
-    /// Discards the votes, because a longer lease is in use. A leader keeps the time that they have
-    /// given it.
+    /// Discards the collected votes after a switch to a longer lease. A leader's current grant
+    /// stays valid until it expires.
     pub(super) fn forget_votes(&mut self) {
         self.votes.clear();
     }
 
-    /// Makes the transitions that depend on time, and sends the requests that are due.
+    /// Performs time-based transitions, and sends any requests that are due.
     pub(super) fn step(&mut self, round: &mut Round<'_>) {
         let now = round.now;
         let may_campaign = now < self.campaign_until && now >= self.voter.free_at(round.lease);
@@ -179,10 +181,10 @@ impl Election {
 
     pub(super) fn handle_request(&mut self, request: VoteRequest, round: &mut Round<'_>) -> Vote {
         match (&self.state, request.purpose) {
-            // Of two simultaneous campaigns, the one with the lower term gives way.
+            // When two campaigns collide, the candidate with the lower term yields.
             (&State::Campaigning { term, .. }, Purpose::Elect(other)) if other > term => {
                 self.fail_campaign(round);
-                // This node's own voter must be free before it answers.
+                // Release the local vote right away, so that it can go to the rival below.
                 let release = ReleaseTerm { holder: self.holder, term, work: Work::Stopped };
                 self.handle_release(release, round);
             }
@@ -217,7 +219,7 @@ impl Election {
                 }
                 let Some(end) = self.count(voter, vote, round) else { return };
                 let stop_time = round.lease.stop_time();
-                // Not `enter`, because the votes of the campaign still count.
+                // Bypass `enter`, which would clear the votes that the lease is based on.
                 self.state = State::Leading { term, until: end.before(stop_time), stop_time };
             }
             (&State::Leading { term, until, stop_time }, Purpose::Renew(asked))
@@ -231,7 +233,7 @@ impl Election {
         }
     }
 
-    /// Adds a vote, and returns until when the votes are a majority.
+    /// Records a vote. Returns when the majority expires, or `None` if there is no majority.
     fn count(&mut self, voter: NameHash, vote: Vote, round: &Round<'_>) -> Option<Instant> {
         let latest = self.votes.entry(voter).or_insert(vote.sent);
         *latest = vote.sent.max(*latest);
@@ -239,12 +241,13 @@ impl Election {
     }
 
     fn begin_campaign(&mut self, round: &mut Round<'_>) {
-        // The clock has only milliseconds. Random microseconds keep simultaneous campaigns apart.
+        // Pad the millisecond clock with random microseconds, so that simultaneous campaigns are
+        // unlikely to pick the same term.
         let micros = round.rng.random_range(0..1_000);
         let time_of_day = round.unix_millis.saturating_mul(1_000).saturating_add(micros);
         let term = Term(time_of_day.max(self.highest_term.0 + 1)).min(Term::MAX);
         self.highest_term = term;
-        // A longer campaign could win with a term that is older than the last leader's.
+        // Limit the campaign's duration, or it could win with a term older than the last leader's.
         let until = round.now + round.lease.length() * 3 / 5;
         let free = self.votes.keys().copied().collect();
         self.enter(State::Campaigning { term, until, free });
@@ -255,8 +258,8 @@ impl Election {
         self.give_up(Work::Stopped, round);
     }
 
-    /// Returns a random wait. Its range doubles after each failed campaign, because the campaigns
-    /// of distant candidates take longer, and keep colliding.
+    /// Returns a random backoff. The range doubles after each failed campaign, because campaigns
+    /// over high-latency links take longer and would keep colliding.
     fn backoff(&self, round: &mut Round<'_>) -> Duration {
         let first = round.lease.retry_interval() / 2;
         let longest = first.saturating_mul(2_u32.saturating_pow(self.failures));

@@ -1,9 +1,10 @@
-//! Leader election and key ownership by majority leases, without a disk.
+//! Leader election and key ownership using majority leases, with no persistent state.
 //!
 //! 1. Every candidate is also a voter. A vote is a promise to vote for nobody else for one lease.
 //! 2. A new candidacy waits for one lease before it votes.
-//! 3. A leader needs votes from a majority of the bound. A vote counts from when it was requested.
-//! 4. A leader whose work has stopped gives the votes back.
+//! 3. A leader needs votes from a majority of the bound (the maximum number of participants). A
+//!    vote's lease starts when the vote is requested.
+//! 4. A leader releases its votes once its work has stopped.
 //!
 //! Suppose that two leaders work at the same time. Their voters are disjoint (rule 1), so together
 //! they outnumber the bound. Each has voted within the last lease (rule 3), and had run for a lease
@@ -12,12 +13,10 @@
 //! This follows PaxosLease (Trencseni, Gazso and Reinhardt, 2012), with a bound in place of a fixed
 //! list of voters. `tests/model/lease.pml` in the repository checks the rules with spin.
 //!
-//! | file | subject |
-//! |---|---|
-//! | `candidacy` | connects one election or sharding to the members, the network and the driver |
-//! | `election`, `voter` | both sides of the vote for a job |
-//! | `sharding`, `roster` | both sides of the same promise for keys, which a voter gives to many |
-//! | `round` | what all four know during one step, and rule 3 |
+//! - `candidacy` connects an election or sharding to the member table, network and driver.
+//! - `election` and `voter` are the two sides of a leader election.
+//! - `sharding` and `roster` are the two sides of key ownership, where a voter backs many claims.
+//! - `round` holds the context for one step, and implements rule 3.
 
 mod candidacy;
 mod election;
@@ -72,7 +71,7 @@ impl Leases {
         Ok(())
     }
 
-    /// Handles a command for a candidacy that has begun. Ignores it if the candidacy has ended.
+    /// Handles a command for an existing candidacy. Commands for unknown ids are ignored.
     pub(crate) fn handle_command(
         &mut self,
         id: CandidacyId,
@@ -92,7 +91,8 @@ impl Leases {
     }
 
     pub(crate) fn handle_datagram(&mut self, peer: &Peer, body: LeaseBody, cx: &mut Context<'_>) {
-        // The sender's state does not matter: its release may arrive after its leave.
+        // Accept known senders in any state, because a release may arrive after its sender has
+        // left.
         if cx.members.in_session(peer.hash, peer.session).is_none() {
             return;
         }
@@ -110,7 +110,7 @@ impl Leases {
         self.set_timer(cx);
     }
 
-    /// Makes or releases the claims of this node's instances, as their status requires.
+    /// Creates or releases key claims to match the status of this node's service instances.
     pub(crate) fn follow(&mut self, record: &Record, cx: &mut Context<'_>) {
         for (subject, candidacy) in &mut self.candidacies {
             if matches!(subject, Subject::Keys(_)) {
@@ -120,7 +120,8 @@ impl Leases {
         self.set_timer(cx);
     }
 
-    /// Ends all candidacies, because the node leaves. The work of a leader may still be running.
+    /// Ends all candidacies when the node leaves. Voters are told that a leader's work may still be
+    /// running.
     pub(crate) fn stop(&mut self, cx: &mut Context<'_>) {
         for candidacy in std::mem::take(&mut self.candidacies).into_values() {
             candidacy.end(Work::Stopping, cx);

@@ -1,5 +1,5 @@
-//! The voter for the keys of a service. It promises each instance to name it in all answers for one
-//! lease.
+//! The voter side of key ownership. A roster promises to include each instance's claim in all of
+//! its answers for one lease.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ pub(super) struct Roster {
     listed: BTreeMap<Claim, Listing>,
 }
 
-/// The time in which all answers name a claim.
+/// The period during which a claim is included in every answer.
 #[derive(Clone, Copy, Debug)]
 struct Listing {
     since: Instant,
@@ -39,8 +39,8 @@ impl Roster {
         pages.map(|page| RosterPage { claims: page.to_vec(), ..empty.clone() }).collect()
     }
 
-    /// Lists a claim for one more lease. Returns its id once it has been listed for a whole lease,
-    /// because the answers that did not name it have then expired.
+    /// Extends a claim's listing by one lease. Returns its id once it has been listed for a full
+    /// lease, by which time every answer that omitted it has expired.
     fn list(&mut self, claim: Claim, lease: LeaseTime, now: Instant) -> Option<ClaimId> {
         if self.listed.len() >= MAX_CLAIMS && !self.listed.contains_key(&claim) {
             return None;

@@ -1,4 +1,4 @@
-//! What an election or a sharding knows during one step, and the messages that it sends.
+//! The context and outbox for one step of an election or sharding.
 
 use std::collections::VecDeque;
 
@@ -8,14 +8,15 @@ use crate::types::NameHash;
 use crate::wire::LeaseMessage;
 use crate::{Instant, LeaseTime};
 
-/// Nobody acknowledges a release. If all copies are lost, the promise expires.
+/// Releases are not acknowledged, so each is sent several times. If every copy is lost, the promise
+/// simply expires.
 const RELEASE_COPIES: usize = 3;
 
 pub(super) struct Round<'a> {
     pub(super) now: Instant,
     pub(super) unix_millis: u64,
     pub(super) lease: LeaseTime,
-    /// The participants to ask, including this node. Safety does not depend on them.
+    /// The participants to contact, including this node. An inaccurate list cannot affect safety.
     pub(super) voters: &'a [NameHash],
     pub(super) majority: usize,
     pub(super) rng: &'a mut ChaCha8Rng,
@@ -33,19 +34,22 @@ impl Round<'_> {
         }
     }
 
-    /// Returns until when the application's command counts. One command may come late.
+    /// Returns when a command issued now expires. Allows two intervals, to tolerate one late
+    /// command.
     pub(super) fn command_expiry(&self) -> Instant {
         self.now + 2 * self.lease.command_interval()
     }
 
-    /// Returns whether to ask a voter again, whose last vote was requested at this time.
+    /// Returns whether a vote is missing or needs renewing, given when it was last requested.
     pub(super) fn is_due(&self, last_vote: Option<Instant>) -> bool {
         last_vote.is_none_or(|sent| self.now - sent >= self.lease.renewal_age())
     }
 
-    /// Returns until when a majority keeps its promise, given when each vote was requested.
+    /// Returns when the majority expires, given when each vote was requested, or `None` if there
+    /// are too few votes.
     ///
-    /// A vote counts from the request, because its answer may have been delayed for any time.
+    /// Each lease is measured from the request, because the reply may have been delayed
+    /// arbitrarily.
     pub(super) fn promised_until(&self, mut requested: Vec<Instant>) -> Option<Instant> {
         requested.sort_unstable_by(|one, other| other.cmp(one));
         let oldest = *requested.get(self.majority - 1)?;

@@ -1,8 +1,8 @@
-//! An instance that owns keys: keeps its claim on the rosters of a majority, and learns the other
-//! claims from them.
+//! The instance side of key ownership. An instance keeps its claim on a majority of rosters, and
+//! learns the other claims from them.
 //!
-//! Two instances with settled claims share a voter, whose answers name each to the other. So both
-//! compare the same two scores for a key, and at most one of them wins.
+//! Any two instances with settled claims share a voter, and so know of each other. Both compare the
+//! same two scores for a key, so at most one of them wins it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,17 +19,17 @@ pub(super) struct Sharding {
     /// The id of the instance in this node's record.
     instance: String,
     hash_seed: u64,
-    /// None while the instance is not running.
+    /// This instance's claim, or `None` while it is not accepting requests.
     claim: Option<Claim>,
     roster: Roster,
-    /// The last complete answer of each voter.
+    /// The latest complete answer from each voter.
     answers: BTreeMap<NameHash, Answer>,
-    /// The pages so far of each voter's next roster.
+    /// Partially received rosters, by voter.
     incomplete: BTreeMap<NameHash, Pages>,
-    /// Claims that answers may still name although they have ended, and until when.
+    /// Released claims to filter out of stale answers, with the time at which each entry expires.
     released: BTreeMap<ClaimId, Instant>,
     next_requests: Instant,
-    /// Until when the application wants to keep its keys.
+    /// When the application's last `Campaign` command expires.
     renew_until: Instant,
 }
 
@@ -50,7 +50,8 @@ struct Pages {
 
 impl Answer {
     fn is_due(&self, claim: Option<Claim>, round: &Round<'_>) -> bool {
-        // The keys of a claim have no owner until this instance hears that the claim has settled.
+        // Poll faster while the claim is settling, because its keys have no owner until this
+        // instance learns that it has settled.
         if claim.is_some_and(|claim| self.settled != Some(claim.id)) {
             return round.now - self.sent >= round.lease.command_interval();
         }
@@ -85,8 +86,8 @@ impl Sharding {
         Some(Grant { right, until, stop_time: round.lease.stop_time() })
     }
 
-    /// Returns until when a majority of answers counts. With `settled`, only the answers that have
-    /// settled this claim count.
+    /// Returns when the current majority of answers expires. If `settled` is given, counts only
+    /// answers that report that claim as settled.
     fn majority_until(&self, settled: Option<ClaimId>, round: &Round<'_>) -> Option<Instant> {
         let mut requested = Vec::new();
         for answer in self.answers.values() {
@@ -98,12 +99,12 @@ impl Sharding {
         (round.now < until).then_some(until)
     }
 
-    /// Returns the claims on the rosters of all recent answers.
+    /// Returns the union of the claims in all unexpired answers, minus released claims.
     fn claims(&self, round: &Round<'_>) -> BTreeSet<Claim> {
         let mut claims = BTreeSet::new();
         let mut digests = BTreeSet::new();
         for answer in self.answers.values() {
-            // Usually all voters have the same roster.
+            // Merge each distinct roster only once, since voters usually agree.
             if round.now - answer.sent < round.lease.length() && digests.insert(answer.digest) {
                 claims.extend(&answer.claims);
             }
@@ -116,7 +117,7 @@ impl Sharding {
         self.renew_until = round.command_expiry();
     }
 
-    /// Makes a new claim when the instance begins to run, and releases it when the instance stops.
+    /// Creates a claim when the instance starts accepting requests, and releases it when it stops.
     pub(super) fn follow(&mut self, record: &Record, round: &mut Round<'_>) {
         let service = record.services.get(&self.instance);
         if !service.is_some_and(|service| service.status.accepts_requests() && service.weight > 0) {
@@ -133,7 +134,7 @@ impl Sharding {
         }
     }
 
-    /// Discards the answers, because a longer lease is in use.
+    /// Discards the collected answers after a switch to a longer lease.
     pub(super) fn forget_votes(&mut self) {
         self.answers.clear();
     }
@@ -149,7 +150,8 @@ impl Sharding {
         self.incomplete.retain(|voter, _| round.voters.contains(voter));
         self.released.retain(|_, until| now < *until);
 
-        // An instance that can send but not receive must not claim keys, which it could not serve.
+        // Withhold the claim until a majority answers. An instance that can send but not receive
+        // would otherwise claim keys that it cannot serve.
         let claim = self.claim.filter(|_| self.majority_until(None, round).is_some());
         for voter in round.voters {
             let answer = self.answers.get(voter);
@@ -176,8 +178,8 @@ impl Sharding {
 
     pub(super) fn handle_release(&mut self, id: ClaimId, round: &Round<'_>) {
         self.roster.release(id);
-        // A voter that has missed the release names the claim for one lease, and its answer counts
-        // for another.
+        // Remember the release for two leases: a voter that missed it lists the claim for one more
+        // lease, and that voter's last answer stays valid for another.
         if self.released.len() < MAX_CLAIMS {
             self.released.insert(id, round.now + 2 * round.lease.length());
         }

@@ -1,5 +1,4 @@
-//! The rules of the voters, each at its edge. `chisme/tests/testkit/coordination` has whole
-//! elections.
+//! Boundary tests for the voter rules. See `chisme/tests/testkit/coordination` for full elections.
 
 use super::roster::Roster;
 use super::voter::Voter;
@@ -46,7 +45,7 @@ fn promise_excludes_others_for_one_lease() {
 }
 
 #[test]
-fn poll_binds_nobody() {
+fn poll_does_not_bind_the_voter() {
     let mut voter = Voter::new(at(0));
     assert!(grants(&mut voter, A, Purpose::Poll, 10_000));
     assert!(grants(&mut voter, B, Purpose::Elect(Term(1)), 10_000));
@@ -61,7 +60,7 @@ fn new_leader_needs_a_higher_term() {
 }
 
 #[test]
-fn late_messages_of_an_earlier_term_do_not_end_a_promise() {
+fn stale_term_messages_do_not_cancel_a_promise() {
     let mut voter = promised();
     assert!(!grants(&mut voter, A, Purpose::Renew(Term(4)), 10_100));
     release(&mut voter, 4, Work::Stopped, 10_200);
@@ -69,7 +68,7 @@ fn late_messages_of_an_earlier_term_do_not_end_a_promise() {
 }
 
 #[test]
-fn renewal_that_a_release_has_overtaken_binds_nobody() {
+fn renewal_reordered_after_release_is_rejected() {
     let mut voter = promised();
     release(&mut voter, 5, Work::Stopped, 10_100);
     assert!(!grants(&mut voter, A, Purpose::Renew(Term(5)), 10_100));
@@ -77,7 +76,7 @@ fn renewal_that_a_release_has_overtaken_binds_nobody() {
 }
 
 #[test]
-fn work_that_is_stopping_gets_its_stop_time() {
+fn release_while_stopping_holds_the_vote_for_the_stop_time() {
     let mut voter = promised();
     release(&mut voter, 5, Work::Stopping, 10_000);
     assert!(!grants(&mut voter, B, Purpose::Poll, 10_549));
@@ -85,7 +84,7 @@ fn work_that_is_stopping_gets_its_stop_time() {
 }
 
 #[test]
-fn claim_settles_after_one_lease_without_a_break() {
+fn claim_settles_after_one_uninterrupted_lease() {
     let claim = Claim { id: ClaimId(7), hash_seed: 0 };
     let request = RosterRequest { claim: Some(claim), known: RosterDigest(0), sent: at(0) };
     let mut roster = Roster::default();

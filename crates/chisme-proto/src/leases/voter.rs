@@ -1,4 +1,4 @@
-//! The voter of an election, which promises its vote to one holder at a time.
+//! The voter side of an election. A voter promises its vote to one candidate at a time.
 
 use crate::wire::{Holder, Purpose, ReleaseTerm, Vote, VoteRequest, Work};
 use crate::{Instant, LeaseTime, Term};
@@ -9,7 +9,7 @@ pub(super) struct Voter {
     /// The last promise, which may have expired.
     promise: Option<Promise>,
     highest_term: Term,
-    /// The last release. It may have overtaken a renewal, which must not bind this voter again.
+    /// The latest release, kept so that a reordered renewal cannot revive the released term.
     released: Option<(Holder, Term)>,
 }
 
@@ -25,13 +25,14 @@ impl Voter {
         Self { started: now, promise: None, highest_term: Term::ZERO, released: None }
     }
 
-    /// Returns from when this voter may vote for anybody.
+    /// Returns the earliest time at which this voter is free to vote for any candidate.
     pub(super) fn free_at(&self, lease: LeaseTime) -> Instant {
         let promised_until = self.promise.map(|promise| promise.until).unwrap_or_default();
         promised_until.max(self.first_vote_at(lease))
     }
 
-    /// A new voter waits for one lease. It may replace a voter whose promise is still counted.
+    /// Returns when this voter may first vote. It waits for one lease, because it may be replacing
+    /// a voter whose promise has not expired yet.
     fn first_vote_at(&self, lease: LeaseTime) -> Instant {
         self.started + lease.length()
     }
@@ -55,7 +56,8 @@ impl Voter {
             return false;
         }
         let (Purpose::Elect(term) | Purpose::Renew(term)) = purpose else { return true };
-        // A late request of an earlier term must not let that term's release end this promise.
+        // Reject a delayed request from an earlier term. Granting it would let that term's release
+        // cancel the current promise.
         if binding.is_some_and(|promise| term < promise.term) {
             return false;
         }

@@ -1,16 +1,16 @@
-//! The evidence about the addresses of one member, and the addresses that follow from it for users.
+//! Tracks which of a member's addresses work, and derives the addresses shown to users.
 //!
-//! A row changes only by an answer or by a failed test. Age alone ends no evidence.
-//! `path::address_tests` schedules the tests.
+//! A row changes only on an answer or a failed test, and never expires. `path::address_tests`
+//! schedules the tests.
 
 use std::net::SocketAddr;
 
 use crate::{Endpoints, Instant, Reachability};
 
-/// A member names up to six addresses, and may answer at a few translated ones.
+/// Enough for a member's six advertised addresses, plus a few NAT-translated addresses.
 const MAX_ROWS: usize = 10;
 
-/// The addresses of a member that have answered, or have failed a test.
+/// The test results for one member's addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AddressTable {
     rows: Vec<Row>,
@@ -19,9 +19,9 @@ pub(crate) struct AddressTable {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Row {
     addr: SocketAddr,
-    /// When the member last answered there.
+    /// When the member last answered at this address.
     answered: Option<Instant>,
-    /// When the address first failed a test after that.
+    /// The time of the first failed test since the last answer.
     failed: Option<Instant>,
 }
 
@@ -36,12 +36,13 @@ impl AddressTable {
         self.row_mut(addr).failed.get_or_insert(now);
     }
 
-    /// Drops the rows of the addresses that a member has given up.
+    /// Drops the rows for addresses that the member no longer advertises.
     pub(super) fn follow_move(&mut self, old: &Endpoints, new: &Endpoints) {
         let worked = self.working().next().is_some();
         self.rows.retain(|row| !old.contains(row.addr) || new.contains(row.addr));
         if worked && self.working().next().is_none() {
-            // The remaining failures say nothing about the new addresses.
+            // Only failures remain. Clear them, or the member would look unreachable before its new
+            // addresses are tested.
             self.rows.clear();
         }
     }
@@ -71,7 +72,7 @@ impl AddressTable {
         self.row(addr).is_some_and(|row| row.answered >= Some(time))
     }
 
-    /// Returns when an address that used to work last failed.
+    /// Returns the most recent time at which a previously working address failed.
     pub(crate) fn last_loss(&self) -> Option<Instant> {
         let lost = self.rows.iter().filter(|row| row.answered.is_some());
         lost.filter_map(|row| row.failed).max()
@@ -87,8 +88,8 @@ impl AddressTable {
         if named.all().count() > 1 { Reachability::Unverified } else { Reachability::Reachable }
     }
 
-    /// Returns the endpoints of a member with services. The first one of each family is where its
-    /// services are offered, and the other named addresses follow as fallbacks.
+    /// Returns the endpoints to show for a member with services. Services are offered at the first
+    /// endpoint of each family, and the other advertised addresses follow as fallbacks.
     pub(super) fn offered(&self, named: &Endpoints) -> Endpoints {
         let best = self.best(named);
         let mut offered = Endpoints::default();
@@ -98,7 +99,8 @@ impl AddressTable {
             }
         }
         if offered.is_empty() {
-            // An address that the member does not name is floating or translated.
+            // No advertised address works, so fall back to an unadvertised address, such as a
+            // floating IP or a NAT mapping.
             let Some(&unnamed) = best.first() else { return *named };
             offered.set(unnamed);
         }
@@ -108,8 +110,8 @@ impl AddressTable {
         offered
     }
 
-    /// Returns the endpoints of a member without services: as it names them, unless the first one
-    /// has failed and another one works.
+    /// Returns the endpoints to show for a member without services. Keeps the advertised order,
+    /// unless the first address has failed and another works.
     pub(super) fn listed(&self, named: &Endpoints) -> Endpoints {
         let mut listed = *named;
         if named.all().next().is_some_and(|first| self.has_failed(first))
@@ -120,8 +122,8 @@ impl AddressTable {
         listed
     }
 
-    /// Returns the addresses that work, or else the named ones that worked last. Any other address
-    /// may belong to another host by now.
+    /// Returns the working addresses or, if there are none, the advertised addresses that worked
+    /// most recently. Any other address may have been reassigned to a different host.
     fn best(&self, named: &Endpoints) -> Vec<SocketAddr> {
         let working: Vec<SocketAddr> = self.working().collect();
         if !working.is_empty() {
@@ -136,7 +138,8 @@ impl AddressTable {
         self.rows.iter().find(|row| row.addr == addr)
     }
 
-    /// Returns the row of an address. A new row may replace the one with the oldest answer.
+    /// Returns the row for `addr`, inserting it if needed. A full table evicts the row with the
+    /// oldest answer.
     fn row_mut(&mut self, addr: SocketAddr) -> &mut Row {
         if let Some(place) = self.rows.iter().position(|row| row.addr == addr) {
             return &mut self.rows[place];
@@ -177,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn named_address_wins_over_a_translated_one() {
+    fn advertised_address_is_preferred_over_nat_address() {
         let named = named(&["10.0.0.1", "10.1.0.1"]);
         let mut table = AddressTable::default();
         table.note_answer(addr("192.0.2.1"), at(1));

@@ -1,40 +1,40 @@
-//! The addresses of a member: those that it advertises, its gossip path, its last source address,
-//! and the evidence about them.
+//! Compact storage for a member's advertised addresses, gossip path, last source address and
+//! address test results.
 //!
-//! A member table may have 10,000 entries, and most members have one IPv4 address, at which they answer. Then this takes
-//! 16 bytes instead of 280.
+//! The member table can have 10,000 entries, and most members have a single working IPv4 address.
+//! That case takes 16 bytes instead of 280.
 
 use std::net::{SocketAddr, SocketAddrV4};
 
 use super::AddressTable;
 use crate::{Endpoints, Instant};
 
-/// The addresses of a member, as the member table stores them.
+/// The compact form of an [`AddressSet`], as stored in the member table.
 #[derive(Clone, Debug)]
 pub(super) enum Addresses {
-    /// The member names one IPv4 address.
+    /// The common case: a single advertised IPv4 address.
     Simple {
         named: SocketAddrV4,
-        /// Whether that is its path.
+        /// Whether `named` is also the member's validated path.
         is_path: bool,
     },
     Other(Box<AddressSet>),
 }
 
-/// The addresses of a member.
+/// Everything that this node knows about a member's addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct AddressSet {
-    /// Those that the member names.
+    /// The addresses that the member advertises.
     pub(super) endpoints: Endpoints,
-    /// The address at which this process has answered this node last. Others do not hear of it.
+    /// The address at which the member last answered this node. Never gossiped.
     pub(super) path: Option<SocketAddr>,
-    /// The last other address from which a datagram of this process came, and when.
+    /// The member's latest unvalidated source address, and when it was seen.
     pub(super) seen: Option<(SocketAddr, Instant)>,
     pub(super) table: AddressTable,
 }
 
 impl AddressSet {
-    /// The member names other addresses. What was known of those that it has given up does not count any more.
+    /// Replaces the advertised addresses, and discards the test results for any that were removed.
     pub(super) fn set_endpoints(&mut self, endpoints: Endpoints) {
         let old = std::mem::replace(&mut self.endpoints, endpoints);
         self.table.follow_move(&old, &endpoints);
@@ -54,7 +54,7 @@ impl From<AddressSet> for Addresses {
     }
 }
 
-/// Returns the addresses for which [`Addresses::Simple`] stands.
+/// Expands [`Addresses::Simple`] into a full address set.
 fn simple(named: SocketAddrV4, is_path: bool) -> AddressSet {
     let named = SocketAddr::V4(named);
     let path = if is_path { Some(named) } else { None };
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stored_addresses_read_back() {
+    fn compact_addresses_round_trip() {
         let v4: SocketAddr = "10.0.0.1:4747".parse().expect("valid");
         let other: SocketAddr = "10.0.0.2:4747".parse().expect("valid");
         let mut both = Endpoints::one(v4);

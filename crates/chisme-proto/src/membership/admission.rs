@@ -1,15 +1,17 @@
-//! Admission: checks what others report about members before it changes the member table.
+//! Admission checks, which validate peers' updates before they reach the member table.
 //!
-//! [`Admission::check_sender`] checks the sender of a datagram, which is evidently alive. [`Admission::check_update`] checks
-//! its updates about other members. protocol.md lists the withheld updates under "State of a member".
+//! [`Admission::check_sender`] checks the sender of a datagram, which is evidently alive.
+//! [`Admission::check_update`] checks its updates about other members. protocol.md lists the
+//! withheld updates under "State of a member".
 
 use super::{LocalMember, Members, Peer};
 use crate::types::{Id, LAST_INCARNATION};
 use crate::wire::Update;
 use crate::{Config, Counters, Instant, MemberState};
 
-/// Unknown members are accepted while fewer members are up than so many, and so many for each that has answered this node. That
-/// holds from the first moment on. A node that joins a large cluster asks members while it learns of others.
+/// Limits how many members a faulty peer can invent. Unknown members are accepted while the number
+/// of up members is below this allowance, plus [`UNVERIFIED_PER_VERIFIED`] for each member that has
+/// answered. A node that joins a large cluster therefore probes members as it syncs.
 const UNVERIFIED_ALLOWANCE: usize = 1_024;
 const UNVERIFIED_PER_VERIFIED: usize = 16;
 
@@ -18,26 +20,30 @@ const UNVERIFIED_PER_VERIFIED: usize = 16;
 pub(crate) enum Verdict {
     Accepted,
     Withheld,
-    /// Not yet: the update has a newer session of a name that is up, so the holder of the name has to be asked first.
+    /// Deferred: the update has a newer session for a member that is up, so the current holder of
+    /// the name must be probed first.
     NameIsTaken,
-    /// Not yet: there are too many members that have never answered this node. It has to ask whether they exist.
+    /// Deferred: too many members have never answered this node, so some must be probed first.
     TooManyUnverified,
 }
 
-/// The verdict about the sender of a datagram.
+/// The result of checking a datagram's sender.
 #[derive(Debug)]
 pub(crate) enum SenderVerdict {
-    /// A member that is up.
+    /// The sender is a known member that is up.
     Member(Id),
-    /// A new process. If the update is not accepted, the rest of the datagram does not count.
+    /// The sender is a new process. The rest of its datagram is ignored unless the update is
+    /// accepted.
     Update(Update, Verdict),
-    /// The name has a newer session. The datagram is ignored, and its sender gets a Notice.
+    /// The sender's session has been superseded. The datagram is ignored and answered with a
+    /// Notice.
     StaleSession,
-    /// The member is down here. The datagram may be old, so it is ignored. The member is back when it answers a probe.
+    /// The sender is marked down or left. The datagram may be stale, so it is ignored: a down
+    /// member must answer a probe to come back.
     StillDown(Id),
 }
 
-/// The state on which admission depends. It changes only counters.
+/// The node state borrowed for admission checks. Only the counters are modified.
 pub(crate) struct Admission<'a> {
     pub(crate) now: Instant,
     pub(crate) config: &'a Config,
@@ -47,15 +53,15 @@ pub(crate) struct Admission<'a> {
 }
 
 impl Members {
-    /// Returns whether a member is accepted that this node knows only from a report.
+    /// Returns whether the table can take another member that has never answered this node.
     pub(crate) const fn has_room_for_unverified(&self) -> bool {
         self.up() < UNVERIFIED_ALLOWANCE + self.answered() * UNVERIFIED_PER_VERIFIED
     }
 }
 
 impl Admission<'_> {
-    /// Checks the sender of a datagram. A faulty member can invent members and send in their names. So there is a limit to
-    /// senders that have not proved their address by a handshake.
+    /// Checks a datagram's sender. Senders that have not proved their address are subject to the
+    /// limit on unverified members, because a faulty member can send under invented names.
     pub(crate) fn check_sender(&mut self, peer: &Peer) -> SenderVerdict {
         let entry = self.members.find(peer.hash);
         let is_outdated = entry.is_some_and(|entry| peer.session < entry.id().session);
@@ -78,7 +84,7 @@ impl Admission<'_> {
         SenderVerdict::Update(update, verdict)
     }
 
-    /// Checks an update that a member has sent about another one, and that is new here. Counts it if it is withheld.
+    /// Checks a new update that one member sent about another, and counts it if it is withheld.
     pub(crate) fn check_update(&mut self, update: &Update) -> Verdict {
         let verdict = if self.is_plausible(update) {
             self.check_unverified(update)
@@ -94,18 +100,20 @@ impl Admission<'_> {
     fn is_plausible(&self, update: &Update) -> bool {
         let status = update.status();
         if status.state == MemberState::Suspect && self.members.find(update.hash()).is_none() {
-            // This node may have found the suspect down and forgotten it long ago.
+            // Don't add a member based on a suspicion: this node may have declared it down and
+            // forgotten it long ago.
             return false;
         }
         if status.is_up() && status.incarnation > LAST_INCARNATION {
-            // A member takes a new session before.
+            // A real member starts a new session instead of exceeding `LAST_INCARNATION`.
             return false;
         }
-        // Without an endpoint, this node could not reach the member.
+        // Require an endpoint, or this node could never reach the member.
         !update.endpoints.is_empty()
     }
 
-    /// Checks an update from another member than the one that it is about, or from a member that may be invented.
+    /// Like `check`, but also enforces the limit on unverified members. Used for second-hand
+    /// updates and unproven senders.
     pub(crate) fn check_unverified(&mut self, update: &Update) -> Verdict {
         let verdict = self.check(update);
         if verdict != Verdict::Accepted || self.members.find(update.hash()).is_some() {
@@ -118,7 +126,7 @@ impl Admission<'_> {
         Verdict::TooManyUnverified
     }
 
-    /// Checks an update, wherever it comes from.
+    /// Runs the checks that apply to every update, regardless of its source.
     pub(crate) fn check(&mut self, update: &Update) -> Verdict {
         if self.local.clock.is_too_far_ahead(update.session, self.now) {
             return Verdict::Withheld;
@@ -132,7 +140,7 @@ impl Admission<'_> {
             }
             return Verdict::Accepted;
         }
-        // A member that is down needs no room to stay down.
+        // Updating an existing tombstone adds no member, so it is exempt from the size limit.
         let needs_room = entry.is_none() || update.status().is_up();
         if needs_room && self.members.up() >= self.config.room_for_members() {
             self.counters.members_turned_away += 1;

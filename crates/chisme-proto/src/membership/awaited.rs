@@ -1,4 +1,4 @@
-//! The members that are hidden from users until their records arrive, and the end of each wait.
+//! Tracks members that are hidden from users until their records arrive or time out.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,11 +6,11 @@ use std::time::Duration;
 use crate::types::Index;
 use crate::{Instant, MemberView};
 
-/// How long a member is awaited while no awaited record arrives. The records of a large cluster
-/// may take longer than that to download.
+/// How long to wait for a member's record. The timeout restarts whenever any awaited record
+/// arrives, because downloading all records of a large cluster can take longer.
 pub(crate) const RECORD_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a member is awaited in any case.
+/// The hard limit on waiting for a member's record, regardless of progress.
 const MAX_RECORD_WAIT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
@@ -18,7 +18,7 @@ pub(super) struct Awaited {
     waits: BTreeMap<Index, Wait>,
     /// When the last awaited record arrived.
     pub(super) last_arrival: Instant,
-    /// The memory of the records in all `view_before`, in bytes.
+    /// The memory used by the records in all `view_before` fields, in bytes.
     memory: usize,
 }
 
@@ -46,7 +46,7 @@ impl Awaited {
         self.waits.insert(index, wait);
     }
 
-    /// Returns whether the member was awaited.
+    /// Stops waiting for a member's record. Returns `false` if it was not awaited.
     pub(super) fn remove(&mut self, index: Index) -> bool {
         let Some(wait) = self.waits.remove(&index) else { return false };
         self.memory -= wait.memory();
@@ -61,7 +61,7 @@ impl Awaited {
         self.waits.get(&index)?.view_before.as_deref().cloned()
     }
 
-    /// Returns each member with the end of its wait.
+    /// Returns each awaited member with the time at which its wait expires.
     pub(super) fn deadlines(&self) -> impl Iterator<Item = (Index, Instant)> {
         self.waits.iter().map(|(index, wait)| {
             let without_progress = wait.since.max(self.last_arrival) + RECORD_TIMEOUT;
@@ -69,7 +69,7 @@ impl Awaited {
         })
     }
 
-    /// Returns whether a wait began at `time` or before.
+    /// Returns whether any pending wait began at or before `time`.
     pub(super) fn has_wait_since(&self, time: Instant) -> bool {
         self.waits.values().any(|wait| wait.since <= time)
     }

@@ -1,23 +1,25 @@
-//! Detects high churn: hundreds of members join or leave, as when a large cluster starts or restarts.
-//! A newcomer to a large cluster sees the same while it gets the member table.
+//! Detects high churn, when hundreds of members join or leave at once. This happens when a large
+//! cluster starts or restarts, and also while a joining node downloads a large member table.
 //!
-//! The components then spend less on each change: see protocol.md, "High churn".
+//! Under high churn, the components do less work per change. See "High churn" in protocol.md.
 
 use std::time::Duration;
 
 use crate::Instant;
 use crate::limit::{Rate, TokenBucket};
 
-/// Churn is high if there are more joins and leaves than this.
+/// Churn is high when joins and leaves exceed this rate.
 const NORMAL_CHURN_RATE: Rate = Rate { per_second: 1, burst: 128 };
 
-/// In a smaller cluster, changes cost so little that churn is never high.
+/// Smaller clusters never count as having high churn, because their changes are cheap.
 const MIN_MEMBERS_FOR_CHURN: usize = 64;
 
-/// How long it then counts as high. That is longer than the longest pause of forwarding.
+/// How long churn stays high after the rate was last exceeded. Longer than the broadcast's maximum
+/// batching delay.
 const HIGH_CHURN_DURATION: Duration = Duration::from_secs(3);
 
-/// How long high churn may last before this node slows down. Hundreds of nodes that start together need less time.
+/// How long churn must stay high before anti-entropy slows down. A few hundred nodes that start
+/// together converge sooner than this.
 const SLOWS_DOWN_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -39,7 +41,7 @@ impl Default for Churn {
 }
 
 impl Churn {
-    /// Counts that this node has learnt of a join or a leave.
+    /// Records a join or a leave.
     pub(super) fn count(&mut self, members_up: usize, now: Instant) {
         if self.usual.allow(now) || members_up < MIN_MEMBERS_FOR_CHURN {
             return;
@@ -50,7 +52,7 @@ impl Churn {
         self.high_until = now + HIGH_CHURN_DURATION;
     }
 
-    /// Returns whether this node compares digests less often, because high churn lasts.
+    /// Returns whether churn has been high for long enough that anti-entropy should slow down.
     pub(crate) fn slows_down(&self, now: Instant) -> bool {
         self.is_high(now) && now - self.high_since >= SLOWS_DOWN_AFTER
     }

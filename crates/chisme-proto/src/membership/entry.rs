@@ -1,4 +1,4 @@
-//! One member in the table: its identity, its addresses, and what this node knows of it.
+//! A member table entry: one member's identity, addresses, status and record.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,59 +9,61 @@ use crate::types::{ESTABLISHED_AFTER, Flags, Id, Index, NameHash, ShortId, Statu
 use crate::wire::{Origin, Published, Update};
 use crate::{Endpoints, Instant, MemberState, NodeName, Reachability, Session};
 
-/// Whether the endpoints of a member belong to its present incarnation. A member that moves raises its incarnation, and that
-/// may arrive before the broadcast with the new endpoints.
+/// Whether a member's stored endpoints belong to its current incarnation. A member increments its
+/// incarnation when it moves, and the new incarnation may arrive before the new endpoints do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EndpointsState {
     Current,
-    /// The incarnation came without endpoints, as in foca's gossip.
+    /// The current incarnation arrived without endpoints, for example through foca's gossip.
     Older,
-    /// The same, and a datagram of the member has shown that it has moved. The neighbours have yet to hear of that.
+    /// Like `Older`, but the member has since sent new endpoints directly. They have not been
+    /// broadcast yet.
     Moved,
 }
 
-/// Whether this node has the record of a member.
+/// Whether this node has a member's record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RecordState {
     /// This node has a version of the record, or the member has published none.
     Known,
-    /// The member is up, and users do not see it until its record arrives.
+    /// The member is up, but hidden from users until its record arrives.
     Awaited,
     /// The record has not arrived in time, or was refused or dropped.
     Unknown,
 }
 
-/// A member, under the newest session that this node has accepted.
+/// A member's state, for the newest session that this node has accepted.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
-    /// The two parts of its [`Id`]. Apart, they need no padding, and an entry fits a cache line.
+    /// `session` and `index` form the member's [`Id`]. Storing them separately avoids padding, so
+    /// that an entry fits in a cache line.
     pub(super) session: Session,
     pub(super) index: Index,
     pub(crate) name: NodeName,
     addresses: Addresses,
-    /// Whether it is suspected, and the kernel of its host answers.
+    /// Whether the member is suspect while its host still answers.
     pub(super) is_busy: bool,
     pub(crate) status: Status,
-    /// Whether this process has answered this node, so that no other member can have invented it.
+    /// Whether the member has answered this node in this session, which proves that it exists.
     pub(crate) has_answered: bool,
-    /// Whether nothing is known of the member yet, so that any status counts.
+    /// Whether no update has been applied yet. A blank entry accepts any status.
     pub(super) is_blank: bool,
     pub(super) endpoints_state: EndpointsState,
-    /// The record of this session, if the member has one and this node knows it.
+    /// The member's record for this session, if this node has received one.
     pub(crate) record: Option<Arc<Published>>,
     pub(super) record_state: RecordState,
     /// Whether the process listens for lifelines.
     pub(crate) accepts_lifelines: bool,
     /// Whether the process was already established at `since`.
     pub(super) was_established: bool,
-    /// The state that users saw last; none if the member was never up.
+    /// The state last reported to users, or `None` if they have never seen the member up.
     pub(super) shown: Option<MemberState>,
-    /// Since when this process is up, or is not. A suspicion does not change that.
+    /// When the member came up, went down or left. Suspicions do not reset it.
     pub(crate) since: Instant,
 }
 
 impl Entry {
-    /// A member of which nothing is known yet.
+    /// Creates a blank entry, to be filled in by the first update.
     pub(super) fn new(id: Id, name: NodeName, endpoints: Endpoints) -> Self {
         Self {
             session: id.session,
@@ -82,8 +84,8 @@ impl Entry {
         }
     }
 
-    /// Takes over an update that this entry [accepts](Self::accepts). Its endpoints count if the session or the incarnation is
-    /// new: only the member itself begins one.
+    /// Applies an update that this entry [accepts](Self::accepts). Known endpoints are replaced
+    /// only with a new session or incarnation, since only the member itself can create those.
     pub(super) fn apply(&mut self, id: Id, status: Status, endpoints: Option<Endpoints>) {
         let is_new_process = id.session != self.session;
         let is_newer = is_new_process || status.incarnation > self.status.incarnation;
@@ -106,12 +108,13 @@ impl Entry {
         if is_new_process {
             self.forget_process();
         } else if !old_status.is_up() && !status.is_up() {
-            // It stays down. The member has refuted the earlier incarnations.
+            // Never lower a tombstone's incarnation, because the member has already refuted the
+            // earlier incarnations.
             self.status.incarnation = status.incarnation.max(old_status.incarnation);
         }
     }
 
-    /// The member is another process now, which has not answered yet.
+    /// Resets the per-process state after the member restarts.
     fn forget_process(&mut self) {
         self.has_answered = false;
         self.record = None;
@@ -120,7 +123,7 @@ impl Entry {
         self.addresses = AddressSet { endpoints, ..AddressSet::default() }.into();
     }
 
-    /// Takes the flags of a process that has come up, or is new here.
+    /// Applies the flags of a member that is new or has just come up.
     pub(super) fn set_flags(&mut self, flags: Flags) {
         self.accepts_lifelines = flags.accepts_lifelines;
         self.was_established |= flags.is_established;
@@ -150,27 +153,27 @@ impl Entry {
         self.record_state == RecordState::Awaited
     }
 
-    /// Returns the memory that the record takes, in bytes.
+    /// Returns the memory used by the member's record, in bytes.
     pub(super) fn record_memory(&self) -> usize {
         self.record.as_ref().map_or(0, |published| published.memory_size)
     }
 
-    /// Returns the addresses that the member names.
+    /// Returns the addresses that the member advertises.
     pub(crate) fn endpoints(&self) -> Endpoints {
         self.addresses.endpoints()
     }
 
-    /// Returns the address at which this process has answered this node last. Others do not hear of it.
+    /// Returns the address at which the member last answered this node. Paths are never gossiped.
     pub(crate) fn path(&self) -> Option<SocketAddr> {
         self.addresses.path()
     }
 
-    /// Returns which addresses of the member answer this node.
+    /// Returns the test results for the member's addresses.
     pub(crate) fn address_table(&self) -> &AddressTable {
         self.addresses.table()
     }
 
-    /// Returns the last other address from which a datagram of this process came, and when.
+    /// Returns the member's latest unvalidated source address, and when it was seen.
     pub(crate) fn seen(&self) -> Option<(SocketAddr, Instant)> {
         self.addresses.seen()
     }
@@ -197,27 +200,27 @@ impl Entry {
         self.status.is_up()
     }
 
-    /// Up, and not suspected.
+    /// Returns whether the member is up and not suspect.
     pub(crate) fn is_alive(&self) -> bool {
         self.state() == MemberState::Alive
     }
 
-    /// Returns the version of the record that this node knows, or 0.
+    /// Returns the version of the stored record, or 0 if there is none.
     pub(crate) fn version(&self) -> u64 {
         self.record.as_ref().map_or(0, |published| published.version)
     }
 
-    /// Returns whether a member may be at this address: it names the address, or answers there.
+    /// Returns whether `addr` is the member's path or one of its advertised addresses.
     pub(crate) fn is_at(&self, addr: SocketAddr) -> bool {
         self.path() == Some(addr) || self.endpoints().contains(addr)
     }
 
-    /// Returns the path of the member, if the member names that address itself.
+    /// Returns the member's path, if it is one of the advertised addresses.
     pub(crate) fn named_path(&self) -> Option<SocketAddr> {
         self.path().filter(|path| self.endpoints().contains(*path))
     }
 
-    /// Returns the endpoints of the member in the order in which it answers this node.
+    /// Returns the advertised endpoints, with the validated path first if it is among them.
     pub(crate) fn reachable(&self) -> Endpoints {
         let mut endpoints = self.endpoints();
         if let Some(path) = self.named_path() {
@@ -226,7 +229,7 @@ impl Entry {
         endpoints
     }
 
-    /// Returns the endpoints for users. The member's services are offered at the first ones.
+    /// Returns the endpoints shown to users, with the preferred service addresses first.
     pub(super) fn offered(&self) -> Endpoints {
         if self.has_services() {
             self.address_table().offered(&self.endpoints())
@@ -263,13 +266,13 @@ impl Entry {
         ShortId::new(self.hash(), self.session)
     }
 
-    /// Returns an update that says this of the member.
+    /// Builds an update about this member with the given status.
     pub(crate) fn update_with(&self, status: Status, now: Instant) -> Update {
         Update::new(self.name.clone(), self.session, self.endpoints(), status)
             .with_flags(self.flags(now))
     }
 
-    /// Returns whether an update replaces what this node knows of the member.
+    /// Returns whether an update with this session and status takes precedence over the entry.
     pub(crate) fn accepts(&self, session: Session, status: Status) -> bool {
         if session != self.session {
             return session > self.session;
@@ -277,7 +280,8 @@ impl Entry {
         self.is_blank || status.replaces(self.status)
     }
 
-    /// Returns whether an update has new endpoints for the incarnation that this node already knows.
+    /// Returns whether an update has new endpoints for the incarnation that this node already
+    /// knows.
     pub(crate) fn accepts_endpoints(&self, update: &Update) -> bool {
         if update.session != self.session || update.incarnation != self.status.incarnation {
             return false;
@@ -294,7 +298,7 @@ impl Entry {
 mod tests {
     use super::*;
 
-    /// The member table of a node may have 10,000 entries, and a simulation 10,000 such nodes.
+    /// Entry size matters: a simulation can have 10,000 nodes with 10,000 entries each.
     #[test]
     fn entry_is_small() {
         assert_eq!(size_of::<Option<Entry>>(), 64);

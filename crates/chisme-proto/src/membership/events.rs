@@ -1,12 +1,12 @@
-//! Membership events: what the application receives when the view of a member changes.
+//! Derives membership events by comparing a member's old and new views.
 
 use crate::{Change, DownCause, Event, Instant, MemberState, MemberView, Reachability};
 
-/// Returns the events that lead from one view of a member to the next.
+/// Returns the events that describe the change from `old` to `new`.
 pub(super) fn events(old: Option<MemberView>, new: MemberView) -> Vec<Event> {
     let Some(old) = old else { return events_of_arrival(new) };
     if old.session != new.session {
-        // Another process has the name now.
+        // The member restarted, so report the old process down before the new process comes up.
         let mut events = Vec::new();
         if old.state.is_up() {
             events.push(Event::Down(replaced(old, new.since)));
@@ -18,13 +18,13 @@ pub(super) fn events(old: Option<MemberView>, new: MemberView) -> Vec<Event> {
         return events_after_up(&old, new);
     }
     if old.state == MemberState::Down && new.state == MemberState::Left {
-        // A user has said that it will not return.
+        // A down member still gets a `Left` event, typically because a user removed it.
         return vec![Event::Left(new)];
     }
     events_of_arrival(new)
 }
 
-/// Returns the last view of a process that was up until another process took its name.
+/// Returns the final, down view of a process that was replaced by a newer session.
 pub(super) fn replaced(old: MemberView, at: Instant) -> MemberView {
     MemberView {
         state: MemberState::Down,
@@ -36,7 +36,7 @@ pub(super) fn replaced(old: MemberView, at: Instant) -> MemberView {
     }
 }
 
-/// Returns the events of a process that was not up before.
+/// Returns the events for a member that was not previously up.
 fn events_of_arrival(new: MemberView) -> Vec<Event> {
     match new.state {
         MemberState::Alive => vec![Event::Up(new)],
@@ -48,7 +48,7 @@ fn events_of_arrival(new: MemberView) -> Vec<Event> {
     }
 }
 
-/// Returns the events of a process that was up before.
+/// Returns the events for a member that was previously up.
 fn events_after_up(old: &MemberView, new: MemberView) -> Vec<Event> {
     match new.state {
         MemberState::Down => return vec![Event::Down(new)],
@@ -74,7 +74,7 @@ fn events_after_up(old: &MemberView, new: MemberView) -> Vec<Event> {
     events
 }
 
-/// Returns the changes of a member for which `Updated` is the event.
+/// Returns the changes to report in an `Updated` event.
 fn changes(old: &MemberView, new: &MemberView) -> Vec<Change> {
     let mut changes = Vec::new();
     let is_verified_otherwise =

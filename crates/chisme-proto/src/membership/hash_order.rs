@@ -1,21 +1,21 @@
-//! The members in the order of their name hashes.
+//! An index of the members, sorted by name hash.
 //!
-//! They are spread over 512 short lists by the first bits of their hashes, which are evenly distributed. So a new member
-//! moves a few others, and a search reads one list, also if there are thousands of members.
+//! Members are sharded into 512 sorted lists by their leading hash bits. Hashes are uniformly
+//! distributed, so even with thousands of members an insert or lookup touches only one short list.
 
 use crate::types::{BucketSet, Index, NameHash, digest};
 
-/// The number of lists, and the bits of a hash that choose one.
+/// The number of lists. The top [`LIST_BITS`] bits of a hash select its list.
 const LIST_COUNT: usize = 1 << LIST_BITS;
 const LIST_BITS: u32 = 9;
 
-/// Each list lies within one bucket.
+/// `in_buckets` relies on each list lying within a single digest bucket.
 const _: () = assert!(LIST_COUNT >= digest::MAX_BUCKETS);
 
-/// A member in a list.
 #[derive(Clone, Copy, Debug)]
 struct Row {
-    /// The first 32 bits of its name hash. Two members may have the same: the member table has the whole hash.
+    /// The first 32 bits of the name hash. Collisions are resolved using the full hash in the
+    /// member table.
     prefix: u32,
     index: Index,
 }
@@ -26,21 +26,21 @@ pub(super) struct Order {
     len: usize,
 }
 
-/// A position between two members.
+/// An insertion point in the hash order.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Position {
     list: usize,
     nth: usize,
 }
 
-/// A list, and the prefix that is searched in it.
+/// A pending lookup: a hash prefix, and the list that would contain it.
 pub(super) struct List<'a> {
     rows: &'a [Row],
     prefix: u32,
 }
 
 impl List<'_> {
-    /// Returns the members with the prefix. There is seldom more than one.
+    /// Returns the members that match the prefix. There is rarely more than one.
     pub(super) fn candidates(&self) -> impl Iterator<Item = Index> {
         let first = rows_below(self.rows, self.prefix);
         self.rows[first..].iter().take_while(|row| row.prefix == self.prefix).map(|row| row.index)
@@ -62,17 +62,18 @@ impl Order {
         self.len
     }
 
-    /// Returns the list in which to search a hash.
+    /// Returns the list that would contain `hash`.
     pub(super) fn list(&self, hash: NameHash) -> List<'_> {
         self.list_with_prefix(prefix_of(hash))
     }
 
-    /// Returns the list in which to search the hashes with these first 32 bits.
+    /// Returns the list that would contain hashes with this 32-bit prefix.
     pub(super) fn list_with_prefix(&self, prefix: u32) -> List<'_> {
         List { rows: &self.lists[(prefix >> (32 - LIST_BITS)) as usize], prefix }
     }
 
-    /// Returns where a hash belongs. `is_before` says whether a member with the same prefix comes before it.
+    /// Returns the insertion point for `hash`. `is_before` breaks prefix ties, by returning whether
+    /// the given member sorts first.
     pub(super) fn position(&self, hash: NameHash, is_before: impl Fn(Index) -> bool) -> Position {
         let prefix = prefix_of(hash);
         let list = list_of(hash);
@@ -103,7 +104,7 @@ impl Order {
         self.lists.iter().flatten().map(|row| row.index)
     }
 
-    /// Returns the members from a position on, and then the others.
+    /// Iterates over all members, starting at `position` and wrapping around.
     pub(super) fn ring_from(&self, position: Position) -> impl DoubleEndedIterator<Item = Index> {
         let (before, from_list) = self.lists.split_at(position.list);
         let (rows_before, rows) = from_list[0].split_at(position.nth);
@@ -112,7 +113,8 @@ impl Order {
         above.chain(below).map(|row| row.index)
     }
 
-    /// Returns the members of these buckets, from a position up to the prefix of `last`.
+    /// Iterates over the members in `buckets`, from `first` up to and including the prefix of
+    /// `last`.
     pub(super) fn in_buckets(
         &self,
         buckets: BucketSet,
@@ -131,7 +133,8 @@ impl Order {
     }
 }
 
-/// Counts the rows with a lower prefix. A list takes about three cache lines. A binary search would wait for one after another.
+/// Counts the rows with a lower prefix. A list spans only about three cache lines, so a linear scan
+/// beats a binary search, whose cache misses cannot overlap.
 fn rows_below(rows: &[Row], prefix: u32) -> usize {
     rows.iter().filter(|row| row.prefix < prefix).count()
 }
@@ -144,7 +147,8 @@ const fn list_of(hash: NameHash) -> usize {
     (hash.high() >> (64 - LIST_BITS)) as usize
 }
 
-/// Makes room for another item. A list of thousands would otherwise take up to twice the memory that it needs.
+/// Reserves room for one more item. Grows by about an eighth, because `Vec`'s doubling could waste
+/// half of a large list's memory.
 pub(super) fn grow<T>(list: &mut Vec<T>) {
     if list.len() == list.capacity() {
         list.reserve_exact(list.len() / 8 + 8);

@@ -1,17 +1,20 @@
-//! Local health: whether a fault is on this node's side (after Lifeguard: Dadgar, Phillips, Currey 2018).
+//! Local health: detects when this node is itself at fault. Based on Lifeguard (Dadgar, Phillips
+//! and Currey, 2018).
 //!
-//! | input | evidence | effect on the failure detector |
-//! |---|---|---|
-//! | stopped | a timer fired much too late | the stop counts towards no timeout |
-//! | deaf | no datagram for 2.5 probe periods | a suspicion starts again when the node hears somebody, and what has waited brings no member back |
-//! | late | two of the last three answers were slow | a suspicion lasts longer by that delay, and a failed probe starts no others |
+//! Three conditions affect the failure detector:
+//!
+//! - *Stopped*: a timer fired far too late. The pause does not count towards any timeout.
+//! - *Deaf*: no datagram arrived for 2.5 probe periods. Suspicion timeouts restart when traffic
+//!   resumes, and datagrams that were buffered in the meantime do not bring members back.
+//! - *Late*: two of the last three answers were slow. Suspicions are extended by that delay, and a
+//!   failed probe triggers no extra probes.
 
 use std::time::Duration;
 
 use crate::types::NameHash;
 use crate::{Detector, Instant};
 
-/// A moment on a clock that stands still while this process is stopped.
+/// An instant on a clock that does not advance while this process is paused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RunTime(Instant);
 
@@ -26,26 +29,26 @@ impl std::ops::Add<Duration> for RunTime {
 impl std::ops::Sub for RunTime {
     type Output = Duration;
 
-    /// Returns zero if `earlier` is later.
+    /// Returns the time elapsed since `earlier`, saturating at zero.
     fn sub(self, earlier: Self) -> Duration {
         self.0 - earlier.0
     }
 }
 
-/// What this node knows of its own ability to judge others.
+/// Tracks local pauses, silence and delays, which make this node's probe results unreliable.
 #[derive(Debug)]
 pub(crate) struct LocalHealth {
     probe_period: Duration,
-    /// For how long this process has been stopped in all.
+    /// The total time that this process has spent paused.
     stopped_for: Duration,
-    /// When the last valid datagram arrived, and from whom.
+    /// When the last valid datagram arrived.
     last_heard: Instant,
     last_sender: Option<NameHash>,
-    /// When this node last stopped being deaf.
+    /// When datagrams last resumed after a silence of at least `isolation_timeout`.
     hears_since: Option<RunTime>,
     /// When a member last answered a probe of any kind.
     last_answer: Option<RunTime>,
-    /// From the first copy of a probe to its first answer, for the last three probes.
+    /// The response times of the last three probes, measured from their first transmission.
     delays: [Duration; 3],
 }
 
@@ -62,12 +65,12 @@ impl LocalHealth {
         }
     }
 
-    /// This process was stopped for this time.
+    /// Records that this process was paused for `stop`.
     pub(crate) fn note_stop(&mut self, stop: Duration) {
         self.stopped_for += stop;
     }
 
-    /// A valid datagram has arrived.
+    /// Records the arrival of a valid datagram.
     pub(crate) fn note_datagram(&mut self, from: NameHash, now: Instant) {
         if self.is_deaf(now) {
             self.hears_since = Some(self.run_time(now));
@@ -76,27 +79,27 @@ impl LocalHealth {
         self.last_sender = Some(from);
     }
 
-    /// A member has answered a probe of this node.
+    /// Records that a member answered one of this node's probes.
     pub(crate) fn note_answer(&mut self, now: Instant) {
         self.last_answer = Some(self.run_time(now));
     }
 
-    /// The first answer to a probe came after this time.
+    /// Records a probe's response time.
     pub(crate) const fn note_delay(&mut self, delay: Duration) {
         self.delays = [self.delays[1], self.delays[2], delay];
     }
 
-    /// Returns the present moment without the stops of this process.
+    /// Converts `now` to run time, by subtracting the time spent paused.
     pub(crate) fn run_time(&self, now: Instant) -> RunTime {
         RunTime(Instant::default() + (now - (Instant::default() + self.stopped_for)))
     }
 
-    /// Returns when a moment comes, unless this process is stopped again.
+    /// Converts a run time back to an `Instant`, assuming no further pauses.
     pub(crate) fn instant_of(&self, time: RunTime) -> Instant {
         time.0 + self.stopped_for
     }
 
-    /// Returns after which silence a node may be the one that is cut off.
+    /// Returns how long a silence must last before this node suspects that it is isolated.
     pub(crate) fn isolation_timeout(&self) -> Duration {
         self.probe_period * 5 / 2
     }
@@ -105,29 +108,30 @@ impl LocalHealth {
         now - self.last_heard >= self.isolation_timeout()
     }
 
-    /// Returns the last moment at which this node was deaf.
+    /// Returns the latest time at which `is_deaf` was true, if ever.
     pub(crate) fn last_deaf(&self, now: Instant) -> Option<RunTime> {
         if self.is_deaf(now) { Some(self.run_time(now)) } else { self.hears_since }
     }
 
-    /// Returns whether this node was deaf a moment ago, so that the datagrams that it reads may have waited in a buffer.
+    /// Returns whether traffic has only just resumed after a silence, in which case incoming
+    /// datagrams may have been buffered and be stale.
     pub(crate) fn is_catching_up(&self, now: Instant) -> bool {
         self.hears_since.is_some_and(|since| self.run_time(now) - since < self.probe_period)
     }
 
-    /// Returns how late answers reach this node: the median of the last three delays.
+    /// Estimates this node's receive lag, as the median of the last three probe response times.
     pub(crate) fn lateness(&self) -> Duration {
         let mut delays = self.delays;
         delays.sort_unstable();
         delays[1]
     }
 
-    /// Returns the longest of the last three delays.
+    /// Returns the longest of the last three probe response times.
     pub(crate) fn longest_delay(&self) -> Duration {
         self.delays.into_iter().max().unwrap_or_default()
     }
 
-    /// Returns for how long no member has answered a probe. None if no member ever has.
+    /// Returns the time since any member last answered a probe, or `None` if none ever has.
     pub(crate) fn unanswered_for(&self, now: Instant) -> Option<Duration> {
         Some(self.run_time(now) - self.last_answer?)
     }
@@ -158,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn two_of_three_slow_answers_make_a_node_late() {
+    fn lateness_is_the_median_of_the_last_three_delays() {
         let mut health = healthy();
         for (delay, lateness) in [(1, 0), (900, 1), (2, 2), (700, 700), (800, 700), (1, 700)] {
             health.note_delay(ms(delay));
@@ -167,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn stops_do_not_count_as_run_time() {
+    fn pauses_do_not_count_as_run_time() {
         let mut health = healthy();
         let deadline = health.run_time(at(1_000)) + ms(2_000);
         health.note_stop(ms(5_000));

@@ -1,4 +1,5 @@
-//! The local member: the identity and state of this node, which all components may read. Only `Node` changes it.
+//! The local member: the identity and state of this node, which all components may read. Only
+//! `Node` changes it.
 
 use std::net::SocketAddr;
 
@@ -12,18 +13,18 @@ use crate::wire::envelope::{MAX_BODY, MAX_DATAGRAM};
 use crate::wire::{Origin, SECTION_HEADER_LEN, Sender, Update};
 use crate::{Config, Endpoints, Identity, Instant, MemberState, NodeName, NodeState, Session};
 
-/// How much a joining node has learnt about its cluster.
+/// The progress of a joining node's initial sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SyncState {
-    /// No member has listed all members for this node yet.
+    /// Waiting for a complete member list from a peer.
     AwaitsMembers,
-    /// The node had the member list at this time, and waits for the records of these members.
+    /// The member list was complete at the given time. Waiting for those members' records.
     AwaitsRecords(Instant),
-    /// The node is ready, and stays so unless it loses its name.
+    /// The sync is complete. It is repeated only if this node loses its name.
     Done,
 }
 
-/// The data of this node that all components may read.
+/// This node's identity and state, readable by all components.
 #[derive(Debug)]
 pub(crate) struct LocalMember {
     pub(crate) name: NodeName,
@@ -38,16 +39,16 @@ pub(crate) struct LocalMember {
     /// The advertised addresses at which peers have reached this node.
     pub(crate) address_table: AddressTable,
     pub(crate) started: Instant,
-    /// What this node has published, as others may know it.
+    /// This node's latest published record version and message checkpoint.
     pub(crate) progress: Progress,
     accepts_lifelines: bool,
-    /// The state for the components. Users see the node as joining until `sync` is done, too.
+    /// The state as the components see it. Users see `Joining` until `sync` has also finished.
     pub(crate) state: NodeState,
     pub(crate) state_since: Instant,
     pub(crate) sync: SyncState,
     pub(crate) clock: Clock,
     pub(crate) health: LocalHealth,
-    /// The length of the longest datagrams that this node sends and requests, as `path::mtu` has found it.
+    /// The maximum datagram size that this node sends and requests, as discovered by `path::mtu`.
     pub(crate) mtu: usize,
 }
 
@@ -75,7 +76,7 @@ impl LocalMember {
         }
     }
 
-    /// Returns an update that tells others that this node is alive.
+    /// Returns an update that announces this node as alive.
     pub(crate) fn update(&self, now: Instant) -> Update {
         let alive = Status::new(MemberState::Alive, self.incarnation);
         Update::new(self.name.clone(), self.session, self.endpoints, alive)
@@ -111,20 +112,23 @@ impl LocalMember {
         }
     }
 
-    /// Returns the room for the body of a datagram, in bytes.
+    /// Returns the number of bytes available for a datagram body at the current MTU.
     pub(crate) fn room(&self) -> usize {
         self.room_in(self.mtu)
     }
 
-    /// Returns the room for the body of a datagram of this length. Endpoints may become known later, so two of them count.
+    /// Returns the number of bytes available for the body of a `len`-byte datagram. Always reserves
+    /// space for two sender endpoints, since they may be discovered later.
     pub(crate) fn room_in(&self, len: usize) -> usize {
         const OTHER_FIELDS: usize = 40;
         let sender = SECTION_HEADER_LEN + 3 + self.name.as_str().len() + OTHER_FIELDS;
         MAX_BODY - (MAX_DATAGRAM - len) - sender - SECTION_HEADER_LEN
     }
 
-    /// Returns the addresses at which a peer may be. An address that this node has itself leads nowhere else, and loopback
-    /// to no other host.
+    /// Returns the peer endpoints that are worth trying.
+    ///
+    /// Skips this node's own addresses, and skips loopback unless this node is on loopback too.
+    /// Falls back to the first endpoint if nothing is left.
     pub(crate) fn candidates(&self, endpoints: &Endpoints) -> Vec<SocketAddr> {
         let is_on_loopback = self.endpoints.all().any(|own| own.ip().is_loopback());
         let mut candidates = Vec::new();
@@ -143,24 +147,25 @@ impl LocalMember {
         candidates
     }
 
-    /// Returns where a member can be reached: where it answers, or else where it may be.
+    /// Returns a member's validated path, falling back to its first candidate address.
     pub(crate) fn address_of(&self, entry: &Entry) -> Option<SocketAddr> {
         entry.path().or_else(|| self.candidates(&entry.endpoints()).first().copied())
     }
 
-    /// Returns where a process at `addr` can reach this node.
+    /// Returns this node's endpoint in the same family as `addr`, or `addr` itself if there is
+    /// none.
     pub(crate) fn address_for(&self, addr: SocketAddr) -> SocketAddr {
         self.endpoints.of_family(addr).unwrap_or(addr)
     }
 
-    /// Returns whether the address at which a contact sees this node is better than the guessed endpoint.
+    /// Returns whether an address observed by a peer should replace this node's guessed endpoint.
     pub(crate) fn is_better(&self, observed: SocketAddr) -> bool {
         if !is_usable(observed) {
             return false;
         }
         let is_loopback = observed.ip().is_loopback();
         if is_loopback && self.endpoints.iter().any(|addr| !addr.ip().is_loopback()) {
-            // A contact on loopback tells nothing to a node that has a real address, of either family.
+            // Never switch to loopback while this node has a non-loopback address in either family.
             return false;
         }
         match self.endpoints.of_family(observed) {

@@ -1,17 +1,17 @@
-//! This node's view of the cluster and of itself. All components read it, and only `Node` changes it.
+//! This node's view of the cluster and of itself. All components read it, and only `Node` changes
+//! it.
 //!
-//! | file | subject |
-//! |---|---|
-//! | `table`, `entry` | the member table, and one member in it; `hash_order` and `addresses` store them compactly |
-//! | `address_table` | which addresses of a member answer, and where its services are offered |
-//! | `admission` | which updates may change the table |
-//! | `events` | membership events for the application |
-//! | `records`, `awaited` | records and their memory, and the members that wait for theirs |
-//! | `tombstones` | members that are down or have left |
-//! | `neighbours` | the gossip overlay |
-//! | `churn` | whether many members join or leave at present |
-//! | `local_member`, `local_health`, `clock` | this node, whether a fault is on its own side, and its time of day |
-//! | `peer` | the sender of a datagram |
+//! - `table`, `entry`: the member table and its entries.
+//! - `hash_order`, `addresses`: compact storage for the table.
+//! - `address_table`: which of a member's addresses work, and where its services are offered.
+//! - `admission`: which updates may change the table.
+//! - `events`: membership events for the application.
+//! - `records`, `awaited`: record storage, and members whose records have not arrived yet.
+//! - `tombstones`: members that are down or have left.
+//! - `neighbours`: the gossip overlay.
+//! - `churn`: detection of mass joins and leaves.
+//! - `local_member`, `local_health`, `clock`: this node's identity, health and wall clock.
+//! - `peer`: the sender of a datagram.
 
 mod address_table;
 mod addresses;

@@ -3,25 +3,28 @@
 use super::Members;
 use crate::types::{Id, NameHash};
 
-/// A node that sees so few others up forwards to all of them.
+/// With at most this many other members up, a node forwards to all of them.
 const FULL_MESH_THRESHOLD: usize = 7;
-/// The limits of members to which a node forwards what is new. There are six on average. If a node had a single one,
-/// its own updates could get lost with one datagram.
+/// The bounds on the broadcast fanout, which averages six. The minimum ensures that one lost
+/// datagram cannot stop a node's own update from spreading.
 const MIN_NEIGHBOURS: usize = 4;
 const MAX_NEIGHBOURS: usize = 32;
 
 impl Members {
-    /// Returns the members to which the node `own` forwards what is new.
+    /// Returns the broadcast neighbours of the node whose name hash is `own`.
     ///
-    /// Name hashes form a ring, and each node owns the part between the member before it and itself. The node stretches
-    /// its part by four, and forwards to all who own some of that. So four points, a quarter of the ring apart, lead to
-    /// every member, and all are reached in log4(n) steps (a continuous de Bruijn graph). In a small cluster one node
-    /// may own several of these points. There it forwards to all.
+    /// The overlay is a continuous de Bruijn graph. Name hashes form a ring, on which each node
+    /// owns the arc from its predecessor to itself. A node multiplies its arc by four, and forwards
+    /// to every member whose arc overlaps the result. Each member is thus reached from four points
+    /// a quarter of the ring apart, and a broadcast takes log4(n) hops.
+    ///
+    /// Small clusters use a full mesh, because one node might own several of the four points.
     pub(crate) fn neighbours(&self, own: NameHash) -> Vec<Id> {
         self.neighbours_at_least(MIN_NEIGHBOURS, own)
     }
 
-    /// Like [`neighbours`](Self::neighbours). If the part of the ring has fewer owners than `fewest`, the next members are added.
+    /// Like [`neighbours`](Self::neighbours), but with a custom minimum. The list is padded with
+    /// ring successors until it has `fewest` members.
     pub(crate) fn neighbours_at_least(&self, fewest: usize, own: NameHash) -> Vec<Id> {
         let Some(before) = self.up_after(own).next_back() else { return Vec::new() };
         let (from, mut length) = before.hash().stretched_to(own);
@@ -31,7 +34,7 @@ impl Members {
         let mut neighbours = Vec::new();
         for entry in self.up_after(from) {
             neighbours.push(entry.id());
-            // The member above the end of the part owns its end.
+            // The first member past the end of the arc still owns part of it, so it is included.
             let owns_end = entry.hash().distance_from(from) > length;
             if owns_end && neighbours.len() >= fewest {
                 break;

@@ -6,20 +6,20 @@ use crate::types::{LAST_INCARNATION, NameHash, Status};
 use crate::wire::Sender;
 use crate::{Endpoints, MemberState, Session};
 
-/// The sender of an authentic datagram, and the source address.
+/// An authenticated datagram's sender and source address.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
     pub(crate) from: SocketAddr,
     pub(crate) hash: NameHash,
     pub(crate) session: Session,
     pub(crate) sender: Sender,
-    /// Whether the datagram answers one that this node has just sent. Then its sender receives at its address, and the
-    /// datagram is new.
+    /// Whether the datagram answers a recent request from this node, which proves that it is fresh
+    /// and that the sender can receive at its address.
     pub(crate) is_proved: bool,
 }
 
 impl Peer {
-    /// Returns the status that the sender has as it sends.
+    /// Returns the status that the datagram implies: alive, at the sender's incarnation.
     pub(crate) fn status(&self) -> Status {
         Status::new(MemberState::Alive, self.sender.incarnation.min(LAST_INCARNATION))
     }

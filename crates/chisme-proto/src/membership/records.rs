@@ -1,7 +1,7 @@
-//! The records in the member table: which members wait for theirs, and the memory that all take.
+//! Record storage and memory accounting for the member table.
 //!
-//! Users see a member only with its record. Until the record arrives, the member is *awaited*: the
-//! components treat it like any other member, and users still see what they saw before it came up.
+//! Users see a member only once its record has arrived. Until then the member is *awaited*: the
+//! components treat it like any other member, while users keep seeing its previous state.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use crate::wire::Published;
 use crate::{Event, Instant, MemberState, MemberView};
 
 impl Members {
-    /// Hides a member that has come up until its record arrives. Returns the Down of the process
-    /// that it replaces, if users saw that process up.
+    /// Hides a newly up member until its record arrives. If it replaces a process that users saw as
+    /// up, returns the Down event for that process.
     pub(super) fn await_record(
         &mut self,
         index: Index,
@@ -32,7 +32,7 @@ impl Members {
         events
     }
 
-    /// Ends the wait for a record, if there is one. The caller publishes the member.
+    /// Stops waiting for a member's record. The caller must then publish the member.
     pub(super) fn end_wait(&mut self, index: Index) {
         if self.awaited.remove(index)
             && let Some(entry) = self.at_mut(index)
@@ -41,7 +41,8 @@ impl Members {
         }
     }
 
-    /// Replaces the record of a member, or marks it as unknown. Returns what users are told.
+    /// Replaces a member's record, or marks it unknown if `published` is `None`. Returns the
+    /// resulting events.
     pub(crate) fn set_record(
         &mut self,
         id: &Id,
@@ -62,33 +63,33 @@ impl Members {
         self.publish(id.index, old_view)
     }
 
-    /// Returns whether a member is awaited, and users still see it as down.
+    /// Returns whether users still see a member as down because its record has not arrived yet.
     pub(crate) fn is_awaited_after_down(&self, id: &Id) -> bool {
         self.awaited.view_before(id.index).is_some_and(|view| view.state == MemberState::Down)
     }
 
-    /// Restarts the timeouts of awaited records, because this process was stopped.
+    /// Restarts the timeouts for awaited records. Called after this process was paused.
     pub(crate) fn restart_record_timeouts(&mut self, now: Instant) {
         self.awaited.last_arrival = now;
     }
 
-    /// Returns the awaited members, each with the end of its wait.
+    /// Returns the members whose records are awaited, with their deadlines.
     pub(crate) fn awaited_records(&self) -> impl Iterator<Item = (Id, Instant)> {
         let deadlines = self.awaited.deadlines();
         deadlines.filter_map(|(index, deadline)| Some((self.at(index)?.id(), deadline)))
     }
 
-    /// Returns whether a member is awaited that came up at `time` or before.
+    /// Returns whether a record is still awaited for any member that came up at or before `time`.
     pub(crate) fn awaits_record_since(&self, time: Instant) -> bool {
         self.awaited.has_wait_since(time)
     }
 
-    /// Returns the memory that the records of all members take, in bytes.
+    /// Returns the memory used by all members' records, in bytes.
     pub(crate) const fn record_memory(&self) -> usize {
         self.up_record_memory + self.departed_record_memory + self.awaited.memory()
     }
 
-    /// Returns the part of that memory that belongs to members that are up.
+    /// Returns the memory used by the records of up members, in bytes.
     pub(crate) const fn record_memory_of_up(&self) -> usize {
         self.up_record_memory
     }

@@ -1,7 +1,7 @@
-//! The member table: name, status, addresses and record of each other member.
+//! The member table, which holds the name, status, addresses and record of every other member.
 //!
-//! [`Members::apply`] is the only way to change the status of a member. It follows the rule of precedence in
-//! `types::status`, keeps the digests and the published view (`events`), and says what has changed.
+//! [`Members::apply`] is the only way to change a member's status. It enforces the precedence rules
+//! in `types::status`, updates the digests and the published view, and returns the change.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -24,76 +24,77 @@ use crate::{
     Session,
 };
 
-/// How often a random member is drawn until its path is known.
+/// The number of random picks spent looking for a member with a validated path.
 const MAX_PATH_DRAWS: usize = 4;
 
-/// How many places are drawn before all members are searched.
+/// The number of random slots to try before falling back to a full scan.
 const MAX_RANDOM_DRAWS: usize = 32;
 
-/// What may come with a new status.
+/// Optional data that accompanies a status update.
 #[derive(Debug, Default)]
 pub(crate) struct Details {
-    /// They count if the session or the incarnation is new: only the member itself begins one.
+    /// The member's endpoints. They replace known endpoints only with a new session or incarnation.
     pub(crate) endpoints: Option<Endpoints>,
-    /// It counts if the member goes down.
+    /// The cause of the failure, if the new status is Down.
     pub(crate) cause: Option<DownCause>,
-    /// The number of the last message, if the member has left.
+    /// The sequence number of the member's last message, if it has left.
     pub(crate) last_number: Option<u64>,
-    /// They count if the process is new here, or was not up.
+    /// The member's flags. Applied only if the process is new or was not up.
     pub(crate) flags: Option<Flags>,
-    /// The other member that has reported the status, and is likely to have the record.
+    /// The third party that reported the status, which is likely to have the member's record.
     pub(crate) reporter: Option<Id>,
 }
 
-/// A change of the status of a member.
+/// A change in a member's status, as returned by [`Members::apply`].
 #[derive(Debug)]
 pub(crate) struct StatusChange {
     pub(crate) id: Id,
     pub(crate) status: Status,
     pub(crate) was_up: bool,
-    /// The state of the name before, in whatever session. None if the name is new here.
+    /// The member's previous state, possibly from an older session. `None` for a new name.
     pub(crate) previous_state: Option<MemberState>,
-    /// The process that had the name before. It is the same one, unless the member has restarted.
+    /// The member's id before the change. It differs from the current id only after a restart.
     pub(crate) previous: ShortId,
-    /// Whether the member names other endpoints than before.
+    /// Whether the member's advertised endpoints changed.
     pub(crate) has_moved: bool,
-    /// Whether the set of members that are up has changed. Their sessions belong to it.
+    /// Whether the member came up, stopped being up, or changed session.
     pub(crate) changes_who_is_up: bool,
-    /// Whether this node had not heard of this session before.
+    /// Whether this is the first update for this session.
     pub(crate) is_new_process: bool,
-    /// The events that tell users of it.
+    /// The events to deliver to the application.
     pub(crate) events: Vec<Event>,
 }
 
-/// All members but this node.
+/// The table of all members except this node.
 #[derive(Debug, Default)]
 pub(crate) struct Members {
-    /// All members by name hash.
+    /// An index into `entries`, sorted by name hash.
     order: Order,
-    /// The members by place. Place 0 stays empty: it belongs to this node.
+    /// The entries, by slot. Slot 0 is reserved for this node and stays empty.
     entries: Vec<Option<Entry>>,
-    /// Places that are empty, each with its next index.
+    /// The free slots, each stored as the `Index` that its next occupant will get.
     free: Vec<Index>,
     /// The number of members that are up.
     up: usize,
-    /// The most members that were ever up at the same time.
+    /// The highest value that `up` has reached.
     pub(super) peak: usize,
-    /// The number of those up that have answered this node.
+    /// The number of up members that have answered this node.
     answered: usize,
-    /// The digests of all that are up.
+    /// The anti-entropy digests over all up members.
     digests: Digests,
-    /// The members that are down or have left, each with the value that `tombstone_clock` had then.
+    /// The members that are down or have left, with the `tombstone_clock` value at their departure.
     pub(super) tombstones: BTreeMap<Index, u64>,
-    /// Why members are down. In an entry, this would double its size.
+    /// The failure cause of each down member. Stored here because it would double the size of
+    /// `Entry`.
     pub(super) causes: BTreeMap<Index, DownCause>,
-    /// The checkpoints of the members that have published messages. An entry has no room for them either.
+    /// The message checkpoint of each member that has published. Stored here to keep `Entry` small.
     checkpoints: BTreeMap<Index, u64>,
-    /// How often a member was found down or left.
+    /// A counter incremented for each new tombstone, used to order tombstones by age.
     pub(super) tombstone_clock: u64,
     pub(super) awaited: Awaited,
     /// The addresses of this node's host.
     host_addresses: Vec<IpAddr>,
-    /// The memory of the records of members that are up, and of the other records, in bytes.
+    /// The memory used by the records of up members, in bytes.
     pub(super) up_record_memory: usize,
     pub(super) departed_record_memory: usize,
     pub(crate) churn: Churn,
@@ -104,12 +105,12 @@ impl Members {
         Self { entries: vec![None], ..Self::default() }
     }
 
-    /// Returns the number of members that are up, without this node.
+    /// Returns the number of up members, excluding this node.
     pub(crate) const fn up(&self) -> usize {
         self.up
     }
 
-    /// Returns the number of members up that have answered this node.
+    /// Returns the number of up members that have answered this node.
     pub(crate) const fn answered(&self) -> usize {
         self.answered
     }
@@ -119,7 +120,7 @@ impl Members {
         self.order.len()
     }
 
-    /// Returns the digests of all members that are up, without this node.
+    /// Returns the digests over all up members, excluding this node.
     pub(crate) const fn digests_of_others(&self) -> &Digests {
         &self.digests
     }
@@ -135,10 +136,10 @@ impl Members {
         None
     }
 
-    /// Returns the updates that would change the table. Most updates come several times.
+    /// Returns the updates that would change the table. Most incoming updates are duplicates.
     ///
-    /// A large table is seldom in the cache. So each step is done for all updates before the next step: then the processor
-    /// fetches their memory side by side.
+    /// A large table is rarely in the CPU cache, so each lookup stage runs over the whole batch,
+    /// which lets the cache misses overlap.
     pub(crate) fn new_among<'a>(
         &self,
         updates: impl Iterator<Item = &'a Update>,
@@ -150,7 +151,7 @@ impl Members {
         let mut new_updates = Vec::with_capacity(updates.len());
         for (update, mut entry) in updates.into_iter().zip(entries) {
             if entry.is_some_and(|entry| entry.hash() != update.hash()) {
-                // Another name has the same prefix.
+                // The hash prefix collided with another name, so do a full lookup.
                 entry = self.find(update.hash());
             }
             if entry.is_none_or(|entry| {
@@ -162,12 +163,12 @@ impl Members {
         new_updates
     }
 
-    /// Returns a member if this node knows it in this session.
+    /// Looks up a member by name hash, returning `None` if its session differs.
     pub(crate) fn in_session(&self, hash: NameHash, session: Session) -> Option<&Entry> {
         self.find(hash).filter(|entry| entry.session == session)
     }
 
-    /// Returns the process that a message names, if this node knows it.
+    /// Looks up a member by the short id used in failure detector messages.
     pub(crate) fn named(&self, id: ShortId) -> Option<&Entry> {
         for index in self.order.list_with_prefix(id.hash_prefix()).candidates() {
             if let Some(entry) = self.at(index)
@@ -184,13 +185,13 @@ impl Members {
         self.causes.get(&entry.index)
     }
 
-    /// Returns what a member has published, as far as this node knows.
+    /// Returns a member's latest known record version and message checkpoint.
     pub(crate) fn progress(&self, entry: &Entry) -> Progress {
         let checkpoint = self.checkpoints.get(&entry.index).copied().unwrap_or(0);
         Progress { version: entry.version(), checkpoint }
     }
 
-    /// Returns an update that tells others of a member.
+    /// Builds an update that describes a member's current status.
     pub(crate) fn update_about(&self, entry: &Entry, now: Instant) -> Update {
         let last_number = self.progress(entry).checkpoint;
         let update = entry.update_with(entry.status, now).with_last_number(last_number);
@@ -200,12 +201,12 @@ impl Members {
         }
     }
 
-    /// Returns where a name hash belongs in the order.
+    /// Returns the insertion point for `hash` in `order`.
     fn position(&self, hash: NameHash) -> Position {
         self.order.position(hash, |index| self.hash_at(index) < hash)
     }
 
-    /// Returns the name hash of a member that is in the order.
+    /// Returns the name hash of the member at `index`, which must be in the table.
     fn hash_at(&self, index: Index) -> NameHash {
         self.at(index).expect("the order has only members of the table").hash()
     }
@@ -223,17 +224,17 @@ impl Members {
         self.at(id.index).filter(|entry| entry.id() == *id)
     }
 
-    /// Returns how many places there are: those of members, and some that are empty.
+    /// Returns the number of slots in the table, including empty slots.
     pub(crate) const fn places(&self) -> usize {
         self.entries.len()
     }
 
-    /// Returns all members by name hash.
+    /// Iterates over all members in name hash order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Entry> {
         self.order.iter().filter_map(|index| self.at(index))
     }
 
-    /// Returns the members in these buckets with `above` < name hash <= `up_to`, by name hash.
+    /// Iterates in order over the members in `buckets` with `above < hash <= up_to`.
     pub(crate) fn within(
         &self,
         buckets: BucketSet,
@@ -243,29 +244,30 @@ impl Members {
         let first = self.position(above.unwrap_or_default());
         let candidates = self.order.in_buckets(buckets, first, up_to);
         let entries = candidates.filter_map(|index| self.at(index));
-        // `None` is less than any hash.
+        // `None` compares below every hash, so it acts as no lower bound.
         entries.filter(move |entry| Some(entry.hash()) > above && entry.hash() <= up_to)
     }
 
-    /// Returns all by name hash, from the one above `hash` on, and then the others.
+    /// Iterates over all members in ring order, starting after `hash` and wrapping around.
     pub(crate) fn after(&self, hash: NameHash) -> impl DoubleEndedIterator<Item = &Entry> {
         let above = self.order.position(hash, |index| self.hash_at(index) <= hash);
         self.order.ring_from(above).filter_map(|index| self.at(index))
     }
 
-    /// Returns those that are up, in the order of [`after`](Self::after).
+    /// Like [`after`](Self::after), but yields only members that are up.
     pub(crate) fn up_after(&self, hash: NameHash) -> impl DoubleEndedIterator<Item = &Entry> {
         self.after(hash).filter(|entry| entry.is_up())
     }
 
-    /// Returns a random member among those that are wanted, each with the same chance.
+    /// Picks a member uniformly at random from those that match `wanted`.
     fn random(&self, rng: &mut ChaCha8Rng, wanted: impl Fn(&Entry) -> bool) -> Option<&Entry> {
         let all: Vec<&Entry> =
             self.entries.iter().flatten().filter(|entry| wanted(entry)).collect();
         all.choose(rng).copied()
     }
 
-    /// Returns a random member that is up, preferably one with a path: this node can send to it at once.
+    /// Picks a random up member, preferring members with a validated path, which can be contacted
+    /// without delay.
     pub(crate) fn random_reached(&self, rng: &mut ChaCha8Rng) -> Option<&Entry> {
         if self.up == 0 {
             return None;
@@ -280,7 +282,7 @@ impl Members {
         chosen
     }
 
-    /// Returns a random member that is up. Most places have one, so it draws places until it finds one.
+    /// Picks a random up member. Tries random slots first, since most slots hold an up member.
     fn random_up(&self, rng: &mut ChaCha8Rng) -> Option<&Entry> {
         for _ in 0..MAX_RANDOM_DRAWS {
             let entry = self.entries[rng.random_range(..self.entries.len())].as_ref();
@@ -291,7 +293,7 @@ impl Members {
         self.random(rng, Entry::is_up)
     }
 
-    /// Makes a place for a name that has none. Nothing is known of the member until an update is applied.
+    /// Adds an entry for a new name. The entry is blank until an update is applied.
     pub(crate) fn insert(&mut self, name: NodeName, session: Session, endpoints: Endpoints) -> Id {
         grow(&mut self.entries);
         let index = match self.free.pop() {
@@ -309,7 +311,7 @@ impl Members {
         id
     }
 
-    /// Applies an update about `id`, unless what is known has precedence.
+    /// Applies a status update to `id`. Returns `None` if the existing status takes precedence.
     pub(crate) fn apply(
         &mut self,
         id: Id,
@@ -355,7 +357,7 @@ impl Members {
             self.end_wait(id.index);
         }
         let entry = self.at_mut(id.index)?;
-        // `since` may be reset below.
+        // Compute this first, because it depends on `since`, which may be reset below.
         entry.was_established = !is_new_process && entry.is_established(now);
         entry.apply(id, status, endpoints);
         if changes_who_is_up || is_blank {
@@ -393,7 +395,7 @@ impl Members {
         })
     }
 
-    /// A member says that these of its endpoints come first. Returns what users are told of it.
+    /// Updates a member's preferred endpoints to `firsts`. Returns the resulting events.
     pub(crate) fn follow(&mut self, id: &Id, firsts: &Endpoints) -> Vec<Event> {
         let Some(entry) = self.exactly(id) else { return Vec::new() };
         let mut endpoints = entry.endpoints();
@@ -401,7 +403,7 @@ impl Members {
         self.set_endpoints(id, endpoints)
     }
 
-    /// A member names all its endpoints. Returns what users are told of it.
+    /// Replaces all of a member's advertised endpoints. Returns the resulting events.
     pub(crate) fn set_endpoints(&mut self, id: &Id, all: Endpoints) -> Vec<Event> {
         let Some(entry) = self.exactly(id) else { return Vec::new() };
         if entry.endpoints() == all || all.is_empty() {
@@ -417,21 +419,21 @@ impl Members {
         self.publish(id.index, old_view)
     }
 
-    /// The endpoints of a member are those of its present incarnation.
+    /// Marks a member's endpoints as up to date for its current incarnation.
     pub(crate) fn confirm_endpoints(&mut self, id: &Id) {
         if let Some(entry) = self.at_mut(id.index) {
             entry.endpoints_state = EndpointsState::Current;
         }
     }
 
-    /// Gossip to a member goes to `path` from now on.
+    /// Sets the address to which gossip for a member is sent.
     pub(crate) fn set_path(&mut self, id: &Id, path: SocketAddr) {
         if self.exactly(id).is_some_and(|entry| entry.path() != Some(path)) {
             self.change_addresses(id, |all| all.path = Some(path));
         }
     }
 
-    /// A member has answered at this address. Returns what users are told.
+    /// Records that a member answered at `addr`. Returns the resulting events.
     pub(crate) fn confirm_address(
         &mut self,
         id: &Id,
@@ -441,7 +443,7 @@ impl Members {
         self.publish_addresses(id, |all| all.table.note_answer(addr, now))
     }
 
-    /// These addresses of a member have failed a test. Returns what users are told.
+    /// Records that a member's `addrs` failed an address test. Returns the resulting events.
     pub(crate) fn fail_addresses(
         &mut self,
         id: &Id,
@@ -455,7 +457,7 @@ impl Members {
         })
     }
 
-    /// This host has these addresses. Returns what users are told of the members on it.
+    /// Sets this host's addresses. Returns events for members whose `is_on_this_host` changed.
     pub(crate) fn set_host_addresses(&mut self, ips: &[IpAddr]) -> Vec<Event> {
         let up = self.iter().filter(|entry| entry.is_up());
         let old_views: Vec<_> = up.map(|entry| (entry.id().index, self.view(entry))).collect();
@@ -467,7 +469,7 @@ impl Members {
         events
     }
 
-    /// Changes the addresses of a member, and returns what users are told of it.
+    /// Applies `change` to a member's addresses, and returns the resulting events.
     fn publish_addresses(&mut self, id: &Id, change: impl FnOnce(&mut AddressSet)) -> Vec<Event> {
         let Some(entry) = self.exactly(id) else { return Vec::new() };
         let old_view = self.view(entry);
@@ -475,26 +477,27 @@ impl Members {
         self.publish(id.index, old_view)
     }
 
-    /// A datagram of a member came from an address at which it has not answered.
+    /// Records an unvalidated source address from which a member sent a datagram.
     pub(crate) fn set_seen(&mut self, id: &Id, from: SocketAddr, now: Instant) {
         self.change_addresses(id, |all| all.seen = Some((from, now)));
     }
 
-    /// Notes that a member has answered this node.
+    /// Marks a member as having answered this node.
     pub(crate) fn note_answer(&mut self, id: &Id) {
         if self.exactly(id).is_some_and(|entry| !entry.has_answered) {
             self.change(id.index, |entry| entry.has_answered = true);
         }
     }
 
-    /// Changes the addresses of a member. Neither counts nor digests depend on them.
+    /// Modifies a member's addresses. No recount is needed, because totals and digests ignore
+    /// addresses.
     fn change_addresses(&mut self, id: &Id, change: impl FnOnce(&mut AddressSet)) {
         if let Some(entry) = self.at_mut(id.index) {
             entry.change_addresses(change);
         }
     }
 
-    /// Changes an entry, and counts it as what it is then.
+    /// Modifies an entry, keeping the totals and digests in sync.
     pub(super) fn change(&mut self, index: Index, change: impl FnOnce(&mut Entry)) {
         self.uncount(index);
         if let Some(entry) = self.at_mut(index) {
@@ -503,7 +506,8 @@ impl Members {
         self.count(index);
     }
 
-    /// Counts a member. Of a member that is not up, only the record counts.
+    /// Adds a member to the totals and digests. A departed member contributes only its record
+    /// memory.
     fn count(&mut self, index: Index) {
         let Some(entry) = self.at(index) else { return };
         let memory = entry.record_memory();
@@ -521,7 +525,7 @@ impl Members {
         self.digests.add(hash, session, progress);
     }
 
-    /// Takes a member out of all counts.
+    /// Removes a member from the totals and digests. The inverse of `count`.
     fn uncount(&mut self, index: Index) {
         let Some(entry) = self.at(index) else { return };
         let memory = entry.record_memory();
@@ -539,7 +543,7 @@ impl Members {
         self.digests.subtract(hash, session, progress);
     }
 
-    /// Forgets a member.
+    /// Removes a member from the table, and frees its slot.
     pub(crate) fn remove(&mut self, index: Index) {
         self.uncount(index);
         let Some(hash) = self.at(index).map(Entry::hash) else { return };
@@ -551,7 +555,7 @@ impl Members {
         self.free.push(index.next());
     }
 
-    /// A member has published messages up to this number. Returns whether that is new.
+    /// Raises a member's message checkpoint to `number`. Returns whether it advanced.
     pub(crate) fn raise_checkpoint(&mut self, id: &Id, number: u64) -> bool {
         if self.exactly(id).is_none_or(|entry| number <= self.progress(entry).checkpoint) {
             return false;
@@ -563,9 +567,9 @@ impl Members {
     }
 }
 
-/// What users see.
+/// The user-facing view of the table.
 impl Members {
-    /// Returns the view of a member that users saw last; none if it was never up.
+    /// Returns a member as users currently see it, or `None` if they have never seen it up.
     pub(crate) fn view(&self, entry: &Entry) -> Option<MemberView> {
         if entry.is_record_awaited() {
             return self.awaited.view_before(entry.index);
@@ -617,7 +621,7 @@ impl Members {
         first.ip().is_loopback() || self.host_addresses.contains(&first.ip())
     }
 
-    /// The kernel of a suspect answers. Returns the event if that is new.
+    /// Marks a suspect as busy after its host answered. Returns the `Busy` event the first time.
     pub(crate) fn set_busy(&mut self, id: &Id) -> Option<Event> {
         let entry = self.at_mut(id.index)?;
         if entry.is_busy || entry.is_record_awaited() || entry.shown != Some(MemberState::Suspect) {
@@ -627,7 +631,8 @@ impl Members {
         self.view(self.at(id.index)?).map(Event::Busy)
     }
 
-    /// Publishes a member as it is now. Returns the events that lead there from what users saw before.
+    /// Makes a member's current state visible to users. Returns the events for the change from
+    /// `old_view`.
     pub(super) fn publish(&mut self, index: Index, old_view: Option<MemberView>) -> Vec<Event> {
         let Some(entry) = self.at_mut(index) else { return Vec::new() };
         if entry.is_record_awaited() {
@@ -635,7 +640,7 @@ impl Members {
         }
         let state = entry.status.shown();
         if old_view.is_none() && !state.is_up() {
-            // Users have never seen the member up, so its end is no event.
+            // Users never saw the member come up, so don't report its departure.
             return Vec::new();
         }
         entry.shown = Some(state);

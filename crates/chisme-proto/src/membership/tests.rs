@@ -1,4 +1,4 @@
-//! Member table: precedence of updates, reused places, the published view, counters and digests.
+//! Member table tests: update precedence, slot reuse, the published view, counters and digests.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ fn one_member() -> (Members, Id) {
 fn precedence_follows_the_swim_paper() {
     use MemberState::{Alive, Down, Left, Suspect};
     let rows = [
-        // known, update, taken
+        // (current status, update, whether the update is accepted)
         ((Alive, 1), (Alive, 1), false),
         ((Alive, 1), (Alive, 2), true),
         ((Alive, 1), (Suspect, 1), true),
@@ -39,7 +39,7 @@ fn precedence_follows_the_swim_paper() {
         ((Suspect, 1), (Alive, 2), true),
         ((Suspect, 1), (Suspect, 2), true),
         ((Suspect, 1), (Down, 1), true),
-        // It has refuted the suspicion that led to this Down.
+        // A stale Down loses: the member has already refuted incarnation 8.
         ((Suspect, 9), (Down, 8), false),
         ((Down, 1), (Suspect, 1), false),
         ((Down, 1), (Alive, 1), false),
@@ -56,7 +56,7 @@ fn precedence_follows_the_swim_paper() {
 }
 
 #[test]
-fn higher_incarnation_takes_a_down_back() {
+fn higher_incarnation_refutes_down() {
     let (mut members, id) = one_member();
     assert!(apply(&mut members, id, MemberState::Down, 0));
     assert!(apply(&mut members, id, MemberState::Alive, 1));
@@ -135,7 +135,7 @@ fn published_view_follows_reported_events() {
 }
 
 #[test]
-fn names_with_half_a_hash_in_common_are_told_apart() {
+fn names_with_colliding_hash_prefixes_stay_distinct() {
     let name = |last: u8| {
         let mut hash = [7; 16];
         hash[15] = last;
@@ -165,7 +165,7 @@ fn names_with_half_a_hash_in_common_are_told_apart() {
 fn random_member_choice_is_uniform() {
     const DRAWS: usize = 400;
     let mut rng = ChaCha8Rng::from_seed([3; 32]);
-    // If few members are up, random places rarely have one, and the table is searched instead.
+    // The small ranges exercise the full-scan fallback, since random slots rarely hit an up member.
     for up in [1..=200, 1..=5, 70..=71, 5..=5] {
         let mut members = Members::new();
         let mut ids = Vec::new();
@@ -185,7 +185,7 @@ fn random_member_choice_is_uniform() {
             *drawn.entry(entry.id().index).or_insert(0_usize) += 1;
         }
         assert_eq!(drawn.len(), ids.len(), "{drawn:?}");
-        // Six standard deviations of a binomial distribution.
+        // Allow six standard deviations of the binomial distribution.
         assert!(drawn.values().all(|times| times.abs_diff(DRAWS) <= 120), "{drawn:?}");
     }
 }
@@ -234,7 +234,7 @@ proptest! {
     }
 }
 
-/// Returns the members to which each of `count` nodes forwards, by number. All know all.
+/// Returns the broadcast overlay of a converged `count`-node cluster, as adjacency lists.
 fn forwarding(count: usize) -> Vec<Vec<usize>> {
     let name = |n: usize| NodeName::parse(&format!("n{n}@host")).expect("valid");
     let forwards = |node: usize| {
@@ -252,7 +252,7 @@ fn forwarding(count: usize) -> Vec<Vec<usize>> {
 }
 
 #[test]
-fn forwarding_reaches_all_in_few_steps() {
+fn broadcast_reaches_every_member_in_logarithmic_hops() {
     for count in [2, 3, 5, 8, 13, 32, 100, 128, 300] {
         let forwards = forwarding(count);
         let sent: usize = forwards.iter().map(Vec::len).sum();
@@ -285,7 +285,7 @@ fn hash(n: u8) -> NameHash {
 
 proptest! {
     #[test]
-    fn order_of_changes_does_not_matter(
+    fn digests_are_independent_of_update_order(
         members in prop::collection::btree_set((any::<u8>(), any::<u64>()), 1..40),
         gone in 0_usize..40,
     ) {
@@ -300,7 +300,8 @@ proptest! {
         for members in [0, 2_000, 4_000, 8_000] {
             let bucket_bits = BucketBits::for_members(members);
             let differ = once.differences(&other.shortened(bucket_bits, 7));
-            // A bucket has its name in the first bits of the hash.
+            // Only the removed member's bucket should differ. With 64 buckets, the top six hash
+            // bits select the bucket.
             let alone = |n: u8| differ.contains(hash(n).high()) == (n >> 2 == gone.0 >> 2);
             assert!(bucket_bits.to_u8() > 0 || (0..=u8::MAX).all(alone));
             assert!(differ.is_empty() || differ.contains(hash(gone.0).high()));
@@ -308,7 +309,8 @@ proptest! {
     }
 }
 
-/// The digest of a bucket has eight bits if there are 512 buckets. Two that look equal with one salt differ with another.
+/// With 512 buckets, each digest has only eight bits. Digests that collide under one salt must
+/// differ under most others.
 #[test]
 fn short_digests_differ_with_most_salts() {
     let mut ours = Digests::default();
@@ -319,12 +321,12 @@ fn short_digests_differ_with_most_salts() {
         let differ = Digests::default().differences(&ours.shortened(bucket_bits, salt));
         missed += usize::from(differ.is_empty());
     }
-    // On average, 4,096 / 256 are missed.
+    // Expect about 4,096 / 256 = 16 collisions.
     assert!((4..=40).contains(&missed), "{missed}");
 }
 
 #[test]
-fn every_part_of_an_identity_counts() {
+fn digest_depends_on_name_session_and_version() {
     let digests = |n: u8, session: u64, version: u64| {
         let mut digests = Digests::default();
         digests.add(hash(n), Session::from_u64(session), Progress { version, checkpoint: 0 });

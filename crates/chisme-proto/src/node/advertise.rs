@@ -1,4 +1,4 @@
-//! The addresses that this node advertises: corrected by what peers observe, and changed when its host moves.
+//! Updates this node's advertised addresses, based on peers' observations and host address changes.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -7,8 +7,11 @@ use crate::types::{LAST_INCARNATION, canonical};
 use crate::{Change, Endpoints};
 
 impl Node {
-    /// A contact sees this node at this address, or has dialled it there. Of guessed endpoints, the first one that a
-    /// peer has seen comes first. It may be that of a NAT or a balancer, so it counts only if this host has it.
+    /// Records an address at which a peer saw or dialled this node.
+    ///
+    /// If the endpoints were guessed, the first observed address becomes the preferred endpoint.
+    /// Addresses that this host does not own are not adopted, since they may belong to a NAT or
+    /// load balancer.
     pub(super) fn observed(&mut self, addr: SocketAddr) {
         let addr = canonical(addr);
         self.local.observed = Some(addr);
@@ -40,8 +43,8 @@ impl Node {
         }
     }
 
-    /// Returns an address of this host, if the advertised one belongs to a NAT. Without hairpin NAT, the programs of this host
-    /// cannot reach the advertised address.
+    /// Returns a local address if the advertised address belongs to a NAT. Without hairpin NAT,
+    /// programs on this host cannot reach the advertised address.
     pub(super) fn host_ip(&self) -> Option<IpAddr> {
         let advertised = self.local.endpoints.iter().next()?.ip();
         if advertised.is_loopback() || self.config.addresses.contains(&advertised) {
@@ -51,7 +54,8 @@ impl Node {
         named.find(|ip| self.config.addresses.contains(ip))
     }
 
-    /// This host has other addresses. Others keep the old path until this node answers an Echo at the new one.
+    /// Advertises new endpoints after the host's addresses change. Peers keep using the old path
+    /// until this node answers an Echo at a new address.
     pub(super) fn move_to(&mut self, mut endpoints: Endpoints, all: Vec<IpAddr>) {
         if !endpoints.are_usable() {
             return;
@@ -81,14 +85,14 @@ impl Node {
         if self.local.incarnation >= LAST_INCARNATION {
             self.start_session_above(self.local.session);
         } else {
-            // As if somebody had suspected this node.
+            // Raise the incarnation, as for a refutation, so that peers accept the new endpoints.
             self.raise_incarnation_above(self.local.incarnation);
         }
         self.publish_own_changes(vec![Change::Addresses]);
     }
 
-    /// The address that peers know stays the first as long as this host has it. If it is lost, a new one of the same network
-    /// takes its place.
+    /// Keeps the currently preferred addresses first in `endpoints`. If the host has lost one,
+    /// prefers a replacement from the same subnet.
     fn prefer_known(&self, endpoints: &mut Endpoints) {
         for first in self.local.endpoints.iter() {
             let has_it = self.config.addresses.contains(&first.ip());
@@ -101,7 +105,8 @@ impl Node {
                 endpoints.prefer(addr);
             }
         }
-        // Peers have seen this node there, perhaps before an interface was down for a moment.
+        // Give top priority to the address that peers last observed, which restores it after an
+        // interface flap.
         if let Some(observed) = self.local.observed
             && self.config.addresses.contains(&observed.ip())
             && endpoints.contains(observed)
@@ -111,7 +116,7 @@ impl Node {
     }
 }
 
-/// Returns whether two addresses probably belong to one network. Most networks have at most this size.
+/// Guesses whether two addresses share a subnet, assuming /24 for IPv4 and /64 for IPv6.
 fn share_subnet(one: IpAddr, other: IpAddr) -> bool {
     match (one, other) {
         (IpAddr::V4(one), IpAddr::V4(other)) => one.octets()[..3] == other.octets()[..3],

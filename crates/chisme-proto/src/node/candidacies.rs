@@ -1,4 +1,4 @@
-//! Connects the candidacies of `leases` to the application's commands, and to this node's record.
+//! Connects the `leases` component to application commands and this node's record.
 
 use super::{Node, Phase};
 use crate::{CandidacyCommand, CandidacyError, CandidacyId, Change, Output, Participant, Subject};
@@ -17,7 +17,7 @@ impl Node {
         self.output(Output::CandidacyBegun { candidacy: id, result });
     }
 
-    /// Lets the instances that own keys follow their status in the record.
+    /// Updates the key claims to match the service statuses in this node's record.
     pub(super) fn update_claims(&mut self) {
         self.run(|components, cx| components.leases.follow(&components.metadata.own(), cx));
     }

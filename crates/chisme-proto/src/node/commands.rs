@@ -51,7 +51,7 @@ impl Node {
         }
     }
 
-    /// A user says that a member will not return.
+    /// Marks a down member as permanently removed, at the user's request.
     fn forget(&mut self, name: &NodeName) {
         let Some(entry) = self.members.find(NameHash::of(name)) else { return };
         if entry.state() == MemberState::Down {
@@ -81,7 +81,7 @@ impl Node {
         self.output(Output::RecordEdited { request, result: result.map(drop) });
     }
 
-    /// Adds members that the embedder vouches for. Others do not hear of them.
+    /// Adds members supplied by the application, without verifying or broadcasting them.
     fn assume(&mut self, members: &[Identity]) {
         for member in members {
             if member.name == self.local.name || !member.endpoints.are_usable() {
@@ -102,7 +102,7 @@ impl Node {
                 self.set_path(id, path);
             }
         }
-        // These members have not joined just now.
+        // Reset the churn detector, because these were not real joins.
         self.members.churn = Churn::default();
         self.stop_awaiting_members();
         self.run(|components, cx| components.anti_entropy.postpone_round(cx));

@@ -1,4 +1,4 @@
-//! Routes the datagrams and the probe period of the failure detector to foca and the verifier.
+//! Routes failure detector datagrams and probe timers to foca and the verifier.
 
 use std::net::SocketAddr;
 
@@ -13,19 +13,19 @@ use crate::types::{Id, LAST_INCARNATION, ShortId, Status};
 use crate::wire::{Body, DetectorMessage, Probe, ProbeAck, Relay};
 use crate::{MemberState, Rejection};
 
-/// Where a message came from, and so where its reply goes.
+/// Where a message came from, which determines the route for its reply.
 #[derive(Clone, Copy, Debug)]
 struct Origin {
-    /// The process that wrote the message.
+    /// The message's original sender.
     author: ShortId,
     route: Route,
-    /// The author or the relay.
+    /// The last hop: either the author or a relay.
     sender: Id,
     source: SocketAddr,
 }
 
 impl Node {
-    /// Ends the last probe period, and begins the next one.
+    /// Ends the current probe period, and starts the next.
     pub(super) fn begin_probe_period(&mut self) {
         let Some(ProbeCycle { failed, ping }) = self.run(Components::begin_probe_period) else {
             return;
@@ -33,7 +33,8 @@ impl Node {
         if let Some((id, incarnation)) = failed {
             let suspect = Status::new(MemberState::Suspect, incarnation);
             self.apply(id, suspect);
-            // Otherwise the member has raised its incarnation since the Ping.
+            // Ignore the failure if the member's status has moved on since the Ping, for example to
+            // a higher incarnation.
             if self.members.exactly(&id).is_some_and(|member| member.status == suspect) {
                 self.run(|components, cx| components.verifier.ping_failed(id, cx));
             }
@@ -41,7 +42,7 @@ impl Node {
         self.run(|components, cx| components.verifier.start_ping(ping, cx));
     }
 
-    /// A foca packet that came directly.
+    /// Handles a foca packet received directly from its author.
     pub(super) fn handle_swim(&mut self, peer: &Peer, packet: &[u8]) -> Result<(), Rejection> {
         let contents = Contents::read(packet).map_err(|_| Rejection::Malformed)?;
         self.handle_statuses_about_self(&contents);
@@ -51,7 +52,10 @@ impl Node {
         Ok(())
     }
 
-    /// A probe that came directly. Only the first copy has a digest. The others may come from a socket that reads no answer.
+    /// Handles a direct probe.
+    ///
+    /// Only the first transmission, which carries a digest, updates the sender's source address.
+    /// Retransmissions may come from a temporary socket that does not read replies.
     pub(super) fn handle_probe(&mut self, peer: &Peer, probe: Probe, digest: Option<u64>) {
         let Some(sender) = self.admit_sender_in_any_state(peer) else { return };
         if digest.is_some() {
@@ -60,9 +64,10 @@ impl Node {
         self.answer_probe(probe, Origin::direct(peer, sender));
     }
 
-    /// The answer to a probe that came directly.
+    /// Handles a probe ack received directly from its author.
     pub(super) fn handle_probe_ack(&mut self, peer: &Peer, ack: ProbeAck) {
-        // The incarnation of the sender would end the verification before the verifier has seen the answer.
+        // Process the ack before admitting the sender. Admission applies the sender's incarnation,
+        // which would end the verification before the verifier saw the ack.
         let Some(sender) = self.members.in_session(peer.hash, peer.session) else { return };
         let origin = Origin::direct(peer, sender.id());
         self.accept_probe_ack(ack, origin);
@@ -70,7 +75,7 @@ impl Node {
         self.note_source(peer);
     }
 
-    /// A message on its way through a relay.
+    /// Handles a relayed message, either as the relay or as the final recipient.
     pub(super) fn handle_relay(&mut self, peer: &Peer, relay: Relay) -> Result<(), Rejection> {
         let Some(sender) = self.admit_sender_in_any_state(peer) else { return Ok(()) };
         self.note_source(peer);
@@ -94,8 +99,10 @@ impl Node {
         Ok(())
     }
 
-    /// Like `admit_sender`, but a member that is down here may probe, answer and relay. That is no sign of life, or two members that
-    /// hold each other down would keep each other probing over a link that is too slow.
+    /// Like `admit_sender`, but also lets a down member probe, answer and relay.
+    ///
+    /// Such traffic is not treated as a sign of life. Otherwise two members that consider each
+    /// other down would trigger each other's probes forever over a slow link.
     pub(super) fn admit_sender_in_any_state(&mut self, peer: &Peer) -> Option<Id> {
         match self.members.in_session(peer.hash, peer.session) {
             Some(member) if member.state() == MemberState::Down => Some(member.id()),
@@ -111,7 +118,7 @@ impl Node {
         }
     }
 
-    /// Lets foca read a packet. The member table takes over the same statuses.
+    /// Passes a packet to foca, and applies the statuses that it carries to the member table.
     fn hand_to_foca(&mut self, packet: &[u8], contents: &Contents, origin: Origin) {
         let is_up = self.members.named(origin.author).is_some_and(Entry::is_up);
         if contents.author != origin.author || !is_up {
@@ -131,7 +138,7 @@ impl Node {
         }
     }
 
-    /// Applies a suspicion or a refutation. Neither brings a member up.
+    /// Applies a gossiped suspicion or refutation. Ignored unless the member is already up.
     fn apply_gossip(&mut self, id: ShortId, status: Status) {
         if let Some(member) = self.members.named(id)
             && member.is_up()
@@ -144,7 +151,7 @@ impl Node {
     fn accept_ping_ack(&mut self, member: ShortId, number: u8, mut origin: Origin) {
         let Some(id) = self.members.named(member).map(Entry::id) else { return };
         if member != origin.author {
-            // One of foca's own relays has forwarded the Ack.
+            // The Ack came through foca's own indirect probe, so treat it as relayed.
             origin.route = Route::Relay(origin.sender);
         }
         let answer = self.run(|components, cx| {
@@ -187,7 +194,7 @@ impl Node {
         }
     }
 
-    /// A member has answered a probe of foca or of the verifier.
+    /// Updates local health and reachability after a member answers a foca or verifier probe.
     fn probe_answered(&mut self, id: Id, answer: Answer, origin: Origin) {
         if let Some(delay) = answer.delay {
             self.local.health.note_delay(delay);
@@ -196,7 +203,8 @@ impl Node {
             return self.answered_through_relay(id);
         }
         self.member_answered(&id);
-        // Without a path, the probe went to the first address of the member. An answer from there validates that address.
+        // A member without a path is probed at its first candidate address, so an answer from that
+        // address validates it as the path.
         if let Some(member) = self.members.exactly(&id)
             && member.path().is_none()
             && self.local.address_of(member) == Some(origin.source)
@@ -205,7 +213,7 @@ impl Node {
         }
     }
 
-    /// Sends a reply back the way that the message came.
+    /// Sends a reply along the route by which the message arrived.
     fn reply(&mut self, message: DetectorMessage, origin: Origin) {
         let body = match origin.route {
             Route::Direct => message.into(),
@@ -223,7 +231,7 @@ impl Origin {
 }
 
 impl Components {
-    /// Returns none if foca does not probe in this period.
+    /// Runs the periodic checks and probes. Returns `None` if foca does not probe in this period.
     fn begin_probe_period(&mut self, cx: &mut Context<'_>) -> Option<ProbeCycle> {
         let turn = self.schedule.begin_period(cx);
         self.isolation.check(cx);
@@ -233,7 +241,8 @@ impl Components {
         }
         if turn == Turn::Ring {
             self.verifier.probe_successor(cx);
-            // A probe of foca that has no answer must fail in time, whoever's turn it is.
+            // Skip foca on the ring's turn, unless it has an unanswered Ping that must time out
+            // now.
             if !self.verifier.has_open_ping() {
                 return None;
             }
@@ -241,33 +250,36 @@ impl Components {
         Some(self.swim.probe(cx))
     }
 
-    /// Sends the verifier's probes, and lets it decide.
+    /// Handles the verifier's timer.
     pub(super) fn run_verifier(&mut self, cx: &mut Context<'_>) {
         if self.join.is_name_disputed(cx) {
-            // The others do not answer an outdated process, so their silence proves nothing.
+            // Peers ignore a superseded session, so unanswered probes prove nothing during a name
+            // conflict.
             self.verifier.postpone(cx);
         } else {
             self.verifier.timeout(cx);
         }
     }
 
-    /// Gives a member that is down or has left the chance to refute that.
+    /// Gives a member that is marked down or left a chance to refute that status.
     pub(super) fn check_return(&mut self, id: Id, cx: &mut Context<'_>) {
         let Some(member) = cx.members.exactly(&id) else { return };
         if member.state() == MemberState::Down {
             self.verifier.handle(id, Evidence::SignOfLife, cx);
         } else if self.security.unrequested.allow(id.index, cx.now) {
-            // The Echo makes it take a new session.
+            // A Left cannot be refuted within a session, so send an Echo that prompts the member to
+            // start a new session.
             self.paths.probe_path(&id, cx);
         }
     }
 
-    /// Relays a message of a member, without reading the packets of foca.
+    /// Relays a message from one member to another. foca packets are forwarded without being
+    /// parsed.
     fn forward(&mut self, message: DetectorMessage, from: Id, to: ShortId, cx: &mut Context<'_>) {
         let Some(author) = cx.members.exactly(&from) else { return };
         let Some(target) = cx.members.named(to) else { return };
         match message {
-            // Its receiver may be on its way back, and still down here.
+            // Relay acks even to a down member, which may be recovering.
             DetectorMessage::ProbeAck(_) => {}
             _ if !target.is_up() => return,
             DetectorMessage::Swim(_) => reconnect::introduce(target, from, cx),
@@ -277,7 +289,8 @@ impl Components {
             }
         }
         let body = Body::Relay(Relay::From(author.short_id(), message));
-        // This relay may be all that the target hears of the cluster (`reader_behind_a_single_link_gets_the_message`).
+        // Attach a digest, because this relay may be the target's only link to the cluster
+        // (`reader_behind_a_single_link_gets_the_message`).
         cx.send_now(target.id(), body, Transmission::WithDigest);
     }
 }

@@ -1,10 +1,11 @@
-//! Forgets members that are down or have left: after `forget_after`, or when there are too many tombstones.
+//! Forgets members that are down or have left: after `forget_after`, or when there are too many
+//! tombstones.
 
 use super::Node;
 use crate::types::Id;
 
 impl Node {
-    /// Forgets the tombstones beyond the limit.
+    /// Evicts tombstones until their number is within the limit.
     pub(super) fn forget_tombstones(&mut self) {
         while self.members.tombstones() > self.members.max_tombstones() {
             let Some(id) = self.members.tombstone_to_forget() else { return };
@@ -12,7 +13,7 @@ impl Node {
         }
     }
 
-    /// Forgets the members that have been down or left for a long time.
+    /// Removes tombstones older than `forget_after`.
     pub(super) fn forget_old_tombstones(&mut self) {
         let mut old = Vec::new();
         for entry in self.members.gone() {

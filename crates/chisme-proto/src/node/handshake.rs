@@ -10,7 +10,8 @@ use crate::types::Id;
 use crate::wire::{Body, Hello, HelloAck, RefusalBody, Welcome};
 
 impl Node {
-    /// Dials addresses to compare views. With a member, its limit for unrequested datagrams applies.
+    /// Dials `addrs` to sync with the node there. If `member` is given, the dial counts against
+    /// that member's rate limit for unsolicited datagrams.
     pub(super) fn dial(&mut self, addrs: Vec<SocketAddr>, member: Option<Id>) {
         if let Some(member) = member
             && !self.components.security.unrequested.allow(member.index, self.now)
@@ -27,14 +28,14 @@ impl Node {
             None => {}
             Some(NextStep::Supersede(session)) => self.supersede_session(session),
             Some(NextStep::Prove) => {
-                // The Proof names the endpoint that is corrected here.
+                // Correct the advertised endpoint first, because the Proof carries it.
                 self.observed(ack.observed);
                 self.run(|components, cx| components.join.prove(peer, ack, cx));
             }
         }
     }
 
-    /// Lets a newcomer in, if nothing speaks against it.
+    /// Admits the newcomer and sends a Welcome, if its Proof passes all checks.
     pub(super) fn handle_proof(&mut self, newcomer: Newcomer) {
         let admitted = self.run(|components, cx| components.join.handle_proof(newcomer, cx));
         let Some(Newcomer { peer, proof }) = admitted else { return };
@@ -43,14 +44,14 @@ impl Node {
         let rejection = self.components.join.rejection(&self.config, self.now);
         let welcome = Body::Welcome(Welcome { nonce: proof.nonce, is_ready, rejection });
         self.send(peer.from, peer.session, &welcome, Carrier::Datagram);
-        // The newcomer asks for what it lacks, and tells what this node lacks.
+        // There is no need to start a sync here: the newcomer starts a two-way sync on Welcome.
         self.admit_proven(&peer);
     }
 
     pub(super) fn handle_welcome(&mut self, peer: &Peer, welcome: &Welcome) {
         let Some(from) = self.components.join.proved_address(peer, welcome) else { return };
         let peer = &Peer { from, ..peer.clone() };
-        // This node asks for what the peer knows.
+        // Admit the peer, and start a sync to fetch its member list.
         if let Some(id) = self.admit_proven(peer) {
             if welcome.is_ready {
                 self.accepted_by_ready_node();
@@ -70,7 +71,8 @@ impl Node {
         }
     }
 
-    /// Takes a peer into the member table that has proved its address. If it is down here, tells it so.
+    /// Admits a peer that has proved its address. A peer that is marked down is probed instead, so
+    /// that it can refute.
     fn admit_proven(&mut self, peer: &Peer) -> Option<Id> {
         if let Some(entry) = self.members.in_session(peer.hash, peer.session) {
             self.set_path(entry.id(), peer.from);
@@ -79,7 +81,8 @@ impl Node {
         self.set_endpoints(&id, peer.sender.endpoints);
         self.set_path(id, peer.from);
         self.member_answered(&id);
-        // The newcomer may be at either end: members dial a node that has restarted.
+        // Do this on both sides of the handshake, because the new node may be the one that was
+        // dialled, for example after a restart.
         self.components.broadcast.welcomed(id, self.now);
         Some(id)
     }

@@ -12,8 +12,8 @@ use crate::wire::Update;
 use crate::{DownCause, Endpoints, Event, MemberState, Output};
 
 impl Node {
-    /// Applies an update that admission has accepted. `reporter` is the member that has sent it,
-    /// unless that is the member itself.
+    /// Applies an update that has passed admission. `reporter` is the member that sent it, or
+    /// `None` if the update is first-hand.
     pub(super) fn accept_update(
         &mut self,
         update: &Update,
@@ -35,19 +35,19 @@ impl Node {
         id
     }
 
-    /// Changes the status of a member, and spreads the change.
+    /// Changes a member's status, and gossips the change.
     pub(super) fn apply(&mut self, id: Id, status: Status) {
         self.apply_update(id, status, Details::default(), Spread::Yes);
     }
 
-    /// Marks a member as down, and spreads that.
+    /// Marks a member as down, and broadcasts the change.
     pub(super) fn declare_down(&mut self, id: Id, incarnation: Incarnation, cause: DownCause) {
         let details = Details { cause: Some(cause), ..Details::default() };
         self.apply_update(id, Status::new(MemberState::Down, incarnation), details, Spread::Yes);
     }
 
-    /// Changes the status of a member, unless what is known has precedence. The member table decides that. Then foca and the
-    /// other components follow.
+    /// Applies a status update to the member table, then notifies users and components. Does
+    /// nothing if the existing status takes precedence.
     pub(super) fn apply_update(
         &mut self,
         id: Id,
@@ -70,7 +70,7 @@ impl Node {
         self.forget_tombstones();
     }
 
-    /// Counts a member beyond `max_members`, and tells the operator of the first one.
+    /// Counts a member admitted beyond `max_members`, and logs a warning the first time.
     fn note_over_limit(&mut self) {
         self.counters.members_over_limit += 1;
         if self.counters.members_over_limit == 1 {
@@ -81,7 +81,7 @@ impl Node {
         }
     }
 
-    /// A member has answered a probe of this node, so no other member can have invented it.
+    /// Records a direct answer from a member, which verifies both the member and its address.
     pub(super) fn member_answered(&mut self, id: &Id) {
         self.members.note_answer(id);
         if let Some(probed) = self.members.exactly(id).and_then(|one| self.local.address_of(one)) {
@@ -90,19 +90,20 @@ impl Node {
         self.note_answer();
     }
 
-    /// Somebody has answered this node, so it is not cut off.
+    /// Records that a peer answered, which shows that this node is not isolated.
     pub(super) fn note_answer(&mut self) {
         self.local.health.note_answer(self.now);
         self.run(|components, cx| components.isolation.answered(cx));
     }
 
-    /// A member names all its endpoints.
+    /// Replaces a member's advertised endpoints, and publishes any change.
     pub(super) fn set_endpoints(&mut self, id: &Id, all: Endpoints) {
         let events = self.members.set_endpoints(id, all);
         self.publish_move(*id, events);
     }
 
-    /// Tells users and components of the new endpoints of a member, if there are such events.
+    /// Notifies users and components of a member's new endpoints. Does nothing if `events` is
+    /// empty.
     pub(super) fn publish_move(&mut self, id: Id, events: Vec<Event>) {
         if !events.is_empty() {
             self.publish(events);
@@ -111,19 +112,21 @@ impl Node {
         }
     }
 
-    /// A member answers at `path`. Sends what has waited for that.
+    /// Like `use_path`, but also records that the member answered at `path`.
     pub(super) fn set_path(&mut self, id: Id, path: SocketAddr) {
         self.use_path(id, path);
         self.answered_at(&id, path, Socket::Main);
     }
 
-    /// Sends gossip for a member to `path` from now on. That is no evidence for its services.
+    /// Routes a member's gossip to `path`, and flushes datagrams that were waiting for a path. Does
+    /// not mark the address as working for the member's services.
     pub(super) fn use_path(&mut self, id: Id, path: SocketAddr) {
         let old_path = self.members.at(id.index).and_then(|entry| entry.path());
         self.members.set_path(&id, path);
         if old_path != Some(path) {
             self.run(|components, cx| components.lifelines.path_found(&id, cx));
-            // The member may also answer at an address that it prefers.
+            // If the path is not the member's first choice, test whether a preferred address works
+            // too.
             if self.members.exactly(&id).is_some_and(|entry| entry.endpoints().rank(path) > 0) {
                 self.run(|components, cx| components.address_tests.start_now(id, cx));
             }
@@ -135,7 +138,7 @@ impl Node {
 }
 
 impl Components {
-    /// Hands a change to the components that need it.
+    /// Notifies the components of a member's status change.
     fn on_change(&mut self, change: &StatusChange, spread: Spread, cx: &mut Context<'_>) {
         self.schedule.start(cx);
         self.swim.on_change(change, spread, cx);

@@ -1,8 +1,7 @@
-//! Collects the evidence that says where a member's services are offered, and whether this node
-//! reaches them.
+//! Determines whether this node can reach a member's services, and at which addresses.
 //!
-//! `path::address_tests` has the schedule, `path::validation` sends the probes, and the member's
-//! `AddressTable` has the result.
+//! `path::address_tests` schedules the tests, `path::validation` sends the probes, and the member's
+//! `AddressTable` stores the results.
 
 use std::net::SocketAddr;
 
@@ -13,11 +12,12 @@ use crate::path::candidates::Socket;
 use crate::types::Id;
 
 impl Node {
-    /// Tests a member whose services or addresses are new here, unless it has one address that may
-    /// work.
+    /// Schedules an address test after a member's services or addresses change. Skipped if the
+    /// member has a single address and there is no reason to doubt it.
     pub(super) fn check_new_addresses(&mut self, id: Id) {
         let Some(entry) = self.member_with_services(&id) else { return };
-        // Containers on different hosts may have the same address.
+        // Also test a member that shares an address with this node, as containers on different
+        // hosts can.
         let has_own_address =
             entry.endpoints().all().any(|addr| self.local.endpoints.contains(addr));
         if has_own_address || entry.is_unreachable() || entry.has_several_addresses() {
@@ -25,21 +25,23 @@ impl Node {
         }
     }
 
-    /// A member has answered a probe only through a relay.
+    /// Tests a member's addresses after it answered through a relay, since the direct path may be
+    /// broken.
     pub(super) fn answered_through_relay(&mut self, id: Id) {
         if self.member_with_services(&id).is_some_and(|entry| !entry.is_unreachable()) {
             self.run(|components, cx| components.address_tests.start_now(id, cx));
         }
     }
 
-    /// A member has answered a datagram that went from this socket to this address.
+    /// Records that a member answered a datagram sent from `socket` to `addr`.
     pub(super) fn answered_at(&mut self, id: &Id, addr: SocketAddr, socket: Socket) {
         let Some(entry) = self.members.exactly(id) else { return };
         if socket == Socket::Main && !entry.endpoints().contains(addr) {
-            // That may be a NAT's flow, which no client can use.
+            // Ignore an unadvertised address here: it may be a NAT mapping that works only for the
+            // main socket, and not for service clients.
             return;
         }
-        // Most members have one address that has never failed, and need no memory for a table.
+        // Avoid allocating a table in the common case of a single address that has never failed.
         let needs_table = entry.has_several_addresses()
             || !entry.address_table().is_empty()
             || self.components.address_tests.is_running(id);
@@ -49,7 +51,7 @@ impl Node {
         }
     }
 
-    /// Sends the rounds that are due, and ends the tests that have a result.
+    /// Sends due address probes, and concludes finished tests.
     pub(super) fn run_address_tests(&mut self) {
         while let Some(step) = self.run(|components, cx| components.address_tests.next_step(cx)) {
             match step {
@@ -63,7 +65,8 @@ impl Node {
 
     fn conclude_test(&mut self, id: Id, failed: &[SocketAddr]) {
         if !failed.is_empty() && !self.members.exactly(&id).is_some_and(Entry::is_alive) {
-            // The silence of a suspect says nothing about its addresses.
+            // A suspect may be silent on every address, so retest later instead of recording
+            // failures.
             return self.run(|components, cx| components.address_tests.start_soon(id, cx));
         }
         let events = self.members.fail_addresses(&id, failed, self.now);

@@ -1,6 +1,7 @@
-//! Records: publishes this node's versions, and fetches, stores and drops those of other members.
+//! Publishes this node's record, and fetches, stores and evicts other members' records.
 //!
-//! The member table has the records, `transfer` moves them, and `record_history` has their deltas.
+//! Records are stored in the member table. `transfer` sends and receives them, and `record_history`
+//! keeps their deltas.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use crate::types::Id;
 use crate::wire::{ContentId, ContentKind, Item, Malformed, Origin, Published, Request};
 use crate::{Change, Event, LeaseTime, Output};
 
-/// The record of this node.
+/// This node's own record.
 impl Node {
     pub(super) fn publish_record(&mut self) {
         let (id, bytes) = self.run(|components, cx| components.metadata.publish(cx));
@@ -26,7 +27,7 @@ impl Node {
         self.components.anti_entropy.note_change(self.now);
     }
 
-    /// Tells users that this node has changed.
+    /// Emits an `Updated` event for this node.
     pub(super) fn publish_own_changes(&mut self, changes: Vec<Change>) {
         self.publish([Event::Updated(self.local(), changes)]);
     }
@@ -48,10 +49,10 @@ impl Node {
     }
 }
 
-/// The records of other members.
+/// Other members' records.
 impl Node {
-    /// Fetches the record of a member that has come up, and times that of a departed member.
-    /// `reporter` has told this node of the change.
+    /// Fetches the record of a member that came up, or starts the retention timer for a member that
+    /// departed. The record is requested from `reporter`, the peer that reported the change.
     pub(super) fn follow_record(&mut self, change: &StatusChange, reporter: Id) {
         let Some(entry) = self.members.exactly(&change.id) else { return };
         if !change.changes_who_is_up {
@@ -70,8 +71,8 @@ impl Node {
         self.fetch_record(entry.origin(), 1, reporter, Spread::No);
     }
 
-    /// A member has published a record. If that is its first and there is no room, marks it as
-    /// unknown, because users would otherwise take it for empty.
+    /// Refuses a member's first record if the memory limit has been reached. The record is marked
+    /// as unknown, so that users don't mistake it for an empty record.
     pub(super) fn refuse_if_full(&mut self, origin: Origin) {
         if self.members.record_memory_of_up() >= self.config.max_record_memory
             && let Some(owner) = self.members.in_session(origin.hash, origin.session)
@@ -81,7 +82,8 @@ impl Node {
         }
     }
 
-    /// Fetches what this node lacks to have a record in at least this version.
+    /// Brings a member's record up to at least `version`, fetching the record or its next delta if
+    /// needed.
     pub(super) fn fetch_record(&mut self, origin: Origin, version: u64, from: Id, spread: Spread) {
         self.refuse_if_full(origin);
         self.apply_deltas(origin, from, spread);
@@ -116,7 +118,8 @@ impl Node {
         }
     }
 
-    /// Applies the deltas that follow the known version of a record.
+    /// Applies any stored deltas that follow the known record version. Falls back to fetching the
+    /// full record if a delta is invalid.
     fn apply_deltas(&mut self, origin: Origin, from: Id, spread: Spread) {
         let owner = self.members.in_session(origin.hash, origin.session);
         let Some(known) = owner.and_then(|owner| owner.record.as_deref()) else { return };
@@ -150,7 +153,8 @@ impl Node {
         let Some(entry) = self.members.find(id.origin.hash) else { return Ok(()) };
         let owner = entry.id();
         let had_services = entry.has_services();
-        // Under a low limit, such a record would be stored and dropped again with each fetch.
+        // Refuse a new record that doesn't fit. Otherwise every fetch would store it, only to evict
+        // it again.
         let memory = self.members.record_memory_of_up() + published.memory_size;
         if entry.record.is_none() && memory > self.config.room_for_records() {
             self.refuse_record(owner);
@@ -168,7 +172,8 @@ impl Node {
         Ok(())
     }
 
-    /// Replaces the record of a member, or marks it as unknown. An awaited member appears.
+    /// Replaces a member's record, or marks it as unknown if `published` is `None`. A member that
+    /// was hidden while its record was pending becomes visible to users.
     fn set_record(&mut self, owner: Id, published: Option<Arc<Published>>) {
         let was_shown_down = self.members.is_awaited_after_down(&owner);
         let events = self.members.set_record(&owner, published, self.now);
@@ -179,7 +184,7 @@ impl Node {
         self.run(|components, cx| components.pubsub.deliver_held(owner, cx));
     }
 
-    /// Shows the members whose records have not arrived in time.
+    /// Stops waiting for overdue records, which makes their members visible to users.
     pub(super) fn end_overdue_waits(&mut self) {
         let awaited: Vec<_> = self.members.awaited_records().collect();
         for (member, deadline) in awaited {
@@ -192,7 +197,7 @@ impl Node {
         }
     }
 
-    /// Drops the records of the members that departed longer ago than the retention time.
+    /// Drops departed members' records once the retention time has passed.
     pub(super) fn drop_expired_records(&mut self) {
         let mut expired = Vec::new();
         for entry in self.members.departed_with_records() {
@@ -208,19 +213,21 @@ impl Node {
         }
     }
 
-    /// A member that is down stays a voter for one lease, and its candidacies are in its record.
+    /// Returns how long a departed member's record is kept. This is at least the maximum lease,
+    /// because a down member remains a voter for one lease, and its record lists its candidacies.
     fn record_retention(&self) -> Duration {
         self.config.record_retention.clamp(LeaseTime::MAX.length(), self.config.forget_after)
     }
 
-    /// Keeps the records within their memory limit. See `Config::max_record_memory`.
+    /// Evicts records to enforce `Config::max_record_memory`, starting with departed members.
     fn limit_record_memory(&mut self) {
         while self.members.record_memory() > self.config.max_record_memory {
             let oldest = self.members.departed_with_records().min_by_key(|entry| entry.since);
             let Some(oldest) = oldest.map(Entry::id) else { break };
             self.drop_record(oldest);
         }
-        // An awaited member may still hold the record of its previous process.
+        // Give up on pending records next. This can free memory, because a restarted member's entry
+        // may still hold its previous record.
         if self.members.record_memory() >= self.config.max_record_memory {
             let awaited: Vec<_> = self.members.awaited_records().collect();
             for (member, _) in awaited {
@@ -245,7 +252,7 @@ impl Node {
         self.drop_record(member);
     }
 
-    /// Marks the record of a member as unknown.
+    /// Discards a member's record and marks it as unknown.
     fn drop_record(&mut self, member: Id) {
         self.set_record(member, None);
         if !self.members.exactly(&member).is_some_and(Entry::is_up) {

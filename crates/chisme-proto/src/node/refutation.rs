@@ -1,4 +1,4 @@
-//! Refutes what others claim about this node, with a higher incarnation or a new session.
+//! Refutes false claims about this node by raising its incarnation or starting a new session.
 
 use rand::RngExt;
 
@@ -8,7 +8,8 @@ use crate::wire::Update;
 use crate::{MemberState, Session};
 
 impl Node {
-    /// Handles an update about this node. Anybody may send it, also a member that is down here.
+    /// Handles an update about this node. It is accepted from any sender, even one this node
+    /// considers down.
     pub(super) fn handle_update_about_self(&mut self, update: &Update) {
         if update.session != self.local.session {
             self.counters.updates_withheld += 1;
@@ -17,24 +18,26 @@ impl Node {
         self.handle_status_about_self(update.status());
     }
 
-    /// Refutes a status of the present session, unless it is true.
+    /// Handles a status reported for this node's current session, refuting it if it is false.
     pub(super) fn handle_status_about_self(&mut self, status: Status) {
         match status.state {
-            // Only a faulty member can have made that up. Others would not believe an earlier incarnation.
+            // A faulty member made up this incarnation. Jump past it, or peers would ignore our
+            // real, lower one.
             MemberState::Alive if status.incarnation > self.local.incarnation => {
                 self.refute(status.incarnation);
             }
             MemberState::Alive => {}
             MemberState::Suspect | MemberState::Down => self.refute(status.incarnation),
-            // A member that has left cannot come back in the same session.
+            // Left is final within a session, so refuting it requires a new session.
             MemberState::Left => self.start_session_above(self.local.session),
         }
     }
 
-    /// Refutes a suspicion or a Down with a higher incarnation, if it is about the present one.
+    /// Refutes a suspicion or Down by raising the incarnation, unless `accused` is already
+    /// outdated.
     pub(super) fn refute(&mut self, accused: Incarnation) {
         if accused >= LAST_INCARNATION {
-            // In this session, no member would believe that this node is there.
+            // The incarnation counter is exhausted, so refute with a new session instead.
             return self.start_session_above(self.local.session);
         }
         if accused < self.local.incarnation {
@@ -45,7 +48,8 @@ impl Node {
         self.raise_incarnation_above(accused);
     }
 
-    /// Takes a higher incarnation. foca gossips it within the group, and the neighbours get it at once.
+    /// Raises the incarnation and announces it, both through foca's gossip and by an immediate
+    /// broadcast.
     pub(super) fn raise_incarnation_above(&mut self, old: Incarnation) {
         self.local.incarnation = old + 1;
         self.run(|components, cx| {
@@ -54,7 +58,8 @@ impl Node {
         });
     }
 
-    /// A newer session of this node's name is known: the node takes one above it.
+    /// Starts a session that supersedes `known`, a newer session seen under this node's name. Does
+    /// nothing if `known` is implausibly far in the future.
     pub(super) fn supersede_session(&mut self, known: Session) {
         let is_too_far_ahead = self.run(|_, cx| cx.is_too_far_ahead(known));
         if known > self.local.session && !is_too_far_ahead {
@@ -73,7 +78,8 @@ impl Node {
             components.pubsub.restart(cx);
             components.anti_entropy.view_changed(cx);
             components.join.restart(cx);
-            // Members that have ignored the old session get the time to answer.
+            // Members may have ignored probes from the old session, so give them time to answer
+            // again.
             components.verifier.restart(cx);
         });
     }

@@ -8,7 +8,8 @@ use crate::types::Id;
 use crate::wire::{Body, ContentKind, Item};
 use crate::{Event, Output, Session};
 
-/// The maximum number of datagrams queued for the driver. Further datagrams are dropped and counted.
+/// The maximum number of datagrams queued for the driver. Further datagrams are dropped and
+/// counted.
 pub const MAX_OUTPUTS: usize = 16_384;
 
 impl Node {
@@ -29,7 +30,7 @@ impl Node {
         }
     }
 
-    /// Sends a body to a process.
+    /// Seals `body` for the process with the given session, and sends it to `to`.
     pub(super) fn send(&mut self, to: SocketAddr, session: Session, body: &Body<'_>, by: Carrier) {
         let bytes = self.run(|components, cx| components.security.seal(session, body, None, cx));
         self.output(match by {
@@ -39,14 +40,16 @@ impl Node {
         });
     }
 
-    /// Sends a body to a member on its path. If the path is unknown, the datagram waits for it.
+    /// Sends `body` over a member's validated path. If there is no path yet, queues the datagram
+    /// and starts searching for one.
     pub(super) fn send_to(&mut self, to: &Id, body: &Body<'_>) {
         let Some(entry) = self.members.at(to.index) else { return };
         let path = entry.path();
         let bytes = self.run(|components, cx| components.security.seal(to.session, body, None, cx));
         match path {
             Some(to) => self.output(Output::Transmit { to, bytes, probe: None }),
-            // The few places are for membership. The message comes on another way, or is repeated.
+            // Don't queue pub/sub messages: the few queue slots are needed for membership traffic.
+            // The message will arrive via another member or be retransmitted.
             None if carries_message(body) => {
                 self.run(|components, cx| components.paths.search(to, cx));
             }
@@ -54,8 +57,10 @@ impl Node {
         }
     }
 
-    /// Sends a body of the failure detector to a member. Without a path, it goes to an address that the member names: foca chooses
-    /// random members, and a path search for each would double the traffic of a young cluster.
+    /// Sends a failure detector message without waiting for path validation.
+    ///
+    /// If the member has no path, an advertised address is used instead. foca picks members at
+    /// random, and validating a path to each would double a new cluster's traffic.
     pub(super) fn send_now(&mut self, to: &Id, body: &Body<'_>, transmission: Transmission) {
         let Some(entry) = self.members.exactly(to) else { return };
         let path = entry.path();
@@ -66,7 +71,8 @@ impl Node {
             _ => self.local.address_of(entry),
         };
         let Some(addr) = addr else {
-            // The member is behind a NAT.
+            // No advertised address is usable, as happens behind a NAT, so fall back to a path
+            // search.
             return self.send_to(to, body);
         };
         if path.is_none() && !self.components.paths.allow_unvalidated(addr, self.now) {
@@ -89,7 +95,7 @@ impl Node {
         }
     }
 
-    /// Applies the MTU, which may have changed.
+    /// Makes the latest MTU discovery result visible to all components.
     pub(super) const fn apply_mtu(&mut self) {
         self.local.mtu = self.components.mtu.mtu;
     }

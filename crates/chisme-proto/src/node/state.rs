@@ -1,8 +1,8 @@
-//! Decides the state of this node, and whether it is ready.
+//! Determines this node's join state and readiness.
 //!
-//! The components count the node as joined as soon as a member answers and, with `require_seeds`,
-//! it knows that this is the right cluster. Users see it as joining until it also has the member
-//! list, and the records of these members.
+//! Internally, the node has joined as soon as a member answers and, with `require_seeds`, the
+//! cluster is confirmed to be the right one. Users see it as joining until the member list and the
+//! members' records have also arrived.
 
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ use crate::membership::{Details, SyncState};
 use crate::types::{Id, Status};
 use crate::{Connectivity, Greeting, NodeState, NotReady};
 
-/// How long a node that has met a member waits for a complete member list.
+/// How long to wait for the complete member list after first contact with a member.
 const MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a node that is not ready greets as starting, and so keeps other clusters waiting.
-/// That covers a cached "no such name" of 30 s, and a dial of the seeds.
+/// How long a node that isn't ready sends `Greeting::Starting`, which makes other clusters wait for
+/// it. Long enough for a 30 s negative DNS cache entry to expire and for the seeds to be dialled.
 const STARTUP_TIME: Duration = Duration::from_secs(60);
 
 impl Node {
@@ -42,7 +42,8 @@ impl Node {
     /// Returns what this node sends on an incoming TCP connection. Any input may change it.
     pub fn greeting(&self) -> Greeting {
         match self.not_ready() {
-            // In these states, the seeds no longer keep the node from becoming ready.
+            // `Syncing` and `FormerPeers` count as ready here, because the node is no longer
+            // waiting for its seeds.
             None | Some(NotReady::Syncing | NotReady::FormerPeers) => Greeting::Ready,
             Some(NotReady::SeedsUnresolved | NotReady::SeedsSilent)
                 if self.now - self.local.started < STARTUP_TIME =>
@@ -53,11 +54,12 @@ impl Node {
         }
     }
 
-    /// A member that is ready has welcomed this node, so this is the right cluster.
+    /// Handles a Welcome from a ready member, which confirms that this is the right cluster.
     pub(super) fn accepted_by_ready_node(&mut self) {
         if self.config.require_seeds && self.local.state == NodeState::Joining {
             self.components.join.note_accepted();
-            // Members that are not ready may have listed only a part of the cluster.
+            // Wait for the member list again: a list from a member that wasn't ready may have been
+            // incomplete.
             self.local.sync = SyncState::AwaitsMembers;
         }
     }
@@ -76,7 +78,7 @@ impl Node {
         }
     }
 
-    /// Follows the evidence, after each input.
+    /// Recomputes the join state and the sync state. Called after each input.
     pub(super) fn update_state(&mut self) {
         self.set_state(self.present_state());
         if self.config.require_seeds && self.local.state == NodeState::First {
@@ -88,15 +90,18 @@ impl Node {
     }
 
     fn update_sync(&mut self) {
-        // The members that go down now may be running, and their records were not fetched.
+        // Restart the sync if the node is cut off midway. The members it now declares down may
+        // still be running, and their records haven't been fetched.
         if self.local.state == NodeState::CutOff && self.local.sync != SyncState::Done {
             self.local.sync = SyncState::AwaitsMembers;
         }
         match self.local.sync {
-            // The node is the first, or its contacts have gone before they listed the members.
+            // There is no peer to sync with: either this is the first node, or its contacts
+            // departed before sending the member list.
             SyncState::AwaitsMembers if self.members.up() == 0 => {
                 self.timers.clear(Timer::MemberList);
-                // A node that had peers is ready while it is alone, but syncs when it meets them.
+                // If the node had peers before a restart, leave the sync pending, so that it runs
+                // when they reconnect.
                 if self.awaited().is_none() && !self.config.had_peers {
                     self.local.sync = SyncState::Done;
                 }
@@ -109,7 +114,7 @@ impl Node {
         }
     }
 
-    /// The node has the member list, or has waited for it long enough.
+    /// Moves on to waiting for records, once the member list has arrived or timed out.
     pub(super) fn stop_awaiting_members(&mut self) {
         if self.local.awaits_member_list() {
             self.timers.clear(Timer::MemberList);
@@ -132,7 +137,8 @@ impl Node {
         }
     }
 
-    /// Returns why a node that has not joined has to expect other nodes.
+    /// Returns what this node is still waiting for before it can join or found a cluster, if
+    /// anything.
     fn awaited(&self) -> Option<NotReady> {
         if self.members.answered() > 0 {
             return self.components.join.awaited_with_peers(&self.config, &self.local, self.now);
@@ -152,8 +158,8 @@ impl Node {
         }
     }
 
-    /// Another process has the name of this node. Like a refused newcomer, this node has no members until it joins again.
-    /// Their tombstones stay, so that it dials them when the name is free.
+    /// Gives up this node's name to another process: forgets all members and returns to `Joining`.
+    /// The members' tombstones are kept, so that the node can redial them once the name is free.
     pub(super) fn give_way(&mut self) {
         let mut members: Vec<(Id, Status)> = Vec::new();
         for member in self.members.iter() {

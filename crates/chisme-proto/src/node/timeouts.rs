@@ -6,8 +6,10 @@ use crate::join::{NameWinner, reconnect};
 use crate::{Detector, Output};
 
 impl Node {
-    /// If the first timer is very late, this process was stopped. Timers and suspicions move by as
-    /// much, so that what arrived meanwhile is read before anybody is found down.
+    /// Detects a process pause from an overdue timer, and returns whether there was one.
+    ///
+    /// Timers and suspicions are postponed by the length of the pause, so that queued datagrams are
+    /// read before any member is declared down.
     pub(super) fn shift_if_frozen(&mut self) -> bool {
         let tolerance = self.config.detector.probe_timeout;
         let Some(late) = self.timers.shift_if_late(self.now, tolerance) else { return false };
@@ -15,11 +17,13 @@ impl Node {
         self.local.health.note_stop(late);
         self.members.restart_record_timeouts(self.now);
         if late >= LONG_STALL_THRESHOLD {
-            // The others may have moved. After each short stop, a look-up would make an overloaded host slower.
+            // Re-resolve the seeds, since peers may have moved. Only long pauses trigger this, to
+            // avoid adding lookups to an already overloaded host.
             self.timers.set_earlier(Timer::Seeds, self.now);
             self.run(|components, cx| components.pubsub.resumed(cx));
         }
-        // With a short `down_after`, a busy host has many brief stops.
+        // Only warn about longer pauses: with a short `down_after`, a busy host would flood the
+        // log.
         if late > Detector::default().probe_timeout {
             tracing::warn!(
                 late_ms = late.as_millis(),
@@ -32,7 +36,7 @@ impl Node {
     pub(super) fn handle_timeouts(&mut self) {
         while let Some(timer) = self.timers.pop_due(self.now) {
             if self.phase == Phase::Leaving && timer.judges_others() {
-                // This node does not hear the answers of others any more.
+                // A leaving node no longer processes replies, so it must not judge other members.
                 continue;
             }
             self.fire(timer);
@@ -74,7 +78,7 @@ impl Node {
             Timer::Unannounced => self.announce_for_senders(),
             Timer::Gaps => self.run(|components, cx| components.pubsub.gaps_due(cx)),
             Timer::Missed => self.run(|components, cx| components.pubsub.missed_due(cx)),
-            // The state follows after this input.
+            // This timer only wakes the node, so that `update_state` runs.
             Timer::FormerPeers => {}
             Timer::Leave => self.run(|components, cx| components.leave.due(cx)),
             Timer::AddressTests => self.run_address_tests(),

@@ -1,5 +1,5 @@
-//! Records and messages: hands their fragments to `transfer`, and complete content to `records` or
-//! to `pubsub`.
+//! Handles Transfer datagrams: passes fragments to `transfer` for reassembly, then complete records
+//! to `records` and complete messages to `pubsub`.
 
 use super::{Components, Node, records};
 use crate::context::{Context, Spread};
@@ -10,7 +10,8 @@ use crate::pubsub::PubSub;
 use crate::types::Id;
 use crate::wire::{Checkpoint, ContentId, ContentKind, Fragment, Item, Origin, Request, SyncRow};
 
-/// The limit of fragments that answer one datagram. The member asks again for the rest.
+/// Stop answering a datagram's requests once the reply has this many fragments. The member will
+/// request the rest again.
 const MAX_ANSWER_FRAGMENTS: usize = 256;
 
 impl Node {
@@ -59,7 +60,8 @@ impl Node {
         self.run(|components, cx| components.transfer.send(from, &replies, cx));
     }
 
-    /// Fetches what a member has published according to a row of a page, as far as this node lacks it.
+    /// Fetches any record version or messages that an anti-entropy row shows this node to be
+    /// missing.
     pub(super) fn handle_progress(&mut self, row: &SyncRow, from: Id) {
         let SyncRow { update, progress } = row;
         let origin = Origin { hash: update.hash(), session: update.session };
@@ -80,7 +82,8 @@ impl Node {
         }
     }
 
-    /// Returns whether `id` has a version or number of this node that this node has not used.
+    /// Returns whether `id` claims to come from this node, but has a version or message number that
+    /// this node hasn't used yet.
     fn is_forged(&self, id: &ContentId) -> bool {
         let last_used = match id.kind {
             ContentKind::Record | ContentKind::Delta => self.local.progress.version,
@@ -89,7 +92,8 @@ impl Node {
         id.origin == self.local.origin() && id.number > last_used
     }
 
-    /// Others would take the next records or messages of this session for old ones.
+    /// Starts a new session after a number was forged. Peers would otherwise discard this node's
+    /// next records or messages as outdated.
     fn abandon_session(&mut self) {
         tracing::warn!(
             "a member reported a record version or message number this node has not used"
@@ -135,7 +139,8 @@ impl Node {
         }
     }
 
-    /// Confirms a message that has come from its own sender, if this node has all of it and can pass it on.
+    /// Acknowledges a message that came directly from its publisher, once it is complete and can be
+    /// forwarded.
     fn acknowledge(&self, id: &ContentId, sender: Origin, replies: &mut Vec<Item>) {
         let ack = Item::Ack(id.number);
         if id.origin == sender
@@ -173,7 +178,8 @@ impl Node {
         }
     }
 
-    /// Announces the numbers that their senders have not. If one is forged, its owner takes a new session when it hears of it.
+    /// Broadcasts overdue checkpoints on behalf of their publishers. If a number was forged, this
+    /// alerts the publisher, which then starts a new session.
     pub(super) fn announce_for_senders(&mut self) {
         for (sender, checkpoint) in self.run(|components, cx| components.pubsub.unannounced(cx)) {
             self.handle_checkpoint(checkpoint, sender, Spread::Yes);
@@ -192,7 +198,7 @@ impl Components {
     }
 }
 
-/// Returns whether this node lacks a record or message of another member, and has a use for it.
+/// Returns whether this node still needs the given record, delta or message.
 fn is_needed(id: &ContentId, pubsub: &PubSub, history: &RecordHistory, cx: &Context<'_>) -> bool {
     match id.kind {
         ContentKind::Record | ContentKind::Delta => records::is_needed(id, history, cx),

@@ -1,4 +1,4 @@
-//! Applies what a member reports about other members: broadcast updates, and pages of the member table.
+//! Applies membership updates received by broadcast or in anti-entropy pages.
 //!
 //! Admission checks each update before it changes the member table.
 
@@ -11,7 +11,7 @@ use crate::types::Id;
 use crate::wire::{SyncBody, SyncPage, Update, parse_updates};
 use crate::{DownReason, MemberState, Rejection};
 
-/// How an update has reached this node.
+/// How an update reached this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Source {
     Broadcast,
@@ -19,7 +19,8 @@ enum Source {
 }
 
 impl Node {
-    /// An Updates datagram: first what it says of this node, then its sender, then what it says of others.
+    /// Handles an Updates datagram. Updates about this node are always handled, and the rest only
+    /// if the sender is admitted.
     pub(super) fn handle_updates(&mut self, peer: &Peer, body: &[u8]) -> Result<(), Rejection> {
         let updates = parse_updates(body).map_err(|_| Rejection::Malformed)?;
         for update in &updates {
@@ -39,7 +40,8 @@ impl Node {
             {
                 self.follow_move(entry.id(), update);
             }
-            // The member may have died while the update waited (`stale_broadcast_revives_nobody`).
+            // The update may have sat in a buffer while the member died, so probe the member before
+            // reviving it (`stale_broadcast_revives_nobody`).
             if self.local.health.is_catching_up(self.now) && self.verify_return(update) {
                 continue;
             }
@@ -48,7 +50,8 @@ impl Node {
         for update in updates.iter() {
             self.add_further_endpoints(update, Spread::Yes);
         }
-        // The Sender section has only the first endpoints of the sender.
+        // Take the sender's full address list from its own update, because the Sender section
+        // carries only its primary endpoints.
         if let Some(own) = updates.first()
             && (own.hash(), own.session) == (peer.hash, peer.session)
         {
@@ -58,7 +61,8 @@ impl Node {
         Ok(())
     }
 
-    /// Takes the endpoints of an update whose incarnation has arrived before it, and spreads them.
+    /// Adopts and rebroadcasts a member's new endpoints when the update's incarnation is already
+    /// known.
     fn follow_move(&mut self, id: Id, update: &Update) {
         let endpoints = self.run(|_, cx| cx.restrict(update.endpoints));
         self.set_endpoints(&id, endpoints);
@@ -66,8 +70,9 @@ impl Node {
         self.run(|components, cx| components.broadcast.spread_member(&id, cx));
     }
 
-    /// Takes the further endpoints of a member whose own datagram arrived before the update about
-    /// it. A datagram names only the first endpoints, which this node may be unable to reach.
+    /// Adds the fallback endpoints from `update` to a member first seen through one of its own
+    /// datagrams. Datagrams carry only the primary endpoints, which may be unreachable from this
+    /// node.
     fn add_further_endpoints(&mut self, update: &Update, spread: Spread) {
         if update.endpoints == update.endpoints.firsts() {
             return;
@@ -83,13 +88,14 @@ impl Node {
             return;
         }
         self.set_endpoints(&id, all);
-        // This node has spread the incomplete list.
+        // Rebroadcast, because this node has already spread the incomplete list.
         if spread == Spread::Yes {
             self.run(|components, cx| components.broadcast.spread_member(&id, cx));
         }
     }
 
-    /// If an update would bring a member back that is down, lets the verifier probe the member instead, and returns true.
+    /// If `update` would revive a down member, has the verifier probe the member instead and
+    /// returns `true`.
     fn verify_return(&mut self, update: &Update) -> bool {
         let Some(entry) = self.members.in_session(update.hash(), update.session) else {
             return false;
@@ -99,7 +105,7 @@ impl Node {
         }
         let id = entry.id();
         if update.incarnation > entry.status.incarnation {
-            // It may have moved meanwhile.
+            // Probe the reported endpoints, since the member may have moved while it was down.
             let endpoints = self.run(|_, cx| cx.restrict(update.endpoints));
             self.set_endpoints(&id, endpoints);
         }
@@ -107,17 +113,19 @@ impl Node {
         true
     }
 
-    /// Applies an update if admission accepts it. A Down of a member that is up here goes to the verifier instead.
+    /// Applies an update that passes the admission checks. A Down for a member this node considers
+    /// up is passed to the verifier instead.
     fn handle_update(&mut self, update: &Update, by: &Peer, source: Source, mut spread: Spread) {
         if update.hash() == self.local.hash {
             return;
         }
         let status = update.status();
         match self.members.find(update.hash()) {
-            // An earlier update of the same datagram may have precedence.
+            // An earlier update in the same datagram may have superseded this one.
             Some(entry) if !entry.accepts(update.session, status) => return,
             Some(_) => {}
-            // The members that remember an unknown member that is down would tell the others for ever.
+            // Don't rebroadcast an unknown member's departure, or its tombstone would circulate
+            // forever.
             None if !status.is_up() => spread = Spread::No,
             None => {}
         }
@@ -133,14 +141,15 @@ impl Node {
         {
             let id = entry.id();
             let evidence = match update.cause() {
-                // A refusal confirms an exit, however old the report is.
+                // A Down from anti-entropy may be stale. Process exits are exempt, because a
+                // refused probe confirms an exit however old the report is.
                 Some(cause)
                     if source == Source::Page && cause.reason != DownReason::ProcessExited =>
                 {
                     Evidence::StaleReport(status.incarnation)
                 }
                 Some(cause) => Evidence::Reported(status.incarnation, cause.clone()),
-                // A user has forgotten the member. That says nothing of why it failed.
+                // A user removed the member, so the update carries no failure cause.
                 None => Evidence::Due,
             };
             return self.run(|components, cx| components.verifier.handle(id, evidence, cx));
@@ -149,7 +158,8 @@ impl Node {
         self.accept_update(update, reporter, spread);
     }
 
-    /// A Down without a reporter was detected by its sender. Returns the update with the name of that sender.
+    /// Fills in `reported_by` for a Down. If the field is empty, the sender `by` detected the
+    /// failure itself.
     fn name_reporter(&self, update: Update, by: &Peer) -> Update {
         let Some(mut cause) = update.cause().cloned() else { return update };
         let reporter = cause.reported_by.unwrap_or_else(|| by.sender.name.clone());
@@ -157,7 +167,8 @@ impl Node {
         update.with_cause(cause)
     }
 
-    /// Returns whether an update counts. If it does not count yet, asks the members on which that depends.
+    /// Returns whether `verdict` allows applying the update. If a name conflict or unverified
+    /// members block it, starts probing the members involved.
     pub(super) fn admit_or_verify(&mut self, update: &Update, verdict: Verdict) -> bool {
         match verdict {
             Verdict::Accepted => return true,
@@ -172,7 +183,8 @@ impl Node {
         false
     }
 
-    /// Applies the update about a newer session of a name, whose holder does not answer any more.
+    /// Applies an update for a newer session, after the name's previous holder has failed to
+    /// answer.
     pub(super) fn accept_reported_session(&mut self, update: &Update) {
         let verdict = self.admission().check_unverified(update);
         if self.admit_or_verify(update, verdict) {
@@ -197,17 +209,20 @@ impl Node {
         self.apply_mtu();
     }
 
-    /// Applies the updates of a page. They may be new to this node only, so few of them are spread.
+    /// Applies the updates in an anti-entropy page. Most aren't rebroadcast, because this node may
+    /// be the only one that missed them.
     fn apply_page(&mut self, page: &SyncPage, by: &Peer) {
         let mut new_updates = self.members.new_among(page.rows.iter().map(|row| &row.update));
         new_updates.retain(|update| update.hash() != self.local.hash);
         for update in &new_updates {
-            // The writer may not know of a failure yet.
+            // Probe before reviving a member, since the page's sender may not know about the
+            // failure yet.
             if self.verify_return(update) {
                 continue;
             }
             let spread = match update.status().state {
-                // A neighbour that misses a leave would report the member as down.
+                // Always rebroadcast a leave: a neighbour that missed it would declare the member
+                // down.
                 MemberState::Left => Spread::Yes,
                 _ => self.components.anti_entropy.spread_of_row(page, new_updates.len(), self.now),
             };

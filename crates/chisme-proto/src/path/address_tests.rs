@@ -1,9 +1,10 @@
-//! Schedules the tests of members' addresses, and chooses what each round of a test probes.
+//! Schedules reachability tests for members' addresses, and picks the addresses to probe in each
+//! round.
 //!
-//! Gossip needs a path only when it has something to send, and any path will do. Clients call a
-//! service at once, and from a new socket. So services have evidence of their own: the member's
-//! `AddressTable`. A test probes the addresses that would be offered if they answered, until they
-//! do or the rounds are over.
+//! Gossip needs a path only when it has something to send, and any path will do. Clients, however,
+//! connect to a service immediately and from a new socket, so service reachability is tracked
+//! separately, in the member's `AddressTable`. A test probes the addresses that could be offered to
+//! clients until they answer or the rounds run out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -18,30 +19,31 @@ use crate::membership::Entry;
 use crate::types::{Id, Index};
 use crate::{Instant, Usage};
 
-/// The rounds of one test. At 30 % packet loss, an address that works fails one test in 800.
+/// The maximum number of probe rounds per test. At 30 % packet loss, a working address fails one
+/// test in 800.
 const ROUNDS: u8 = 10;
 
-/// First rounds are spread over this time for each member. So a newcomer tests, and is tested by,
-/// 200 members a second.
+/// The maximum random delay before a test, per cluster member. This paces a new node to test, and
+/// be tested by, 200 members per second.
 const SPREAD_PER_MEMBER: Duration = Duration::from_millis(5);
 
-/// A node retests about one member per probe period. In a small cluster, it waits as if there
-/// were so many members.
+/// The lower bound on a reachable member's retest interval, in probe periods and before jitter. In
+/// larger clusters the interval grows, so that a node retests about one member per period.
 const MIN_RETEST_PERIODS: usize = 10;
 
-/// About how many retests one member may get from all nodes together in a probe period.
+/// The approximate cluster-wide limit on retests of a single member per probe period.
 const MAX_RETESTS_OF_A_MEMBER: usize = 10;
 
-/// A driver keeps up to 64 new sockets, each for up to a second. A probe that it had to drop would
-/// count as a failure.
+/// Limits probes from new sockets. The driver keeps at most 64 such sockets, for up to a second
+/// each, and any probe it had to drop would count as a failure.
 const NEW_SOCKET_RATE: Rate = Rate { per_second: 32, burst: 16 };
 
-/// The tests that run or are scheduled, at most one for each member.
+/// Running and scheduled address tests, at most one per member.
 #[derive(Debug)]
 pub(crate) struct AddressTests {
     tests: BTreeMap<Index, Test>,
     due: BTreeSet<(Instant, Index)>,
-    /// The members whose last test has found no address that works.
+    /// Members whose last test found no working address.
     unreachable: BTreeSet<Index>,
     new_sockets: TokenBucket,
 }
@@ -49,19 +51,19 @@ pub(crate) struct AddressTests {
 #[derive(Clone, Copy, Debug)]
 struct Test {
     member: Id,
-    /// The number of rounds that were sent.
+    /// The number of rounds sent so far.
     rounds: u8,
     /// When the first round was sent.
     started: Instant,
     due: Instant,
 }
 
-/// What a test that was due asks of the node.
+/// The action that the node must take for a due test.
 #[derive(Debug)]
 pub(crate) enum Step {
     Probe(Id, Vec<(SocketAddr, Socket)>),
-    /// The test is over, and these addresses have failed it. Note that, and then call
-    /// [`AddressTests::schedule_retest`].
+    /// The test has finished, and the listed addresses failed. The caller must record the failures,
+    /// then call [`AddressTests::schedule_retest`].
     Conclude(Id, Vec<SocketAddr>),
 }
 
@@ -91,15 +93,15 @@ impl AddressTests {
         self.start_at(member, cx.now + delay, cx);
     }
 
-    /// Starts a test at once, unless one is running.
+    /// Starts a test immediately, unless one is already running.
     pub(crate) fn start_now(&mut self, member: Id, cx: &mut Context<'_>) {
         if !self.is_running(&member) {
             self.start_at(member, cx.now, cx);
         }
     }
 
-    /// Schedules the next test of a member, if it needs one. The failure detector's probes test a
-    /// member with one address, as long as that works.
+    /// Schedules a member's next test, if it needs one. A member with a single working address
+    /// doesn't, because the failure detector already probes that address.
     pub(crate) fn schedule_retest(&mut self, member: Id, cx: &mut Context<'_>) {
         let Some(entry) = cx.members.exactly(&member) else { return };
         let period = cx.config.detector.probe_period;
@@ -117,7 +119,7 @@ impl AddressTests {
             // Exponential backoff: an address that has just failed is likely to return soon.
             self.start_at(member, cx.now + cx.now.saturating_since(lost).max(period), cx);
         } else if entry.has_services() && entry.has_several_addresses() {
-            // The jitter spreads out the tests of members that this node has learned of together.
+            // Add jitter, so that members discovered together aren't retested together.
             let wait = wait / 100 * cx.rng.random_range(50..=100);
             self.start_at(member, cx.now + wait, cx);
         }
@@ -184,23 +186,24 @@ impl AddressTests {
     }
 }
 
-/// Returns the addresses from which a test still needs an answer.
+/// Returns the addresses that the test still has to probe.
 fn open_addresses(entry: &Entry, test: &Test, cx: &Context<'_>) -> Vec<SocketAddr> {
     let table = entry.address_table();
     if test.rounds == 0 {
         let mut open = contenders(entry, |addr| table.works(addr), cx);
-        // Named addresses get a head start, so that a new floating one is not offered meanwhile.
+        // Give advertised addresses a one-round head start, so that a newly observed floating IP
+        // isn't offered in their place.
         open.retain(|&addr| entry.endpoints().contains(addr) || table.has_row(addr));
         return open;
     }
     let has_answered = |addr| table.has_answered_since(addr, test.started);
     let mut open = contenders(entry, has_answered, cx);
-    // An address that had failed before gets only the first round.
+    // Addresses already known to fail are probed only in the first round.
     open.retain(|&addr| !has_answered(addr) && !table.has_failed(addr));
     open
 }
 
-/// Returns the candidates that would be offered if they answered, given those that work.
+/// Returns the candidates worth probing: those not superseded by a better address that `works`.
 fn contenders(
     entry: &Entry,
     works: impl Fn(SocketAddr) -> bool,
@@ -217,7 +220,7 @@ fn contenders(
     contenders
 }
 
-/// Returns the addresses at which a member could be offered, the best one first.
+/// Returns the addresses that could be offered to clients for a member, best first.
 fn candidates(entry: &Entry, cx: &Context<'_>) -> Vec<SocketAddr> {
     let mut all = cx.local.candidates(&entry.endpoints());
     if !entry.has_services() {
@@ -225,7 +228,8 @@ fn candidates(entry: &Entry, cx: &Context<'_>) -> Vec<SocketAddr> {
     }
     let named_port = all.first().map(SocketAddr::port);
     for found in entry.address_table().working().chain(addresses(entry, cx)) {
-        // A NAT changes the source port if an old flow has it, but keeps publishing the named one.
+        // Also try the advertised port on the observed IP. A NAT remaps the source port if an old
+        // flow still uses it, but keeps forwarding the advertised port.
         let published = named_port.map(|port| SocketAddr::new(found.ip(), port));
         let is_translated = !entry.endpoints().all().any(|named| named.ip() == found.ip());
         for addr in [Some(found), published.filter(|_| is_translated)].into_iter().flatten() {
@@ -237,16 +241,18 @@ fn candidates(entry: &Entry, cx: &Context<'_>) -> Vec<SocketAddr> {
     all
 }
 
-/// Returns the socket from which an address is probed, after so many rounds.
+/// Picks the socket for probing `addr`, given the number of rounds already sent.
 fn socket(entry: &Entry, addr: SocketAddr, rounds: u8) -> Socket {
-    // A masquerading router forwards each flow that was opened from inside, but no new one.
+    // Probe unadvertised addresses from a new socket. A NAT router forwards flows opened from
+    // inside, such as the main socket's, but would block a client's new flow.
     if !entry.endpoints().contains(addr) {
         return Socket::New;
     }
     if entry.path() == Some(addr) {
         return Socket::Main;
     }
-    // After a container was replaced, the main socket's flow may still lead to the old one.
+    // Retry from a new socket: after a container is replaced, the main socket's flow may still be
+    // routed to the old container.
     if entry.address_table().has_failed(addr) || rounds % 2 == 1 {
         return Socket::New;
     }

@@ -1,4 +1,4 @@
-//! Where a member can be probed, and from which socket.
+//! Candidate addresses and sockets for probing a member.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -6,19 +6,19 @@ use std::time::Duration;
 use crate::context::Context;
 use crate::membership::Entry;
 
-/// How long a source address counts at which a member has not answered.
+/// How long an observed but unvalidated source address remains a candidate.
 const SOURCE_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The socket from which a probe is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Socket {
     Main,
-    /// It begins a new flow, as the call of a client does.
+    /// A fresh socket, which starts a new flow just as a client connection would.
     New,
 }
 
-/// Returns all addresses at which a member may be: those that it names, where it has answered, and
-/// where it was seen.
+/// Returns a member's candidate addresses: its advertised endpoints, its current path, and its most
+/// recently observed source address.
 pub(super) fn addresses(entry: &Entry, cx: &Context<'_>) -> Vec<SocketAddr> {
     let mut all = cx.local.candidates(&entry.endpoints());
     if let Some(path) = entry.path()

@@ -1,6 +1,9 @@
-//! How datagrams reach a member. `validation` finds the address at which a member answers,
-//! `address_tests` tests where its services can be reached, and `mtu` finds the largest datagram
-//! that arrives. The first two take their addresses from `candidates`.
+//! Network paths to members.
+//!
+//! - `validation` finds the address at which a member answers.
+//! - `address_tests` finds the addresses at which its services are reachable.
+//! - `candidates` lists the addresses for both to try.
+//! - `mtu` finds the largest datagram size that gets through.
 
 pub(crate) mod address_tests;
 pub(crate) mod candidates;

@@ -1,7 +1,8 @@
-//! MTU discovery: falls back to shorter datagrams if long ones are lost, and tries long ones again later.
+//! MTU discovery: falls back to smaller datagrams when large ones are lost, and retries the full
+//! size later.
 //!
-//! Some paths, such as tunnels, drop long datagrams silently. One length holds for all members. protocol.md has the rule
-//! under "Gossip and anti-entropy".
+//! Some paths, such as tunnels, silently drop large datagrams. A node uses a single MTU for all
+//! members. See protocol.md, "Gossip and anti-entropy".
 
 use std::time::Duration;
 
@@ -9,32 +10,32 @@ use crate::Instant;
 use crate::context::MtuSignal;
 use crate::wire::envelope::{MAX_DATAGRAM, MIN_DATAGRAM};
 
-/// The datagram lengths to which a node falls back, one after the other.
+/// The fallback datagram sizes, in the order they are tried.
 const FALLBACK_LENGTHS: [usize; 2] = [1_000, MIN_DATAGRAM];
 
-/// A requested page counts as lost after this time.
+/// How long to wait for a requested anti-entropy page before counting it as lost.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The node falls back if it loses so many pages within the window.
+/// The number of pages lost within `LOST_PAGES_WINDOW` that triggers a fallback.
 const LOST_PAGES_THRESHOLD: u32 = 4;
 const LOST_PAGES_WINDOW: Duration = Duration::from_secs(10);
 
-/// For so long after a long datagram has arrived, lost pages do not add up.
+/// How long the arrival of a large datagram prevents lost pages from triggering a fallback.
 const LONG_DATAGRAM_WINDOW: Duration = Duration::from_secs(2);
 
-/// How long a fallback lasts.
+/// How long to use a reduced MTU before retrying the full size.
 const FALLBACK_DURATION: Duration = Duration::from_secs(600);
 
 #[derive(Debug)]
 pub(crate) struct MtuDiscovery {
-    /// The length of the longest datagrams that seem to arrive. `Node` applies it for all components.
+    /// The current MTU estimate, which `Node` passes on to the other components.
     pub(crate) mtu: usize,
     lowered_at: Instant,
-    /// When a datagram last arrived that was longer than the next fallback.
+    /// When a datagram larger than the next fallback size last arrived.
     long_received_at: Instant,
-    /// When this node requested a page that has not arrived yet.
+    /// When the outstanding page request was sent, if there is one.
     page_requested_at: Option<Instant>,
-    /// How many pages were lost, and since when.
+    /// The number of pages lost since `lost_since`.
     lost_pages: u32,
     lost_since: Instant,
 }
@@ -51,14 +52,14 @@ impl MtuDiscovery {
         }
     }
 
-    /// Notes that a valid datagram of `len` bytes has arrived, while the MTU `in_use` applies.
+    /// Records the arrival of a valid datagram of `len` bytes. `in_use` is the current MTU.
     pub(crate) fn on_datagram(&mut self, len: usize, in_use: usize, now: Instant) {
         if fallback(in_use).is_some_and(|shorter| len > shorter) {
             self.long_received_at = now;
         }
     }
 
-    /// Notes what anti-entropy has observed, while the MTU `in_use` applies.
+    /// Handles a signal from anti-entropy. `in_use` is the current MTU.
     pub(crate) fn on_signal(&mut self, signal: MtuSignal, in_use: usize, now: Instant) {
         match signal {
             MtuSignal::RoundStarted => {
@@ -79,11 +80,13 @@ impl MtuDiscovery {
         }
     }
 
-    /// Counts a lost page. Falls back if that happens repeatedly within seconds, and no long datagram arrives at all.
+    /// Counts a lost page, and lowers the MTU after repeated losses during which no large datagram
+    /// arrived.
     fn page_lost(&mut self, in_use: usize, now: Instant) {
         self.page_requested_at = None;
         let Some(shorter) = fallback(in_use) else { return };
-        // Pages of several members may have mixed.
+        // If large datagrams still arrive, the MTU isn't to blame: interleaved pages from several
+        // members can look like loss.
         let receives_long = now.saturating_since(self.long_received_at) < LONG_DATAGRAM_WINDOW;
         let is_old = now.saturating_since(self.lost_since) >= LOST_PAGES_WINDOW;
         if is_old || receives_long {

@@ -1,13 +1,17 @@
 //! Path validation: finds the address at which a member answers this node.
 //!
-//! Each probe is an Echo with a token of its own, so an answer proves the address to which the probe went, wherever
-//! the answer comes from (RFC 9000, section 8.2). An address that has not answered gets only such probes and
-//! the small datagrams of the failure detector, within one rate limit. So no member can make the others flood a victim.
+//! Each probe is an Echo with a unique token, so a reply validates the probed address regardless of
+//! the reply's source (RFC 9000, section 8.2). An unvalidated address receives only these probes
+//! and the failure detector's small datagrams, under a shared rate limit. This prevents a member
+//! from using the cluster to flood a victim.
 //!
-//! There are five occasions to probe. `address_tests` tests a member ([`test`](Paths::test)).
-//! The path is unknown ([`search`](Paths::search)), or a probe got no answer there
-//! ([`probe_other_addresses`](Paths::probe_other_addresses)). Datagrams come from another address ([`check_source`](Paths::check_source)).
-//! Or an address may work again that the member names before its path ([`try_better`](Paths::try_better)).
+//! Probes are sent when:
+//!
+//! - `address_tests` tests a member ([`test`](Paths::test));
+//! - the path is unknown ([`search`](Paths::search));
+//! - the path stops answering ([`probe_other_addresses`](Paths::probe_other_addresses));
+//! - datagrams arrive from a different address ([`check_source`](Paths::check_source));
+//! - a preferred address may have recovered ([`try_better`](Paths::try_better)).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -23,39 +27,42 @@ use crate::types::{Id, Index};
 use crate::wire::{Body, Echo, Token};
 use crate::{Instant, Session, Usage};
 
-/// The limit of probes that wait for an answer, and how long each waits.
+/// The maximum number of outstanding probes.
 const MAX_PROBES: usize = 1_024;
 const PATH_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The limit of searches for the path of a member, and of datagrams that wait for each path.
+/// The maximum number of concurrent path searches.
 const MAX_SEARCHES: usize = 256;
 const MAX_HELD_DATAGRAMS: usize = 2;
 
-/// The probes to one host at addresses that have not answered yet, and to all of them. A faulty member may invent thousands
-/// of members at the address of a victim.
+/// Rate limits for sending to unvalidated addresses, per host and in total. A faulty member could
+/// otherwise flood a victim by inventing thousands of members at its address.
 const UNVALIDATED_RATE_PER_HOST: Rate = Rate { per_second: 50, burst: 500 };
 const UNVALIDATED_RATE: Rate = Rate { per_second: 2_000, burst: 4_000 };
 
-/// The shortest time between two rounds of probes to a member without a path. Each round needs a caller.
+/// The minimum interval between probe rounds of a path search. Retries happen on demand, not on a
+/// timer.
 const SEARCH_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a datagram waits for the path of its member.
+/// How long datagrams stay queued while waiting for a path.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long the path may be silent before this node asks at another source address.
+/// How long a probe on the current path may go unanswered before a new source address is probed
+/// too.
 const PATH_SILENCE_THRESHOLD: Duration = Duration::from_millis(100);
 
-/// How often a member is asked because its datagrams come from another address than its path.
+/// The minimum interval between probes triggered by a member sending from an address other than its
+/// path.
 const SOURCE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How often a member is asked at an address that it names before its present path. NATs remember an idle flow for two minutes
-/// or three, and a flow to a place where the member is no more must end.
+/// How often to retry addresses that rank above the current path. NATs keep an idle flow for two to
+/// three minutes, so probing more often would keep a stale mapping alive.
 const BETTER_PATH_INTERVAL: Duration = Duration::from_secs(200);
 
-/// The probes to members, and what waits for their answers.
+/// Outstanding path probes, and the datagrams queued until a path is found.
 #[derive(Debug)]
 pub(crate) struct Paths {
-    /// The oldest probe first.
+    /// Outstanding probes, oldest first.
     probes: VecDeque<PathProbe>,
     searches: BTreeMap<Index, Search>,
     checked_source: OncePer<Index>,
@@ -72,7 +79,8 @@ struct PathProbe {
     addr: SocketAddr,
     socket: Socket,
     at: Instant,
-    /// Whether an answer leaves the path as it is, mostly because a better address has answered.
+    /// If set, a reply won't change the path, usually because a better address has already
+    /// answered.
     is_outranked: bool,
 }
 
@@ -82,20 +90,20 @@ pub(crate) struct ProvedAddress {
     pub(crate) member: Id,
     pub(crate) addr: SocketAddr,
     pub(crate) socket: Socket,
-    /// Whether gossip goes there from now on.
+    /// Whether this address becomes the member's path for gossip.
     pub(crate) is_path: bool,
 }
 
-/// The search for the path of a member.
+/// An ongoing search for a path to a member.
 #[derive(Debug)]
 struct Search {
     session: Session,
     probed_at: Instant,
-    /// Sealed datagrams, the oldest first.
+    /// Sealed datagrams waiting for the path, oldest first.
     datagrams: Vec<Vec<u8>>,
 }
 
-/// The addresses at which a search begins.
+/// Which candidate addresses a search round probes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Candidates {
     First,
@@ -128,12 +136,12 @@ impl Paths {
         ]
     }
 
-    /// Returns whether one more datagram may go to an address at which its receiver has not answered.
+    /// Returns whether the rate limit allows another datagram to an unvalidated address.
     pub(crate) fn allow_unvalidated(&mut self, addr: SocketAddr, now: Instant) -> bool {
         self.unvalidated.allow(SocketAddr::new(addr.ip(), 0), now)
     }
 
-    /// Keeps a datagram until the path of the member is known, and searches the path.
+    /// Queues a datagram until the member's path is known, and starts a path search.
     pub(crate) fn hold(&mut self, to: &Id, datagram: Vec<u8>, cx: &mut Context<'_>) {
         self.search(to, cx);
         let Some(search) = self.searches.get_mut(&to.index) else { return };
@@ -143,8 +151,8 @@ impl Paths {
         search.datagrams.push(datagram);
     }
 
-    /// Asks a member without a path at the first address that it names. If that has not answered when this is called again,
-    /// asks at all its addresses.
+    /// Searches for a path to a member. The first call probes only its preferred address, and
+    /// retries probe all of its addresses.
     pub(crate) fn search(&mut self, to: &Id, cx: &mut Context<'_>) {
         self.search_at(to, Candidates::First, cx);
     }
@@ -175,13 +183,13 @@ impl Paths {
         self.searches.insert(to.index, search);
         let mut addrs = addresses(entry, cx);
         if candidates == Candidates::First {
-            // It nearly always answers there.
+            // The preferred address almost always works, so try it alone first.
             addrs.truncate(1);
         }
         self.send_echos(to, addrs, cx);
     }
 
-    /// The path of a member is known. Returns the datagrams that have waited for it.
+    /// Ends a successful path search and returns its queued datagrams, unless they are stale.
     pub(crate) fn take_held(&mut self, member: &Id, now: Instant) -> Vec<Vec<u8>> {
         let Some(search) = self.searches.remove(&member.index) else { return Vec::new() };
         if search.session != member.session
@@ -192,7 +200,8 @@ impl Paths {
         search.datagrams
     }
 
-    /// Asks a member that does not answer on its path at all its addresses. Does nothing if it has no other.
+    /// Probes all addresses of a member that has stopped answering on its path. Does nothing if the
+    /// path is its only address.
     pub(crate) fn probe_other_addresses(&mut self, to: &Id, cx: &mut Context<'_>) {
         let Some(entry) = cx.members.at(to.index) else { return };
         if entry.path().is_none() {
@@ -204,7 +213,8 @@ impl Paths {
         }
     }
 
-    /// Sends one round of an address test. An answer may improve the path, but not worsen it.
+    /// Sends one round of address test probes. A reply can switch the path to a better address, but
+    /// never to a worse one.
     pub(crate) fn test(
         &mut self,
         to: &Id,
@@ -221,9 +231,10 @@ impl Paths {
         }
     }
 
-    /// A datagram of a member came from another address than its path. The path may be broken, or somebody may have
-    /// redirected the datagram. So this node first asks on the path. If the path is silent when the next such datagram
-    /// comes, it asks at both.
+    /// Handles a datagram that a member sent from an address other than its path.
+    ///
+    /// Either the path is broken or the source is spoofed, so the path is probed first. If that
+    /// probe is still unanswered when the next such datagram arrives, both addresses are probed.
     pub(crate) fn check_source(
         &mut self,
         member: &Id,
@@ -247,7 +258,7 @@ impl Paths {
         }
     }
 
-    /// Returns how long the last probe to a member at an address has waited for its answer.
+    /// Returns the age of the latest unanswered probe to `member` at `addr`.
     fn age_of_probe(&self, member: &Id, addr: SocketAddr, now: Instant) -> Option<Duration> {
         let mut probes = self.probes.iter().rev();
         let probe = probes.find(|probe| {
@@ -256,7 +267,8 @@ impl Paths {
         Some(now.saturating_since(probe.at))
     }
 
-    /// Asks a member at the addresses that it names before its path, from time to time. They may work again.
+    /// Occasionally probes the addresses that rank above a member's current path, in case they have
+    /// recovered.
     pub(crate) fn try_better(&mut self, to: &Id, cx: &mut Context<'_>) {
         let Some(entry) = cx.members.at(to.index) else { return };
         let Some(path) = entry.path() else { return };
@@ -269,26 +281,27 @@ impl Paths {
         self.send_echos(to, better, cx);
     }
 
-    /// Asks a member on its path, or where it may be. So it hears that it has left in the view of this node.
+    /// Probes a member on its path, or at all candidate addresses if it has none. Used to tell a
+    /// running member that this node has it marked as left.
     pub(crate) fn probe_path(&mut self, to: &Id, cx: &mut Context<'_>) {
         let Some(entry) = cx.members.at(to.index) else { return };
         let mut addrs = addresses(entry, cx);
         if entry.path().is_some() {
-            // It answers there, or where its last datagram came from.
+            // Probe only the known path and the source of the member's latest datagram.
             let seen = entry.seen().map(|(addr, _)| addr);
             addrs.retain(|addr| Some(*addr) == entry.path() || Some(*addr) == seen);
         }
         self.send_echos(to, addrs, cx);
     }
 
-    /// Asks a member at these addresses.
     fn send_echos(&mut self, to: &Id, addrs: Vec<SocketAddr>, cx: &mut Context<'_>) {
         for addr in addrs {
             self.send_echo(to, addr, Socket::Main, cx);
         }
     }
 
-    /// Returns the probe, unless a limit forbids it.
+    /// Sends an Echo and returns its probe entry, or `None` if the address is disallowed or rate
+    /// limited.
     fn send_echo(
         &mut self,
         to: &Id,
@@ -330,7 +343,7 @@ impl Paths {
         self.probes.back_mut()
     }
 
-    /// A process has answered an Echo. Returns the member and the address that are proved by it.
+    /// Matches an EchoReply to its probe, and returns the address that it validates.
     pub(crate) fn handle_echo_reply(
         &mut self,
         peer: &Peer,
@@ -341,14 +354,15 @@ impl Paths {
         let place =
             probes.position(|probe| probe.token == token && probe.session == peer.session)?;
         let PathProbe { member, addr, socket, is_outranked, .. } = self.probes.remove(place)?;
-        // Another process may have the name by now.
+        // Ignore the reply if another process has since taken over the name.
         let entry = cx.members.in_session(peer.hash, peer.session)?;
         if entry.id().index != member {
             return None;
         }
         let rank = entry.endpoints().rank(addr);
         for other in &mut self.probes {
-            // A later answer from the same address may refute a suspicion.
+            // Stop late replies from equal or worse addresses from replacing this path. Probes to
+            // the same address are exempt, since their replies may refute a suspicion.
             if !is_outranked && other.member == member && other.addr != addr {
                 other.is_outranked |= entry.endpoints().rank(other.addr) >= rank;
             }

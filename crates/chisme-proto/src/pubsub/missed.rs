@@ -1,4 +1,5 @@
-//! Decides when subscribers receive `Missed`: whenever this node cannot show that it has every message.
+//! Decides when subscribers receive `Missed`: whenever this node can't prove that it has every
+//! message.
 
 use std::time::Duration;
 
@@ -6,35 +7,36 @@ use crate::context::{Context, Timer};
 use crate::membership::{Entry, RESTART_WINDOW, StatusChange};
 use crate::{Instant, MemberState, Output, Received};
 
-/// The doubts within this time after a `Missed` become one further `Missed`, unless a message comes between them.
+/// Reports within this period after a `Missed` are coalesced into one, unless a message is
+/// delivered in between.
 const COALESCE_PERIOD: Duration = Duration::from_millis(500);
 
 /// Why messages may be missing.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Doubt {
-    /// Nobody has filled a gap in the numbers of a sender.
+    /// A gap in a sender's message numbers couldn't be filled.
     Gap,
-    /// A member is down, so its last number is unknown.
+    /// A member went down, so its last message number is unknown.
     MemberDown,
-    /// A member was out of reach, where it may have confirmed the messages of others.
+    /// An unreachable member is back, and may have acknowledged messages that this node never saw.
     MemberReturned,
-    /// This node joins, and the cluster has published before.
+    /// This node has just joined, and the cluster may have published before that.
     Joined,
-    /// This node is cut off, or was until now.
+    /// This node became cut off, or has just reconnected.
     CutOff,
-    /// This process was stopped.
+    /// This process was paused.
     Stopped,
-    /// This node has taken a new session, so others had given up the old one.
+    /// This node started a new session, so peers may have stopped sending to the old one.
     NewSession,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Missed {
-    /// When the readers last got `Missed`.
+    /// When subscribers last received `Missed`.
     last: Option<Instant>,
-    /// Whether a doubt has come up since.
+    /// Whether another `Missed` is waiting to be delivered.
     is_pending: bool,
-    /// Since when no other member is up, if one ever was.
+    /// When this node most recently lost its last peer.
     alone_since: Option<Instant>,
 }
 
@@ -50,37 +52,40 @@ impl Missed {
 
     fn doubt_after(&self, change: &StatusChange, cx: &Context<'_>) -> Option<Doubt> {
         let is_down = change.status.state == MemberState::Down;
-        // A process has ended without saying its last number.
+        // The process ended without announcing its last message number.
         if change.was_up && (is_down || change.is_new_process) {
             return Some(Doubt::MemberDown);
         }
-        // So has one whose whole life this node has missed.
+        // A process that is already down when we first hear of it may also have published.
         if is_down {
             return change.is_new_process.then_some(Doubt::MemberDown);
         }
         if change.previous_state == Some(MemberState::Down) {
             return Some(Doubt::MemberReturned);
         }
-        // Suspicions and leaves hide nothing. Below here, a member comes up.
+        // Suspicions and graceful leaves can't hide messages. The remaining cases handle a member
+        // coming up.
         if change.was_up || !change.status.is_up() {
             return None;
         }
-        // This node was alone, and others may have published meanwhile.
+        // This is our only peer, and the cluster may have published while we were alone.
         if cx.members.up() == 1 && !self.is_restart_of_only_peer(change, cx) {
             return Some(Doubt::Joined);
         }
-        // A member that has left restarts.
+        // A member that restarts after a graceful leave has already announced its last message
+        // number.
         if change.previous_state.is_some() {
             return None;
         }
-        // An unknown member that is not just joining comes from another cluster, or from behind a
-        // partition that is older than this node
+        // An unknown member that has been running for a while comes from another cluster, or from
+        // across a partition that predates this node
         // (`reader_that_joined_during_a_partition_gets_missed`).
         let member = cx.members.exactly(&change.id)?;
         member.is_established(cx.now).then_some(Doubt::MemberReturned)
     }
 
-    /// Returns whether the only peer has left and is back at once. Then nobody can have confirmed a message meanwhile.
+    /// Returns whether the only peer left and promptly restarted, in which case no message can have
+    /// been acknowledged without this node.
     fn is_restart_of_only_peer(&self, change: &StatusChange, cx: &Context<'_>) -> bool {
         if change.previous_state != Some(MemberState::Left) {
             return false;
@@ -88,24 +93,26 @@ impl Missed {
         if self.alone_since.is_none_or(|since| cx.now - since >= RESTART_WINDOW) {
             return false;
         }
-        // Another member that has just departed may be back, too, and have confirmed messages of this one.
+        // Any other recently departed member may also have restarted, and acknowledged the peer's
+        // messages.
         cx.members.gone().all(|other| cx.now - other.since >= RESTART_WINDOW)
     }
 
-    /// Users see a member come back that they saw down. `Missed` came when the node heard of the
-    /// member, and is repeated if the member's record has taken longer to arrive.
+    /// Handles a down member becoming visible to users again. `Missed` was already reported when
+    /// the member returned, and is repeated if its record was slow to arrive.
     pub(super) fn on_late_return(&mut self, member: &Entry, cx: &mut Context<'_>) {
         if cx.now - member.since >= COALESCE_PERIOD {
             self.report(Doubt::MemberReturned, cx);
         }
     }
 
-    /// Returns whether the readers have got `Missed` later than this.
+    /// Returns whether subscribers have received `Missed` since `time`.
     pub(super) fn has_come_after(&self, time: Instant) -> bool {
         self.last.is_some_and(|last| last > time)
     }
 
-    /// Gives the readers `Missed`: at once, or together with further doubts if they have just got one.
+    /// Reports `Missed` to subscribers. Delivery is deferred if they already received one within
+    /// `COALESCE_PERIOD`.
     pub(super) fn report(&mut self, doubt: Doubt, cx: &mut Context<'_>) {
         tracing::debug!(?doubt, "messages may be missing");
         self.is_pending = true;
@@ -117,7 +124,7 @@ impl Missed {
         }
     }
 
-    /// Gives the readers the `Missed` that waits, if there is one.
+    /// Delivers the pending `Missed`, if any.
     pub(super) fn flush(&mut self, cx: &mut Context<'_>) {
         if std::mem::take(&mut self.is_pending) {
             self.last = Some(cx.now);

@@ -1,12 +1,14 @@
-//! Publish and subscribe: delivers messages in order to subscribers, and reports possible gaps as `Missed`.
+//! Publish and subscribe: delivers messages in order to subscribers, and reports possible gaps as
+//! `Missed`.
 //!
-//! A sender numbers its messages, and `gossip` spreads them. A receiver detects gaps from the numbers. No later message
-//! reveals that the last one is missing, so a sender announces its number as a *checkpoint*, which anti-entropy covers.
+//! A sender numbers its messages and `gossip` spreads them, so receivers can detect gaps. Losing
+//! the most recent message leaves no visible gap, so the sender also announces its latest number as
+//! a *checkpoint*, which anti-entropy keeps in sync.
 //!
 //! | file | subject |
 //! |---|---|
-//! | `publish` | the messages of this node: waiting, retransmission, confirmation, checkpoints |
-//! | `streams` | the messages of others: order, gaps, departed senders |
+//! | `publish` | outgoing messages: queueing, retransmission, acknowledgements, checkpoints |
+//! | `streams` | incoming messages: ordering, gaps, departed senders |
 //! | `missed` | when subscribers receive `Missed` |
 
 mod missed;
@@ -23,7 +25,7 @@ use missed::{Doubt, Missed};
 use publish::Outbox;
 use streams::Streams;
 
-/// The limit of the messages of all senders that are kept, in bytes.
+/// The maximum total size of the message log, across all senders.
 const MAX_LOG_BYTES: usize = 1024 * 1024;
 
 #[derive(Debug, Default)]
@@ -45,7 +47,7 @@ impl PubSub {
         self.log.get(id)
     }
 
-    /// The status of a member has changed.
+    /// Handles a change in a member's status.
     pub(crate) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
         self.missed.on_change(change, cx);
         if change.is_new_process
@@ -61,14 +63,15 @@ impl PubSub {
         }
     }
 
-    /// Users saw a member down, and see it up now that the wait for its record has ended.
+    /// Handles a down member becoming visible to users again, after the wait for its record has
+    /// ended.
     pub(crate) fn on_late_return(&mut self, member: &Id, cx: &mut Context<'_>) {
         if let Some(entry) = cx.members.exactly(member) {
             self.missed.on_late_return(entry, cx);
         }
     }
 
-    /// The state of this node has changed from `old` to `cx.local.state`.
+    /// Handles this node's transition from `old` to `cx.local.state`.
     pub(crate) fn on_state(&mut self, old: NodeState, cx: &mut Context<'_>) {
         if cx.local.state == NodeState::Joined && old != NodeState::CutOff {
             self.streams.joined(cx.now);
@@ -79,17 +82,18 @@ impl PubSub {
         self.send_waiting(cx);
     }
 
-    /// This process was stopped for seconds, in which its socket may have overflowed.
+    /// Reports `Missed` after a long process pause, during which the socket buffer may have
+    /// overflowed.
     pub(crate) fn resumed(&mut self, cx: &mut Context<'_>) {
         self.missed.report(Doubt::Stopped, cx);
     }
 
-    /// Gives the readers a `Missed` that had to wait.
+    /// Delivers a deferred `Missed` when its timer fires.
     pub(crate) fn missed_due(&mut self, cx: &mut Context<'_>) {
         self.missed.flush(cx);
     }
 
-    /// Gives the readers a message of the log.
+    /// Delivers a message from the log to subscribers.
     fn deliver(&mut self, from: &NodeName, id: &ContentId, cx: &mut Context<'_>) {
         let Some(Ok((topic, data))) = self.log.get(id).map(message_from_bytes) else { return };
         self.missed.flush(cx);

@@ -1,4 +1,5 @@
-//! Publishes the messages of this node, retransmits them until members confirm them, and announces checkpoints.
+//! Publishes this node's messages, retransmits them until they are acknowledged, and announces
+//! checkpoints.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -11,34 +12,36 @@ use crate::types::{Id, Index, MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES};
 use crate::wire::{Checkpoint, ContentId, Item, message_to_bytes};
 use crate::{Instant, NodeState, Output, PublishError, RequestId, Usage};
 
-/// The limit of messages of this node that wait to be sent or confirmed.
+/// The maximum number of messages that are queued or awaiting acknowledgement.
 const MAX_IN_FLIGHT: usize = 64;
 
-/// Further messages wait while so many bytes are unconfirmed. Otherwise a burst of long ones would overflow the queue of the
-/// broadcast, and push the first ones out of the log.
+/// Sending pauses while this many bytes are unacknowledged. A burst of large messages would
+/// otherwise overflow the broadcast queue and evict its own first messages from the log.
 const SEND_WINDOW_BYTES: usize = 32 * 1024;
 
-/// How long a message waits to be sent, and then for its confirmation.
+/// How long a message may wait to be sent. The same timeout then applies to its acknowledgement.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How many members must have a message. After a while one is enough, because others may be frozen, or have no path to this node.
+/// The number of acknowledgements that a publish needs. After `SINGLE_CONFIRMATION_AFTER`, one is
+/// enough, because the other members may be frozen or have no path to this node.
 const CONFIRMATIONS: usize = 2;
 const SINGLE_CONFIRMATION_AFTER: Duration = Duration::from_secs(1);
 
-/// How soon a checkpoint follows a message, and the minimum time between two checkpoints. Each checkpoint changes the
-/// digests of all members.
+/// The delay from a message to its checkpoint, and the minimum interval between checkpoints.
+/// Checkpoints are throttled because each one changes the anti-entropy digest on every node.
 const CHECKPOINT_DELAY: Duration = Duration::from_millis(300);
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The messages of this node that have no answer yet.
+/// This node's pending publishes.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
-    /// It goes on in a new session, so that readers see a gap where the messages of the old session are.
+    /// The latest message number. It isn't reset for a new session, so receivers see the old
+    /// session's messages as a gap.
     last_number: u64,
-    /// The messages that wait for the join or for the send window, the oldest first.
+    /// Messages waiting for the node to join or for the send window to open, oldest first.
     waiting: VecDeque<Waiting>,
-    /// The messages that wait for their confirmation, by number.
+    /// Messages awaiting acknowledgement, keyed by number.
     in_flight: BTreeMap<u64, InFlight>,
     next_checkpoint: Instant,
 }
@@ -82,12 +85,12 @@ impl InFlight {
 }
 
 impl PubSub {
-    /// Returns the number of the last message of this node, or 0.
+    /// Returns this node's latest message number, or 0 if it hasn't published anything.
     pub(crate) const fn last_number(&self) -> u64 {
         self.outbox.last_number
     }
 
-    /// Publishes a message. Answers with [`Output::Published`].
+    /// Publishes a message. The result is reported as [`Output::Published`].
     pub(crate) fn publish(
         &mut self,
         request: RequestId,
@@ -110,7 +113,8 @@ impl PubSub {
         self.send_waiting(cx);
     }
 
-    /// Sends the messages that wait, or fails them, unless this node is joining or has too many bytes in flight.
+    /// Sends as many queued messages as the send window allows. Messages stay queued while the node
+    /// is joining, and fail if it is cut off.
     pub(super) fn send_waiting(&mut self, cx: &mut Context<'_>) {
         while cx.local.state != NodeState::Joining
             && self.outbox.bytes_in_flight() < SEND_WINDOW_BYTES
@@ -148,7 +152,7 @@ impl PubSub {
         self.outbox.in_flight.insert(id.number, in_flight);
     }
 
-    /// A member has a message of this node.
+    /// Records an acknowledgement, and completes the publish once it has enough of them.
     pub(crate) fn acknowledged(&mut self, number: u64, by: Id, cx: &mut Context<'_>) {
         let Some(message) = self.outbox.in_flight.get_mut(&number) else { return };
         if !message.confirmed_by.contains(&by.index) {
@@ -161,7 +165,7 @@ impl PubSub {
         }
     }
 
-    /// Answers the messages whose time is over, and sends the others again.
+    /// Completes publishes that are confirmed or have timed out, and retransmits the rest.
     pub(crate) fn publish_due(&mut self, cx: &mut Context<'_>) {
         let now = cx.run_time();
         let error = match cx.local.state {
@@ -188,8 +192,8 @@ impl PubSub {
         self.send_waiting(cx);
     }
 
-    /// Sends unconfirmed messages to the neighbours again, and to the member that this node has heard last: that may be
-    /// the only one that it reaches.
+    /// Resends unacknowledged messages to the neighbours, and to the member most recently heard
+    /// from, which may be the only reachable one.
     fn retransmit(&mut self, cx: &mut Context<'_>) {
         let mut items = Vec::new();
         for (number, message) in &mut self.outbox.in_flight {
@@ -221,8 +225,8 @@ impl PubSub {
         cx.timers.set_earlier(Timer::Checkpoint, at);
     }
 
-    /// Broadcasts the number of the last message before those in flight, and returns it. A newcomer that skipped a message in
-    /// flight could not confirm it.
+    /// Broadcasts a checkpoint and returns its number. In-flight messages are excluded, because a
+    /// new member skips everything up to the checkpoint and so would never acknowledge them.
     pub(crate) fn announce_checkpoint(&mut self, cx: &mut Context<'_>) -> u64 {
         let mut number = self.outbox.last_number;
         if let Some(first_in_flight) = self.outbox.in_flight.keys().next() {
@@ -240,7 +244,7 @@ impl PubSub {
         number
     }
 
-    /// This node has taken a new session.
+    /// Fails in-flight publishes and reports `Missed` after this node starts a new session.
     pub(crate) fn restart(&mut self, cx: &mut Context<'_>) {
         self.fail_in_flight(cx);
         self.missed.report(Doubt::NewSession, cx);
@@ -249,7 +253,7 @@ impl PubSub {
         }
     }
 
-    /// This node leaves, and reads no further confirmations.
+    /// Fails all pending publishes, because a leaving node no longer processes acknowledgements.
     pub(crate) fn stop(&mut self, cx: &mut Context<'_>) {
         self.fail_in_flight(cx);
         for Waiting { request, .. } in std::mem::take(&mut self.outbox.waiting) {

@@ -1,4 +1,5 @@
-//! Delivers the messages of each sender in order. Requests what is missing, and gives up a gap that nobody fills.
+//! Delivers each sender's messages in order. Requests missing messages, and skips gaps that can't
+//! be filled.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,62 +12,66 @@ use crate::types::Id;
 use crate::wire::{Checkpoint, ContentId, Item, Malformed, Origin, message_from_bytes};
 use crate::{Detector, Instant, MemberState, NodeName, Session, Usage};
 
-/// A message may take a longer way than the next one, so a node waits before it requests it.
+/// How long to wait before requesting a missing message, in case it was merely reordered.
 const REORDER_DELAY: Duration = Duration::from_millis(30);
 
-/// How many numbers of a gap are requested at a time, and how often.
+/// The maximum number of missing messages requested from one stream at a time.
 const REQUEST_WINDOW: u64 = 128;
 const REQUEST_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long the next message of a sender may be missing.
+/// How long a stream may stall on a missing message before the gap is skipped.
 const GAP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// For so long after its join, a node takes the checkpoints that it learns as the past, whose messages are not for its readers.
+/// For this long after joining, a node treats the messages up to a sender's checkpoint as history,
+/// and skips them instead of fetching them.
 const NEWCOMER_PERIOD: Duration = Duration::from_secs(5);
 
-/// How long a sender may take to announce its last number. Then this node does, so that the sender hears of a number that
-/// a faulty member has made up (`forged_answer_mutes_nobody`).
+/// How long to wait for a sender's checkpoint before announcing it on the sender's behalf. This is
+/// how a sender finds out that a faulty member has forged one of its message numbers
+/// (`forged_response_does_not_block_delivery`).
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// When a node first repeats the last number of a departed sender to its neighbours. Anti-entropy covers only members that
-/// are up, and a neighbour may have missed the whole life of a short job.
+/// The delay before a departed sender's final checkpoint is first resent to the neighbours.
+/// Anti-entropy covers only live members, and a neighbour may have missed a short-lived sender
+/// entirely.
 const FIRST_DEPARTURE_REPEAT: Duration = Duration::from_secs(2);
 const MAX_DEPARTURE_REPEATS: usize = 512;
 
-/// The limit of streams besides those of members that are up.
+/// The number of extra streams allowed for departed senders.
 const MAX_DEPARTED_STREAMS: usize = 1_024;
 
 #[derive(Debug, Default)]
 pub(super) struct Streams {
     all: BTreeMap<Origin, Stream>,
     gaps: BTreeMap<Origin, Gap>,
-    /// By the time of the repetition and the sender: when the sender departed.
+    /// Scheduled resends of departed senders' checkpoints. Maps (due time, sender) to the departure
+    /// time.
     departures: BTreeMap<(Instant, Origin), Instant>,
     newcomer_until: Instant,
 }
 
-/// The messages of one sender in one session.
+/// The delivery state for one session of a sender.
 #[derive(Debug)]
 struct Stream {
     name: NodeName,
-    /// The number of the next message for the readers.
+    /// The next message number to deliver.
     next: u64,
-    /// The highest number that is known to exist.
+    /// The highest message number known to exist.
     last: u64,
-    /// When that number became known.
+    /// When `last` was updated.
     changed: Instant,
-    /// Whether the readers have got one of its messages.
+    /// Whether any message from this stream has been delivered.
     is_read: bool,
     end: End,
 }
 
-/// Whether the readers can tell that a stream has ended.
+/// Whether a stream is known to be complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
-    /// Further messages may follow. The readers got the last one at this time, unless they got
-    /// none, or `Missed` has marked the end since.
+    /// More messages may follow. Holds the time of the latest delivery, or `None` if nothing was
+    /// delivered or `Missed` has since marked the end.
     Open(Option<Instant>),
-    /// The sender has left with its last number.
+    /// The sender left gracefully and announced its final message number.
     Closed,
 }
 
@@ -75,19 +80,19 @@ impl Stream {
         Checkpoint { name: self.name.clone(), session: origin.session, number: self.last }
     }
 
-    /// Returns whether the readers have got a message of this stream, or `Missed` in its place.
+    /// Returns whether any message in this stream has been delivered or skipped.
     const fn has_begun(&self) -> bool {
         self.next > 1
     }
 }
 
-/// The next message of a stream is missing.
+/// The retry state of a stream whose next message is missing.
 #[derive(Debug)]
 struct Gap {
-    /// Since when the stream has not advanced.
+    /// When the gap opened or the stream last advanced.
     since: RunTime,
     request_at: Instant,
-    /// The member that has told of a later number.
+    /// The member that reported a later number, from which the missing messages are requested.
     source: Id,
 }
 
@@ -103,7 +108,7 @@ impl Streams {
         self.newcomer_until = now + NEWCOMER_PERIOD;
     }
 
-    /// Returns the streams of all sessions of a name, the oldest first.
+    /// Returns the streams of every session under `origin`'s name, oldest first.
     fn of_name(&self, origin: Origin) -> impl Iterator<Item = (&Origin, &Stream)> {
         let oldest = Origin { session: Session::NONE, ..origin };
         self.all.range(oldest..).take_while(move |(other, _)| other.hash == origin.hash)
@@ -111,11 +116,12 @@ impl Streams {
 }
 
 impl PubSub {
-    /// Returns whether this node still needs a message of another member.
+    /// Returns whether this node still needs the given message.
     pub(crate) fn needs(&self, id: &ContentId, cx: &Context<'_>) -> bool {
         let sender = cx.members.find(id.origin.hash);
         if sender.is_some_and(|sender| sender.is_up() && sender.id().session < id.origin.session) {
-            // The end of the earlier session comes first: its last number, or `Missed`.
+            // Ignore the new session until the previous one has ended, so that subscribers get its
+            // final messages or `Missed` first.
             return false;
         }
         if self.log.get(id).is_some() {
@@ -123,12 +129,14 @@ impl PubSub {
         }
         match self.streams.all.get(&id.origin) {
             Some(stream) => id.number >= stream.next,
-            // Readers need the name. The checkpoint will bring it.
+            // Delivery needs the sender's name. If the sender is unknown, wait for its checkpoint,
+            // which includes the name.
             None => sender.is_some(),
         }
     }
 
-    /// Takes a message that this node [needs](Self::needs).
+    /// Stores a message that this node [needs](Self::needs), and delivers it if it is next in
+    /// order.
     pub(crate) fn add(
         &mut self,
         id: ContentId,
@@ -146,7 +154,7 @@ impl PubSub {
         Ok(())
     }
 
-    /// `from` knows that another member has published up to this number.
+    /// Handles a checkpoint received from `from`, which shows how far a sender has published.
     pub(crate) fn handle_checkpoint(
         &mut self,
         checkpoint: &Checkpoint,
@@ -165,7 +173,7 @@ impl PubSub {
         self.advance(origin, checkpoint.number, from, cx);
     }
 
-    /// Delivers the messages that have waited for the record of their sender.
+    /// Delivers messages that were held back while their sender's record was pending.
     pub(crate) fn deliver_held(&mut self, member: Id, cx: &mut Context<'_>) {
         let Some(origin) = cx.members.exactly(&member).map(Entry::origin) else { return };
         if self.streams.gaps.contains_key(&origin) {
@@ -173,7 +181,7 @@ impl PubSub {
         }
     }
 
-    /// A member that was up is down or has left. If it has left, it has said its last number.
+    /// Handles a member going down or leaving, and schedules resends of its final checkpoint.
     pub(super) fn sender_departed(&mut self, member: Id, cx: &mut Context<'_>) {
         let Some(entry) = cx.members.exactly(&member) else { return };
         self.deliver_held(member, cx);
@@ -187,8 +195,9 @@ impl PubSub {
         if entry.state() == MemberState::Left {
             stream.end = End::Closed;
         }
-        // A neighbour that is out of reach for longer calls members down, and so gets `Missed`.
-        // A short `down_after` does not shorten this, because a paused neighbour detects nothing.
+        // Resend once more after the longest failure detection time. A neighbour that is
+        // unreachable for longer declares members down, so it reports `Missed` anyway. A short
+        // `down_after` doesn't reduce this delay, because a paused neighbour detects nothing.
         let default = Detector::default();
         let suspicion = cx.config.detector.longest_suspicion().max(default.longest_suspicion());
         let longest_detection = default.probe_period + suspicion;
@@ -200,7 +209,8 @@ impl PubSub {
         }
     }
 
-    /// A member is up again. Its number could not be announced while it was down.
+    /// Schedules a check for overdue checkpoints when a sender comes back up, since the check skips
+    /// members that are down.
     pub(super) fn sender_returned(&self, member: Id, cx: &mut Context<'_>) {
         let entry = cx.members.exactly(&member);
         if entry.is_some_and(|entry| self.streams.all.contains_key(&entry.origin())) {
@@ -208,7 +218,8 @@ impl PubSub {
         }
     }
 
-    /// Returns the numbers that this node has known for a while, and that their senders have not announced.
+    /// Returns checkpoints for message numbers that their senders haven't announced within
+    /// `ANNOUNCEMENT_TIMEOUT`.
     pub(crate) fn unannounced(&self, cx: &mut Context<'_>) -> Vec<(Id, Checkpoint)> {
         let mut overdue = Vec::new();
         for (origin, stream) in &self.streams.all {
@@ -225,8 +236,8 @@ impl PubSub {
         overdue
     }
 
-    /// Starts to follow a sender, unless this node does. If there is no room, the departed sender that has been silent for the
-    /// longest time makes way.
+    /// Creates a stream for `origin` if there is none. At capacity, evicts the least recently
+    /// active departed sender.
     fn open(&mut self, origin: Origin, name: &NodeName, cx: &mut Context<'_>) {
         if self.streams.all.contains_key(&origin) {
             return;
@@ -236,7 +247,8 @@ impl PubSub {
             if let Some((&oldest, _)) = departed.min_by_key(|(_, stream)| stream.changed) {
                 self.give_up(oldest, cx);
                 self.streams.all.remove(&oldest);
-                // Otherwise a new stream would deliver them again.
+                // Remove the sender's messages too, or reopening the stream would deliver them
+                // again.
                 self.log.remove_messages_of(oldest);
             }
         }
@@ -251,7 +263,8 @@ impl PubSub {
         self.streams.all.insert(origin, stream);
     }
 
-    /// A sender has used this number. Delivers the messages that are next, and notes a gap behind them.
+    /// Records that message `number` exists, delivers everything that is now in order, and tracks
+    /// any remaining gap.
     fn advance(&mut self, origin: Origin, number: u64, source: Id, cx: &mut Context<'_>) {
         let Some(stream) = self.streams.all.get_mut(&origin) else { return };
         if number > stream.last {
@@ -260,7 +273,8 @@ impl PubSub {
             cx.timers.set_earlier(Timer::Unannounced, cx.now + ANNOUNCEMENT_TIMEOUT);
         }
         let old_next = stream.next;
-        // Readers may look the sender up, so its messages wait for its Up, for up to `GAP_TIMEOUT`.
+        // Subscribers may look up the sender, so hold its messages until its `Up` event, or for at
+        // most `GAP_TIMEOUT`.
         let sender = cx.members.in_session(origin.hash, origin.session);
         if !sender.is_some_and(Entry::is_record_awaited) {
             self.deliver_next(origin, cx);
@@ -278,7 +292,7 @@ impl PubSub {
         cx.timers.set_earlier(Timer::Gaps, gap.request_at);
     }
 
-    /// Delivers the messages of a stream up to the first one that is missing.
+    /// Delivers a stream's messages up to the first gap.
     fn deliver_next(&mut self, origin: Origin, cx: &mut Context<'_>) {
         while let Some(stream) = self.streams.all.get_mut(&origin) {
             let id = ContentId::message(origin, stream.next);
@@ -307,14 +321,14 @@ impl PubSub {
         }
     }
 
-    /// Returns whether the readers have gone on to a later session of this sender. The member table decides which session
-    /// counts, so that a forged one mutes nobody.
+    /// Returns whether delivery has moved on to a later session of this sender. A session that is
+    /// up in the member table is never overtaken, so a forged session can't silence the real one.
     fn is_overtaken(&self, origin: Origin, cx: &Context<'_>) -> bool {
         if is_up(&origin, cx) {
             return false;
         }
-        // After a clock was set back, a session with a lower number may have come later. So a
-        // replaced session must not begin after another one has.
+        // If a clock was set back, a lower-numbered session may be the more recent one. So never
+        // start delivering a replaced session once any other session has been delivered.
         let sender = cx.members.find(origin.hash);
         let is_replaced = sender.is_some_and(|sender| sender.id().session > origin.session);
         let is_unread = self.streams.all.get(&origin).is_some_and(|stream| !stream.is_read);
@@ -324,8 +338,8 @@ impl PubSub {
         })
     }
 
-    /// Ends the earlier sessions of a sender, so that `Missed` comes before the messages of this
-    /// one.
+    /// Ends the sender's earlier sessions, so that any `Missed` for them precedes `origin`'s
+    /// messages.
     fn end_earlier_sessions(&mut self, origin: Origin, cx: &mut Context<'_>) {
         let oldest = Origin { session: Session::NONE, ..origin };
         while let Some((&earlier, _)) = self.streams.gaps.range(oldest..origin).next() {
@@ -334,9 +348,12 @@ impl PubSub {
         self.mark_previous_end(origin, cx);
     }
 
-    /// Reports `Missed` if nothing marks the end of the sender's session before `origin`. The
-    /// `Missed` of a crash does not if repaired messages have followed it. Without this rule, 17 of
-    /// 1,200 seeds fail the test `missed_comes_before_each_gap_under_random_faults`.
+    /// Reports `Missed` if the sender's session before `origin` ended with neither a graceful leave
+    /// nor a trailing `Missed`.
+    ///
+    /// The `Missed` reported for a crash doesn't count if repaired messages were delivered after
+    /// it. Without this rule, `missed_comes_before_each_gap_under_random_faults` fails for 17 of
+    /// 1,200 seeds.
     pub(super) fn mark_previous_end(&mut self, origin: Origin, cx: &mut Context<'_>) {
         let oldest = Origin { session: Session::NONE, ..origin };
         let mut earlier = self.streams.all.range_mut(oldest..origin);
@@ -349,7 +366,8 @@ impl PubSub {
         }
     }
 
-    /// Ends the gap of a stream: delivers the messages that are here, with `Missed` in place of the others.
+    /// Abandons a stream's gaps: delivers the buffered messages, with `Missed` in place of the
+    /// missing ones.
     fn give_up(&mut self, origin: Origin, cx: &mut Context<'_>) {
         self.streams.gaps.remove(&origin);
         while let Some(stream) = self.streams.all.get_mut(&origin)
@@ -362,7 +380,7 @@ impl PubSub {
         }
     }
 
-    /// Requests missing messages, gives up old gaps, and repeats the last numbers of departed senders.
+    /// Requests missing messages, abandons expired gaps, and resends departed senders' checkpoints.
     pub(crate) fn gaps_due(&mut self, cx: &mut Context<'_>) {
         let mut timed_out = Vec::new();
         for (origin, gap) in &mut self.streams.gaps {
@@ -398,7 +416,8 @@ impl PubSub {
             let checkpoint = stream.checkpoint(&origin);
             for to in cx.members.neighbours(cx.local.hash) {
                 let Some(member) = cx.members.exactly(&to) else { continue };
-                // The messages are not for a newcomer. A member that was down and is back has raised its incarnation.
+                // Skip members that joined after the sender departed. A non-zero incarnation means
+                // that the member may be returning rather than new.
                 if member.since <= departed || member.status.incarnation > 0 {
                     cx.act(Action::SendItems {
                         to,

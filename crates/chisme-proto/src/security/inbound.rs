@@ -1,6 +1,7 @@
-//! Opens inbound datagrams: authenticates and parses them, and rejects those that are not for this node.
+//! Opens inbound datagrams: authenticates and parses them, and rejects those that are not for this
+//! node.
 //!
-//! protocol.md has the order of the checks, under "Receiving". The last check is in `replay`.
+//! See protocol.md, "Receiving", for the order of the checks. The final check is in `replay`.
 
 use std::net::SocketAddr;
 
@@ -16,23 +17,24 @@ use crate::wire::envelope::{self, Header, Opened, Sequence};
 use crate::wire::{self, Body, Challenge, Hello, Kind, RefusalBody};
 use crate::{KeyId, Output, Rejection, Session};
 
-/// An authentic datagram for this node.
+/// An authenticated datagram addressed to this node.
 #[derive(Debug)]
 pub(crate) struct Datagram<'a> {
     pub(crate) peer: Peer,
     pub(crate) body: Body<'a>,
-    /// The digest of what the sender knows.
+    /// The sender's anti-entropy digest, if attached.
     pub(crate) digest: Option<u64>,
     /// The keys that the sender has revoked.
     pub(crate) revoked: Vec<KeyId>,
-    /// The key that opened it.
+    /// The key that authenticated the datagram.
     pub(crate) key: KeyId,
     pub(super) sequence: Sequence,
     pub(super) tag: [u8; TAG_LEN],
 }
 
 impl Security {
-    /// Opens a datagram, which may need `plain`. Returns none if its kind is unknown.
+    /// Authenticates and parses a datagram, decrypting it into `plain` if necessary. Returns
+    /// `Ok(None)` for an unknown datagram kind.
     pub(crate) fn open<'a>(
         &mut self,
         from: SocketAddr,
@@ -45,7 +47,8 @@ impl Security {
             self.refuse_revoked_key(from, bytes, cx);
         }
         let Opened { header, body, key, is_encrypted } = opened?;
-        // After authentication, so that only a node with the cookie is reported for this reason.
+        // Check this after authentication, so that only senders with the cookie are reported as
+        // unencrypted.
         if !is_encrypted && self.keys.requires_encryption() {
             return Err(Rejection::Unencrypted);
         }
@@ -62,17 +65,18 @@ impl Security {
         }
         let mut parsed = wire::parse(kind, body).map_err(|_| Rejection::Malformed)?;
         if matches!(kind, Kind::Hello | Kind::Proof) && bytes.len() < PADDED_HANDSHAKE_LEN {
-            // The answer could be longer.
+            // Without padding, the reply could be larger than the request, allowing amplification
+            // attacks.
             return Err(Rejection::Malformed);
         }
         if kind == Kind::Keys && !is_encrypted {
-            // It may contain the secret of a cookie.
+            // Keys datagrams can carry key material, so they must be encrypted.
             return Err(Rejection::Malformed);
         }
         if !is_usable(from) || !parsed.sender.endpoints.all().all(is_usable) {
             return Err(Rejection::Malformed);
         }
-        // Without an endpoint, the source address counts.
+        // Drop endpoints outside the allowed networks. If none remain, the source address is used.
         parsed.sender.endpoints = cx.restrict(parsed.sender.endpoints);
         cx.counters.unencrypted += u64::from(!is_encrypted);
         cx.counters.unknown_sections += u64::from(parsed.unknown_sections);
@@ -93,10 +97,11 @@ impl Security {
         }))
     }
 
-    /// Answers a Hello that was sealed with a revoked key, so that its sender learns why it cannot join.
+    /// Answers a Hello that was sealed with a revoked key, so that its sender learns why it cannot
+    /// join.
     fn refuse_revoked_key(&mut self, to: SocketAddr, bytes: &[u8], cx: &mut Context<'_>) {
         let Some((key, caller, hello)) = self.open_revoked_hello(bytes) else { return };
-        // Like an old Hello, it may be a replay.
+        // The Hello may be a replay, so answer it only once.
         if !self.answers.is_first(AnswerClass::Outdated, tag_of(bytes), cx.now) {
             return;
         }
@@ -115,7 +120,8 @@ impl Security {
         cx.output(Output::Transmit { to, bytes, probe: None });
     }
 
-    /// Returns a Hello that was sealed with a revoked key, with that key and the session of its sender.
+    /// Opens a Hello sealed with a revoked key. Returns the key, the sender's session and the
+    /// Hello.
     fn open_revoked_hello(&self, bytes: &[u8]) -> Option<(Key, Session, Hello)> {
         let key = self.keys.find_revoked(envelope::key_id(bytes).ok()?)?;
         let mut plain = Zeroizing::new(Vec::new());
@@ -133,7 +139,7 @@ impl Security {
     }
 }
 
-/// Returns the tag of an authentic datagram.
+/// Returns a datagram's authentication tag.
 fn tag_of(bytes: &[u8]) -> [u8; TAG_LEN] {
     *bytes.last_chunk().expect("the envelope has checked the length")
 }
@@ -142,7 +148,8 @@ fn is_for_this_node(header: &Header, kind: Kind, cx: &Context<'_>) -> bool {
     if kind == Kind::Hello {
         return header.receiver == Session::NONE;
     }
-    // The node's own Hello comes back when an address leads to the node itself, and so does its answer.
+    // Reject our own datagrams, except for the HelloAck that we receive after dialling one of our
+    // own addresses.
     let is_from_another = kind == Kind::HelloAck || header.sender != cx.local.session;
     header.receiver == cx.local.session && is_from_another
 }

@@ -1,13 +1,14 @@
-//! Key rotation: changes the keys of all members, at the request of one of them.
+//! Key rotation: lets one member change the keys of the whole cluster.
 //!
-//! The node sends the change to each member until the member reports its keys. The node itself starts to seal with the new
-//! key last, because members that have not heard of the change must still understand it.
+//! The initiator resends the change to each member until that member reports its keys. The
+//! initiator switches to the new key last, so that members that haven't received the change can
+//! still authenticate its datagrams.
 //!
-//! Two concurrent rotations could split the cluster, because each would make some members reject the other's key. So a
-//! member that is asked to accept a key, or to seal with it, refuses other keys for a while. Two new keys then cannot be
-//! accepted by the whole cluster at the same time.
+//! Two concurrent rotations could split the cluster, because each would make some members reject
+//! the other's key. A member that is told to accept or seal with a key therefore refuses other keys
+//! for a while, so two new keys can't both be accepted cluster-wide at once.
 //!
-//! Only the primary key and the next keys of a rotation can change keys: see [`KeyRole`].
+//! Only the primary key and a rotation's next keys can authorize a key change: see [`KeyRole`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,40 +23,43 @@ use crate::{
     Session, Usage,
 };
 
-/// How often silent members are asked again, and how many times in all.
+/// How often a change is resent to members that haven't replied.
 const KEY_CHANGE_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_KEY_CHANGE_TRIES: u8 = 25;
 
-/// The limit of changes that wait for reports.
+/// The maximum number of key changes in progress.
 const MAX_CHANGES: usize = 16;
 
-/// How long a member refuses other keys after a change. Longer than a change waits for reports, because the next step
-/// may follow.
+/// How long a member refuses other keys after a change. This outlasts the change's retries, so that
+/// the lock still holds when the rotation's next step begins.
 const KEY_CHANGE_LOCK: Duration = Duration::from_secs(6);
 
-/// How much longer a node waits before it asks for another key itself. Others may have heard of the last change later, by
-/// up to [`KEY_CHANGE_RETRY_INTERVAL`] times [`MAX_KEY_CHANGE_TRIES`].
+/// The extra time that a node waits before initiating a change to a different key. Other members'
+/// locks may have started up to [`KEY_CHANGE_RETRY_INTERVAL`] times [`MAX_KEY_CHANGE_TRIES`] later
+/// than its own.
 const KEY_CHANGE_LOCK_MARGIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct KeyChanges {
-    /// The changes that this node has asked the others for.
+    /// Changes initiated by this node that are still awaiting reports.
     waiting: BTreeMap<RequestId, RequestedChange>,
-    /// The key of the last Accept, Seal or Only, and when that was.
+    /// The key and time of the most recent `Accept`, `Seal` or `Only` order.
     locked: Option<(KeyId, Instant)>,
 }
 
-/// A change that this node has asked the others for.
+/// A key change initiated by this node.
 #[derive(Debug)]
 struct RequestedChange {
     order: KeyOrder,
     tries: u8,
-    /// By name and session, because a member may have other keys after a restart.
+    /// Reports received so far. Keyed by session as well as name, because a restarted member may
+    /// have different keys.
     reports: BTreeMap<(NameHash, Session), KeyReport>,
 }
 
 impl RequestedChange {
-    /// Sends the change to the members that have not reported. Returns false if there are none, or if they do not answer.
+    /// Sends the change to the members that haven't reported yet. Returns `false` if all have
+    /// reported or the retries are exhausted.
     fn send(&mut self, request: RequestId, cx: &mut Context<'_>) -> bool {
         let silent: Vec<Id> = self.silent(cx.members).map(Entry::id).collect();
         if silent.is_empty() || self.tries == MAX_KEY_CHANGE_TRIES {
@@ -85,7 +89,8 @@ impl KeyChanges {
         Usage::new("key_changes", self.waiting.len(), MAX_CHANGES)
     }
 
-    /// Notes a change to `key`. Returns false instead if the last change was to another key, less than `rest` ago.
+    /// Takes the rotation lock for `key`. Returns `false` if a different key took it less than
+    /// `rest` ago.
     fn try_lock(&mut self, key: KeyId, rest: Duration, now: Instant) -> bool {
         if let Some((locked, at)) = self.locked
             && locked != key
@@ -99,7 +104,7 @@ impl KeyChanges {
 }
 
 impl Security {
-    /// Asks all members for a change. Answers with [`Output::KeysChanged`].
+    /// Starts a cluster-wide key change. The result is reported as [`Output::KeysChanged`].
     pub(crate) fn change_keys(
         &mut self,
         request: RequestId,
@@ -124,7 +129,8 @@ impl Security {
         }
     }
 
-    /// Returns what members are asked to do. None if this node does not accept the key.
+    /// Converts a change into the order sent to members. Returns `None` if the required key isn't
+    /// in the key ring.
     fn order_for(&self, change: KeyChange) -> Option<KeyOrder> {
         Some(match change {
             KeyChange::None => KeyOrder::Report,
@@ -136,7 +142,7 @@ impl Security {
         })
     }
 
-    /// Sends each change to the members that have not reported since.
+    /// Retries pending key changes, and finishes those that are complete or out of retries.
     pub(crate) fn key_changes_due(&mut self, cx: &mut Context<'_>) {
         let mut finished = Vec::new();
         for (&request, change) in &mut self.key_changes.waiting {
@@ -152,7 +158,7 @@ impl Security {
         }
     }
 
-    /// Changes the keys of this node itself, and answers.
+    /// Applies the change to this node's own keys, and outputs the collected reports.
     fn finish(&mut self, request: RequestId, cx: &mut Context<'_>) {
         let Some(mut change) = self.key_changes.waiting.remove(&request) else { return };
         self.execute(&change.order, cx);
@@ -166,7 +172,7 @@ impl Security {
         cx.output(Output::KeysChanged { request, members });
     }
 
-    /// Carries out the order of a member, or takes the report of one. `key` has opened the
+    /// Handles a member's key order or key report. `key` is the key that authenticated the
     /// datagram.
     pub(crate) fn handle_keys(
         &mut self,
@@ -181,12 +187,14 @@ impl Security {
         match body {
             KeysBody::Change { request, order } => {
                 let result = self.handle_order(peer, &order, key, cx);
-                // The report also tells the sender that its order was refused.
+                // Reply even if the order was refused: the unchanged keys in the report tell the
+                // sender so.
                 let report = KeysBody::Report { request, report: self.key_report() };
                 cx.send(peer.from, peer.session, Body::Keys(report));
                 result
             }
-            // Otherwise the holder of an old key could confirm a change in any member's name.
+            // A report must be sealed with the primary key that it claims. Otherwise anyone with an
+            // old key could confirm a change on any member's behalf.
             KeysBody::Report { report, .. } if report.keys.first() != Some(&key) => {
                 Err(Rejection::Malformed)
             }
@@ -205,7 +213,7 @@ impl Security {
         cx: &mut Context<'_>,
     ) -> Result<(), Rejection> {
         if !self.keys.may_change_keys(key) {
-            // The order is ignored in any case. Only one that matters is reported as refused.
+            // Ignore the order, but only report it as refused if it could have changed something.
             return if self.has_no_effect(order) {
                 Ok(())
             } else {
@@ -221,8 +229,9 @@ impl Security {
         Ok(())
     }
 
-    /// Returns whether an order only asks for a report, or repeats a step that this node has taken.
-    /// The member that leads a rotation switches last, so it repeats Seal with the retired key.
+    /// Returns whether an order only requests a report, or repeats a step that this node has
+    /// already taken. Such repeats are normal: the initiator switches keys last, so it retries
+    /// `Seal` using the retired key.
     fn has_no_effect(&self, order: &KeyOrder) -> bool {
         match order {
             KeyOrder::Report => true,
@@ -247,8 +256,8 @@ impl Security {
         }
     }
 
-    /// Returns whether the last change allows this one, which is then the last. A revoked key is never accepted, so it does
-    /// not count as a change.
+    /// Returns whether the rotation lock permits `order`, taking the lock if needed. An order for a
+    /// revoked key bypasses the lock, since that key will never be accepted.
     fn may_follow(&mut self, order: &KeyOrder, rest: Duration, cx: &Context<'_>) -> bool {
         let (KeyOrder::Accept(cookie) | KeyOrder::Seal(cookie) | KeyOrder::Only(cookie)) = order
         else {
@@ -258,7 +267,7 @@ impl Security {
         self.keys.find_revoked(id).is_some() || self.key_changes.try_lock(id, rest, cx.now)
     }
 
-    /// Changes the keys of this node. Returns whether anything has changed.
+    /// Applies an order to this node's key ring. Returns whether anything changed.
     fn execute(&mut self, order: &KeyOrder, cx: &mut Context<'_>) -> bool {
         if !self.may_follow(order, KEY_CHANGE_LOCK, cx) {
             return false;
@@ -286,14 +295,15 @@ impl Security {
         }
     }
 
-    /// A member has revoked the key with which this node seals. If others have used another one meanwhile, this node was
-    /// away when they changed to it, and follows them.
+    /// Handles a member refusing this node's primary key as revoked. If peers have been using
+    /// another known key, this node missed a rotation and switches to that key.
     pub(crate) fn own_key_revoked(&mut self, cx: &mut Context<'_>) {
         let refused = self.keys.id();
         if let Some(id) = self.keys.last_used_by_others().map(|key| key.id) {
             self.seal_with(id, cx);
             self.keys.retire_next_keys();
-            // Answers to other Hellos may still come with the old key.
+            // Revoke the old key locally too, since replies to other pending Hellos may still be
+            // sealed with it.
             self.keys.revoke(refused);
         }
     }

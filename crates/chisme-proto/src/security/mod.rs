@@ -1,11 +1,12 @@
-//! Authentication and replay protection. Every datagram passes through this component, in both directions.
+//! Authentication and replay protection. Every datagram passes through this component, in both
+//! directions.
 //!
 //! | file | subject |
 //! |---|---|
-//! | `inbound`, `outbound` | authenticates and opens a datagram; seals one |
+//! | `inbound`, `outbound` | opens incoming datagrams and seals outgoing ones |
 //! | `replay` | rejects replayed datagrams; `name_map` stores its windows |
 //! | `stale_sessions` | notifies a process whose session was superseded |
-//! | `rate_limits` | limits the answers to senders that have not proved their address |
+//! | `rate_limits` | limits replies to unvalidated addresses |
 //! | `rejections` | counts and reports rejected datagrams |
 //! | `key_rotation` | changes the keys of all members |
 
@@ -31,24 +32,24 @@ use replay::Windows;
 
 pub(crate) use inbound::Datagram;
 
-/// The length of Hello and Proof. No HelloAck is longer, so an attacker cannot use a node to send
-/// more than it sent itself.
+/// The size to which Hello and Proof are padded. A HelloAck is never larger, which prevents
+/// amplification attacks.
 const PADDED_HANDSHAKE_LEN: usize = 448;
 
-/// How often one member is sent something that it did not ask for.
+/// The minimum interval between unsolicited dials or Echos to the same member.
 const UNREQUESTED_PERIOD: Duration = Duration::from_millis(100);
 const MAX_UNREQUESTED: usize = 4_096;
 
 pub(crate) struct Security {
     pub(crate) keys: KeyRing,
-    /// The key of the cookie that the next start of this process finds.
+    /// The key whose cookie is persisted and will be loaded on the next start.
     pub(crate) saved_key: Option<KeyId>,
     salt: Salt,
     sequence: Sequence,
     pub(crate) windows: Windows,
     answers: Answers,
     rejections: Rejections,
-    /// The members that were sent something of late that they did not ask for.
+    /// Rate limits unsolicited dials and Echos per member.
     pub(crate) unrequested: OncePer<Index>,
     key_changes: KeyChanges,
 }

@@ -1,11 +1,11 @@
-//! A map by name hash for the replay windows, which each datagram reads.
+//! A map keyed by name hash, optimized for the replay window lookup on every datagram.
 //!
-//! The first bits of a hash select a short, sorted list. A lookup therefore costs two cache misses, whereas a tree of
-//! thousands of senders costs one at each level.
+//! The top bits of the hash select a short, sorted list. A lookup therefore costs two cache misses,
+//! whereas a tree of thousands of senders costs one per level.
 
 use crate::types::NameHash;
 
-/// The bits of a hash that choose a list.
+/// The number of leading hash bits that select a list.
 const LIST_BITS: u32 = 8;
 
 #[derive(Debug)]
@@ -48,7 +48,8 @@ impl<T> NameMap<T> {
         match search(list, name) {
             Ok(nth) => list[nth].1 = value,
             Err(nth) => {
-                // Spare room in each list would double the memory.
+                // Grow by exactly one entry, since spare capacity in every list would double memory
+                // use.
                 list.reserve_exact(1);
                 list.insert(nth, (name, value));
                 self.len += 1;
@@ -68,7 +69,7 @@ const fn list_of(name: NameHash) -> usize {
     (name.high() >> (64 - LIST_BITS)) as usize
 }
 
-/// Returns where a name is in a list, or else where it belongs.
+/// Returns the index of `name` in `list`, or its insertion point as the error.
 fn search<T>(list: &[(NameHash, T)], name: NameHash) -> Result<usize, usize> {
     list.binary_search_by_key(&name, |(known, _)| *known)
 }

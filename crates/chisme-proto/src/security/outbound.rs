@@ -8,7 +8,7 @@ use crate::wire::envelope::{self, Header};
 use crate::wire::{self, Body, Kind};
 
 impl Security {
-    /// Seals a body for the process `receiver`.
+    /// Encodes `body` into a sealed datagram addressed to the session `receiver`.
     pub(crate) fn seal(
         &mut self,
         receiver: Session,
@@ -41,14 +41,16 @@ impl Security {
         let mut sender = cx.local.as_sender(cx.now);
         let all_endpoints = sender.endpoints;
         sender.endpoints = all_endpoints.firsts();
-        // From others, the receiver knows the further endpoints, or it hears of them in updates.
+        // Most kinds omit the fallback endpoints, which the receiver already knows or will learn
+        // from updates.
         if names_all_endpoints(kind) {
             sender.endpoints = all_endpoints;
         }
         body.append_to(&sender, &mut datagram);
         if kind == Kind::HelloAck && datagram.len() + envelope::MAX_SEAL_LEN > PADDED_HANDSHAKE_LEN
         {
-            // It must not be longer than the Hello.
+            // Re-encode without the fallback endpoints, because a HelloAck must not be larger than
+            // the Hello.
             datagram = envelope::start();
             sender.endpoints = all_endpoints.firsts();
             body.append_to(&sender, &mut datagram);
@@ -63,7 +65,8 @@ impl Security {
         (header, datagram)
     }
 
-    /// Authenticates a datagram, and encrypts it if all are encrypted or if it may contain a secret.
+    /// Appends the authentication tag, encrypting the body if encryption is enabled. Keys datagrams
+    /// can carry secrets, so they are always encrypted.
     pub(super) fn close(
         &self,
         key: &Key,
@@ -81,7 +84,8 @@ impl Security {
     }
 }
 
-/// Returns whether datagrams of a kind have all endpoints of their sender, and not only the first of each family.
+/// Returns whether this kind of datagram lists all of the sender's endpoints, rather than one per
+/// address family.
 const fn names_all_endpoints(kind: Kind) -> bool {
     matches!(kind, Kind::Hello | Kind::HelloAck | Kind::Proof | Kind::Welcome | Kind::EchoReply)
 }

@@ -1,12 +1,13 @@
-//! Rate limits for answers to senders that have not proved their address.
+//! Rate limits for replies to unvalidated addresses.
 //!
-//! A Hello names no receiver, so an attacker that records one can replay it to any node, from any
-//! source address. A replay must draw no second answer, and must not use up the answers of honest nodes:
+//! A Hello isn't bound to a receiver, so an attacker who captures one can replay it to any node,
+//! from any source address. A replay must neither trigger a second reply nor exhaust the budget for
+//! legitimate nodes:
 //!
-//! - A Hello says when it was sent. If that was less than [`RECENT_HELLO_AGE`] ago, the node remembers its tag
-//!   until it is old, and ignores every copy.
-//! - An older Hello is a replay, or its sender has a wrong clock. These get a few answers a second,
-//!   from a budget of their own.
+//! - Each Hello carries a timestamp. If it is within [`RECENT_HELLO_AGE`], the node remembers the
+//!   Hello's tag for as long as it stays recent, and ignores duplicates.
+//! - An older Hello is either a replay or comes from a node with a skewed clock. These are answered
+//!   from a separate, smaller budget.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -20,34 +21,34 @@ use crate::membership::Peer;
 use crate::wire::Hello;
 use crate::{Instant, Usage};
 
-/// The tag of a datagram, which tells it from all others.
+/// A datagram's authentication tag, which uniquely identifies it.
 type Tag = [u8; TAG_LEN];
 
-/// How far the clocks of two nodes may differ without consequences.
+/// The maximum age, including clock skew, at which a Hello still counts as recent.
 const RECENT_HELLO_AGE: Duration = Duration::from_secs(60);
 
-/// Answers per second, and at once.
+/// The total rate limit for replies to recent Hellos.
 const RECENT_HELLO_RATE: Rate = Rate { per_second: 1_000, burst: 2_000 };
 const OLD_HELLO_RATE: Rate = Rate { per_second: 100, burst: 100 };
 const NOTICE_RATE: Rate = Rate { per_second: 100, burst: 100 };
 const ANSWER_RATE_PER_ADDRESS: Rate = Rate { per_second: 10, burst: 20 };
 
-/// The maximum number of addresses that have a limit of their own.
+/// The maximum number of addresses that are rate limited individually.
 const MAX_ADDRESSES: usize = 1_024;
 
-/// The datagram that asks for an answer.
+/// The class of datagram being answered. Each class has its own rate limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AnswerClass {
     /// A Hello that was sent less than [`RECENT_HELLO_AGE`] ago.
     RecentHello,
-    /// A Hello that is older, or comes from a node with a wrong clock.
+    /// An older Hello, or one from a node with a skewed clock.
     OldHello,
-    /// A datagram of an outdated session.
+    /// A datagram with a stale or implausible session, or a revoked key.
     Outdated,
 }
 
-/// The datagrams of each kind that were answered, and the limits of the answers. None can use up the limits of another
-/// kind, not even replays in the name of an honest address. They are in the order of [`AnswerClass`].
+/// Seen tags and reply budgets, indexed by [`AnswerClass`]. The classes are independent, so old
+/// replays can't exhaust the budget for recent Hellos, even by spoofing a legitimate address.
 #[derive(Debug)]
 pub(super) struct Answers([Answered; 3]);
 
@@ -65,17 +66,16 @@ impl Answers {
         }))
     }
 
-    /// Remembers the tag of a datagram. Returns false if the node remembers it already.
+    /// Records a datagram's tag. Returns `false` if it has been seen before.
     pub(super) fn is_first(&mut self, class: AnswerClass, tag: Tag, now: Instant) -> bool {
         self.0[class as usize].tags.insert(tag, now)
     }
 
-    /// Returns whether one more answer may go to `to`.
+    /// Returns whether the rate limit allows another reply to `to`.
     pub(super) fn may_answer(&mut self, class: AnswerClass, to: SocketAddr, now: Instant) -> bool {
         self.0[class as usize].budget.allow(to, now)
     }
 
-    /// Returns the usage of each collection.
     pub(super) fn usage(&self) -> [Usage; 6] {
         let [recent, old, outdated] = &self.0;
         [
@@ -89,23 +89,24 @@ impl Answers {
     }
 }
 
-/// Classifies a Hello that is received at this time of day.
+/// Classifies a Hello received at the wall-clock time `unix_millis`.
 pub(super) fn class_of(hello: &Hello, unix_millis: u64) -> AnswerClass {
     class_at(unix_millis, hello.sent_at)
 }
 
-/// Classifies a Hello by the time of day at which its sender says that it was sent.
+/// Classifies a Hello by comparing its timestamp with the local wall clock.
 fn class_at(unix_millis: u64, sent_at: u64) -> AnswerClass {
     let is_recent = u128::from(unix_millis.abs_diff(sent_at)) <= RECENT_HELLO_AGE.as_millis();
     if is_recent { AnswerClass::RecentHello } else { AnswerClass::OldHello }
 }
 
-/// Tags of Hellos, in two sets: when the younger one is full or complete, it replaces the older one.
+/// Recently seen tags, in two generations. `young` replaces `old` when it fills up or reaches the
+/// retention time.
 #[derive(Debug, Default)]
 struct RecentTags {
     young: BTreeSet<Tag>,
     old: BTreeSet<Tag>,
-    /// When the younger set was begun.
+    /// When `young` was started.
     since: Instant,
 }
 
@@ -113,7 +114,8 @@ impl RecentTags {
     /// The maximum number of tags in one set.
     const MAX: usize = 16_384;
 
-    /// A Hello from a clock that is [`RECENT_HELLO_AGE`] ahead stays recent for twice that time.
+    /// How long tags are kept. A Hello from a clock that is [`RECENT_HELLO_AGE`] ahead stays recent
+    /// for twice that long.
     const RETENTION: Duration = Duration::from_secs(2 * RECENT_HELLO_AGE.as_secs());
 
     fn insert(&mut self, tag: Tag, now: Instant) -> bool {
@@ -141,7 +143,7 @@ impl Security {
         self.may_answer(class, peer.from, cx)
     }
 
-    /// Returns whether one more answer may go to `to`, and counts it if not.
+    /// Returns whether the rate limit allows another reply to `to`, and counts suppressed replies.
     pub(super) fn may_answer(
         &mut self,
         class: AnswerClass,
@@ -216,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn old_hellos_leave_answers_for_recent_ones() {
+    fn old_hellos_do_not_exhaust_budget_for_recent_ones() {
         let mut answers = answers();
         let replays = (0..2_000).filter(|&n| {
             let to = address(n);
@@ -234,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn spoofed_replays_do_not_use_up_answers() {
+    fn spoofed_replays_do_not_exhaust_per_address_budget() {
         let mut answers = answers();
         for _ in 0..100 {
             answers.may_answer(AnswerClass::OldHello, address(1), at(0));

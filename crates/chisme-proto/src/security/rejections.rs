@@ -7,10 +7,11 @@ use super::Security;
 use crate::context::Context;
 use crate::{Event, Instant, MAX_REJECTION_SOURCES, Rejection, Usage};
 
-/// Counts rejected datagrams by source, so that an operator hears of them at a bounded rate.
+/// Per-source counts of rejected datagrams, used to throttle `Rejected` events.
 #[derive(Debug)]
 pub(super) struct Rejections {
-    /// Made at its full size: what strangers send allocates nothing.
+    /// Entries of (source, last report time, unreported count). Preallocated, so that
+    /// unauthenticated traffic never causes an allocation.
     sources: Vec<(IpAddr, Instant, u64)>,
 }
 
@@ -25,7 +26,7 @@ impl Rejections {
         Usage::new("addresses_rejected", self.sources.len(), MAX_REJECTION_SOURCES)
     }
 
-    /// How many to report now, if it is time to.
+    /// Records a rejection. Returns the count to report if this source is due for a report.
     pub(super) fn note(
         &mut self,
         from: SocketAddr,
@@ -33,7 +34,8 @@ impl Rejections {
         now: Instant,
     ) -> Option<u64> {
         use Rejection::{NotForUs, OverLimit, Replayed};
-        // These are ordinary: restarts, duplicates, crowds.
+        // Don't report rejections that are routinely caused by restarts, join bursts and duplicated
+        // packets.
         if matches!(reason, NotForUs | OverLimit | Replayed) {
             return None;
         }

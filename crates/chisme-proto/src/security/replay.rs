@@ -1,7 +1,7 @@
-//! Replay protection: rejects a datagram that was seen before, by a sliding window of sequence numbers (RFC 4303, §3.4.3).
+//! Replay protection using a sliding window of sequence numbers (RFC 4303, §3.4.3).
 //!
-//! There is one window per name and session, opened at first contact, for the present session of a name and the one that it
-//! replaces. A Hello names no receiver, so it is recognised by its tag instead: `rate_limits` remembers those.
+//! Each name has up to two windows, for its current and previous sessions, created on first
+//! contact. A Hello isn't bound to a receiver, so `rate_limits` deduplicates Hellos by tag instead.
 
 use std::collections::VecDeque;
 
@@ -15,13 +15,15 @@ use crate::wire::Body;
 use crate::wire::envelope::Sequence;
 use crate::{Rejection, Session, Usage};
 
-/// The fewest names that have room, however small the cluster.
+/// The minimum number of senders that can be tracked, regardless of cluster size.
 const MIN_NAMES: usize = 1_024;
 
 impl Security {
-    /// Checks a Hello against recent ones, and everything else against the window of its sender. `is_proved`
-    /// says that the datagram echoes a nonce or a challenge of this node, so it cannot be a replay. If there is
-    /// no room for another window, those go whose names are not wanted.
+    /// Rejects replays, checking a Hello by its tag and anything else against the sender's window.
+    ///
+    /// `is_proved` means that the datagram echoes this node's nonce or challenge, which proves it
+    /// is fresh. If the window table is full, non-members are evicted unless `is_wanted` returns
+    /// `true` for them.
     pub(crate) fn check_replay(
         &mut self,
         datagram: &Datagram<'_>,
@@ -38,7 +40,8 @@ impl Security {
             return Ok(());
         }
         if cx.is_too_far_ahead(peer.session) {
-            // A window would keep the name locked after its owner has corrected its clock. The tag shows replays.
+            // Don't open a window for a session from the future, as it would lock the sender out
+            // once its clock is corrected. Detect replays by tag instead.
             if !is_proved {
                 return Err(Rejection::Replayed);
             }
@@ -47,7 +50,7 @@ impl Security {
         self.windows.set_live(cx.members.up() + 1);
         let mut verdict = self.windows.accept(peer.hash, peer.session, *sequence, is_proved);
         if verdict == Verdict::OverLimit {
-            // Nodes that were refused must not keep newcomers out.
+            // Evict non-members and retry, so that refused nodes can't lock out new ones.
             self.windows.keep_only(|name| is_wanted(name) || cx.members.find(name).is_some());
             verdict = self.windows.accept(peer.hash, peer.session, *sequence, is_proved);
         }
@@ -55,8 +58,9 @@ impl Security {
             Verdict::Fresh => return Ok(()),
             Verdict::OverLimit => return Err(Rejection::OverLimit),
             Verdict::Replayed => {}
-            // A faulty member may have forged a sequence number in the name of this one. Then this node rejects
-            // everything that the member itself sends. Its answer to a Hello moves the window back.
+            // A faulty member may have forged this sender's sequence number, which would make us
+            // reject all of its real datagrams. Dial the sender, and reset the window from its
+            // HelloAck.
             Verdict::TooOld | Verdict::TooFar => {
                 if is_proved && matches!(datagram.body, Body::HelloAck(_)) {
                     self.windows.confirm(peer.hash, peer.session, *sequence);
@@ -69,8 +73,9 @@ impl Security {
             }
             Verdict::OlderSession => {
                 self.notify_stale_session(peer, cx);
-                // The node has forgotten this member, and heard of it again from others. What it sends may be a
-                // replay until it has answered.
+                // If the sender is a member, we forgot it earlier and have since relearned it
+                // through gossip. Dial it, because only a handshake can prove that its datagrams
+                // aren't replays.
                 if cx.sender(peer).is_some() {
                     cx.dial_back(peer);
                 }
@@ -79,7 +84,7 @@ impl Security {
         Err(Rejection::Replayed)
     }
 
-    /// Rejects a datagram if another one with the same tag came before.
+    /// Rejects a datagram whose tag has been seen before.
     fn check_tag(
         &mut self,
         class: AnswerClass,
@@ -94,33 +99,35 @@ impl Security {
     }
 }
 
-/// The result of checking a datagram.
+/// The result of a replay check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Fresh,
-    /// Seen before.
+    /// The sequence number has been seen before.
     Replayed,
-    /// Too old to tell, or somebody has forged a later number in this sender's name.
+    /// The sequence number is behind the window. Either the datagram is very late, or a forged
+    /// number has advanced the window.
     TooOld,
-    /// So far ahead of the latest number that only a handshake can show that it is not forged.
+    /// The sequence number is so far ahead that a handshake is needed to rule out forgery.
     TooFar,
-    /// The session is over, or first has to prove itself by a handshake.
+    /// The session was superseded or forgotten, and needs a handshake to be accepted.
     OlderSession,
-    /// There is no room for another name.
+    /// The window table is full.
     OverLimit,
 }
 
-/// The windows of all senders.
+/// The replay windows of all senders.
 #[derive(Debug, Default)]
 pub(crate) struct Windows {
     senders: NameMap<NameWindows>,
-    /// The newest session that was forgotten. Unknown names up to this session have to prove themselves.
+    /// The newest session ever evicted. An unknown sender whose session isn't newer must complete a
+    /// handshake first.
     floor: Option<Session>,
-    /// The most members that were ever up at one time.
+    /// The peak number of live members.
     most_live: usize,
 }
 
-/// The windows of one name: for its newest session, and for the one that it replaces.
+/// The replay windows for one name's newest and previous sessions.
 #[derive(Debug)]
 struct NameWindows {
     newest: SessionWindow,
@@ -144,8 +151,8 @@ impl NameWindows {
         }
     }
 
-    /// Opens a window for a session. The oldest of three goes. Its datagrams stay rejected, because
-    /// a newer session is known.
+    /// Adds a window for `session`, evicting the `older` window. The evicted session's datagrams
+    /// are still rejected, because a newer session is known.
     fn open(&mut self, session: Session, window: Window) {
         let mut older = SessionWindow { session, window };
         if session > self.newest.session {
@@ -156,7 +163,8 @@ impl NameWindows {
 }
 
 impl Windows {
-    /// Room is for four times the members that are up, at least 1,024 names. It stays when members have gone.
+    /// Updates the live member count that determines the table's capacity. The capacity never
+    /// shrinks.
     pub(crate) fn set_live(&mut self, live: usize) {
         self.most_live = self.most_live.max(live);
     }
@@ -169,8 +177,8 @@ impl Windows {
         Usage::new("replay_windows", self.len(), self.room())
     }
 
-    /// Notes a datagram. `is_proved` says that it echoes a nonce or a challenge of this node, so it cannot
-    /// be a replay. Then any session may open a window.
+    /// Checks and records a datagram's sequence number. `is_proved` means that the datagram echoes
+    /// this node's nonce or challenge, which allows even an older session to open a window.
     pub(crate) fn accept(
         &mut self,
         name: NameHash,
@@ -203,8 +211,8 @@ impl Windows {
         verdict
     }
 
-    /// Notes that the sender has proved to be at this number now. A window that a forged number has
-    /// moved is moved back.
+    /// Resets a window to a sequence number confirmed by a handshake, undoing the effect of any
+    /// forged number.
     pub(crate) fn confirm(&mut self, name: NameHash, session: Session, sequence: Sequence) {
         if let Some(sender) = self.senders.get_mut(name)
             && let Some(window) = sender.window(session)
@@ -213,19 +221,20 @@ impl Windows {
         }
     }
 
-    /// Returns the newest session of a name that has a window.
+    /// Returns the newest session tracked for `name`.
     pub(crate) fn newest(&self, name: NameHash) -> Option<Session> {
         self.senders.get(name).map(|sender| sender.newest.session)
     }
 
-    /// Forgets the windows of a name. What was recorded of its sessions stays refused.
+    /// Removes a name's windows, and raises `floor` so that replays from its sessions are still
+    /// rejected.
     pub(crate) fn forget(&mut self, name: NameHash) {
         if let Some(sender) = self.senders.remove(name) {
             self.floor = self.floor.max(Some(sender.newest.session));
         }
     }
 
-    /// Forgets the windows of all names but these.
+    /// Removes the windows of all names for which `wanted` returns `false`.
     pub(crate) fn keep_only(&mut self, wanted: impl Fn(NameHash) -> bool) {
         let names = self.senders.names();
         let unwanted: Vec<NameHash> = names.filter(|&name| !wanted(name)).collect();
@@ -240,31 +249,31 @@ impl Windows {
     }
 }
 
-/// A datagram may be overtaken by this many others of its sender and still be taken.
+/// The window size: how far a sequence number may lag behind the highest one seen.
 const REPLAY_WINDOW_LEN: u64 = 1_024;
 
-/// The largest step that a sequence number may take without a handshake: a sender at 10 datagrams a
-/// second needs a day for it.
+/// The largest sequence number jump accepted without a handshake. This is about a day's traffic at
+/// 10 datagrams per second.
 const MAX_SEQUENCE_JUMP: u64 = 1 << 20;
 
-/// The latest sequence numbers of one session that have been seen. Most pairs of members in a large cluster rarely talk
-/// to each other, so these are few.
+/// The sequence numbers recently seen from one session. They are stored as a list, which stays
+/// short because most pairs of members in a large cluster rarely communicate.
 #[derive(Debug, Default)]
 struct Window {
     highest: u64,
-    /// This number and all before it count as seen.
+    /// Sequence numbers up to and including this one count as seen.
     floor: u64,
-    /// The low bits of the others.
+    /// The low 32 bits of recently seen numbers above `floor`.
     seen: VecDeque<u32>,
 }
 
 impl Window {
-    /// A window in which `number`, and every number before it, has been seen.
+    /// Creates a window in which every number up to and including `number` counts as seen.
     fn up_to(Sequence(number): Sequence) -> Self {
         Self { highest: number, floor: number, seen: VecDeque::new() }
     }
 
-    /// Notes a number.
+    /// Checks a sequence number, and records it if it is fresh.
     fn accept(&mut self, Sequence(number): Sequence, is_proved: bool) -> Verdict {
         if number == 0 || self.highest.saturating_sub(number) >= REPLAY_WINDOW_LEN {
             return Verdict::TooOld;
@@ -370,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn large_step_needs_a_handshake() {
+    fn large_sequence_jump_needs_a_handshake() {
         let mut windows = Windows::default();
         let accept =
             |windows: &mut Windows, n| windows.accept(name(1), session(1), Sequence(n), false);

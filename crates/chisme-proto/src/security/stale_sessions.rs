@@ -1,4 +1,4 @@
-//! Notifies a process whose name has a newer session.
+//! Notifies a process that its session has been superseded.
 
 use super::Security;
 use super::rate_limits::AnswerClass;
@@ -9,7 +9,7 @@ use crate::types::NameHash;
 use crate::wire::{Body, Notice};
 
 impl Security {
-    /// Returns the newest session of a name that this node knows, its own name included.
+    /// Returns the newest known session for a name, which may be this node's own name.
     pub(crate) fn newest_session(&self, hash: NameHash, cx: &Context<'_>) -> Option<Session> {
         if hash == cx.local.hash {
             return Some(cx.local.session);
@@ -18,8 +18,8 @@ impl Security {
         known.max(self.windows.newest(hash))
     }
 
-    /// Tells a process that its session is not the newest of its name. It then takes a session above the newest
-    /// one, or stops if that one is up.
+    /// Tells a peer that a newer session exists under its name. The peer then supersedes that
+    /// session, or gives up the name if the session is still running.
     pub(crate) fn notify_stale_session(&mut self, peer: &Peer, cx: &mut Context<'_>) {
         let Some(session) = self.newest_session(peer.hash, cx) else { return };
         if session <= peer.session || !self.may_answer(AnswerClass::Outdated, peer.from, cx) {

@@ -1,15 +1,15 @@
-//! What has changed about a member, and the comparison of two records.
+//! Changes to a member, and record diffing.
 
 use std::fmt;
 
 use super::{Record, Service};
 
-/// The maximum number of characters of a tag value in the text of a [`Change`].
+/// The maximum number of characters of a tag value shown when displaying a [`Change`].
 const MAX_QUOTED_CHARS: usize = 40;
 
-/// One change of a member, as reported by an `Updated` event.
+/// A change to a member, as reported by an `Updated` event.
 ///
-/// Its text is one short line for people, such as `service web: running -> draining`.
+/// `Display` gives a short, human-readable line, such as `service web: running -> draining`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Change {
@@ -31,7 +31,7 @@ pub enum Change {
         /// The new service, or `None` if it was deregistered.
         new: Option<Box<Service>>,
     },
-    /// The member has other addresses, or another address is known to work.
+    /// The member's addresses have changed, or a different address is now known to work.
     Addresses,
     /// The member's part in a leader election or in key ownership has changed.
     Candidacies,
@@ -119,7 +119,7 @@ impl fmt::Display for Change {
     }
 }
 
-/// The start of a value, with control characters escaped.
+/// Displays a value quoted, escaped and truncated to `MAX_QUOTED_CHARS`.
 struct Quoted<'a>(&'a str);
 
 impl fmt::Display for Quoted<'_> {
@@ -137,7 +137,7 @@ mod tests {
     use crate::ServiceStatus;
 
     #[test]
-    fn changes_name_only_what_differs() {
+    fn changes_list_only_differences() {
         let old = Record::default()
             .with_tags([("gone", "1"), ("same", "1"), ("zone", "a")].into())
             .with_service(Service::new("gone", 1))

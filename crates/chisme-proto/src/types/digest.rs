@@ -1,48 +1,50 @@
 //! Digests of the member table for anti-entropy. Nodes with the same view have the same digests.
 //!
-//! The digest of several members is the sum of their digests, so their order does not matter. Only members that are up count.
-//! Healthy nodes may differ in suspicions, incarnations and tombstones, so these do not count.
+//! The digest of a set of members is the sum of their individual digests, so order doesn't matter.
+//! Only members that are up are included. Suspicions, incarnations and tombstones are excluded,
+//! because healthy nodes may disagree on them.
 //!
-//! To find out which members differ, two nodes compare the digests of buckets. A bucket holds the members whose name hashes
-//! begin with the same bits. A larger cluster has more buckets with shorter digests. Together they always take 512 bytes.
-//! protocol.md has the formulas under "Sections".
+//! To find out which members differ, two nodes compare per-bucket digests. A bucket holds the
+//! members whose name hashes share a prefix. Larger clusters use more buckets with shorter digests,
+//! so the total is always 512 bytes. See protocol.md, "Sections", for the formulas.
 
 use super::NameHash;
 use crate::Session;
 
-/// The bytes that the digests of all buckets take in a datagram.
+/// The total size of the bucket digests on the wire, in bytes.
 pub(crate) const SHORT_DIGESTS_LEN: usize = 512;
 
-/// The fewest and the most buckets.
+/// The number of buckets used by small clusters.
 const MIN_BUCKETS: usize = 64;
 pub(crate) const MAX_BUCKETS: usize = MIN_BUCKETS << MAX_BUCKET_BITS;
 
 /// The highest [`BucketBits`].
 const MAX_BUCKET_BITS: u8 = 3;
 
-/// The limit of members in one bucket, on average. It holds for up to 8,192 members.
+/// The average bucket size above which the bucket count doubles, up to `MAX_BUCKETS` (enough for
+/// 8,192 members).
 const MEMBERS_PER_BUCKET: usize = 16;
 
-/// What a member has published in its session. Each number is 0 at first.
+/// How much a member has published in its current session. Both counters start at 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
-    /// The version of its record.
+    /// The member's record version.
     pub(crate) version: u64,
-    /// The last message number that it has announced. It follows the messages every few seconds.
+    /// The member's latest announced message number, which can lag its messages by a few seconds.
     pub(crate) checkpoint: u64,
 }
 
-/// The digest of several members.
+/// An order-independent digest of a set of members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Digest(u64);
 
 impl Digest {
-    /// Adds a member, with what it has published.
+    /// Adds a member and its progress to the digest.
     pub(crate) const fn add(&mut self, hash: NameHash, session: Session, progress: Progress) {
         self.0 = self.0.wrapping_add(of_member(hash, session, progress));
     }
 
-    /// Takes out a member that was added like this.
+    /// Undoes an `add` with the same arguments.
     const fn subtract(&mut self, hash: NameHash, session: Session, progress: Progress) {
         self.0 = self.0.wrapping_sub(of_member(hash, session, progress));
     }
@@ -51,13 +53,13 @@ impl Digest {
         self.0
     }
 
-    /// Returns a digest of this digest and `salt`. What travels is its first bytes.
+    /// Rehashes the digest with `salt`. Only a prefix of the result is sent.
     const fn shortened(self, salt: u16) -> [u8; 8] {
         mix(self.0 ^ mix(salt as u64)).to_be_bytes()
     }
 }
 
-/// The digests of a member table: that of all members, and that of each bucket.
+/// A member table's overall digest and per-bucket digests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Digests {
     pub(crate) all: Digest,
@@ -71,20 +73,20 @@ impl Default for Digests {
 }
 
 impl Digests {
-    /// Adds a member, with what it has published.
+    /// Adds a member to the overall digest and to its bucket.
     pub(crate) const fn add(&mut self, hash: NameHash, session: Session, progress: Progress) {
         self.all.add(hash, session, progress);
         self.buckets[FINEST_BUCKETS.bucket(hash.high())].add(hash, session, progress);
     }
 
-    /// Takes out a member that was added like this.
+    /// Undoes an `add` with the same arguments.
     pub(crate) const fn subtract(&mut self, hash: NameHash, session: Session, progress: Progress) {
         self.all.subtract(hash, session, progress);
         self.buckets[FINEST_BUCKETS.bucket(hash.high())].subtract(hash, session, progress);
     }
 
-    /// Returns the digests as they travel. The salt should be random: two different digests may look equal, but not with every
-    /// salt.
+    /// Returns the bucket digests truncated for the wire. `salt` should be random, so that a
+    /// collision doesn't repeat in the next exchange.
     pub(crate) fn shortened(&self, bucket_bits: BucketBits, salt: u16) -> ShortDigests {
         let mut bytes = [0; SHORT_DIGESTS_LEN];
         let finest_in_one = MAX_BUCKETS / bucket_bits.buckets();
@@ -114,7 +116,7 @@ impl Digests {
     }
 }
 
-/// The digests of all buckets, as they travel.
+/// Salted and truncated bucket digests, as sent on the wire.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ShortDigests {
     pub(crate) bucket_bits: BucketBits,
@@ -122,14 +124,14 @@ pub(crate) struct ShortDigests {
     pub(crate) bytes: [u8; SHORT_DIGESTS_LEN],
 }
 
-/// How many buckets there are: 64, or 128, 256 or 512.
+/// The bucket count, stored as `n` for `64 << n` buckets (64 to 512).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BucketBits(u8);
 
 const FINEST_BUCKETS: BucketBits = BucketBits(MAX_BUCKET_BITS);
 
 impl BucketBits {
-    /// Returns how fine the buckets of a cluster with so many members should be.
+    /// Picks the bucket count for a cluster of the given size.
     pub(crate) const fn for_members(members: usize) -> Self {
         let mut bucket_bits = Self(0);
         while bucket_bits.0 < MAX_BUCKET_BITS
@@ -152,17 +154,17 @@ impl BucketBits {
         MIN_BUCKETS << self.0
     }
 
-    /// Returns the bucket of a name by the first half of its hash.
+    /// Returns the bucket index for the high 64 bits of a name hash.
     const fn bucket(self, high: u64) -> usize {
         (high >> (58 - self.0)) as usize
     }
 }
 
-/// Some of the buckets.
+/// A set of buckets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BucketSet {
     bucket_bits: BucketBits,
-    /// One bit for each bucket, the lowest of the first word for bucket 0.
+    /// One bit per bucket. Bucket 0 is the least significant bit of the first word.
     words: [u64; MAX_BUCKETS / 64],
 }
 
@@ -172,18 +174,18 @@ impl BucketSet {
         self.words == [0; MAX_BUCKETS / 64]
     }
 
-    /// Returns whether the bucket of a name belongs to the set, by the first half of its hash.
+    /// Returns whether the set contains a name's bucket, given the high 64 bits of its hash.
     pub(crate) const fn contains(&self, high: u64) -> bool {
         let n = self.bucket_bits.bucket(high);
         self.words[n / 64] >> (n % 64) & 1 == 1
     }
 
-    /// Returns the words that have a bit for a bucket. There are 1, 2, 4 or 8.
+    /// Returns the 1, 2, 4 or 8 bitmap words that are in use.
     pub(crate) fn words(&self) -> &[u64] {
         &self.words[..self.bucket_bits.buckets() / 64]
     }
 
-    /// Returns the set that has these words; none if their number is not possible.
+    /// Builds a set from its bitmap. Returns `None` unless there are 1, 2, 4 or 8 words.
     pub(crate) fn from_words(words: &[u64]) -> Option<Self> {
         if !words.len().is_power_of_two() {
             return None;
@@ -195,8 +197,8 @@ impl BucketSet {
     }
 }
 
-/// Returns the digest of one member, with what it has published. Only members send digests, so it protects
-/// against chance, not against forgery.
+/// Returns the digest of one member and its progress. The hash needn't be cryptographic, because
+/// only authenticated members send digests.
 const fn of_member(hash: NameHash, session: Session, progress: Progress) -> u64 {
     let published = progress.version ^ progress.checkpoint.rotate_left(32);
     mix(mix(mix(hash.high()) ^ session.to_u64()) ^ published)

@@ -9,23 +9,25 @@ numbered! {
     /// The evidence on which a member was declared down.
     #[non_exhaustive]
     pub enum DownReason {
-        /// The member answered no probe, either directly or through relays. Its host may be dead, or the network
-        /// partitioned.
+        /// The member answered no probe, either directly or through relays. Its host may be dead,
+        /// or the network partitioned.
         NoResponse = 0 "no_response",
-        /// The host of the member is up, and reports that no process listens on the member's port. A firewall that rejects all
-        /// traffic looks the same.
+        /// The host of the member is up, and reports that no process listens on the member's port.
+        /// A firewall that rejects all traffic looks the same.
         ProcessExited = 1 "process_exited",
         /// The host of the member answered, but the process stayed silent for longer than
         /// `max_freeze`. A firewall that drops only the port of the member looks the same.
         Frozen = 2 "frozen",
-        /// A newer process has joined under the member's name, and the old process no longer answers.
+        /// A newer process has joined under the member's name, and the old process no longer
+        /// answers.
         Restarted = 3 "restarted",
     }
 }
 
 /// Why a member is down, and which node detected it.
 ///
-/// `Display` gives one line for people, such as `no response for 3.3 s, even through relays (reported by a@lab, confirmed)`.
+/// `Display` gives a human-readable line, such as
+/// `no response for 3.3 s, even through relays (reported by a@lab, confirmed)`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DownCause {
@@ -34,13 +36,14 @@ pub struct DownCause {
     /// How long that node had probed the member without an answer, in whole milliseconds. Zero for
     /// [`DownReason::Restarted`].
     pub silence: Duration,
-    /// The member that detected the failure. This node then probed the failed member itself, and got no answer either.
-    /// None if this node detected the failure.
+    /// The member that detected the failure. This node then probed the failed member itself, and
+    /// got no answer either. None if this node detected the failure.
     pub reported_by: Option<NodeName>,
 }
 
 impl DownCause {
-    /// Returns the cause of a failure that this node has detected. `silence` is rounded down to milliseconds.
+    /// Returns the cause of a failure that this node has detected. `silence` is rounded down to
+    /// milliseconds.
     pub const fn new(reason: DownReason, silence: Duration) -> Self {
         let silence = Duration::new(silence.as_secs(), silence.subsec_millis() * 1_000_000);
         Self { reason, silence, reported_by: None }

@@ -11,11 +11,12 @@ pub const DEFAULT_PORT: u16 = 4747;
 /// The number of ports, starting at [`DEFAULT_PORT`], that the nodes on one host use by default.
 pub const PORT_SPAN: u16 = 16;
 
-/// The UDP port for host probes: see [`Output::ProbeHost`](crate::Output::ProbeHost). No node listens on it. If a firewall
-/// drops these probes, a process that pauses for a few seconds is declared down.
+/// The UDP port for host probes: see [`Output::ProbeHost`](crate::Output::ProbeHost). No node
+/// listens on it. If a firewall drops these probes, a process that pauses for a few seconds is
+/// declared down.
 pub const KERNEL_PORT: u16 = 4746;
 
-/// The limit of further addresses of one member.
+/// The maximum number of fallback addresses per member.
 pub(crate) const MAX_EXTRA_ENDPOINTS: usize = 4;
 
 /// The addresses of a member: an IPv4 address, an IPv6 address, or both, plus fallback addresses.
@@ -25,7 +26,7 @@ pub struct Endpoints {
     pub v4: Option<SocketAddrV4>,
     /// The first endpoint for peers with an IPv6 socket.
     pub v6: Option<SocketAddrV6>,
-    /// Those to try if the first ones do not answer.
+    /// Fallback addresses, tried if `v4` and `v6` don't answer.
     pub(crate) more: [Option<SocketAddr>; MAX_EXTRA_ENDPOINTS],
 }
 
@@ -80,8 +81,8 @@ impl Endpoints {
         }
     }
 
-    /// Adds an endpoint behind all others, even if it is the only one of its family. If there is no room, it replaces
-    /// the last one.
+    /// Appends a fallback address, even if it is the only one of its family. If the list is full,
+    /// replaces the last entry.
     pub fn add_last(&mut self, addr: SocketAddr) {
         let addr = canonical(addr);
         if self.contains(addr) {
@@ -91,7 +92,8 @@ impl Endpoints {
         self.more[free] = Some(addr);
     }
 
-    /// Makes an endpoint the first of its family. The previous first endpoint becomes a fallback address.
+    /// Makes an endpoint the first of its family. The previous first endpoint becomes a fallback
+    /// address.
     pub fn prefer(&mut self, addr: SocketAddr) {
         let addr = canonical(addr);
         let old_first = self.of_family(addr);
@@ -108,24 +110,24 @@ impl Endpoints {
         }
     }
 
-    /// Makes the address at which a member answers the very first one.
+    /// Moves `path` ahead of all other endpoints, regardless of address family.
     pub(crate) fn put_first(&mut self, path: SocketAddr) {
         self.prefer(path);
         if path.is_ipv6()
             && let Some(silent) = self.v4.take()
         {
-            // IPv4 is asked first, and has not answered.
+            // IPv4 always comes first, so demote it to a fallback to let the IPv6 path lead.
             self.add_last(silent.into());
         }
     }
 
-    /// Drops the first endpoints that are loopback addresses.
+    /// Clears any primary endpoint that is a loopback address.
     pub(crate) fn drop_loopback(&mut self) {
         self.v4 = self.v4.filter(|addr| !addr.ip().is_loopback());
         self.v6 = self.v6.filter(|addr| !addr.ip().is_loopback());
     }
 
-    /// Returns the place of an address among the endpoints, or `usize::MAX` if it is none of them.
+    /// Returns the position of `addr` in preference order, or `usize::MAX` if it isn't listed.
     pub(crate) fn rank(&self, addr: SocketAddr) -> usize {
         self.all().position(|known| known == addr).unwrap_or(usize::MAX)
     }
@@ -135,7 +137,7 @@ impl Endpoints {
         Self { more: [None; MAX_EXTRA_ENDPOINTS], ..self }
     }
 
-    /// Takes over the first endpoints of `others`. Those that were first become further ones.
+    /// Adopts the primary endpoints of `others`, demoting the current ones to fallbacks.
     pub(crate) fn follow(&mut self, others: &Self) {
         for addr in others.iter() {
             if self.of_family(addr) != Some(addr) {
@@ -149,7 +151,7 @@ impl Endpoints {
         self.v4.is_none() && self.v6.is_none()
     }
 
-    /// Returns whether there are any, and all of them can be sent to.
+    /// Returns whether there is at least one endpoint and all are valid unicast destinations.
     pub(crate) fn are_usable(&self) -> bool {
         !self.is_empty() && self.all().all(is_usable)
     }
@@ -162,7 +164,7 @@ impl fmt::Display for Endpoints {
     }
 }
 
-/// Returns `addr` without scope and flow, and with an IPv4-mapped IPv6 address written as IPv4.
+/// Strips the IPv6 scope id and flow info, and converts an IPv4-mapped address to IPv4.
 pub(crate) fn canonical(addr: SocketAddr) -> SocketAddr {
     SocketAddr::new(addr.ip().to_canonical(), addr.port())
 }
@@ -173,7 +175,7 @@ pub fn is_allowed(ip: IpAddr, networks: &[IpNet]) -> bool {
     networks.is_empty() || networks.iter().any(|network| network.contains(&ip))
 }
 
-/// Returns whether a datagram can be sent to `addr` and reach one host.
+/// Returns whether `addr` is a valid unicast destination.
 pub(crate) fn is_usable(addr: SocketAddr) -> bool {
     if addr.port() == 0 {
         return false;

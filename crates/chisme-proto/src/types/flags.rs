@@ -1,8 +1,8 @@
-//! What a process announces about itself in each datagram, and what updates repeat about it.
+//! Member flags, sent in each of the member's datagrams and in updates about it.
 
 use std::time::Duration;
 
-/// A process that has run for longer is no longer just joining.
+/// The uptime after which a process counts as established rather than newly joined.
 pub(crate) const ESTABLISHED_AFTER: Duration = Duration::from_secs(5);
 
 /// The flags of a member. See protocol.md, "Encoding".
@@ -10,7 +10,8 @@ pub(crate) const ESTABLISHED_AFTER: Duration = Duration::from_secs(5);
 pub(crate) struct Flags {
     /// Whether the member has published a record. If not, there is no record to wait for.
     pub(crate) has_record: bool,
-    /// Whether the member listens for lifelines. If not, another program may have its TCP port.
+    /// Whether the member accepts lifeline connections. If not, its TCP port may belong to another
+    /// program.
     pub(crate) accepts_lifelines: bool,
     /// Whether the process is known to have run for over [`ESTABLISHED_AFTER`]. Each node measures
     /// that with its monotonic clock, so clock skew has no effect.
@@ -24,7 +25,7 @@ impl Flags {
             | (self.is_established as u8) << 2
     }
 
-    /// Ignores the bits that this version does not know.
+    /// Decodes the flags, ignoring unknown bits.
     pub(crate) const fn from_u8(bits: u8) -> Self {
         Self {
             has_record: bits & 1 != 0,

@@ -4,14 +4,16 @@ use std::fmt;
 
 use super::{Endpoints, NodeName};
 
-/// The identity of a node: the local node at startup, or a member given to [`Command::Assume`](crate::Command::Assume).
+/// The identity of a node: the local node at startup, or a member given to
+/// [`Command::Assume`](crate::Command::Assume).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// Its name, unique in its cluster.
     pub name: NodeName,
     /// Its session, which must increase with every start of the process: see [`Session::new`].
     pub session: Session,
-    /// Where peers reach it. May be empty if [`Config::endpoint_is_guess`](crate::Config::endpoint_is_guess) is set.
+    /// Where peers reach it. May be empty if
+    /// [`Config::endpoint_is_guess`](crate::Config::endpoint_is_guess) is set.
     pub endpoints: Endpoints,
 }
 
@@ -28,11 +30,11 @@ const RANDOM_MASK: u64 = (1 << RANDOM_BITS) - 1;
 impl Session {
     pub(crate) const NONE: Self = Self::from_u64(0);
 
-    /// Returns a session that starts at `unix_millis`, with these random bits. 42 bits of the time are used, until the year
-    /// 2109, and 22 random bits.
+    /// Returns a session that starts at `unix_millis`, with these random bits. 42 bits of the time
+    /// are used, until the year 2109, and 22 random bits.
     pub const fn new(unix_millis: u64, random: u32) -> Self {
         let session = (unix_millis << RANDOM_BITS) | (random as u64 & RANDOM_MASK);
-        // Zero has a meaning of its own.
+        // Zero is reserved for `Session::NONE`.
         Self::from_u64(if session == 0 { 1 } else { session })
     }
 
@@ -51,7 +53,7 @@ impl Session {
         self.0
     }
 
-    /// Returns the session of a number from [`to_u64`](Self::to_u64).
+    /// Restores a session from the result of [`to_u64`](Self::to_u64).
     pub const fn from_u64(session: u64) -> Self {
         Self(session)
     }

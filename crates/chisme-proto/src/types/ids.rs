@@ -2,30 +2,30 @@
 
 use super::{NameHash, Session};
 
-/// A member in 16 bytes, `Copy`. The place in the member table stands for the name, so that comparing names is
-/// comparing numbers.
+/// A compact, `Copy` handle to a member in one session. The member table index stands in for the
+/// name, which makes comparisons cheap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Id {
     pub(crate) session: Session,
     pub(crate) index: Index,
 }
 
-/// The place of a member in the table, and how often the place was given to another name. So a message about
-/// a forgotten name does not mean its successor.
+/// A generational index into the member table. The generation prevents a stale index from referring
+/// to the slot's next occupant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Index(u32);
 
-/// The bits of an index that are its place.
+/// The number of low bits that hold the slot number. The remaining bits hold the generation.
 const PLACE_BITS: u32 = 24;
 
 impl Index {
-    /// A place that nobody had before.
+    /// Returns the first-generation index for a slot.
     pub(crate) const fn first(place: u32) -> Self {
         assert!(place < 1 << PLACE_BITS, "members are bounded far below that");
         Self(place)
     }
 
-    /// The same place for the next name.
+    /// Returns the next generation's index for the same slot.
     pub(crate) const fn next(self) -> Self {
         Self(self.0.wrapping_add(1 << PLACE_BITS))
     }
@@ -35,12 +35,14 @@ impl Index {
     }
 }
 
-/// A process in 8 bytes, as foca and relays name it. Unlike an [`Id`], it is the same on every node.
+/// An 8-byte process identifier used by foca and relays. Unlike an [`Id`], it is the same on every
+/// node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ShortId(u64);
 
 impl ShortId {
-    /// Returns the first 4 bytes of the name hash, followed by the XOR of the two halves of the session.
+    /// Returns the first 4 bytes of the name hash, followed by the XOR of the two halves of the
+    /// session.
     pub(crate) const fn new(hash: NameHash, session: Session) -> Self {
         const LOW_HALF: u64 = u32::MAX as u64;
         let session = session.to_u64();
@@ -61,10 +63,11 @@ impl ShortId {
     }
 }
 
-/// A random number that ties an answer to the probes of one verification.
+/// A random token that matches a ProbeAck to the verification that sent the Probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ProbeToken(pub(crate) [u8; 4]);
 
-/// An id that matches a result to its request. The driver chooses an id that no pending request uses.
+/// An id that matches a result to its request. The driver chooses an id that no pending request
+/// uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);

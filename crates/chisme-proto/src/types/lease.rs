@@ -1,4 +1,4 @@
-//! The values of leader election and key ownership. `leases` has the rules.
+//! Value types for leader election and key ownership. The protocol itself is in `leases`.
 
 use std::fmt;
 use std::time::Duration;
@@ -69,8 +69,8 @@ impl LeaseTime {
         self.length() / 5
     }
 
-    /// Returns the part of the lease that a holder does not use, because its clock may be 1 % slow
-    /// and the clock of a voter 1 % fast.
+    /// Returns the safety margin that a holder deducts from its lease, allowing for its own clock
+    /// running 1 % slow and a voter's 1 % fast.
     pub(crate) fn drift_margin(self) -> Duration {
         self.length() / 50
     }
@@ -86,8 +86,8 @@ impl LeaseTime {
         self.min(Self::DEFAULT).renewal_age() / 2
     }
 
-    /// Returns the time between two copies of an unanswered request: 100 ms by default. That is 16
-    /// attempts for each renewal, so a leader survives 30 % packet loss.
+    /// Returns the retransmission interval for unanswered requests: 100 ms by default. This allows
+    /// 16 attempts per renewal, so a leader survives 30 % packet loss.
     pub(crate) fn retry_interval(self) -> Duration {
         self.command_interval() / 2
     }
@@ -117,8 +117,8 @@ impl fmt::Display for Term {
     }
 }
 
-/// What a member announces about one of its candidacies. It tells the others whom to ask, and no
-/// guarantee depends on it.
+/// A member's announcement of one of its candidacies. Peers use it to find voters, but no guarantee
+/// depends on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Participant {
@@ -147,7 +147,7 @@ impl Participant {
         largest_bound.max(all.len()) / 2 + 1
     }
 
-    /// Returns the condition of the guarantee that these participants break, if any.
+    /// Returns the misconfiguration among these participants, if there is one.
     pub fn conflict(all: &[Self]) -> Option<QuorumConflict> {
         let smallest = all.iter().map(|one| usize::from(one.bound)).min()?;
         let largest = all.iter().map(|one| usize::from(one.bound)).max()?;

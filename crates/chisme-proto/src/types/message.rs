@@ -19,7 +19,8 @@ pub struct Message {
     pub from: NodeName,
     /// The session of the member when it published the message.
     pub session: Session,
-    /// The publisher's message number, starting at 1. Numbering continues if a running process takes a new session.
+    /// The publisher's message number, starting at 1. Numbering continues if a running process
+    /// takes a new session.
     pub number: u64,
     /// The topic.
     pub topic: Arc<str>,
@@ -39,12 +40,13 @@ impl Message {
 pub enum Received {
     /// A message.
     Message(Message),
-    /// Messages of any sender and topic may be missing before this point. Reload any state that the messages keep up to
-    /// date.
+    /// Messages of any sender and topic may be missing before this point. Reload any state that the
+    /// messages keep up to date.
     Missed,
 }
 
-/// Why publishing a message failed. Check [`may_have_been_delivered`](Self::may_have_been_delivered) before you retry.
+/// Why publishing a message failed. Check
+/// [`may_have_been_delivered`](Self::may_have_been_delivered) before you retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PublishError {
@@ -70,13 +72,15 @@ pub enum PublishError {
     /// The node is leaving, or has stopped.
     #[error("the message was not sent: this node has stopped")]
     Stopped,
-    /// The message was sent, and no member has confirmed it within 5 s, or before this node stopped.
+    /// The message was sent, and no member has confirmed it within 5 s, or before this node
+    /// stopped.
     #[error("the message may have been delivered, but no member has confirmed it")]
     NotConfirmed,
 }
 
 impl PublishError {
-    /// Returns whether some subscribers may receive the message. If not, a retry cannot duplicate it.
+    /// Returns whether some subscribers may receive the message. If not, a retry cannot duplicate
+    /// it.
     pub const fn may_have_been_delivered(self) -> bool {
         matches!(self, Self::NotConfirmed)
     }

@@ -1,4 +1,5 @@
-//! Plain value types that all other modules share, independent of the wire format and of node state.
+//! Plain value types that all other modules share, independent of the wire format and of node
+//! state.
 
 mod change;
 pub(crate) mod digest;

@@ -19,14 +19,15 @@ pub const MAX_CLUSTER_NAME_LEN: usize = 64;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeName(Arc<HashedName>);
 
-/// A name and its hash, which is asked for far more often than it changes.
+/// A name with its precomputed hash.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct HashedName {
     text: Box<str>,
     hash: NameHash,
 }
 
-/// The first 128 bits of the SHA-256 of a node's name. It orders the members, and datagrams name members by it.
+/// The first 128 bits of the SHA-256 of a node's name. It orders the members and identifies them in
+/// datagrams.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NameHash(u128);
 
@@ -41,14 +42,14 @@ impl NameHash {
         Self::from_bytes(digest.as_ref()[..16].try_into().expect("SHA-256 has 32 bytes"))
     }
 
-    /// No other hash is above this one.
     pub(crate) const MAX: Self = Self(u128::MAX);
 
     pub(crate) const fn from_bytes(bytes: [u8; 16]) -> Self {
         Self(u128::from_be_bytes(bytes))
     }
 
-    /// Returns the first half, which is different for two names unless somebody has searched for them.
+    /// Returns the high 64 bits, which are unique in practice unless a collision was deliberately
+    /// crafted.
     pub(crate) const fn high(self) -> u64 {
         (self.0 >> 64) as u64
     }
@@ -57,12 +58,13 @@ impl NameHash {
         self.0.to_be_bytes()
     }
 
-    /// Returns how far this hash is above `start`, on a ring of all hashes.
+    /// Returns the clockwise distance from `start` to this hash on the hash ring.
     pub(crate) const fn distance_from(self, start: Self) -> u128 {
         self.0.wrapping_sub(start.0)
     }
 
-    /// Returns start and length of the part of the ring from this hash to `end`, stretched by four.
+    /// Scales the hash ring interval from `self` to `end` by four, and returns the resulting start
+    /// and length.
     pub(crate) const fn stretched_to(self, end: Self) -> (Self, u128) {
         (Self(self.0 << 2), end.distance_from(self).saturating_mul(4))
     }
@@ -74,7 +76,8 @@ impl fmt::Debug for NameHash {
     }
 }
 
-/// Whether a node name has a short or a fully qualified host name. All members of a cluster use the same kind.
+/// Whether a node name has a short or a fully qualified host name. All members of a cluster use the
+/// same kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NameKind {
     /// `node1@host`
@@ -119,7 +122,8 @@ impl NodeName {
     /// Parses `name@host`.
     ///
     /// # Errors
-    /// [`NameError`] if the text is not `name@host`, too long, or has a character that is not allowed.
+    /// [`NameError`] if the text is not `name@host`, too long, or has a character that is not
+    /// allowed.
     pub fn parse(text: &str) -> Result<Self, NameError> {
         check_length(text, MAX_NAME_LEN)?;
         let Some((local, host)) = text.split_once('@') else {
@@ -133,7 +137,8 @@ impl NodeName {
         Ok(Self(Arc::new(HashedName { hash: NameHash::of_text(text), text: text.into() })))
     }
 
-    /// Returns a name with a hash that it does not have, because nobody can search for such names in a test.
+    /// Creates a name with an arbitrary hash, for tests that would otherwise have to brute-force
+    /// one.
     #[cfg(test)]
     pub(crate) fn with_hash(text: &str, hash: [u8; 16]) -> Self {
         Self(Arc::new(HashedName { hash: NameHash::from_bytes(hash), text: text.into() }))
@@ -193,7 +198,8 @@ impl fmt::Display for NameKind {
     }
 }
 
-/// A cluster name. It is an input to key derivation, so nodes of different clusters ignore each other.
+/// A cluster name. It is an input to key derivation, so nodes of different clusters ignore each
+/// other.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterName(Arc<str>);
 
@@ -253,23 +259,23 @@ fn check_characters(whole: &str, part: &str) -> Result<(), NameError> {
     Ok(())
 }
 
-/// The fewest and the most places for names that a thread remembers, and the number of places that each name may have.
+/// The initial size of the name cache, which doubles on demand up to `MAX_CACHE_SLOTS`.
 const MIN_CACHE_SLOTS: usize = 512;
 const MAX_CACHE_SLOTS: usize = 65_536;
 const CACHE_WAYS: usize = 8;
 
-/// The names that a thread has read of late.
+/// A cache of recently parsed names.
 struct NameCache {
     slots: Vec<Option<NodeName>>,
 }
 
 thread_local! {
-    /// All nodes of a simulation share them.
+    /// Shared by all nodes on a thread, such as those in a simulation.
     static NAME_CACHE: RefCell<NameCache> = const { RefCell::new(NameCache { slots: Vec::new() }) };
 }
 
 impl NodeName {
-    /// Reads the bytes of a name. A name that was read before is neither checked nor hashed again.
+    /// Parses a name from wire bytes. A cached name skips validation and hashing.
     pub(crate) fn read(text: &[u8]) -> Option<Self> {
         NAME_CACHE.with_borrow_mut(|names| names.read(text))
     }
@@ -290,7 +296,7 @@ impl NameCache {
         Some(name)
     }
 
-    /// Returns the places that a name may have.
+    /// Returns the slots in which `text` may be cached.
     fn choices(&mut self, text: &[u8]) -> &mut [Option<NodeName>] {
         if self.slots.is_empty() {
             self.slots.resize(MIN_CACHE_SLOTS, None);
@@ -299,14 +305,14 @@ impl NameCache {
         &mut self.slots[first..][..CACHE_WAYS]
     }
 
-    /// Remembers a name. If all its places are taken, the first one is given up.
+    /// Caches a name. If all of its candidate slots are occupied, overwrites the first.
     fn keep(&mut self, name: &NodeName) {
         let choices = self.choices(name.as_str().as_bytes());
         let free = choices.iter().position(Option::is_none);
         choices[free.unwrap_or(0)] = Some(name.clone());
     }
 
-    /// Makes twice as many places.
+    /// Doubles the number of slots and reinserts the cached names.
     fn grow(&mut self) {
         let more = vec![None; self.slots.len() * 2];
         for name in std::mem::replace(&mut self.slots, more).into_iter().flatten() {
@@ -315,8 +321,8 @@ impl NameCache {
     }
 }
 
-/// Returns the first of the places that a name may have. An attacker that chooses names can also choose their places. Then
-/// names are parsed again each time, which only costs time.
+/// Returns the first candidate slot for a name. An attacker can craft colliding names, but that
+/// only causes cache misses.
 fn slot_of(text: &[u8], slots: usize) -> usize {
     // FNV-1a.
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
@@ -350,7 +356,7 @@ mod tests {
 
     #[test]
     fn cached_names_equal_parsed_names() {
-        // Twice as many names as places, each used twice.
+        // Read twice as many names as the cache holds, twice over, to force evictions.
         for n in (0..2 * MAX_CACHE_SLOTS).chain(0..2 * MAX_CACHE_SLOTS) {
             let text = format!("n{n}@host{}", n % 7);
             let name = NodeName::read(text.as_bytes()).expect("valid");
@@ -371,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn thousands_of_names_have_a_place_each() {
+    fn cache_grows_to_hold_thousands_of_names() {
         let mut names = NameCache { slots: Vec::new() };
         for n in 0..10_000 {
             names.read(format!("n{n}@host").as_bytes()).expect("valid");

@@ -12,10 +12,12 @@ numbered! {
         /// and services. It may also have been refused, or have lost its name to another process.
         #[default]
         Joining = 0 "joining",
-        /// The node has had no peer and expects none: it has no seeds, they resolve to no other node, or no node runs at
-        /// their addresses. With `require_seeds`, a silent address does not count.
+        /// The node has had no peer and expects none: it has no seeds, they resolve to no other
+        /// node, or no node runs at their addresses. With `require_seeds`, a silent address does
+        /// not count.
         First = 1 "first",
-        /// The node is a member. It stays joined if all its peers leave, or if their processes are seen to exit.
+        /// The node is a member. It stays joined if all its peers leave, or if their processes are
+        /// seen to exit.
         Joined = 2 "joined",
         /// The node is isolated: members are unreachable, and no member answers.
         CutOff = 3 "cut_off",
@@ -31,7 +33,8 @@ impl NodeState {
     }
 }
 
-/// Why a node is not ready: it is [joining](NodeState::Joining), or has stopped. The text says what to check.
+/// Why a node is not ready: it is [joining](NodeState::Joining), or has stopped. The text says what
+/// to check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotReady {

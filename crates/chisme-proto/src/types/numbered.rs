@@ -1,6 +1,6 @@
 //! The `numbered!` macro, for enums that have a wire number and a stable name for each variant.
 
-/// A text is not the name of any variant of an enum.
+/// The error returned when a string doesn't match any variant of an enum.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not one of {}", known.join(", "))]
 pub struct UnknownName {
@@ -8,7 +8,7 @@ pub struct UnknownName {
     pub(crate) known: Vec<&'static str>,
 }
 
-/// Defines an enum with a number for each variant, which datagrams use, and a name in text.
+/// Defines an enum whose variants each have a wire number and a stable string name.
 macro_rules! numbered {
     (
         $(#[$of_enum:meta])*
@@ -27,7 +27,7 @@ macro_rules! numbered {
             /// All variants, by number.
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
 
-            /// Returns the variant of a number.
+            /// Returns the variant with the given number, if any.
             pub const fn from_u8(number: u8) -> Option<Self> {
                 match number {
                     $($number => Some(Self::$variant),)+

@@ -1,4 +1,4 @@
-//! A member's record: its tags and services, and edits of them. `metadata` publishes it.
+//! A member's record of tags and services, and edits to it. `metadata` publishes the record.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -9,8 +9,8 @@ use super::{
     Tags,
 };
 
-/// An upper estimate of the memory that a candidacy takes, in bytes. The first also needs the
-/// unused part of a tree node.
+/// An upper bound on the memory used per candidacy, in bytes. `TREE_NODE_MEMORY` is added once, for
+/// the unused part of a B-tree node.
 const CANDIDACY_MEMORY: usize = 160 + MAX_SERVICE_NAME_BYTES;
 const TREE_NODE_MEMORY: usize = 512;
 
@@ -25,11 +25,12 @@ pub struct Record {
     pub tags: Tags,
     /// The services by [id](Service::id).
     pub services: Services,
-    /// Only the node changes these: no edit reaches them.
+    /// The member's leader election and sharding candidacies. Managed by the node, and unaffected
+    /// by a `RecordEdit`.
     pub(crate) candidacies: BTreeMap<Subject, Participant>,
 }
 
-/// A change of a node's own record.
+/// A change to a node's own record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RecordEdit {
@@ -94,7 +95,7 @@ impl Record {
         let mut bytes = allocated(size_of::<Self>()) + tags_memory(&self.tags);
         bytes += allocated(size_of_val(self.services.shared()));
         for service in self.services.values() {
-            // With the two reference counts of its `Arc`.
+            // Include the `Arc`'s two reference counts.
             bytes += allocated(size_of::<([usize; 2], Service)>());
             for text in [&service.name, &service.id, &service.address, &service.version] {
                 bytes += allocated(text.len());
@@ -117,7 +118,7 @@ impl Record {
         self.services.values().try_for_each(Service::check)
     }
 
-    /// Makes a change without a check of the limits.
+    /// Applies an edit without checking the limits.
     pub(crate) fn edit(&mut self, edit: RecordEdit) -> Result<(), RecordError> {
         match edit {
             RecordEdit::Replace(other) => {
@@ -151,7 +152,7 @@ fn tags_memory(tags: &Tags) -> usize {
     tags.allocations().into_iter().map(allocated).sum()
 }
 
-/// Returns what an allocation of `len` bytes takes with glibc's `malloc` on a 64-bit system.
+/// Returns the real size of a `len`-byte allocation under glibc's `malloc` on a 64-bit system.
 fn allocated(len: usize) -> usize {
     if len == 0 { 0 } else { (len + 8).next_multiple_of(16).max(32) }
 }

@@ -1,4 +1,4 @@
-//! The limits of a record, and the checks of its names and keys.
+//! Record size limits, and validation of names and keys.
 
 use std::net::IpAddr;
 
@@ -11,7 +11,8 @@ pub const MAX_RECORD_BYTES: usize = 64 * 1024;
 /// The maximum size of one encoded candidacy: its name, and at most 24 bytes for the rest.
 const MAX_CANDIDACY_BYTES: usize = MAX_SERVICE_NAME_BYTES + 24;
 
-/// The maximum size of a record with its candidacies, which take no room from tags and services.
+/// The maximum encoded record size including candidacies, which don't count towards
+/// `MAX_RECORD_BYTES`.
 pub(crate) const MAX_PUBLISHED_BYTES: usize =
     MAX_RECORD_BYTES + MAX_CANDIDACIES * MAX_CANDIDACY_BYTES;
 
@@ -24,7 +25,7 @@ pub const MAX_SERVICE_NAME_BYTES: usize = 128;
 /// The maximum length of a service version, in bytes.
 pub const MAX_SERVICE_VERSION_BYTES: usize = 128;
 
-/// The longest host name of a service, and the longest of its labels (RFC 1035, section 2.3.4).
+/// The maximum lengths of a host name and of each of its labels (RFC 1035, section 2.3.4).
 const MAX_HOST_BYTES: usize = 253;
 const MAX_LABEL_BYTES: usize = 63;
 
@@ -118,7 +119,8 @@ pub(super) fn check_keys(what: &'static str, tags: &Tags) -> Result<(), RecordEr
     Ok(())
 }
 
-/// Checks a text that is not empty, and has no control characters.
+/// Checks that `text` is non-empty, fits in `limit` bytes, and contains no control or forbidden
+/// characters.
 pub(super) fn check_text(
     what: &'static str,
     text: &str,
@@ -147,7 +149,7 @@ fn is_address(text: &str) -> bool {
         return true;
     }
     let host = text.strip_suffix('.').unwrap_or(text);
-    // A mistyped IPv4 address is no host name.
+    // Reject all-numeric names, which are most likely mistyped IPv4 addresses.
     let is_numeric = host.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     host.len() <= MAX_HOST_BYTES && !is_numeric && host.split('.').all(is_label)
 }

@@ -17,8 +17,8 @@ pub struct Service {
     pub name: String,
     /// The instance id, unique among the services of its member. Defaults to the name.
     pub id: String,
-    /// An IP address or a host name. If it is empty, the service is at the addresses of its member.
-    /// `0.0.0.0` and `::` stand for those of one family.
+    /// An IP address or a host name. If empty, the service uses its member's addresses. `0.0.0.0`
+    /// and `::` select only the member's IPv4 or IPv6 addresses.
     pub address: String,
     /// Labels that select instances in DNS and in the Consul API, such as `primary`.
     pub tags: Vec<String>,
@@ -223,7 +223,7 @@ impl Services {
         if !services.is_sorted_by(|a, b| a.id < b.id) {
             return None;
         }
-        // `collect` would reuse the much larger allocation of `services`.
+        // Avoid `collect`, which would reuse the much larger allocation of `services`.
         let mut shared = Vec::with_capacity(services.len());
         shared.extend(services.into_iter().map(Arc::new));
         Some(Self(shared))

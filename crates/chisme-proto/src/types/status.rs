@@ -1,4 +1,5 @@
-//! The status of a member, and the precedence between two statuses. A higher incarnation overrides a Down.
+//! The status of a member, and the precedence between two statuses. A higher incarnation overrides
+//! a Down.
 
 use super::numbered;
 
@@ -23,10 +24,11 @@ impl MemberState {
     }
 }
 
-/// A counter by which a member refutes what others say against it. It only grows within a session.
+/// A counter that a member increments to refute a suspicion or Down. It never decreases within a
+/// session.
 pub(crate) type Incarnation = u16;
 
-/// After this incarnation, a node takes a new session.
+/// The incarnation at which a node starts a new session instead of incrementing further.
 pub(crate) const LAST_INCARNATION: Incarnation = Incarnation::MAX - 256;
 
 /// The status of a member in one session.
@@ -34,7 +36,7 @@ pub(crate) const LAST_INCARNATION: Incarnation = Incarnation::MAX - 256;
 pub(crate) struct Status {
     pub(crate) state: MemberState,
     pub(crate) incarnation: Incarnation,
-    /// Whether the member is down, and a user has said that it will not return.
+    /// Whether the member is down and a user has removed it permanently.
     pub(crate) is_forgotten: bool,
 }
 
@@ -52,8 +54,8 @@ impl Status {
         self.state.is_up()
     }
 
-    /// Returns the incarnation that the member has to exceed, unless it is alive. No incarnation brings a member back that
-    /// has left.
+    /// Returns the incarnation that the member must exceed to refute this status, or `None` if it
+    /// is alive. Left can't be refuted, so it yields the maximum.
     pub(crate) const fn incarnation_to_exceed(self) -> Option<Incarnation> {
         match self.state {
             MemberState::Alive => None,
@@ -62,15 +64,16 @@ impl Status {
         }
     }
 
-    /// Returns this status as users see it.
+    /// Returns the state shown to users, in which a forgotten member appears as left.
     pub(crate) const fn shown(self) -> MemberState {
         if self.is_forgotten { MemberState::Left } else { self.state }
     }
 
-    /// Returns whether this status replaces the `known` one of the same session (SWIM paper, §4.2; as in
-    /// memberlist, a Down is not final). The higher incarnation
-    /// counts, and Alive with a higher one takes a Down back. In one incarnation, Down counts more than Suspect, and Suspect more
-    /// than Alive. A member that has left does not return in that session.
+    /// Returns whether this status overrides the `known` status of the same session (SWIM paper,
+    /// §4.2).
+    ///
+    /// The higher incarnation wins. On a tie, Down overrides Suspect, which overrides Alive. As in
+    /// memberlist, Down isn't final: Alive with a higher incarnation reverses it. Left is final.
     pub(crate) fn replaces(self, known: Self) -> bool {
         if known.state == MemberState::Left {
             return false;
@@ -85,7 +88,8 @@ impl Status {
             return self.incarnation > known.incarnation;
         }
         if known.state == MemberState::Down && self.state == MemberState::Suspect {
-            // Only the member itself can say that it is there. If it is, it refutes this suspicion, too.
+            // A suspicion doesn't revive a down member. If the member is running, it will refute
+            // the suspicion with an Alive.
             return false;
         }
         if self.incarnation != known.incarnation {

@@ -1,4 +1,4 @@
-//! A compact map from text to text, for the tags of a member and the metadata of a service.
+//! A compact string map, used for member tags and service metadata.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,7 +13,7 @@ use std::ops::Index;
 pub struct Tags {
     /// All keys and values, without separators.
     text: Box<str>,
-    /// For each pair, where its key starts and where its value starts.
+    /// The offsets of each key and its value in `text`.
     starts: Box<[(u32, u32)]>,
 }
 
@@ -69,7 +69,7 @@ impl Tags {
     }
 
     pub(crate) fn from_pairs(mut pairs: Vec<(&str, &str)>) -> Self {
-        // The sort is stable, so the last value of a key comes first, and stays.
+        // Reverse before the stable sort, so that deduplication keeps each key's last value.
         pairs.reverse();
         pairs.sort_by_key(|(key, _)| *key);
         pairs.dedup_by_key(|(key, _)| *key);

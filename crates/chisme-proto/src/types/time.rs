@@ -1,4 +1,4 @@
-//! Monotonic time, as the driver passes it in.
+//! Monotonic time, supplied by the driver.
 
 use std::ops::{Add, Sub};
 use std::time::Duration;
@@ -21,7 +21,7 @@ impl Instant {
         self.0
     }
 
-    /// Returns the moment `duration` before this one, or the driver's start if that is later.
+    /// Subtracts `duration`, saturating at zero.
     pub(crate) fn before(self, duration: Duration) -> Self {
         let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
         Self(self.0.saturating_sub(nanos))

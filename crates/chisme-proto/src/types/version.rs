@@ -10,7 +10,8 @@ pub struct VersionRange {
 }
 
 impl VersionRange {
-    /// Returns the version that both nodes send, if any. A node sends its lowest version, so the lowest versions must match.
+    /// Returns the version that both nodes send, if any. A node sends its lowest version, so the
+    /// lowest versions must match.
     pub fn common(self, other: Self) -> Option<u8> {
         (self.min == other.min).then_some(self.min)
     }

@@ -1,11 +1,12 @@
-//! A delta: the difference between the bytes of two versions of a record.
+//! Binary deltas between two versions of an encoded record.
 //!
 //! A delta is a list of instructions that copy a range of the old version or add new bytes, as in
 //! VCDIFF (RFC 3284, section 3). It works on bytes, so that each member rebuilds the owner's exact
 //! encoding, and fragments from different members fit together.
 //!
-//! A checksum of the new version comes first. Without it, a version that a faulty member has
-//! altered would be copied into all later versions (`altered_version_ends_with_the_next_change`).
+//! Each delta starts with a checksum of the new version. Without it, corruption introduced by a
+//! faulty member would carry over into all later versions
+//! (`altered_record_is_repaired_by_the_next_change`).
 
 use bincode::{BorrowDecode, Encode};
 use ring::digest::{SHA256, digest};
@@ -13,10 +14,11 @@ use ring::digest::{SHA256, digest};
 use super::{Malformed, decode_record, encode};
 use crate::types::MAX_PUBLISHED_BYTES;
 
-/// The shortest run of equal bytes that is found. A copy instruction takes up to 9 bytes.
+/// The block size for matching, and thus the minimum copy length. A copy instruction itself takes
+/// up to 9 bytes.
 const BLOCK_BYTES: usize = 16;
 
-/// The length of the start of a version's SHA-256 that serves as its checksum.
+/// The checksum length. The checksum is a truncated SHA-256 of the new version.
 const CHECKSUM_BYTES: usize = 8;
 
 #[derive(Debug, Encode, BorrowDecode)]
@@ -30,7 +32,8 @@ enum Instruction {
 pub(crate) fn delta_between(old: &[u8], new: &[u8]) -> Vec<u8> {
     let blocks = Blocks::of(old);
     let mut instructions = Vec::new();
-    // The bytes of `new` before `done` have their instructions. The last copy ends at `old_end`.
+    // `new[..done]` is already covered by instructions. `old_end` is where the last copy ended in
+    // `old`.
     let mut done = 0;
     let mut old_end = 0;
     let mut at = 0;
@@ -58,13 +61,13 @@ pub(crate) fn delta_between(old: &[u8], new: &[u8]) -> Vec<u8> {
     delta
 }
 
-/// Returns whether `new` is the version that `delta` was made for.
+/// Returns whether `new` matches the checksum in `delta`.
 pub(crate) fn delta_leads_to(delta: &[u8], new: &[u8]) -> bool {
     delta.starts_with(&digest(&SHA256, new).as_ref()[..CHECKSUM_BYTES])
 }
 
-/// Returns the bytes that `delta` makes of `old`. Check them with [`delta_leads_to`]: after several
-/// deltas, one check of the last result is enough.
+/// Applies `delta` to `old`. The caller must verify the result with [`delta_leads_to`]. For a chain
+/// of deltas, verifying the final result is enough.
 pub(crate) fn apply_delta(old: &[u8], delta: &[u8]) -> Result<Vec<u8>, Malformed> {
     let encoded = delta.get(CHECKSUM_BYTES..).ok_or(Malformed)?;
     let (instructions, rest) = decode_record::<Vec<Instruction>>(encoded)?;
@@ -88,7 +91,7 @@ pub(crate) fn apply_delta(old: &[u8], delta: &[u8]) -> Result<Vec<u8>, Malformed
     Ok(new)
 }
 
-/// The aligned blocks of the old version with their offsets, sorted.
+/// A sorted index of the old version's aligned blocks and their offsets.
 struct Blocks<'a>(Vec<(&'a [u8], usize)>);
 
 impl<'a> Blocks<'a> {
@@ -99,8 +102,8 @@ impl<'a> Blocks<'a> {
         Self(blocks)
     }
 
-    /// Returns the offset of a block. Services resemble each other and keep their order, so the
-    /// first occurrence at or after `from` gives the longest copy.
+    /// Returns an offset at which `block` occurs, preferring the first at or after `from`. Services
+    /// look alike and keep their order, so that match tends to give the longest copy.
     fn find(&self, block: &[u8], from: usize) -> Option<usize> {
         let next = self.0.partition_point(|entry| *entry < (block, from));
         for place in [next, next.saturating_sub(1)] {

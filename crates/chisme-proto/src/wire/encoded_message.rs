@@ -1,15 +1,15 @@
-//! The encoding of a whole message: the length of its topic (1 byte), the topic, and the data.
+//! The encoding of a pub/sub message: a one-byte topic length, the topic, and the data.
 
 use super::Malformed;
 use crate::MAX_TOPIC_BYTES;
 
-/// Returns the bytes of a message whose topic is within the limit.
+/// Encodes a message. The caller must have checked the topic length.
 pub(crate) fn message_to_bytes(topic: &str, data: &[u8]) -> Vec<u8> {
     let topic_len = u8::try_from(topic.len()).expect("a topic has at most 128 bytes");
     [&[topic_len], topic.as_bytes(), data].concat()
 }
 
-/// Returns the topic and the data of a message.
+/// Decodes a message into its topic and data.
 pub(crate) fn message_from_bytes(bytes: &[u8]) -> Result<(&str, &[u8]), Malformed> {
     let (&topic_len, rest) = bytes.split_first().ok_or(Malformed)?;
     if !(1..=MAX_TOPIC_BYTES).contains(&topic_len.into()) {

@@ -1,4 +1,5 @@
-//! The encoding of a whole record, and the size limit that depends on it. `bodies::transfer` carries its fragments.
+//! Record encoding, and the limit on the encoded size. Fragmentation is handled by
+//! `bodies::transfer`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use crate::{
     Subject, Tags,
 };
 
-/// A record as its owner published it, and the bytes that are handed on.
+/// A published record version, together with its original encoding for forwarding to peers.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Published {
     pub(crate) version: u64,
@@ -28,7 +29,7 @@ impl Published {
         Self { version, record, encoded: encoded.into(), memory_size }
     }
 
-    /// Reads the bytes of a record, and checks its limits.
+    /// Decodes and validates a record.
     pub(crate) fn read(version: u64, bytes: Vec<u8>) -> Result<Arc<Self>, Malformed> {
         let record = Arc::new(record_from_bytes(&bytes)?);
         Ok(Arc::new(Self::new(version, record, bytes)))
@@ -72,7 +73,7 @@ struct Candidacy {
     participant: Participant,
 }
 
-/// Returns the bytes of a record: its tags, its services, and its candidacies if it has any.
+/// Encodes a record: its tags, its services, and its candidacies if it has any.
 pub(crate) fn record_to_bytes(record: &Record) -> Vec<u8> {
     let mut bytes = Vec::new();
     encode(&record.tags, &mut bytes);
@@ -87,7 +88,7 @@ pub(crate) fn record_to_bytes(record: &Record) -> Vec<u8> {
     bytes
 }
 
-/// Reads a record, and checks its limits. Skips what a later version may append.
+/// Decodes and validates a record. Trailing bytes are ignored for forward compatibility.
 pub(crate) fn record_from_bytes(bytes: &[u8]) -> Result<Record, Malformed> {
     let (tags, rest) = decode_record::<Tags>(bytes)?;
     let (services, rest) = decode_record(rest)?;

@@ -1,36 +1,40 @@
-//! The envelope of every datagram: a fixed header, a body of sections, and a tag over both. The body may be encrypted.
+//! The envelope of every datagram: a fixed header, a body of sections, and a tag over both. The
+//! body may be encrypted.
 //!
-//! This module handles keys and byte offsets, and does not interpret the body. See protocol.md, "Datagrams".
+//! This module handles keys and byte offsets, and does not interpret the body. See protocol.md,
+//! "Datagrams".
 
 use crate::crypto::{Key, KeyId, KeyRing, NONCE_LEN, TAG_LEN};
 use crate::{Rejection, Session};
 
-/// The maximum datagram size, in bytes of UDP payload. It fits the minimum IPv6 MTU: 1,280 bytes less 48 bytes of headers.
+/// The maximum datagram size, in bytes of UDP payload. It fits the minimum IPv6 MTU: 1,280 bytes
+/// less 48 bytes of headers.
 pub const MAX_DATAGRAM: usize = 1_232;
 
-/// The length of datagrams that pass every path: the last to which MTU discovery falls back.
+/// The smallest size that MTU discovery falls back to. Every path is assumed to support it.
 pub(crate) const MIN_DATAGRAM: usize = 750;
 
-/// Bytes before the body.
+/// The size of the fixed header, in bytes.
 pub(crate) const HEADER_LEN: usize = 30;
 
-/// Bytes of a datagram that are not body.
+/// The envelope overhead of an unencrypted datagram, in bytes.
 pub(crate) const OVERHEAD: usize = HEADER_LEN + TAG_LEN;
 
-/// Bytes in front of an encrypted body.
+/// The size of the salt that precedes an encrypted body.
 const SALT_LEN: usize = 8;
 
-/// The most bytes that sealing adds behind the body.
+/// The maximum number of bytes by which sealing grows a datagram.
 pub(crate) const MAX_SEAL_LEN: usize = TAG_LEN + SALT_LEN;
 
-/// The longest body that is sent. It has the same length in a cluster that encrypts.
+/// The maximum body size. It always leaves room for the salt, so it is the same with and without
+/// encryption.
 pub(crate) const MAX_BODY: usize = MAX_DATAGRAM - OVERHEAD - SALT_LEN;
 
-/// A random number of a process. It keeps the nonces of two processes apart that happen to have the same session.
+/// A random per-process value that keeps nonces unique even if two processes have the same session.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Salt(pub(crate) [u8; SALT_LEN]);
 
-/// The number of a datagram. A process counts from 1, and goes on when it takes another session.
+/// A datagram's sequence number. It starts at 1 for each process, and isn't reset by a new session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Sequence(pub(crate) u64);
 
@@ -40,20 +44,20 @@ pub(crate) struct Header {
     pub(crate) version: u8,
     pub(crate) kind: u8,
     pub(crate) sender: Session,
-    /// [`Session::NONE`] only in a Hello.
+    /// The receiver's session, or [`Session::NONE`] in a Hello.
     pub(crate) receiver: Session,
     pub(crate) sequence: Sequence,
 }
 
-/// A buffer with room for the header, to which a body is appended.
+/// Returns a buffer with space reserved for the header, ready for the body to be appended.
 pub(crate) fn start() -> Vec<u8> {
     let mut datagram = Vec::with_capacity(256);
     datagram.resize(HEADER_LEN, 0);
     datagram
 }
 
-/// Writes the header in front of the body that `datagram` holds since [`start`], and the tag behind. Encrypts the body if
-/// there is a salt.
+/// Fills in the header of a buffer from [`start`], and appends the authentication tag. Encrypts the
+/// body if `salt` is given.
 pub(crate) fn seal(key: &Key, salt: Option<Salt>, header: &Header, datagram: &mut Vec<u8>) {
     let id = if salt.is_some() { key.encrypted_id } else { key.id };
     datagram[0] = header.version;
@@ -73,24 +77,25 @@ pub(crate) fn seal(key: &Key, salt: Option<Salt>, header: &Header, datagram: &mu
     debug_assert!(datagram.len() <= MAX_DATAGRAM, "a body longer than allowed");
 }
 
-/// Returns the nonce of an encrypted datagram: the salt, the session of the sender, and the sequence number.
+/// Returns the nonce of an encrypted datagram: the salt, the session of the sender, and the
+/// sequence number.
 fn nonce(front: &[u8]) -> [u8; NONCE_LEN] {
     let parts = [&front[HEADER_LEN..HEADER_LEN + SALT_LEN], &front[6..14], &front[22..30]];
     parts.concat().try_into().expect("three times 8 bytes")
 }
 
-/// An authentic datagram.
+/// An authenticated datagram.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Opened<'a> {
     pub(crate) header: Header,
-    /// The sections, still to be parsed.
+    /// The unparsed sections.
     pub(crate) body: &'a [u8],
     /// The key that sealed the datagram.
     pub(crate) key: KeyId,
     pub(crate) is_encrypted: bool,
 }
 
-/// Returns the id of the key that a datagram names.
+/// Reads the key id from a datagram's header, without authenticating it.
 pub(crate) fn key_id(datagram: &[u8]) -> Result<KeyId, Rejection> {
     if datagram.len() > MAX_DATAGRAM {
         return Err(Rejection::TooLarge);
@@ -101,7 +106,7 @@ pub(crate) fn key_id(datagram: &[u8]) -> Result<KeyId, Rejection> {
     Ok(KeyId(u32::from_be_bytes(at(header, 2))))
 }
 
-/// Finds the key in the ring, and opens a datagram with it.
+/// Opens a datagram with the matching key from `ring`.
 pub(crate) fn open<'a>(
     ring: &KeyRing,
     datagram: &'a [u8],
@@ -111,7 +116,7 @@ pub(crate) fn open<'a>(
     open_with(key, datagram, plain)
 }
 
-/// Checks the tag. If the body is encrypted, writes it to `plain`.
+/// Authenticates a datagram with `key`. An encrypted body is decrypted into `plain`.
 pub(crate) fn open_with<'a>(
     key: &Key,
     datagram: &'a [u8],
@@ -175,7 +180,7 @@ mod tests {
         datagram
     }
 
-    /// Plain and encrypted.
+    /// Returns a plaintext and an encrypted datagram with the same body.
     fn both() -> [Vec<u8>; 2] {
         [None, Some(Salt([7; 8]))].map(|salt| sealed(salt, b"body"))
     }

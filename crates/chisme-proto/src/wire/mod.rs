@@ -1,9 +1,14 @@
-//! The wire format: encoding and decoding of datagrams. protocol.md specifies when each datagram is sent.
+//! The wire format: encoding and decoding of datagrams. protocol.md specifies when each datagram is
+//! sent.
 //!
-//! From the outside in, a datagram is an `envelope` around `sections`, one of which holds one of the `bodies`. `codec` encodes
-//! the fields. `packer` divides lists among datagrams. `encoded_record` and `encoded_message` have the bytes of a whole record and
-//! a whole message, `delta` has the difference between two versions of a record, and
-//! `shared_records` caches decoded records.
+//! From the outside in, a datagram is an `envelope` around `sections`, one of which holds one of
+//! the `bodies`.
+//!
+//! - `codec` encodes individual fields.
+//! - `packer` splits lists across datagrams.
+//! - `encoded_record` and `encoded_message` encode whole records and messages.
+//! - `delta` encodes the difference between two record versions.
+//! - `shared_records` caches decoded records.
 
 mod bodies;
 pub(crate) mod codec;

@@ -1,13 +1,13 @@
-//! Divides updates, rows and the items of a Transfer among datagrams.
+//! Splits lists of updates, Sync rows or Transfer items across datagrams.
 
 use super::codec::Encode;
 use super::encoded_len;
 
-/// The most bytes that the count before a list takes.
+/// The maximum size of a list's length prefix.
 const COUNT_LEN: usize = 3;
 
-/// Divides `elements` into lists that each fit `room` bytes with their count. A list has at least one element, because a
-/// very long name may exceed the room of a short datagram.
+/// Splits `elements` into chunks that each fit in `room` bytes, including the length prefix. An
+/// oversized element, such as one with a very long name, gets a chunk of its own.
 pub(crate) fn pack<T: Encode>(mut elements: &[T], room: usize) -> impl Iterator<Item = &[T]> {
     std::iter::from_fn(move || {
         let mut len = COUNT_LEN + encoded_len(elements.first()?);
@@ -30,8 +30,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_are_as_long_as_the_room_allows() {
-        // Each takes one byte more than it has.
+    fn chunks_are_filled_up_to_the_size_limit() {
+        // Each string is encoded with a one-byte length prefix.
         let texts =
             ["aaaa", "bbbb", "cccc", "a text that exceeds the room", "dd"].map(String::from);
         let lengths: Vec<usize> = pack(&texts, COUNT_LEN + 10).map(<[String]>::len).collect();

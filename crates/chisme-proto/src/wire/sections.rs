@@ -1,4 +1,5 @@
-//! The sections inside the envelope: sender, body, digest, revoked keys and padding. See protocol.md, "Sections".
+//! The sections inside the envelope: sender, body, digest, revoked keys and padding. See
+//! protocol.md, "Sections".
 
 use super::codec::Encode;
 use super::{Body, Kind, Malformed, decode_all, encode, encoded_len, envelope};
@@ -6,7 +7,7 @@ use crate::crypto::TAG_LEN;
 use crate::types::{Flags, Incarnation};
 use crate::{Endpoints, KeyId, NodeName};
 
-/// The type of a section.
+/// Section type codes.
 mod tag {
     pub(super) const SENDER: u8 = 1;
     pub(super) const BODY: u8 = 2;
@@ -15,10 +16,11 @@ mod tag {
     pub(super) const REVOKED: u8 = 5;
 }
 
-/// Bytes before the payload of a section.
+/// The size of a section header: a type byte and a two-byte length.
 pub(crate) const SECTION_HEADER_LEN: usize = 3;
 
-/// Room beside an encoded body: for its header, a digest in a section of its own, and the tag.
+/// Extra capacity reserved with a pre-encoded body, for its section header, a digest section and
+/// the tag.
 const PACKET_OVERHEAD: usize = 2 * SECTION_HEADER_LEN + 9 + TAG_LEN;
 
 /// The sender of a datagram. Its session is in the envelope.
@@ -27,13 +29,13 @@ const PACKET_OVERHEAD: usize = 2 * SECTION_HEADER_LEN + 9 + TAG_LEN;
 pub(crate) struct Sender {
     pub(crate) name: NodeName,
     pub(crate) endpoints: Endpoints,
-    /// The sender is alive in this incarnation.
+    /// The sender's current incarnation.
     pub(crate) incarnation: Incarnation,
     pub(crate) flags: Flags,
 }
 
 impl Body<'_> {
-    /// Appends sender and body to a datagram that `envelope::start` began.
+    /// Appends the Sender and Body sections to a buffer from `envelope::start`.
     pub(crate) fn append_to(&self, sender: &Sender, datagram: &mut Vec<u8>) {
         section(tag::SENDER, datagram, |out| encode(sender, out));
         section(tag::BODY, datagram, |out| {
@@ -45,12 +47,12 @@ impl Body<'_> {
     }
 }
 
-/// Appends a digest of what this node knows, if there is room for it.
+/// Appends this node's anti-entropy digest, if it fits.
 pub(crate) fn attach_digest(digest: u64, datagram: &mut Vec<u8>) {
     attach(tag::DIGEST, &digest, datagram);
 }
 
-/// Appends the ids of the keys that this node has revoked, if there are any and room for them.
+/// Appends the ids of this node's revoked keys, if there are any and they fit.
 pub(crate) fn attach_revoked(keys: &[KeyId], datagram: &mut Vec<u8>) {
     if !keys.is_empty() {
         attach(tag::REVOKED, &keys.to_vec(), datagram);
@@ -64,7 +66,7 @@ fn attach(tag: u8, content: &impl Encode, datagram: &mut Vec<u8>) {
     }
 }
 
-/// Appends a section that nobody reads, so that the datagram, tag included, has at least `total` bytes.
+/// Appends a padding section, so that the sealed datagram is at least `total` bytes long.
 pub(crate) fn pad_to(total: usize, datagram: &mut Vec<u8>) {
     let end = total - TAG_LEN;
     if datagram.len() < end {
@@ -80,20 +82,20 @@ fn section(tag: u8, datagram: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     datagram[payload - 2..payload].copy_from_slice(&len.to_be_bytes());
 }
 
-/// A body that was understood.
+/// The parsed sections of a datagram.
 #[derive(Debug)]
 pub(crate) struct Parsed<'a> {
     pub(crate) sender: Sender,
     pub(crate) body: Body<'a>,
-    /// The digest of what the sender knows, if the datagram carries one.
+    /// The sender's anti-entropy digest, if attached.
     pub(crate) digest: Option<u64>,
     /// The keys that the sender has revoked.
     pub(crate) revoked: Vec<KeyId>,
-    /// Sections that this version does not know; they were skipped.
+    /// The number of unrecognized sections that were skipped.
     pub(crate) unknown_sections: u32,
 }
 
-/// Reads the sections of a datagram of kind `kind`. Each known one may occur once.
+/// Parses a datagram's sections. Known sections other than padding may appear only once.
 pub(crate) fn parse<'a>(kind: Kind, datagram: &'a [u8]) -> Result<Parsed<'a>, Malformed> {
     debug_assert!(datagram.len() <= envelope::MAX_DATAGRAM, "the envelope checks the length");
     let mut sender = None;
@@ -125,7 +127,7 @@ pub(crate) fn parse<'a>(kind: Kind, datagram: &'a [u8]) -> Result<Parsed<'a>, Ma
     })
 }
 
-/// Notes the content of a section, unless the datagram had such a section before.
+/// Stores a section's value, failing if the section is a duplicate.
 fn put<T>(slot: &mut Option<T>, value: T) -> Result<(), Malformed> {
     if slot.is_some() {
         return Err(Malformed);

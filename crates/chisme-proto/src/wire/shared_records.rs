@@ -1,4 +1,4 @@
-//! Lets the nodes of one process store each record once.
+//! Deduplicates records between nodes that run in the same process.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,19 +7,21 @@ use std::sync::{Arc, Mutex, PoisonError};
 use super::{ContentId, Malformed, Published};
 use crate::types::NameHash;
 
-/// The limit of remembered records. Beyond it, all are forgotten, which only ends their sharing.
+/// The cache capacity. A full cache is cleared, which is harmless because nodes keep their own
+/// references.
 const MAX_SHARED: usize = 65_536;
 
 /// A cache of each member's latest record, shared by several nodes: see
 /// [`Config::shared_records`](crate::Config::shared_records).
 ///
-/// Clones refer to the same records. A node gets a shared record only after it has received the same bytes itself, so sharing
-/// does not change what a node knows or sends.
+/// Clones refer to the same records. A node gets a shared record only after it has received the
+/// same bytes itself, so sharing does not change what a node knows or sends.
 #[derive(Clone, Default)]
 pub struct SharedRecords(Arc<Mutex<BTreeMap<NameHash, Arc<Published>>>>);
 
 impl SharedRecords {
-    /// Like [`Published::read`]. If another node has read the same record, returns the copy of that node.
+    /// Like [`Published::read`], but returns the cached copy if another node has already decoded
+    /// the same record.
     pub(crate) fn read(&self, id: &ContentId, bytes: Vec<u8>) -> Result<Arc<Published>, Malformed> {
         let mut records = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) = records.get(&id.origin.hash)

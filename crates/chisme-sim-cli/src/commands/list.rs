@@ -35,7 +35,7 @@ pub(crate) fn list(args: &ListArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns one table, with a heading above the scenarios of each folder.
+/// Renders the scenarios as a single table, with a heading for each folder.
 fn table(scenarios: &[Listed]) -> String {
     let mut table = Table::new(stdout_has_colours(), &["NAME", "NODES", "RUNS", "WHY"]);
     for Listed { scenario, .. } in scenarios {
@@ -67,7 +67,7 @@ fn document(scenarios: &[Listed]) -> Value {
     for group in scenarios.chunk_by(|a, b| a.folder == b.folder) {
         let mut members = Vec::new();
         for Listed { scenario, .. } in group {
-            // A swarm has another number of nodes for each seed.
+            // Omit the node count for a swarm scenario, where it varies by seed.
             let nodes = scenario.swarm.is_none().then_some(scenario.nodes.count);
             members.push(json!({
                 "name": scenario.name, "nodes": nodes, "runs": runs(scenario), "why": why(scenario),

@@ -20,17 +20,17 @@ use tokio::net::TcpListener;
 use crate::args::{Overrides, PlayArgs};
 use crate::scenarios::load::{self, Listed};
 
-/// The port of the page, if it is free and the user names no other.
+/// The default port, used if it is free and `--port` isn't given.
 const PORT: u16 = 4790;
 
-/// The maximum size of a request in bytes: an experiment with all its faults.
+/// The maximum request body size, enough for an experiment with all its faults.
 const MAX_BODY_BYTES: usize = 64 * 1024;
 
-/// The page loads nothing from elsewhere.
+/// A Content Security Policy that blocks all cross-origin resources.
 const SECURITY_POLICY: &str = "default-src 'none'; connect-src 'self'; img-src data:; script-src 'self'; style-src 'self'; \
      frame-ancestors 'none'";
 
-/// Serves the page until the process ends.
+/// Serves the playground until the process exits.
 pub(crate) fn play(args: &PlayArgs) -> anyhow::Result<ExitCode> {
     let dir = args.scenario_dir.dir.as_deref();
     let scenario = match &args.scenario {
@@ -56,7 +56,7 @@ pub(crate) fn play(args: &PlayArgs) -> anyhow::Result<ExitCode> {
     })
 }
 
-/// Returns all scenarios by name, and warns about those that are left out.
+/// Returns all scenarios by name, skipping invalid and duplicate ones with a warning.
 fn scenarios(dir: Option<&Path>) -> Result<BTreeMap<String, Scenario>, UsageError> {
     let (listed, wrong) = load::all(None, dir)?;
     for error in &wrong {
@@ -76,7 +76,8 @@ fn scenarios(dir: Option<&Path>) -> Result<BTreeMap<String, Scenario>, UsageErro
     Ok(all)
 }
 
-/// Listens at the port that the user names, or at the usual one, or at any if that is taken.
+/// Binds to `port` on localhost. Without a port, tries the default and falls back to an ephemeral
+/// port.
 async fn listen(port: Option<u16>) -> anyhow::Result<TcpListener> {
     if let Some(port) = port {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
@@ -88,7 +89,7 @@ async fn listen(port: Option<u16>) -> anyhow::Result<TcpListener> {
     }
 }
 
-/// Passes a request to the playground, on a thread that may block.
+/// Passes a request to the playground on the blocking thread pool.
 async fn handle(
     State(playground): State<Arc<Playground>>,
     uri: Uri,
@@ -112,7 +113,7 @@ async fn handle(
     (status, headers, response.body)
 }
 
-/// Returns whether a request comes from this page, or from a program that is not a browser.
+/// Returns whether a request is same-origin or comes from a non-browser client.
 fn is_from_this_page(headers: &HeaderMap) -> bool {
     let Some(host) = headers.get(header::HOST) else { return true };
     if !names_this_host(host) {
@@ -122,8 +123,8 @@ fn is_from_this_page(headers: &HeaderMap) -> bool {
     origin.as_bytes().strip_prefix(b"http://") == Some(host.as_bytes())
 }
 
-/// Returns whether a client has addressed this host and not a name in the DNS. Another page can let its own name lead to
-/// this host, to read what the playground answers.
+/// Returns whether the Host header is `localhost` or an IP address. Rejecting other names prevents
+/// DNS rebinding attacks.
 fn names_this_host(host: &HeaderValue) -> bool {
     let Ok(host) = host.to_str() else { return false };
     let Ok(authority) = host.parse::<Authority>() else { return false };

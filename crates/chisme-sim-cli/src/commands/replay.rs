@@ -18,7 +18,7 @@ pub(crate) fn replay(args: &ReplayArgs) -> anyhow::Result<ExitCode> {
     report::probe(&args.report)?;
     let mut sweep = Sweep::new([args.seed]);
     sweep.stop = stop_on_interrupt()?;
-    // A scenario without a grid has one empty point.
+    // This can't panic: a scenario without a grid still has one empty point.
     let point = scenario.points().remove(0);
     if !point.is_empty() {
         let at = results::settings(&point);

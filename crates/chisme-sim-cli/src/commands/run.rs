@@ -22,7 +22,7 @@ use crate::scenarios::replay_command::ReplayCommand;
 
 /// Runs all scenarios, prints the results and writes the requested report.
 pub(crate) fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
-    // Read all scenarios before the first run.
+    // Load all scenarios up front, so that an invalid file fails before anything runs.
     let dir = args.scenario_dir.dir.as_deref();
     let mut loaded = load::many(&args.scenarios, dir, &args.overrides)?;
     reject_duplicate_names(&loaded)?;
@@ -70,7 +70,7 @@ fn reject_duplicate_names(loaded: &[Loaded]) -> Result<(), UsageError> {
     Ok(())
 }
 
-/// Adds a copy of each scenario that uses foca without the extensions of this project.
+/// Adds a baseline copy of each scenario, which runs plain foca.
 fn with_baseline(loaded: Vec<Loaded>) -> anyhow::Result<Vec<Loaded>> {
     let baseline: Point =
         [("detector".to_owned(), toml::Value::String("baseline".to_owned()))].into();
@@ -110,8 +110,8 @@ fn print_results(
     let notes = results::targets(judged)
         + &results::known_misses(batches)
         + &results::downs_by_fault(batches);
-    // With `--json`, stdout is a single document, which also contains the result of `--shrink`. It
-    // is printed later.
+    // With `--json`, stdout must be a single document that includes the `--shrink` result, so it is
+    // printed below instead.
     if !args.json {
         out_if_read(&results::table(&outcomes, stdout_has_colours()))?;
         out_if_read(&notes)?;
@@ -145,7 +145,7 @@ fn print_results(
     Ok(())
 }
 
-/// Writes a report with the first run that has the worst failure, or with the first run if none has failed.
+/// Writes a report for the most severe failure, or for the first run if all passed.
 fn write_report(
     args: &RunArgs,
     batches: &[Batch],
@@ -175,7 +175,7 @@ fn write_report(
     }
 }
 
-/// Shrinks the scenario of the first failed run, and prints the command that runs the result.
+/// Shrinks the first failed run's scenario, and prints the command to replay it.
 fn shrink_first(batches: &[Batch], stop: &Arc<AtomicBool>) -> Option<Shrunk> {
     for batch in batches {
         let Some(run) = batch.runs().find(|run| run.is_failure()) else { continue };

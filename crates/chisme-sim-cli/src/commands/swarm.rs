@@ -40,7 +40,8 @@ pub(crate) fn run(args: &SwarmArgs, stop: &Arc<AtomicBool>) -> anyhow::Result<Ex
     Ok(ExitCode::SUCCESS)
 }
 
-/// Runs random scenarios until one fails, the time is up, or `stop` is set. Returns the number of runs, and the failure.
+/// Runs random scenarios until one fails, the time is up, or `stop` is set. Returns the number of
+/// runs, and the failure.
 fn search(
     args: &SwarmArgs,
     scenarios: &RandomScenarios,
@@ -64,8 +65,8 @@ fn search(
     })
 }
 
-/// Counts the runs and returns the first failure, as `search` does. Sets `is_over` when no further run shall begin, and ends when
-/// the last thread has ended.
+/// Collects outcomes until all workers have exited, and returns the run count and the first
+/// failure. Sets `is_over` to stop the workers after a failure, timeout or interrupt.
 fn collect(
     outcomes: &mpsc::Receiver<Outcome>,
     limit: Option<Duration>,
@@ -97,7 +98,7 @@ fn collect(
     (done, failed)
 }
 
-/// What all threads of a search share.
+/// State shared by the worker threads.
 #[derive(Clone, Copy)]
 struct Workers<'a> {
     scenarios: &'a RandomScenarios,
@@ -120,9 +121,9 @@ impl Workers<'_> {
     }
 }
 
-/// Draws a scenario for each seed.
+/// Generates a random scenario from a seed.
 struct RandomScenarios {
-    /// The scenario whose `[swarm]` has the ranges. None stands for the usual ones.
+    /// The scenario whose `[swarm]` table defines the ranges, or `None` for the defaults.
     ranges: Option<Scenario>,
 }
 
@@ -172,8 +173,8 @@ fn report_failure(
             complain(&format!("    again: {replay}"));
         }
         Err(error) => {
-            // Keep the exit status of the failure: its seed gives the same scenario again, so the
-            // file is not essential.
+            // Don't propagate the write error: the exit status should reflect the failed run, and
+            // the seed is enough to regenerate the scenario.
             complain(&format!("error: {}", with_causes(error.as_ref())));
             complain(&format!("    again: {}", swarm_command(args, outcome.seed)));
         }
@@ -181,7 +182,7 @@ fn report_failure(
     ExitCode::FAILURE
 }
 
-/// Returns the command that creates and runs the scenario of a seed again.
+/// Returns the command that regenerates and runs the scenario for `seed`.
 fn swarm_command(args: &SwarmArgs, seed: u64) -> String {
     let mut command = "chisme-sim swarm".to_owned();
     if let Some(word) = &args.scenario {

@@ -3,10 +3,11 @@
 use chisme_sim::outcome::FaultDowns;
 use chisme_terminal::{Cell, Table};
 
-/// The maximum number of rows. `--json` has all.
+/// The maximum number of rows printed. `--json` output isn't truncated.
 const MAX_ROWS: usize = 20;
 
-/// Returns a row for each fault, pair of groups and reason. Returns nothing if there are no Downs.
+/// Renders one row per fault, group pair and reason. Returns an empty string if there were no Down
+/// events.
 pub(crate) fn table(all: &[FaultDowns]) -> String {
     if all.is_empty() {
         return String::new();

@@ -39,7 +39,7 @@ impl Bar {
         self.0.set_position(done);
     }
 
-    /// Shows the number of runs that have ended and failed.
+    /// Updates the counts of finished and failed runs.
     pub(crate) fn step(&self, done: usize, failed: usize) {
         self.0.set_position(done as u64);
         if failed > 0 {

@@ -23,7 +23,7 @@ pub(crate) fn probe(report: &Report) -> Result<(), UsageError> {
     probe_file(path)
 }
 
-/// Checks that a file can be written, without changing it or leaving a new one.
+/// Checks that `path` is writable, without modifying it or leaving a new file behind.
 fn probe_file(path: &Path) -> Result<(), UsageError> {
     let opened = match File::create_new(path) {
         Ok(_) => fs::remove_file(path),
@@ -33,8 +33,8 @@ fn probe_file(path: &Path) -> Result<(), UsageError> {
     opened.map_err(|error| cannot_write(path, &error))
 }
 
-/// Does not open a pipe or a terminal: when it is closed again, its reader would see the end of the
-/// data.
+/// Checks that an existing path is writable. Pipes and devices are skipped, because opening and
+/// closing one could signal EOF to its reader.
 fn probe_existing(path: &Path) -> io::Result<()> {
     match fs::metadata(path) {
         Ok(metadata) if !metadata.is_file() && !metadata.is_dir() => Ok(()),
@@ -53,8 +53,7 @@ fn cannot_write(path: &Path, error: &io::Error) -> UsageError {
     UsageError::new(format!("cannot write {}: {why}; nothing was run", path.display()))
 }
 
-/// Writes a page that shows a run below the results, if one is requested. The run is simulated again, to record its
-/// history.
+/// Writes the HTML report, if one was requested. This repeats the run to record its history.
 pub(crate) fn write(
     report: &Report,
     results: &str,

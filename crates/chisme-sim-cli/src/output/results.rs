@@ -1,5 +1,5 @@
-//! Formats the results of runs for a terminal: a table, the failures with the command that repeats
-//! each, and the history of a run.
+//! Formats results for the terminal: the summary table, failures with their replay commands, and
+//! run histories.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -15,13 +15,13 @@ use chisme_terminal::{Cell, Colour, Table};
 use super::downs;
 use crate::scenarios::replay_command::ReplayCommand;
 
-/// The maximum number of failures that are printed. Further ones are only counted.
+/// The maximum number of failures printed. The rest are only counted.
 const MAX_PRINTED_FAILURES: usize = 10;
 
-/// All results of one scenario and one detector.
+/// All results for one scenario and detector.
 pub(crate) struct Batch {
     pub(crate) scenario: Scenario,
-    /// The scenario's arguments for the command that repeats a run.
+    /// Builds the command that replays one of this batch's runs.
     pub(crate) replay: ReplayCommand,
     pub(crate) results: Vec<Results>,
 }
@@ -31,7 +31,8 @@ impl Batch {
         self.results.iter().flat_map(|results| &results.runs)
     }
 
-    /// Returns the results of the targets, which apply to all seeds of a point together.
+    /// Evaluates the scenario's targets, each of which is aggregated over all seeds at a grid
+    /// point.
     pub(crate) fn judged(&self) -> Vec<Judged> {
         chisme_sim::judge_targets(&self.scenario, &self.results)
     }
@@ -57,7 +58,7 @@ const HEADER: [&str; 16] = [
     "B/s",
 ];
 
-/// Returns a table with a row for each scenario and point of its grid.
+/// Renders a table with one row per scenario and grid point.
 pub(crate) fn table(outcomes: &[Outcome], colours: bool) -> String {
     let points = by_point(outcomes);
     let mut table = Table::new(colours, &HEADER);
@@ -72,7 +73,8 @@ pub(crate) fn table(outcomes: &[Outcome], colours: bool) -> String {
     text
 }
 
-/// Returns who was called down during each fault, for each point. Random scenarios have other faults in each run.
+/// Renders the Down events per fault for each grid point. Swarm scenarios are skipped, because
+/// their faults differ between runs.
 pub(crate) fn downs_by_fault(batches: &[Batch]) -> String {
     let mut text = String::new();
     for batch in batches.iter().filter(|batch| batch.scenario.swarm.is_none()) {
@@ -110,7 +112,7 @@ fn row(point: &PointResults<'_>) -> Vec<Cell> {
     cells
 }
 
-/// Returns the figures of the last columns.
+/// Formats the metric columns, from `FORMED` onwards.
 fn figures(all: &Summary) -> [String; 12] {
     [
         time(all.formed),
@@ -128,7 +130,7 @@ fn figures(all: &Summary) -> [String; 12] {
     ]
 }
 
-/// Lists the parameters of a point with their values.
+/// Formats a grid point as space-separated `key=value` pairs.
 pub(crate) fn settings<K: std::fmt::Display, V: std::fmt::Display>(
     point: impl IntoIterator<Item = (K, V)>,
 ) -> String {
@@ -144,7 +146,7 @@ pub(crate) fn title(scenario: &Scenario) -> String {
     }
 }
 
-/// Returns the failed runs, each with its cause and the command that repeats it.
+/// Formats the failed runs, each with its cause and replay command.
 pub(crate) fn failures(batches: &[Batch]) -> String {
     let mut text = String::new();
     let mut failed = 0;
@@ -169,7 +171,7 @@ pub(crate) fn failures(batches: &[Batch]) -> String {
     text
 }
 
-/// Returns the results of the targets, one per line.
+/// Formats the target results, one per line.
 pub(crate) fn targets(judged: &[Judged]) -> String {
     let mut text = String::new();
     for judged in judged {
@@ -181,7 +183,8 @@ pub(crate) fn targets(judged: &[Judged]) -> String {
     text
 }
 
-/// Returns the known misses of each scenario, with the worst value.
+/// Formats each scenario's known misses (expectations it is allowed to fail), with the worst value
+/// observed.
 pub(crate) fn known_misses(batches: &[Batch]) -> String {
     let mut text = String::new();
     for batch in batches {
@@ -196,7 +199,8 @@ pub(crate) fn known_misses(batches: &[Batch]) -> String {
         }
         let all = batch.scenario.seeds.clone().count() * batch.scenario.points().len();
         if batch.runs().count() < all {
-            // Without all runs, a rare miss may not have occurred.
+            // A partial sweep can't show that a miss is fixed, since it may only occur with a
+            // skipped seed.
             continue;
         }
         for name in chisme_sim::no_longer_missed(&batch.scenario, &batch.results) {
@@ -209,7 +213,8 @@ pub(crate) fn known_misses(batches: &[Batch]) -> String {
     text
 }
 
-/// Returns the expectation with this name in the run that missed it most, if any has. A missing value is the worst.
+/// Returns the worst failure of the named expectation across all runs, if any. A missing
+/// measurement ranks worst.
 fn worst_miss<'a>(batch: &'a Batch, name: &str) -> Option<&'a Expectation> {
     let mut worst = None;
     let mut highest = f64::NEG_INFINITY;
@@ -223,7 +228,7 @@ fn worst_miss<'a>(batch: &'a Batch, name: &str) -> Option<&'a Expectation> {
     worst
 }
 
-/// Returns whether an expectation is met, as a word of fixed width.
+/// Returns a fixed-width label for an expectation's result.
 const fn status_label(line: &Expectation) -> &'static str {
     match (line.met, line.known_miss) {
         (true, _) => "met   ",
@@ -232,7 +237,7 @@ const fn status_label(line: &Expectation) -> &'static str {
     }
 }
 
-/// Formats an expectation, such as `detection.p99 11.2 s, wanted at most 12 s`.
+/// Formats an expectation, such as `detection.p99 11.20 s, expected at most 12 s`.
 fn expectation(line: &Expectation) -> String {
     let got = match line.got {
         Some(got) => with_unit(got, line.unit),
@@ -246,7 +251,7 @@ fn with_unit(value: f64, unit: &str) -> String {
     if unit.is_empty() { number } else { format!("{number} {unit}") }
 }
 
-/// Returns all results of one run.
+/// Formats the full results of a single run.
 pub(crate) fn run(outcome: &Outcome, replay: &ReplayCommand) -> String {
     let mut text = String::new();
     for line in &outcome.expectations {
@@ -268,7 +273,7 @@ pub(crate) fn run(outcome: &Outcome, replay: &ReplayCommand) -> String {
     text
 }
 
-/// Simulates a run again, and returns its history. Times count from the start of the nodes.
+/// Repeats a run and formats its history. Times are relative to node startup.
 pub(crate) fn history(scenario: &Scenario, run: &Outcome) -> anyhow::Result<String> {
     let scenario = scenario.at(&run.point)?;
     let mut live = Live::new(&scenario, run.seed)?;
@@ -290,7 +295,7 @@ pub(crate) fn history(scenario: &Scenario, run: &Outcome) -> anyhow::Result<Stri
         lines.push((change.at, process_change(change, &names)));
     }
     if scenario.nodes.acquainted && !part.changes.is_empty() {
-        // One line replaces the first changes, because there is one for each pair of nodes.
+        // Collapse the initial changes into one line, because there is one for every pair of nodes.
         let acquainted = part.changes[0].at;
         lines.push((acquainted, format!("{} nodes begin acquainted", scenario.nodes.count)));
         part.changes.retain(|change| change.at > acquainted);
@@ -298,7 +303,8 @@ pub(crate) fn history(scenario: &Scenario, run: &Outcome) -> anyhow::Result<Stri
     for change in &part.changes {
         lines.push((change.at, view_change(change, &names)));
     }
-    // The sort is stable: at the same time, faults come before processes, and those before views.
+    // The sort is stable, so simultaneous events stay in the order faults, process changes, view
+    // changes.
     lines.sort_by(|one, other| one.0.total_cmp(&other.0));
     let mut text = String::new();
     for (at, line) in lines {
@@ -335,7 +341,6 @@ fn view_change(change: &Change, names: &[String]) -> String {
     }
 }
 
-/// Returns the text for a verdict.
 pub(crate) const fn verdict(verdict: &Verdict) -> &'static str {
     match verdict {
         Verdict::Passed => "passed",

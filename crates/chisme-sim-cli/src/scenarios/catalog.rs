@@ -1,4 +1,4 @@
-//! The catalog: all named scenarios, from a folder on disk and built into the program.
+//! The catalog of named scenarios, both on disk and built in.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -10,13 +10,14 @@ use walkdir::{DirEntry, WalkDir};
 
 use crate::args::DEFAULT_DIR;
 
-/// The maximum number of folder levels below the folder of the scenarios.
+/// The maximum folder nesting depth that is scanned.
 const MAX_DEPTH: usize = 8;
 
-/// The maximum number of files and folders that a scan visits. Links can multiply them without forming a loop.
+/// The maximum number of entries that a scan visits. Symlinks can blow up the count even without
+/// forming a loop.
 const MAX_VISITED: usize = 100_000;
 
-/// Where the text of a scenario is.
+/// Where a scenario's TOML comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Source {
     File(PathBuf),
@@ -26,21 +27,21 @@ pub(super) enum Source {
 /// A scenario that has not been read yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
-    /// The path of its folder in the catalog. It is empty at the top level.
+    /// The folder path within the catalog, or empty at the top level.
     pub(super) folder: String,
-    /// The name of its file, without `.toml`.
+    /// The file name without `.toml`.
     pub(super) name: String,
     pub(super) source: Source,
 }
 
 impl Entry {
-    /// Returns the entry of a file in this folder of the catalog.
+    /// Creates an entry for `file` in the given catalog folder.
     pub(super) fn file(folder: &str, file: &Path) -> Self {
         let name = file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         Self { folder: folder.to_owned(), name, source: Source::File(file.to_owned()) }
     }
 
-    /// Returns its path in the catalog, such as `partitions/bridge`.
+    /// Returns the entry's catalog path, such as `partitions/bridge`.
     pub(super) fn path(&self) -> String {
         if self.folder.is_empty() {
             return self.name.clone();
@@ -49,10 +50,10 @@ impl Entry {
     }
 }
 
-/// A part of the tree that the scan had to skip.
+/// A file or folder that the scan had to skip.
 #[derive(Debug)]
 pub(super) struct Skipped {
-    /// Its path in the catalog.
+    /// The path relative to the catalog root.
     path: PathBuf,
     pub(super) reason: String,
 }
@@ -65,8 +66,8 @@ pub(super) struct Catalog {
 }
 
 impl Catalog {
-    /// Returns the scenarios in `dir`. Without `dir`, returns those in `simulations`, and each built-in scenario whose
-    /// name no file there has.
+    /// Scans `dir` for scenarios. The default is `simulations` plus the built-in scenarios, where a
+    /// file shadows a built-in scenario of the same name.
     pub(super) fn open(dir: Option<&Path>) -> Result<Self, UsageError> {
         if let Some(dir) = dir {
             if !dir.is_dir() {
@@ -90,7 +91,8 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// Finds the `*.toml` files in `root` and its subfolders. Follows links, and ignores hidden files and folders.
+    /// Finds the `*.toml` files in `root` and its subfolders. Follows links, and ignores hidden
+    /// files and folders.
     pub(super) fn scan(root: &Path) -> Self {
         let mut catalog = Self::default();
         let walk = WalkDir::new(root).follow_links(true).max_depth(MAX_DEPTH + 1);
@@ -124,7 +126,8 @@ impl Catalog {
     }
 
     fn add_error(&mut self, root: &Path, error: &walkdir::Error) {
-        // Otherwise it is a link to a folder that is being scanned already, so no scenario is lost.
+        // The only non-I/O error is a symlink loop. Ignore it, since its target is already being
+        // scanned.
         let Some(cause) = error.io_error() else { return };
         let path = error.path().unwrap_or(root);
         let is_broken_link = cause.kind() == io::ErrorKind::NotFound;
@@ -159,7 +162,7 @@ impl Catalog {
         self
     }
 
-    /// Returns the path of each folder that has a scenario in it or below it.
+    /// Returns all folders that contain a scenario, directly or in a subfolder.
     pub(super) fn folders(&self) -> BTreeSet<String> {
         let mut folders = BTreeSet::new();
         for entry in &self.entries {
@@ -181,7 +184,7 @@ fn is_hidden(path: &Path) -> bool {
 }
 
 fn is_scenario(path: &Path) -> bool {
-    // The folder of the built-in scenarios is a crate.
+    // Exclude `Cargo.toml`, because the built-in scenario folder is also a crate.
     path.extension().is_some_and(|extension| extension == "toml") && !path.ends_with("Cargo.toml")
 }
 
@@ -197,7 +200,8 @@ mod tests {
         assert_eq!(paths, BUILT_IN.iter().map(|(path, _)| *path).collect::<Vec<_>>());
         let folders = catalog.folders();
         for entry in &catalog.entries {
-            // The scripts in `.ci` and `tests/bench` rely on these rules, too.
+            // The scripts in `.ci` and `tests/bench` also rely on unique names and a single folder
+            // level.
             assert!(!entry.folder.is_empty() && !entry.folder.contains('/'), "{entry:?}");
             assert_eq!(catalog.matching(&entry.name), [entry], "its name is unique");
             assert!(!folders.contains(&entry.name), "a folder is called {}", entry.name);

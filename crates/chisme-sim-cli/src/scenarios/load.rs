@@ -1,4 +1,4 @@
-//! Reads scenarios, and applies the settings of `--set`.
+//! Loads scenarios and applies `--set` overrides.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -17,7 +17,7 @@ use crate::args::Overrides;
 /// The maximum size of a scenario file in bytes.
 const MAX_FILE: u64 = 1 << 20;
 
-/// A scenario, and the arguments that select it again.
+/// A loaded scenario, with the arguments needed to replay it.
 pub(crate) struct Loaded {
     pub(crate) replay: ReplayCommand,
     pub(crate) scenario: Scenario,
@@ -29,7 +29,7 @@ pub(crate) struct Listed {
     pub(crate) scenario: Scenario,
 }
 
-/// Reads the scenario that `word` stands for. `dir` is the value of `--dir`.
+/// Loads the scenario selected by the argument `word`. `dir` is the value of `--dir`.
 pub(crate) fn one(
     word: &str,
     dir: Option<&Path>,
@@ -42,7 +42,8 @@ pub(crate) fn one(
     }
 }
 
-/// Reads the scenarios and folders that `words` stand for. A folder adds no scenario that is selected already.
+/// Loads the scenarios and folders selected by `words`. Expanding a folder skips scenarios that are
+/// already selected.
 pub(crate) fn many(
     words: &[String],
     dir: Option<&Path>,
@@ -73,10 +74,10 @@ pub(crate) fn many(
     Ok(loaded)
 }
 
-/// A scenario of a folder, with the word and the `--dir` that select it alone.
+/// A scenario in a folder, with the argument and `--dir` value that would select it individually.
 type Member<'a> = (Entry, String, Option<&'a Path>);
 
-/// Returns the scenarios of a folder. Fails if the scan has skipped a part of it.
+/// Lists the scenarios in a folder. Fails if part of the folder couldn't be scanned.
 fn members(folder: Selection, dir: Option<&Path>) -> Result<Vec<Member<'_>>, UsageError> {
     let is_on_disk = matches!(folder, Selection::DiskFolder(_));
     let catalog = folder.into_catalog();
@@ -94,7 +95,7 @@ fn members(folder: Selection, dir: Option<&Path>) -> Result<Vec<Member<'_>>, Usa
     Ok(members)
 }
 
-/// Returns the text of the scenario that `word` stands for.
+/// Returns the TOML source of the scenario selected by `word`.
 pub(crate) fn text(word: &str, dir: Option<&Path>) -> Result<String, UsageError> {
     match lookup::select(word, dir)? {
         Selection::File(entry) | Selection::Named(entry) => read(&entry),
@@ -102,7 +103,8 @@ pub(crate) fn text(word: &str, dir: Option<&Path>) -> Result<String, UsageError>
     }
 }
 
-/// Returns all scenarios or those of one folder, sorted by folder and name, and an error for each that cannot be read.
+/// Loads all scenarios, or only those in `folder`, sorted by folder and name. Also returns an error
+/// for each one that failed to load.
 pub(crate) fn all(
     folder: Option<&str>,
     dir: Option<&Path>,
@@ -125,7 +127,8 @@ pub(crate) fn all(
     Ok((scenarios, errors))
 }
 
-/// Reads a scenario. `word` and `dir` are the arguments that select it again.
+/// Loads a scenario and applies the overrides. `word` and `dir` are recorded for the replay
+/// command.
 fn load(
     entry: &Entry,
     word: &str,
@@ -180,8 +183,7 @@ pub(crate) fn point(overrides: &Overrides) -> Result<Point, UsageError> {
                 "--set {text:?} is invalid: expected KEY=VALUE, such as network.loss=0.2 or fault.0.for=\"1m\""
             )));
         };
-        // A word that is not a TOML value counts as a string, because shells remove quotation
-        // marks.
+        // Treat a value that isn't valid TOML as a string, because the shell strips quotes.
         let line = format!("value = {value}");
         let parsed = line.parse::<toml::Table>().ok().and_then(|mut table| table.remove("value"));
         let value = parsed.unwrap_or_else(|| toml::Value::String(value.to_owned()));

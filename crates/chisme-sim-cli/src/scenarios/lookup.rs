@@ -1,8 +1,8 @@
 //! Resolves a command-line argument to scenarios. The first match wins:
 //!
 //! 1. a file
-//! 2. a scenario of the catalog: `partitions/bridge`, or `bridge` if only one scenario has that name
-//! 3. a folder of the catalog
+//! 2. a catalog scenario: `partitions/bridge`, or `bridge` if only one scenario has that name
+//! 3. a catalog folder
 //! 4. a folder on disk that contains scenarios
 //!
 //! An argument that ends with `/` selects a folder.
@@ -15,14 +15,14 @@ use super::catalog::{Catalog, Entry};
 use super::replay_command::quoted;
 use crate::args::DEFAULT_DIR;
 
-/// How similar a name must be to a mistyped word to be suggested, from 0 to 1.
+/// The similarity, from 0 to 1, that a name must exceed to be suggested for a typo.
 const SUGGESTION_THRESHOLD: f64 = 0.6;
 
-/// What a word stands for.
+/// What a command-line argument resolved to.
 pub(super) enum Selection {
     /// A file, given by its path.
     File(Entry),
-    /// A scenario of the catalog.
+    /// A catalog scenario, given by its name.
     Named(Entry),
     /// A folder, given by its path.
     DiskFolder(Catalog),
@@ -41,20 +41,21 @@ impl Selection {
     }
 }
 
-/// Looks up a word. `dir` is the value of `--dir`.
+/// Resolves an argument to a scenario or folder. `dir` is the value of `--dir`.
 pub(super) fn select(word: &str, dir: Option<&Path>) -> Result<Selection, UsageError> {
     let path = Path::new(word);
     if path.is_file() || (word.ends_with(".toml") && path.exists() && !path.is_dir()) {
         return Ok(Selection::File(Entry::file("", path)));
     }
-    // An exact path needs no scan.
+    // Try the exact path first, to avoid scanning the folder.
     let exact = dir.unwrap_or(Path::new(DEFAULT_DIR)).join(format!("{word}.toml"));
     if exact.is_file() {
         return Ok(Selection::Named(Entry::file("", &exact)));
     }
     let catalog = Catalog::open(dir)
         .map_err(|error| UsageError::new(format!("{word:?} is not a file, and {error}")))?;
-    // `partitions/bridge.toml` is a path in the catalog, but a missing `bridge.toml` is a missing file.
+    // Accept `partitions/bridge.toml` as a catalog path, but treat a bare `bridge.toml` as a
+    // missing file.
     let without_extension = word.strip_suffix(".toml").filter(|stem| stem.contains('/'));
     match catalog.matching(without_extension.unwrap_or(word))[..] {
         [] => select_folder(word, dir, catalog),
@@ -69,13 +70,14 @@ pub(super) fn select(word: &str, dir: Option<&Path>) -> Result<Selection, UsageE
     }
 }
 
-/// Looks up a word that can only stand for a folder.
+/// Resolves an argument that must refer to a folder.
 pub(super) fn select_folder(
     word: &str,
     dir: Option<&Path>,
     catalog: Catalog,
 ) -> Result<Selection, UsageError> {
-    // The catalog comes first: a user's project may have an unrelated folder `dns` or `data`.
+    // Check the catalog first, since the user's project may have an unrelated `dns` or `data`
+    // folder.
     let folder = word.trim_end_matches('/');
     if catalog.folders().contains(folder) {
         return Ok(Selection::CatalogFolder(catalog.below(folder)));

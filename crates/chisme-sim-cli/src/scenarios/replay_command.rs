@@ -1,5 +1,4 @@
-//! Builds the command that repeats a run, with the same scenario, changes and seed, quoted for a
-//! shell.
+//! Builds the shell command that replays a run with the same scenario, overrides and seed.
 
 use std::borrow::Cow;
 use std::path::Path;
@@ -10,7 +9,7 @@ use chisme_sim::scenario::DetectorMode;
 
 use crate::args::Overrides;
 
-/// The scenario of a run and its changed settings.
+/// The scenario argument and overrides needed to replay a run.
 #[derive(Clone, Debug)]
 pub(crate) struct ReplayCommand {
     word: String,
@@ -21,7 +20,7 @@ pub(crate) struct ReplayCommand {
 }
 
 impl ReplayCommand {
-    /// Returns the description of the scenario `word`, which was looked up in `dir` if given.
+    /// Creates a replay command for the scenario argument `word`. `dir` is the value of `--dir`.
     pub(crate) fn new(word: &str, dir: Option<&Path>, overrides: &Overrides) -> Self {
         let mut set = Vec::new();
         for text in &overrides.set {
@@ -31,14 +30,14 @@ impl ReplayCommand {
         Self { word: word.to_owned(), dir: dir.map(|dir| dir.display().to_string()), set }
     }
 
-    /// Returns the description of a scenario file without changes.
+    /// Creates a replay command for a scenario file, without overrides.
     pub(crate) fn file(path: &Path) -> Self {
         Self::new(&path.display().to_string(), None, &Overrides::none())
     }
 
-    /// Returns the command that repeats `run` at this point of the grid.
+    /// Returns the command line that replays `run` at the given grid point.
     pub(crate) fn for_run(&self, point: &Point, run: &Outcome) -> String {
-        // The values of the point replace those of `--set`.
+        // Grid point values take precedence over `--set`.
         let mut set = self.set.clone();
         set.retain(|(key, _)| !point.contains_key(key));
         for (key, value) in point {
@@ -60,7 +59,7 @@ impl ReplayCommand {
     }
 }
 
-/// Quotes a word for a shell: a plain word stays as it is, any other is put in single quotes.
+/// Single-quotes a word for the shell, if necessary.
 pub(crate) fn quoted(word: &str) -> Cow<'_, str> {
     if !word.is_empty() && word.chars().all(is_plain) {
         return Cow::Borrowed(word);
@@ -68,7 +67,7 @@ pub(crate) fn quoted(word: &str) -> Cow<'_, str> {
     Cow::Owned(format!("'{}'", word.replace('\'', r"'\''")))
 }
 
-/// Returns whether a letter has no special meaning to a shell.
+/// Returns whether a character is safe to leave unquoted in a shell.
 fn is_plain(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || "_-./=:,@%+".contains(letter)
 }

@@ -1,7 +1,7 @@
 //! Simulates attackers who do not have the cluster key.
 //!
-//! They send real datagrams: those of nodes with another key, recorded ones (unchanged or damaged),
-//! and random bytes.
+//! Attackers send real datagrams: Hellos sealed with the wrong key, captured traffic (replayed or
+//! tampered with), and random bytes.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -16,12 +16,12 @@ use rand::seq::IndexedRandom;
 use crate::scenario::{Attack, AttackKind, Fault};
 use crate::world::{Datagram, World, keys};
 
-/// The addresses of the attacker and of the victim of a reflection. No simulated machine has them.
+/// The addresses of the attacker and the reflection victim. Neither belongs to a simulated machine.
 const ATTACKER: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 66);
 const VICTIM: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 9);
 const PORT: u16 = 4747;
 
-/// The longest random payload, in bytes: the most that one UDP datagram over Ethernet holds.
+/// The maximum size of a random payload: the largest UDP payload that fits in an Ethernet frame.
 const MAX_PAYLOAD: usize = 1_472;
 
 const KIND_HELLO: u8 = 1;
@@ -29,7 +29,7 @@ const KIND_HELLO: u8 = 1;
 /// The maximum number of recorded datagrams examined to find a suitable one.
 const MAX_CANDIDATES: usize = 2_000;
 
-/// Returns whether a fault uses datagrams that nodes have sent before.
+/// Returns whether a fault needs captured traffic.
 pub(crate) const fn needs_recordings(fault: &Fault) -> bool {
     use AttackKind::{Reflect, Replay, Tamper};
     matches!(fault, Fault::Attack(Attack { kind: Tamper | Replay | Reflect, .. }))
@@ -44,7 +44,7 @@ pub(crate) struct Attacker {
 }
 
 impl Attacker {
-    /// Sends one datagram to a machine. Returns false if there is nothing to send yet.
+    /// Sends one attack datagram to `target`. Returns `false` if there is nothing to send yet.
     pub(crate) fn shoot(&mut self, kind: AttackKind, target: usize, world: &mut World) -> bool {
         let Some(&to) = world.hosts[target].bound.first() else { return false };
         let stranger = SocketAddr::from((ATTACKER, PORT));
@@ -78,7 +78,8 @@ impl Attacker {
         true
     }
 
-    /// Returns the Hello of a real node that has another key.
+    /// Generates a well-formed Hello by running a throwaway node with the given cookie and cluster
+    /// name.
     fn hello(
         &mut self,
         cookie: &str,
@@ -106,9 +107,9 @@ impl Attacker {
         None
     }
 
-    /// Returns an unchanged recorded datagram that was sent to this address, of this kind if one is given.
+    /// Picks a random captured datagram that was sent to `to`, optionally of a specific kind.
     fn recording(&mut self, to: SocketAddr, world: &World, kind: Option<u8>) -> Option<Forged> {
-        // Attacked nodes receive much traffic, so most tries find a datagram.
+        // Sample at random. The target receives plenty of traffic, so this usually finds a match.
         for _ in 0..MAX_CANDIDATES {
             let Datagram { from, to: receiver, bytes } =
                 world.datagram_log.datagrams.choose(&mut self.rng)?;

@@ -1,7 +1,7 @@
 //! Faults that scenarios and tests inject into a world.
 //!
-//! This module schedules when each fault begins, continues and ends. `ongoing` contains its effects, `ongoing::subnets` those
-//! on subnets, and `attack` generates the datagrams of attackers.
+//! This module schedules each fault's start, steps and end. `ongoing` applies the effects, with
+//! subnet faults in `ongoing::subnets`, and `attack` generates attack traffic.
 
 mod attack;
 mod ongoing;
@@ -22,26 +22,27 @@ use attack::Attacker;
 pub(crate) use attack::needs_recordings;
 use ongoing::Ongoing;
 
-/// How often per second an attacker sends.
+/// The number of bursts that an attacker sends per second.
 const VOLLEYS_PER_SECOND: u32 = 10;
 
-/// Random streams that no machine uses, so that groups do not depend on other random numbers.
+/// RNG stream ids that no machine uses, so that faults are independent of other random draws.
 const GROUPS: u64 = u64::MAX;
 const ATTACKS: u64 = u64::MAX - 1;
 const ORDERS: u64 = u64::MAX - 2;
 
-/// Counts clusters with faults, to detect a [`FaultId`] of another cluster. Does not affect the
-/// simulation.
+/// Assigns each cluster a unique id, to catch a [`FaultId`] being used with the wrong cluster. It
+/// doesn't affect the simulation.
 static CLUSTERS: AtomicU64 = AtomicU64::new(0);
 
-/// Identifies a fault of a cluster. Returned by [`Simulation::begin_fault`](crate::Simulation::begin_fault).
+/// Identifies a fault of a cluster. Returned by
+/// [`Simulation::begin_fault`](crate::Simulation::begin_fault).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FaultId {
     cluster: u64,
     number: usize,
 }
 
-/// When a fault was active, and where. Its times count from the moment at which the faults begin.
+/// When and where a fault was active. Times are relative to the start of the fault schedule.
 #[derive(Clone, Copy, Debug)]
 pub struct FaultSpan<'a> {
     /// The fault.
@@ -56,38 +57,38 @@ pub struct FaultSpan<'a> {
     pub to: Option<Duration>,
 }
 
-/// All faults of a world.
+/// The faults in a simulation, and their schedule.
 pub(crate) struct Faults {
-    /// Distinguishes this cluster from others.
+    /// This cluster's unique id, stored in each `FaultId`.
     cluster: u64,
     /// Node `i` is in zone `zones[i % zones.len()]`.
     pub(crate) zones: Vec<String>,
-    /// Draws the members of random groups.
+    /// The RNG that picks the members of random groups.
     groups: ChaCha8Rng,
-    /// Draws the order in which a swizzle affects its nodes.
+    /// The RNG that picks the order in which a swizzle fault clogs and releases its nodes.
     orders: ChaCha8Rng,
-    /// By time, then in the order in which the actions were added.
+    /// Scheduled actions, sorted by time and then by insertion order.
     agenda: BTreeMap<(Instant, u64), Act>,
     serial: u64,
     all: Vec<Ongoing>,
     attacker: Attacker,
 }
 
-/// A scheduled action of a fault. The first number is that of the fault, the second that of a
-/// machine.
+/// A scheduled fault action. The first field is the fault index, and the second, if any, is the
+/// machine index.
 #[derive(Clone, Copy, Debug)]
 enum Act {
     Begin(usize),
     End(usize),
-    /// A fault that affects one machine after another affects this one now.
+    /// Applies a rolling fault to one machine.
     Turn(usize, usize),
-    /// It undoes that.
+    /// Reverts a `Turn` on one machine.
     Back(usize, usize),
-    /// An attacker sends.
+    /// Sends one burst of attack traffic.
     Volley(usize),
 }
 
-/// Returns a generator with its own stream of random numbers.
+/// Returns an RNG for an independent stream derived from `seed`.
 fn random_stream(seed: u64, stream: u64) -> ChaCha8Rng {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     rng.set_stream(stream);
@@ -108,7 +109,7 @@ impl Faults {
         }
     }
 
-    /// Adds a fault. It has no effect before [`act_until`](Self::act_until).
+    /// Schedules a fault. It has no effect until [`act_until`](Self::act_until) is called.
     pub(crate) fn plan(&mut self, timed: TimedFault, world: &mut World) -> FaultId {
         if needs_recordings(&timed.fault) {
             world.datagram_log.recording = true;
@@ -124,7 +125,7 @@ impl Faults {
         FaultId { cluster: self.cluster, number }
     }
 
-    /// Ends a fault. Returns how often it had an effect.
+    /// Ends a fault, and returns the number of times it took effect.
     pub(crate) fn stop(&mut self, id: FaultId, world: &mut World) -> u64 {
         if self.cluster != id.cluster {
             panic!("the fault belongs to another cluster");
@@ -133,12 +134,12 @@ impl Faults {
         self.all[id.number].effects
     }
 
-    /// Returns the links that the fault with this number cuts. There are none unless it is a `cut`.
+    /// Returns the links cut by fault `number`, or an empty list if it isn't a `Fault::Cut`.
     pub(crate) fn cut_links(&self, number: usize) -> Vec<Scope> {
         self.all[number].cut_links()
     }
 
-    /// Ends the faults that have begun and block links.
+    /// Ends all active faults that block links.
     pub(crate) fn end_cuts(&mut self, world: &mut World) {
         for number in 0..self.all.len() {
             let one = &self.all[number];
@@ -148,7 +149,7 @@ impl Faults {
         }
     }
 
-    /// Returns when each fault was active, if all of them were planned at `start`.
+    /// Returns when each fault was active, assuming that all were scheduled at `start`.
     pub(crate) fn spans(&self, start: Instant) -> Vec<FaultSpan<'_>> {
         let mut spans = Vec::new();
         for one in &self.all {
@@ -168,12 +169,12 @@ impl Faults {
         spans
     }
 
-    /// Returns the time of the next scheduled action of a fault.
+    /// Returns when the next fault action is due.
     pub(crate) fn next_act(&self) -> Option<Instant> {
         self.agenda.first_key_value().map(|(&(at, _), _)| at)
     }
 
-    /// Executes all actions due until `end`, without advancing the time.
+    /// Executes all actions due by `end`, without advancing the clock.
     pub(crate) fn act_until(&mut self, end: Instant, world: &mut World) {
         while let Some(entry) = self.agenda.first_entry()
             && entry.key().0 <= end
@@ -225,7 +226,8 @@ impl Faults {
         }
     }
 
-    /// Clogs the links of one machine after another, then releases them in another order.
+    /// Schedules each machine's links to be clogged in random order, then released in a different
+    /// random order.
     fn swizzle(&mut self, number: usize, step: Duration, now: Instant) {
         let mut order = self.all[number].nodes.clone();
         let mut at = now;
@@ -304,15 +306,14 @@ impl Faults {
         }
     }
 
-    /// Sends the datagrams of an attack that are due now, and schedules the next volley.
+    /// Sends the attack datagrams that are due, and schedules the next volley.
     fn volley(&mut self, number: usize, world: &mut World) {
         let one = &mut self.all[number];
         let Fault::Attack(attack) = &one.timed.fault else { return };
         if one.ended.is_some() {
             return;
         }
-        // The rate may not be a multiple of the volleys: each sends what is due by its end and not
-        // yet sent.
+        // Work from cumulative totals, because the rate may not divide evenly into volleys.
         let due_before = due_after(one.volleys, attack.rate);
         one.volleys += 1;
         let due_now = due_after(one.volleys, attack.rate);
@@ -325,7 +326,8 @@ impl Faults {
         self.add(at, Act::Volley(number));
     }
 
-    /// Ends all rules of faults. Returns how often each fault had each effect.
+    /// Removes the faults' network rules, and returns how many times each effect occurred, per
+    /// fault.
     pub(crate) fn effect_counts(&mut self, world: &mut World) -> BTreeMap<String, u64> {
         let mut counts = BTreeMap::new();
         for (number, one) in self.all.iter_mut().enumerate() {
@@ -341,7 +343,8 @@ impl Faults {
     }
 }
 
-/// Returns how many datagrams an attacker has sent to each node after this many volleys, at a rate per second.
+/// Returns the total number of datagrams due per target after `volleys` volleys, at `rate`
+/// datagrams per second.
 fn due_after(volleys: u32, rate: u32) -> u64 {
     u64::from(rate) * u64::from(volleys) / u64::from(VOLLEYS_PER_SECOND)
 }

@@ -1,4 +1,4 @@
-//! Finds the first error that a node logs. Any error fails the run.
+//! Captures the first error that a node logs. Any logged error fails the run.
 
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex};
@@ -13,12 +13,11 @@ use tracing::{Event, Level, Metadata, Subscriber};
 pub(crate) struct Errors(Arc<Mutex<Option<String>>>);
 
 impl Errors {
-    /// Runs `work` and keeps the first error logged on this thread in the meantime.
+    /// Runs `work`, capturing the first error that it logs on this thread.
     pub(crate) fn listen<T>(&self, work: impl FnOnce() -> T) -> T {
         tracing::subscriber::with_default(self.clone(), work)
     }
 
-    /// Returns the first error.
     pub(crate) fn first(&self) -> Option<String> {
         self.0.lock().expect("nothing panics while it is held").clone()
     }

@@ -1,11 +1,11 @@
-//! Compares the expectations of a scenario with the measured figures.
+//! Compares a scenario's expectations with the measured values.
 
 use super::outcome::{Expectation, Figures, Verdict};
 use super::summary::Summary;
 use crate::scenario::{CONVERGED, Expect, Limit, QUIET, Scenario};
 
-/// Returns each expectation of a scenario with the measured value. `quiet` says whether nothing changed in the quiet phase,
-/// if the run has reached it.
+/// Evaluates each of the scenario's expectations. `quiet` is whether the views stayed stable during
+/// the quiet phase, or `None` if the run never reached that phase.
 pub(super) fn judge(
     scenario: &Scenario,
     figures: &Figures,
@@ -18,7 +18,8 @@ pub(super) fn judge(
         lines.push(compare(Limit::time("formed", formed_within), summary.formed));
     }
     lines.extend(self::lines(&scenario.expect, &summary));
-    // Every run must meet these. They are listed only if a scenario knows that it misses them.
+    // Convergence and the quiet phase are checked separately in every run, so list them only if the
+    // scenario declares them as known misses.
     for name in &scenario.known_misses {
         if name == CONVERGED {
             lines.push(compare(Limit::time(CONVERGED, scenario.liveness), figures.converged));
@@ -33,7 +34,7 @@ pub(super) fn judge(
     lines
 }
 
-/// Returns each limit of `expect` with the measured value.
+/// Compares each limit in `expect` with its measured value.
 pub(super) fn lines(expect: &Expect, summary: &Summary) -> Vec<Expectation> {
     let mut lines = Vec::new();
     for limit in expect.limits() {
@@ -48,7 +49,8 @@ fn compare(Limit { key, most, unit }: Limit, got: Option<f64>) -> Expectation {
     Expectation { what: key, wanted: most, got, unit, met, known_miss: false }
 }
 
-/// Returns the verdict: fails if an expectation is missed and not listed in `known_misses`.
+/// Returns `Unexpected` if any expectation outside `known_misses` was missed, and `Passed`
+/// otherwise.
 pub(super) fn verdict(expectations: &[Expectation]) -> Verdict {
     let mut missed = Vec::new();
     for line in expectations {
@@ -59,7 +61,6 @@ pub(super) fn verdict(expectations: &[Expectation]) -> Verdict {
     if missed.is_empty() { Verdict::Passed } else { Verdict::Unexpected(missed.join("; ")) }
 }
 
-/// Describes a missed expectation.
 pub(super) fn describe_miss(line: &Expectation) -> String {
     let Expectation { what, wanted, unit, .. } = line;
     let unit = if unit.is_empty() { String::new() } else { format!(" {unit}") };
@@ -69,7 +70,7 @@ pub(super) fn describe_miss(line: &Expectation) -> String {
     }
 }
 
-/// Formats a number with at most three decimals.
+/// Formats a number with at most three decimal places.
 fn short(number: f64) -> String {
     let text = format!("{number:.3}");
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
@@ -88,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_misses_fail_the_run() {
+    fn missed_expectation_fails_unless_listed_as_known() {
         let mut figures = Figures { false_downs: 3, ..Figures::default() };
         let told =
             |scenario: &Scenario, figures: &Figures| verdict(&judge(scenario, figures, None));

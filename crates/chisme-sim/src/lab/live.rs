@@ -13,13 +13,13 @@ use crate::scenario::{Fault, Scenario, ScenarioError};
 use crate::simulation::Simulation;
 use crate::world::{End, NodeSet, Scope, panics, seconds};
 
-/// A running scenario. Its history is that of [`run`](crate::run) with the same scenario and seed.
+/// A running scenario. It behaves like [`run`](crate::run) with the same scenario and seed.
 ///
-/// Time counts from the moment at which the views were complete, as the times of faults do. To change the faults, create
-/// a new `Live`: the history before the first changed fault stays the same.
+/// Time is measured from when the cluster formed, as in the fault schedule. To change the faults,
+/// create a new `Live`: the history before the first changed fault stays the same.
 ///
 /// ```
-/// use chisme_sim::{Live, scenario::Scenario, secs};
+/// use chisme_sim::{Live, outcome::Seen, scenario::Scenario, secs};
 ///
 /// let text = r#"
 ///     why = "A process dies."
@@ -31,27 +31,27 @@ use crate::world::{End, NodeSet, Scope, panics, seconds};
 /// let mut live = Live::new(&Scenario::parse("crash", text)?, 7)?;
 /// live.advance_to(secs(1));
 /// let after = live.advance_to(secs(10));
-/// let downs = after.changes.iter().filter(|change| change.to == chisme_sim::outcome::Seen::Down);
+/// let downs = after.changes.iter().filter(|change| change.to == Seen::Down);
 /// assert_eq!(downs.count(), 4);
 /// # Ok::<(), chisme_sim::scenario::ScenarioError>(())
 /// ```
 pub struct Live {
     cluster: Simulation,
     start: Instant,
-    /// Why the run has ended early.
+    /// Why the run ended early, if it did.
     ended: Option<Verdict>,
 }
 
-/// The events since the last call. Times are in seconds; those before the views were complete are negative.
+/// The events since the last call. Times are in seconds, and negative before the cluster formed.
 #[derive(Clone, Debug, Default)]
 pub struct HistoryPart {
-    /// The changes of all views.
+    /// The changes to each node's view.
     pub changes: Vec<Change>,
-    /// The changes of all processes.
+    /// The process state changes.
     pub processes: Vec<ProcessChange>,
     /// The datagrams that were sent.
     pub flights: Vec<Flight>,
-    /// The messages to all members that nodes have received.
+    /// The published messages that nodes received.
     pub receipts: Vec<Receipt>,
     /// The counters since the start.
     pub counts: Counts,
@@ -62,9 +62,9 @@ pub struct HistoryPart {
 /// The counters of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Counts {
-    /// Members declared down although they run and can be reached.
+    /// Running, reachable members that were declared down.
     pub false_downs: u64,
-    /// Members suspected although they run and can be reached.
+    /// Running, reachable members that were suspected.
     pub false_suspicions: u64,
     /// Datagrams sent.
     pub datagrams: u64,
@@ -78,7 +78,7 @@ impl Live {
     /// Starts the nodes, and waits until all views are complete.
     ///
     /// # Errors
-    /// Fails if the faults do not fit the nodes.
+    /// Fails if a fault is invalid for the scenario's nodes.
     pub fn new(scenario: &Scenario, seed: u64) -> Result<Self, ScenarioError> {
         let scenario = scenario.drawn(seed)?.possible()?;
         let mut cluster = observed(seed);
@@ -87,7 +87,8 @@ impl Live {
         live.attempt(|cluster| {
             form(cluster, &scenario);
             if !scenario.nodes.age.is_zero() {
-                // There is no space for the datagrams of hours and for those after them.
+                // Discard the warm-up traffic, which could fill the recorder and leave no room for
+                // the datagrams sent during the faults.
                 recorder(cluster).flights.clear();
             }
             for timed in &scenario.faults {
@@ -98,22 +99,22 @@ impl Live {
         Ok(live)
     }
 
-    /// Returns the time since the views were complete.
+    /// Returns the time since the cluster formed.
     pub fn now(&self) -> Duration {
         self.cluster.now() - self.start
     }
 
-    /// Returns how long the nodes had run when the views were complete.
+    /// Returns how long the nodes ran before the fault schedule started.
     pub fn start(&self) -> Duration {
         self.start - Instant::default()
     }
 
-    /// Returns the names of all nodes, in the order of their numbers. Faults may have added some.
+    /// Returns the names of all nodes in index order, including nodes added by faults.
     pub fn nodes(&self) -> Vec<String> {
         self.cluster.world.hosts.iter().map(|host| host.label.clone()).collect()
     }
 
-    /// Returns all faults, in the order of the scenario.
+    /// Returns all faults, in scenario order.
     pub fn faults(&self) -> Vec<FaultSpan<'_>> {
         self.cluster.faults.spans(self.start)
     }
@@ -144,7 +145,8 @@ impl Live {
         links
     }
 
-    /// Runs until this time, and returns the events. Does nothing if the time has passed or the run has ended.
+    /// Runs until `time`, and returns the new events. Does not advance if `time` has passed or the
+    /// run has ended.
     pub fn advance_to(&mut self, time: Duration) -> HistoryPart {
         let end = self.start + time;
         if self.ended.is_none() {

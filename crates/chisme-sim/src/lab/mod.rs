@@ -1,13 +1,13 @@
-//! Experiments with scenarios: single runs, and many of them.
+//! Runs scenarios, either once or across many seeds and parameters.
 //!
-//! - `run` runs a scenario once and returns its `outcome`. `expect` compares the figures with the expectations, and
-//!   `error_log` collects errors that nodes log.
+//! - `run` runs a scenario once and returns its `outcome`. `expect` compares the figures with the
+//!   expectations, and `error_log` collects errors that nodes log.
 //! - `topology` builds the subnets of a scenario.
 //! - `live` advances a run step by step and records its history.
-//! - `sweep` runs many seeds and grid points. `summary` contains the figures of several runs, and `targets` compares
-//!   them with the targets of a scenario.
-//! - `shrink` reduces failing scenarios, and `swarm` generates random ones, some of them with the subnets of
-//!   `swarm_subnets`.
+//! - `sweep` runs many seeds and grid points. `summary` aggregates their measurements, and
+//!   `targets` compares the result with the scenario's targets.
+//! - `shrink` minimizes failing scenarios. `swarm` generates random scenarios, and `swarm_subnets`
+//!   adds subnets to some of them.
 
 mod error_log;
 mod expect;

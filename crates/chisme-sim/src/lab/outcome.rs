@@ -1,6 +1,7 @@
-//! The result of one run: its verdict and its figures.
+//! The result of one run: its verdict and measurements.
 //!
-//! These are plain data types, which `run` fills. The types of a history, which [`Live`](crate::Live) fills, are here too.
+//! These are plain data types, produced by `run`. The module also exports the history types that
+//! [`Live`](crate::Live) produces.
 
 use std::collections::BTreeMap;
 
@@ -33,9 +34,10 @@ pub struct Outcome {
     pub expectations: Vec<Expectation>,
     /// The measured figures.
     pub figures: Figures,
-    /// How often each fault and each network setting had an effect. Each must have one.
+    /// How often each fault and network setting took effect. Each must take effect at least once.
     pub effect_counts: BTreeMap<String, u64>,
-    /// A hash of the run. Equal for equal scenario and seed, on every platform and in every build.
+    /// A hash of the run. The same scenario and seed give the same hash on every platform and
+    /// build.
     pub hash: u64,
     /// The number of simulated events: arrived datagrams, timers and lookups.
     pub events: u64,
@@ -44,8 +46,8 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// Returns whether the production node or the simulator has failed. Missed expectations of the
-    /// baseline are not failures, because it only serves for comparison.
+    /// Returns whether the production node or the simulator failed. The baseline only serves as a
+    /// comparison, so its missed expectations are not failures.
     pub const fn is_failure(&self) -> bool {
         match self.verdict {
             Verdict::Passed => false,
@@ -57,8 +59,8 @@ impl Outcome {
     }
 }
 
-/// The result of a run. The variants are sorted from best to worst; of several results the worst
-/// counts.
+/// The result of a run. Variants are ordered from best to worst, and the worst one that applies is
+/// reported.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "verdict", content = "cause", rename_all = "snake_case")]
 pub enum Verdict {
@@ -77,7 +79,7 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// Returns 0 for a run that has passed, and a higher number for a worse one.
+    /// Returns 0 for a passing run, and higher numbers for worse verdicts.
     pub const fn severity(&self) -> u8 {
         match self {
             Self::Passed => 0,
@@ -95,7 +97,7 @@ impl Verdict {
         if other.severity() > self.severity() { other } else { self }
     }
 
-    /// Returns the cause in one line. Returns none if the run passed.
+    /// Returns the cause in one line. Returns `None` if the run passed.
     pub fn cause(&self) -> Option<&str> {
         match self {
             Self::Passed => None,
@@ -115,7 +117,7 @@ pub struct Expectation {
     pub what: String,
     /// The upper limit.
     pub wanted: f64,
-    /// The measured value. None if there was nothing to measure.
+    /// The measured value. `None` if there was nothing to measure.
     pub got: Option<f64>,
     /// `s` for seconds, otherwise empty.
     pub unit: &'static str,
@@ -130,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn worse_verdict_counts() {
+    fn worse_verdict_wins() {
         let why = || "why".to_owned();
         let rising = [
             Verdict::Passed,

@@ -1,4 +1,4 @@
-//! Runs a scenario once: starts the nodes, injects the faults and judges the result.
+//! Runs a scenario once: starts the nodes, injects the faults and evaluates the result.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -26,16 +26,16 @@ use crate::simulation::Simulation;
 use crate::world::panics::{self, Cause};
 use crate::world::{End, NodeSet, Observer, RuleId, Scheduled, Scope, World, seconds};
 
-/// The quiet phase begins this long after the last fault, and this long after the views became
-/// correct. Until then, suspicions caused by the faults may still start and end.
+/// The minimum delays before the quiet phase, measured from the last fault and from convergence.
+/// They give suspicions caused by the faults time to resolve.
 const AFTER_FAULTS: Duration = Duration::from_secs(10);
 const AFTER_VIEWS: Duration = Duration::from_secs(3);
 
-/// If an effect is expected for this many datagrams on average, the chance that it affects none is
-/// below one in a hundred million.
+/// A network setting must take effect if it is expected to hit at least this many datagrams. The
+/// odds of hitting none by chance are then below one in a hundred million.
 const EXPECTED_EFFECTS_THRESHOLD: f64 = 20.0;
 
-/// The number of events between two checks of the stop flag.
+/// The number of events between checks of the stop flag.
 const STOP_CHECK_PERIOD: u64 = 256;
 
 /// Runs a scenario with one seed at one point of its grid. The same arguments give the same outcome
@@ -56,8 +56,8 @@ impl Observer for Stop {
     }
 }
 
-/// Like [`run`]. Returns none if `stop` was set before the end. `when_formed` is called after the start phase: tests
-/// inject errors there.
+/// Like [`run`], but returns `None` if cancelled through `stop`. Calls `when_formed` once the
+/// cluster has formed, so that tests can inject bugs.
 pub(super) fn run_with(
     scenario: &Scenario,
     point: &Point,
@@ -89,12 +89,12 @@ pub(super) fn run_with(
     Some(run.into_outcome(point))
 }
 
-/// Returns the scenario as it runs at one point with one seed.
+/// Builds and validates the concrete scenario for one grid point and seed.
 fn prepare(scenario: &Scenario, point: &Point, seed: u64) -> Result<Scenario, ScenarioError> {
     scenario.at(point)?.drawn(seed)?.possible()
 }
 
-/// Returns the verdict about a run that panicked.
+/// Returns the verdict for a run that panicked.
 pub(super) fn verdict_of(cause: Cause) -> Verdict {
     match cause {
         Cause::Node(what) => Verdict::Crashed(what),
@@ -102,7 +102,7 @@ pub(super) fn verdict_of(cause: Cause) -> Verdict {
     }
 }
 
-/// Returns an empty cluster with observers that check its rules and measure it.
+/// Creates an empty cluster with the observers that check invariants and collect metrics.
 pub(super) fn observed(seed: u64) -> Simulation {
     let mut cluster = Simulation::new(seed);
     cluster.world.observe(UsageLimits::default());
@@ -114,10 +114,10 @@ pub(super) fn observed(seed: u64) -> Simulation {
     cluster
 }
 
-/// How long messages may take after the faults.
+/// How long to wait for outstanding messages at the end of a run.
 const DELIVERY_TIMEOUT: Duration = secs(15);
 
-/// The traffic of all nodes so far, and how long they have run together.
+/// Cumulative traffic and running time, summed over all nodes.
 #[derive(Default)]
 struct Load {
     node_seconds: f64,
@@ -125,7 +125,7 @@ struct Load {
     bytes: u64,
 }
 
-/// The average traffic of one node in a second.
+/// Average traffic per node per second.
 struct Rate {
     datagrams: f64,
     bytes: f64,
@@ -139,7 +139,7 @@ impl Load {
         Self { node_seconds, datagrams: total.datagrams, bytes: total.bytes }
     }
 
-    /// Returns the average rate since `before`. Returns none if no node has run since then.
+    /// Returns the average rate since `before`. Returns `None` if no node has run since then.
     fn since(&self, before: &Self) -> Option<Rate> {
         let node_seconds = self.node_seconds - before.node_seconds;
         if node_seconds <= 0.0 {
@@ -152,16 +152,17 @@ impl Load {
     }
 }
 
-/// Returns the figures of a run. The rules measure most of them.
+/// Returns the run's metrics, which the `Rules` observer owns.
 fn figures(cluster: &mut Simulation) -> &mut Figures {
     &mut cluster.world.observer_mut::<Rules>().expect("it observes each run").figures
 }
 
-/// Starts the nodes, waits until all views are complete, and lets the cluster reach its age. After the time limit for
-/// the views, the run continues anyway. Returns the rule for the scenario's `[network]`, if it is not the default.
+/// Starts the nodes, waits up to `formed_within` for the cluster to form, and then runs it for
+/// `age`. Returns the link rule for the scenario's `[network]` table, or `None` for the default
+/// network.
 pub(super) fn form(cluster: &mut Simulation, scenario: &Scenario) -> Option<RuleId> {
     let nodes = &scenario.nodes;
-    // Only used for groups, so that they do not depend on other random numbers.
+    // Resolve node groups with a dedicated RNG, so that other random choices cannot change them.
     let mut rng = ChaCha8Rng::seed_from_u64(cluster.rng_seed());
     let seeds = nodes.seeds.resolve(nodes.count, &nodes.zones, &[], &mut rng);
     cluster.world.seeds = seeds.iter().map(|n| format!("n{n}")).collect();
@@ -177,7 +178,7 @@ pub(super) fn form(cluster: &mut Simulation, scenario: &Scenario) -> Option<Rule
         cluster.world.set_topology(topology);
     }
     cluster.faults.zones.clone_from(&nodes.zones);
-    // Attacks may use datagrams from the start phase too, so they are recorded from the beginning.
+    // Start recording now, because attacks may replay datagrams sent during cluster formation.
     if scenario.faults.iter().any(|timed| needs_recordings(&timed.fault)) {
         cluster.record_datagrams();
     }
@@ -194,7 +195,7 @@ pub(super) fn form(cluster: &mut Simulation, scenario: &Scenario) -> Option<Rule
     network
 }
 
-/// Creates the machines, and sets the configuration of their nodes.
+/// Creates the machines and configures their nodes.
 fn configure(cluster: &mut Simulation, scenario: &Scenario, rng: &mut ChaCha8Rng) {
     let nodes = &scenario.nodes;
     let size = u32::try_from(nodes.count).ok().and_then(NonZeroU32::new);
@@ -203,7 +204,8 @@ fn configure(cluster: &mut Simulation, scenario: &Scenario, rng: &mut ChaCha8Rng
     for one in &scenario.overrides {
         for n in one.nodes.resolve(nodes.count, &nodes.zones, &[], rng) {
             tunings[n] = one.config.or(&tunings[n]);
-            // Each override is valid alone. If two conflict, the last one wins.
+            // Overrides are only validated individually. If the combination is invalid, keep just
+            // the latest override.
             if tunings[n].apply(&mut trial.clone()).is_err() {
                 tunings[n] = one.config.or(&scenario.config);
             }
@@ -224,7 +226,7 @@ fn start_all(cluster: &mut Simulation, scenario: &Scenario) {
     let count = u32::try_from(nodes.count).expect("a scenario has fewer nodes than that");
     for n in 0..count {
         cluster.start(&format!("n{n}"));
-        // `run_for` would compare all snapshots with all events at each start.
+        // Avoid `run_for`, which would repeat its snapshot check after every node start.
         let next = cluster.now() + nodes.spread / count;
         cluster.run_to(next);
     }
@@ -233,13 +235,13 @@ fn start_all(cluster: &mut Simulation, scenario: &Scenario) {
     }
 }
 
-/// Attributes the Downs from now on to the faults, which have just been planned.
+/// Starts attributing Down events to faults. Call this right after scheduling the faults.
 fn watch_downs(cluster: &mut Simulation) {
     let start = cluster.now();
     let mut windows = Vec::new();
     for (number, span) in cluster.faults.spans(start).iter().enumerate() {
         let effect = match span.fault {
-            // These are load, and not faults.
+            // These only generate load, so don't attribute Down events to them.
             Fault::Record { .. } | Fault::Message { .. } => continue,
             Fault::Crash(_)
             | Fault::Kill(_)
@@ -264,7 +266,7 @@ fn window(span: &FaultSpan<'_>, effect: Effect, start: Instant) -> Window {
     let names = span.fault.groups();
     let mut groups = BTreeMap::new();
     for (place, members) in span.groups.iter().enumerate() {
-        // Zones say more than these two.
+        // Skip `all` and `rest`: reporting their machines by zone is more informative.
         if !names[place].is_rest() && *names[place] != Group::all() {
             groups.extend(members.iter().map(|&machine| (machine, place)));
         }
@@ -282,14 +284,14 @@ fn window(span: &FaultSpan<'_>, effect: Effect, start: Instant) -> Window {
 struct Run<'a> {
     scenario: &'a Scenario,
     cluster: Simulation,
-    /// How often each demanded effect occurred.
+    /// How often each fault and network setting took effect.
     effect_counts: BTreeMap<String, u64>,
     /// The rule for the scenario's `[network]`, if it is not the default.
     network: Option<RuleId>,
     verdict: Verdict,
-    /// Whether all faults have ended. False if the run has ended before.
+    /// Whether the fault schedule completed. False if the run was aborted first.
     faults_are_over: bool,
-    /// Whether nothing changed in the quiet phase. None if the run did not reach it.
+    /// Whether the views stayed stable during the quiet phase. `None` if the run never reached it.
     quiet: Option<bool>,
 }
 
@@ -306,7 +308,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Returns whether the run has ended early. Then time stands still, and nothing more can be measured.
+    /// Returns whether the run was aborted, in which case virtual time no longer advances.
     fn has_ended(&self) -> bool {
         self.cluster.world.end().is_some()
     }
@@ -338,7 +340,7 @@ impl<'a> Run<'a> {
         check_all_queues(&self.cluster.world);
     }
 
-    /// Checks that each reader has every confirmed message, or `Missed` in its place.
+    /// Checks that each subscriber received every confirmed message, or `Missed` in its place.
     fn check_messages(&mut self) {
         let are_delivered = self
             .cluster
@@ -388,7 +390,7 @@ impl<'a> Run<'a> {
         self.stay_quiet(faults_ended)
     }
 
-    /// Checks that nothing changes in the quiet phase, and measures what the nodes send in it.
+    /// Checks that no view changes during the quiet phase, and measures idle traffic.
     fn stay_quiet(&mut self, faults_ended: Instant) -> Result<(), Verdict> {
         if !self.scenario.faults.is_empty() {
             let settled = (self.cluster.now() + AFTER_VIEWS).max(faults_ended + AFTER_FAULTS);
@@ -396,8 +398,8 @@ impl<'a> Run<'a> {
         }
         let quiet_since = self.cluster.now();
         self.cluster.world.keeps_events = true;
-        // Earlier updates have been disseminated after the first half. The load is measured in the
-        // second half.
+        // Measure idle traffic in the second half only, so that earlier updates have time to finish
+        // spreading.
         let half = self.scenario.quiet / 2;
         self.cluster.run_for(half);
         let before = Load::so_far(&self.cluster.world);
@@ -407,7 +409,8 @@ impl<'a> Run<'a> {
             figures.datagrams_at_rest = Some(rate.datagrams);
             figures.bytes_at_rest = Some(rate.bytes);
         }
-        // A node that has lost its name is no member any more, and reports that its members are gone.
+        // Ignore nodes that lost a name conflict: they are no longer members, so they are expected
+        // to report their peers as gone.
         let mut outsiders = self.cluster.running();
         outsiders.retain(|label| self.cluster.process(label).node.reach().is_refused);
         let outsiders: Vec<&str> = outsiders.iter().map(String::as_str).collect();
@@ -422,7 +425,8 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Completes the figures, and adds the findings of the rules to the verdict.
+    /// Collects the final metrics from the observers. Fails the run on a false Down between
+    /// undisturbed nodes, unless the scenario sets a `false_downs` limit.
     fn judge_rules(&mut self) -> Figures {
         let world = &mut self.cluster.world;
         let rules: &mut Rules = world.observer_mut().expect("it observes each run");
@@ -448,8 +452,8 @@ impl<'a> Run<'a> {
         figures
     }
 
-    /// Counts the effects of the settings in `[network]`. Effects that may be missing by chance, and
-    /// limits that need not be reached, are not demanded.
+    /// Records how often each `[network]` setting took effect. A zero count is a harness error, so
+    /// it is only recorded if an effect was statistically all but certain.
     fn count_network_effects(&mut self) {
         let Some(rule) = self.network.take() else { return };
         let world = &mut self.cluster.world;
@@ -468,10 +472,10 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Checks that each fault and each setting of the network had an effect.
+    /// Checks that every fault and network setting took effect.
     fn judge_effects(&mut self) {
         if self.scenario.detector == DetectorMode::Baseline {
-            // foca alone has no TCP connections.
+            // Ignore TCP settings, because the baseline (plain foca) opens no TCP connections.
             self.effect_counts.retain(|effect, _| !effect.contains(": tcp "));
         }
         if !self.faults_are_over || !self.scenario.all_faults_happen {

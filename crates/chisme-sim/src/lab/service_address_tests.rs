@@ -1,4 +1,4 @@
-//! Calls each service at the addresses that the nodes offer, as a client does: in a new flow.
+//! Tests that the service addresses returned by each node work for a client that opens a new flow.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -43,7 +43,7 @@ fn cluster(nodes: usize, settings: &str, seed: u64) -> Simulation {
     cluster
 }
 
-/// Returns whether a new flow from one machine to an address arrives at another one.
+/// Returns whether a new flow from machine `from` to `addr` reaches machine `at`.
 fn arrives(cluster: &mut Simulation, from: usize, addr: SocketAddr, at: usize) -> bool {
     const CLIENT_PORT: u16 = 1_001;
     let now = cluster.now();
@@ -55,7 +55,8 @@ fn view(cluster: &Simulation, from: usize, of: usize) -> MemberView {
     cluster.member(&format!("n{from}"), &format!("n{of}")).expect("a member")
 }
 
-/// Describes a wrong answer: an offered address that fails, or an unreachable member that works.
+/// Describes any error in how node `from` sees node `of`: either a listed address does not work, or
+/// the member is marked unreachable although it has a working address.
 fn wrong_answer(cluster: &mut Simulation, from: usize, of: usize) -> Option<String> {
     let member = view(cluster, from, of);
     if member.reachability == Reachability::Unreachable {
@@ -78,7 +79,8 @@ fn any_wrong_answer(cluster: &mut Simulation) -> Option<String> {
     None
 }
 
-/// Checks the answers of all nodes once a second, for this many seconds.
+/// Asserts once a second, for `seconds`, that every node reports addresses and reachability
+/// correctly.
 fn assert_right_for(cluster: &mut Simulation, seconds: u64) {
     for _ in 0..seconds {
         if let Some(wrong) = any_wrong_answer(cluster) {
@@ -88,7 +90,7 @@ fn assert_right_for(cluster: &mut Simulation, seconds: u64) {
     }
 }
 
-/// Returns a fault that ends after `FAULT_SECONDS` at the latest, and often exactly then.
+/// Returns a random fault whose duration is clamped so that it ends within `FAULT_SECONDS`.
 fn random_fault(rng: &mut ChaCha8Rng) -> String {
     let one = format!("node[{}]", rng.random_range(1..NODES));
     let inner = format!("node[{}]", rng.random_range(0..NODES - 1));
@@ -166,7 +168,7 @@ fn virtual_address_is_not_offered() {
     }
 }
 
-/// Returns how long each of the other nodes gives a wrong answer about `n3`, sorted.
+/// Returns how long each peer takes to report `n3`'s addresses correctly, in ascending order.
 fn wrong_for(cluster: &mut Simulation, limit: Duration) -> Vec<Duration> {
     let since = cluster.now();
     let mut waiting: Vec<usize> = (0..cluster.running().len()).filter(|from| *from != 3).collect();
@@ -184,7 +186,7 @@ fn wrong_for(cluster: &mut Simulation, limit: Duration) -> Vec<Duration> {
 }
 
 #[test]
-fn broken_address_is_noticed_within_20_s_among_16_members() {
+fn broken_address_is_detected_within_20_s_among_16_members() {
     for (subnets, name) in [(TWO_NETWORKS, "one"), (DUAL_STACK, "one"), (DUAL_STACK, "two")] {
         let mut times = Vec::new();
         for seed in seeds(10) {
@@ -201,7 +203,7 @@ fn broken_address_is_noticed_within_20_s_among_16_members() {
 }
 
 #[test]
-fn broken_link_is_noticed_within_65_s_among_16_members_with_one_address() {
+fn broken_link_is_detected_within_65_s_among_16_members_with_one_address() {
     let mut times = Vec::new();
     for seed in seeds(20) {
         let mut cluster = cluster(16, ONE_ADDRESS, seed);
@@ -217,7 +219,7 @@ fn broken_link_is_noticed_within_65_s_among_16_members_with_one_address() {
 }
 
 #[test]
-fn services_cost_no_traffic_at_rest_on_nodes_with_one_address() {
+fn services_add_no_idle_traffic_on_single_address_nodes() {
     let datagrams = |mut cluster: Simulation| {
         cluster.run_for(secs(60));
         let before = cluster.counters("n1").datagrams_sent;

@@ -1,6 +1,6 @@
-//! Reduces a failing scenario while it still fails in the same way.
+//! Minimizes a failing scenario while preserving the failure.
 //!
-//! It modifies the scenario file, so the result is a file that reproduces the failure.
+//! The search edits the scenario's TOML, so the result is a file that reproduces the failure.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use super::outcome::{Outcome, Point, Verdict};
 use super::run::run_with;
 use crate::scenario::{Scenario, entry, replace};
 
-/// The cluster sizes to try, in addition to half of the current size and one node less.
+/// The cluster sizes to try, in addition to `count / 2` and `count - 1`.
 const SIZES: [i64; 9] = [2, 3, 4, 5, 6, 8, 12, 16, 32];
 
-/// The minimum duration. Durations are not halved below it.
+/// Durations are not halved below this value.
 const MIN_DURATION: Duration = Duration::from_millis(500);
 
 /// The limits of the search.
@@ -46,9 +46,9 @@ pub struct Shrunk {
     pub outcome: Outcome,
 }
 
-/// Reduces a scenario that fails with this seed at this point of its grid. Returns none if it does
-/// not fail or if the search was stopped before the first result. `on_progress` is called after each
-/// reduction.
+/// Reduces a scenario that fails with this seed at this point of its grid. Returns `None` if it
+/// does not fail or if the search was stopped before the first result. `on_progress` is called
+/// after each reduction.
 pub fn shrink(
     scenario: &Scenario,
     point: &Point,
@@ -71,7 +71,7 @@ fn shrink_by(
 ) -> Option<Shrunk> {
     let mut table = scenario.at(point).and_then(|here| here.drawn(seed)).ok()?.table;
     table.remove("grid");
-    // Targets apply to all seeds together, but here only one runs.
+    // Drop the targets: they aggregate over all seeds, and shrinking runs just one.
     table.remove("target");
     table.insert("seeds".to_owned(), Value::String(seed.to_string()));
     let name = format!("{}-shrunk", scenario.name);
@@ -108,8 +108,8 @@ impl<T: FnMut(&str), R: FnMut(&Scenario) -> Option<Outcome>> Search<'_, T, R> {
         if self.runs >= self.patience.runs {
             return None;
         }
-        // Invalid variants are skipped, for example those with a known miss that is no longer
-        // expected.
+        // Skip candidates that are no longer valid, for example because `known_misses` names a
+        // removed expectation.
         let scenario = Scenario::parse(&self.name, &table.to_string()).ok()?;
         self.runs += 1;
         let outcome = (self.run)(&scenario)?;
@@ -138,7 +138,8 @@ impl<T: FnMut(&str), R: FnMut(&Scenario) -> Option<Outcome>> Search<'_, T, R> {
         self.table.get(list).and_then(Value::as_array).map_or(0, Vec::len)
     }
 
-    /// Tries to remove all entries of a list, then halves of them, down to single ones.
+    /// Tries to remove entries from `list` in chunks, halving the chunk size from the whole list
+    /// down to single entries.
     fn fewer(&mut self, list: &str) {
         let mut size = self.length_of(list);
         while size > 0 {
@@ -172,8 +173,8 @@ impl<T: FnMut(&str), R: FnMut(&Scenario) -> Option<Outcome>> Search<'_, T, R> {
         }
     }
 
-    /// Halves all times of faults. The time limit after the faults stays, because a
-    /// lower limit would make any scenario fail.
+    /// Repeatedly halves each duration in the fault tables. Leaves the `liveness` timeout alone,
+    /// because shortening it would make any scenario fail.
     fn shorter(&mut self) {
         for path in paths(&self.table) {
             if !path.starts_with("fault.") {
@@ -192,7 +193,7 @@ impl<T: FnMut(&str), R: FnMut(&Scenario) -> Option<Outcome>> Search<'_, T, R> {
         }
     }
 
-    /// Removes single settings of nodes that have others than the rest.
+    /// Tries to remove each setting from the per-node overrides.
     fn fewer_overrides(&mut self) {
         for path in paths(&self.table) {
             if path.starts_with("override.") && path.contains(".config.") {
@@ -202,8 +203,8 @@ impl<T: FnMut(&str), R: FnMut(&Scenario) -> Option<Outcome>> Search<'_, T, R> {
         }
     }
 
-    /// Removes settings that are not needed for the failure. The limit for false downs stays,
-    /// because without it the scenario could fail for another reason.
+    /// Removes settings that are not needed to reproduce the failure. Keeps the `false_downs`
+    /// limit, because without it the scenario could fail for a different reason.
     fn simpler(&mut self) {
         for path in paths(&self.table).into_iter().rev() {
             let mut steps = path.split('.');
@@ -233,8 +234,8 @@ impl<T: FnMut(&str), R: FnMut(&Scenario) -> Option<Outcome>> Search<'_, T, R> {
     }
 }
 
-/// Returns whether two outcomes fail in the same way. Missed expectations are alike if both
-/// outcomes miss the same one, and both or neither have measured a value for it.
+/// Returns whether two outcomes fail in the same way. `Unexpected` verdicts must also share a
+/// missed expectation, measured either in both runs or in neither.
 fn fails_alike(one: &Outcome, other: &Outcome) -> bool {
     match (&one.verdict, &other.verdict) {
         (Verdict::Unexpected(_), Verdict::Unexpected(_)) => {
@@ -244,7 +245,7 @@ fn fails_alike(one: &Outcome, other: &Outcome) -> bool {
     }
 }
 
-/// Returns the missed expectations, each with whether there was a value for it.
+/// Returns the key of each missed expectation, and whether a value was measured for it.
 fn missed(outcome: &Outcome) -> BTreeSet<(&str, bool)> {
     let mut missed = BTreeSet::new();
     for line in &outcome.expectations {
@@ -255,7 +256,7 @@ fn missed(outcome: &Outcome) -> BTreeSet<(&str, bool)> {
     missed
 }
 
-/// Returns the paths of all values that are neither tables nor lists.
+/// Returns the dotted path of every leaf value.
 fn paths(table: &Table) -> Vec<String> {
     let mut found = Vec::new();
     for (key, value) in table {
@@ -348,7 +349,7 @@ converged_within = "39s"
             shrunk.scenario.liveness, scenario.liveness,
             "a lower limit would make anything fail"
         );
-        // The generated file can be parsed and fails in the same way.
+        // The generated file must parse and reproduce the failure.
         let again =
             Scenario::parse("again", &shrunk.toml).unwrap_or_else(|error| panic!("{error}"));
         let outcome = super::super::run(&again, &Point::new(), 3);
@@ -358,8 +359,8 @@ converged_within = "39s"
     #[test]
     fn other_kinds_of_failure_are_rejected() {
         let scenario = Scenario::parse("large", LARGE).unwrap_or_else(|error| panic!("{error}"));
-        // Simulates a node that panics while the fault for n2 exists, and otherwise fails in
-        // another way.
+        // Fake the verdict: report a panic as long as the scenario still crashes n2, and a
+        // different failure otherwise.
         let run = |scenario: &Scenario| {
             let crash = |fault: &Fault| matches!(fault, Fault::Crash(_));
             let mut outcome = super::super::run(scenario, &Point::new(), 1);
@@ -379,13 +380,14 @@ converged_within = "39s"
     }
 
     #[test]
-    fn missing_measurement_is_another_failure() {
+    fn missing_measurement_is_a_different_failure() {
         let text = "why = ''\nexpected = ''\nsource = ''\n[nodes]\ncount = 6\n[[fault]]\nat = '5s'\n\
                     crash = 'node[2]'\n[expect]\ndowns = 0\ndetection.max = '60s'";
         let scenario = Scenario::parse("crash", text).unwrap_or_else(|error| panic!("{error}"));
         let shrunk = shrink(&scenario, &Point::new(), 3, &Patience::default(), |_| ());
         let shrunk = shrunk.expect("it fails");
-        // Without the fault there would be no detection to measure, which is another failure.
+        // The crash must be kept. Removing it would leave no detection time to measure, which is a
+        // different failure.
         assert_eq!(shrunk.scenario.faults.len(), 1, "{}", shrunk.toml);
         let cause = shrunk.outcome.verdict.cause().unwrap_or_default();
         assert!(cause.contains("downs is "), "{cause}");

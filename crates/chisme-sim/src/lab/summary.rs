@@ -1,18 +1,18 @@
-//! The figures of several runs together.
+//! Aggregates the measurements of several runs.
 
 use serde::Serialize;
 
 use super::outcome::{FaultDowns, Figures, Outcome};
 
-/// The figures of all seeds of a point. Times are in seconds.
+/// The aggregated measurements of all seeds at one grid point. Times are in seconds.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Summary {
     /// The number of runs.
     pub runs: usize,
     /// The number of failed runs.
     pub failed: usize,
-    /// The time until all views were complete, in the slowest run. None if this was not reached in
-    /// every run.
+    /// The time until all views were complete, in the slowest run. `None` if this was not reached
+    /// in every run.
     pub formed: Option<f64>,
     /// The time from the end of the faults until all views were correct, in the slowest run. None
     /// if this was not reached in every run.
@@ -29,13 +29,16 @@ pub struct Summary {
     pub false_downs: u64,
     /// All down events.
     pub downs: u64,
-    /// Which nodes were declared down during each fault, by which nodes, and when, in all runs together.
+    /// Which nodes were declared down during each fault, by which nodes, and when, in all runs
+    /// together.
     pub downs_by_fault: Vec<FaultDowns>,
-    /// How often a member came back up at an observer that had declared the same process down, in total.
+    /// How often a member came back up at an observer that had declared the same process down, in
+    /// total.
     pub revivals: u64,
-    /// The number of pairs of an observer and a member with more than one revival, in total.
+    /// The total number of observer/member pairs with more than one revival.
     pub flaps: u64,
-    /// How often subscribers received `Missed`, excluding the first second after their own join, in total.
+    /// How often subscribers received `Missed`, excluding the first second after their own join, in
+    /// total.
     pub missed: u64,
     /// Suspicions of running, reachable members, in total.
     pub false_suspicions: u64,
@@ -43,16 +46,16 @@ pub struct Summary {
     pub events: u64,
     /// The total virtual duration of all runs.
     pub virtual_seconds: f64,
-    /// Datagrams per node and second, on average over the runs.
+    /// Datagrams per node per second, on average over the runs.
     pub datagrams_per_second: f64,
-    /// Bytes of UDP payload per node and second, on average over the runs.
+    /// Bytes of UDP payload per node per second, on average over the runs.
     pub bytes_per_second: f64,
-    /// Datagrams per node and second during the faults, on average over the runs that have the
+    /// Datagrams per node per second during the faults, on average over the runs that have the
     /// figure.
     pub datagrams_in_faults: Option<f64>,
-    /// The same for the second half of the quiet phase.
+    /// Datagrams per node per second in the second half of the quiet phase.
     pub datagrams_at_rest: Option<f64>,
-    /// Bytes of UDP payload per node and second in the second half of the quiet phase.
+    /// Bytes of UDP payload per node per second in the second half of the quiet phase.
     pub bytes_at_rest: Option<f64>,
     /// The most datagrams that a single node sent within one second.
     pub peak_per_second: u64,
@@ -84,7 +87,7 @@ impl Spread {
 }
 
 impl Summary {
-    /// Returns a figure by its key in `[expect]`, which is the path of its field.
+    /// Looks up a metric by its `[expect]` key, such as `detection.p99`.
     pub(crate) fn figure(&self, key: &str) -> Option<f64> {
         let all = serde_json::to_value(self).expect("numbers are JSON");
         let mut here = &all;
@@ -94,7 +97,7 @@ impl Summary {
         here.as_f64()
     }
 
-    /// Returns the figures of these runs together.
+    /// Aggregates the measurements of the given runs.
     pub fn of(outcomes: &[&Outcome]) -> Self {
         let figures: Vec<&Figures> = outcomes.iter().map(|run| &run.figures).collect();
         let mut summary = Self::of_figures(&figures);
@@ -106,8 +109,8 @@ impl Summary {
         summary
     }
 
-    /// Like [`of`](Self::of), but without failures, events and virtual time, which figures do not
-    /// contain.
+    /// Like [`of`](Self::of), but leaves `failed`, `events` and `virtual_seconds` at zero, because
+    /// `Figures` does not track them.
     pub(crate) fn of_figures(all: &[&Figures]) -> Self {
         let mut summary = Self { runs: all.len(), ..Self::default() };
         let mut detections = Vec::new();
@@ -148,7 +151,7 @@ impl Summary {
     }
 }
 
-/// Returns the longest time. If a run did not get there, there is none.
+/// Returns the longest time, or `None` if any run has no measurement.
 fn slowest(times: impl Iterator<Item = Option<f64>>) -> Option<f64> {
     let mut slowest: Option<f64> = None;
     for time in times {
@@ -160,7 +163,7 @@ fn slowest(times: impl Iterator<Item = Option<f64>>) -> Option<f64> {
     slowest
 }
 
-/// Returns the mean of the figures of those runs that have one.
+/// Returns the mean, skipping runs that have no measurement.
 fn mean(figures: impl Iterator<Item = Option<f64>>) -> Option<f64> {
     let mut count = 0_u32;
     let mut sum = 0.0;
@@ -171,8 +174,7 @@ fn mean(figures: impl Iterator<Item = Option<f64>>) -> Option<f64> {
     if count == 0 { None } else { Some(sum / f64::from(count)) }
 }
 
-/// Returns the smallest value that is at least as large as the fraction `part` (0.0 to 1.0) of all
-/// values, which must be sorted. Returns none if there are no values.
+/// Returns the nearest-rank quantile for `part` (0.0 to 1.0), or `None` if `sorted` is empty.
 fn quantile(sorted: &[f64], part: f64) -> Option<f64> {
     let rank = (part * sorted.len() as f64).ceil() as usize;
     sorted.get(rank.max(1) - 1).copied()

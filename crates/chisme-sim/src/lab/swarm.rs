@@ -1,4 +1,4 @@
-//! Generates random scenarios in ranges in which a correct implementation passes.
+//! Generates random scenarios that a correct implementation should pass.
 //!
 //! The same seed gives the same scenario.
 
@@ -19,18 +19,18 @@ use crate::scenario::{Ranges, Scenario, ScenarioError};
 const EARLIEST_FAULT_MILLIS: u64 = 500;
 const MIN_FAULT_MILLIS: u64 = 200;
 
-/// The keys that a random scenario takes from its file.
+/// The keys that a generated scenario inherits from the scenario file.
 const INHERITED_KEYS: [&str; 7] =
     ["why", "expected", "source", "liveness", "known_misses", "config", "detector"];
 
-/// The time limit after the faults: twice the longest interval between seed lookups, through which
-/// separated parts find each other.
+/// The convergence timeout after the faults. It is twice the longest seed lookup interval, because
+/// split clusters rely on seed lookups to merge.
 const LIVENESS: &str = "180s";
 
 /// Generates a random scenario that a correct implementation passes with any seed.
 ///
-/// It contains one or more faults of any kind, which may overlap. Each process fault affects nodes
-/// of its own, so that it never meets a process that another fault has ended.
+/// It contains one or more faults of any kind, which may overlap. Process faults target disjoint
+/// sets of nodes, so none of them hits a process that another has already stopped.
 pub fn swarm(seed: u64) -> Scenario {
     drawn(&format!("swarm-{seed}"), &Table::new(), &Ranges::default(), seed)
         .unwrap_or_else(|error| panic!("seed {seed} draws no scenario: {error}"))
@@ -40,7 +40,7 @@ impl Scenario {
     /// Returns the scenario that runs with a seed: this one, or a random one if it has `[swarm]`.
     ///
     /// # Errors
-    /// Fails if the settings of the file do not match the random ones.
+    /// Fails if the file's settings conflict with the generated settings.
     pub fn drawn(&self, seed: u64) -> Result<Self, ScenarioError> {
         match &self.swarm {
             None => Ok(self.clone()),
@@ -61,8 +61,12 @@ fn drawn(name: &str, file: &Table, ranges: &Ranges, seed: u64) -> Result<Scenari
     Scenario::parse(name, &table.to_string())
 }
 
-/// Templates of a latency. `<1..40ms>` stands for a random duration, `<80%>` for a fraction of at most 80 %, `<1..9>`
-/// for a number, `<a|b>` for one of the words, and a name for another template: see [`Draw::value`].
+/// Latency templates. [`Draw::value`] expands the placeholders:
+/// - `<1..40ms>`: a random duration
+/// - `<80%>`: a random fraction of at most 80%
+/// - `<1..9>`: a random integer
+/// - `<a|b>`: one of the alternatives
+/// - `<name>`: another template
 const LATENCIES: [&str; 4] = [
     "latency = '<1..40ms>'",
     "latency = { min = '<1..10ms>', max = '<20..60ms>' }",
@@ -70,7 +74,8 @@ const LATENCIES: [&str; 4] = [
     "latency = { percent = <1..10>, usual = '<1..10ms>', rare = '<40..80ms>' }",
 ];
 
-/// The settings of the network: each with a probability of 1 in this number, and whether it may cause false downs.
+/// Network settings as `(n, template, may cause false downs)`. Each is included with probability
+/// `1/n`.
 const NETWORK: [(u32, &str, bool); 6] = [
     (2, "<latency>", false),
     (3, "loss = <5%>", true),
@@ -80,7 +85,7 @@ const NETWORK: [(u32, &str, bool); 6] = [
     (5, "truncate = <2%>", true),
 ];
 
-/// Temporary impairments of some links.
+/// Templates for temporary link impairments.
 const LINKS: [&str; 7] = [
     "loss = <80%>",
     "burst = { good = '<200..2000ms>', bad = '<50..500ms>', loss = <100%> }",
@@ -91,7 +96,8 @@ const LINKS: [&str; 7] = [
     "<latency>",
 ];
 
-/// Partitions of the network. A swizzle needs enough time to clog and release each link.
+/// Templates for network partitions. `swizzle` has its own duration, because it needs time to clog
+/// and release each link.
 const CUTS: [&str; 8] = [
     "cut = { off = 'NODES' }\nfor = '<usual>'",
     "cut = { off = 'NODES' }\nfor = '<usual>'",
@@ -103,13 +109,15 @@ const CUTS: [&str; 8] = [
     "cut = { bridge = 'node[<node>]' }\nfor = '<usual>'",
 ];
 
-/// Faults from outside of the cluster. Nodes with peers resolve their seeds once per minute, so these may last longer.
+/// Templates for faults that originate outside the cluster. They may last longer than other faults,
+/// because a joined node only resolves its seeds once a minute.
 const OUTSIDE: [&str; 2] = [
     "dns = { nodes = 'NODES', answer = '<empty|no_such_name|timeout|stale|partial|disjoint|flapping>' }",
     "attack = { nodes = 'NODES', kind = '<wrong_key|foreign_cluster|tamper|replay|reflect|flood>', rate = <1..50> }",
 ];
 
-/// Faults of processes, and whether the processes work badly for a while, which may cause false downs.
+/// Templates for process faults. The flag marks faults that temporarily impair a running process,
+/// which may cause false downs.
 const PROCESSES: [(&str, bool); 13] = [
     ("kill = 'NODES'<return>", false),
     ("crash = 'NODES'<return>", false),
@@ -126,8 +134,9 @@ const PROCESSES: [(&str, bool); 13] = [
     ("clock = { nodes = 'NODES', drift_ppm = <-500..500i32>, step_seconds = <-5..5i32> }", true),
 ];
 
-/// Faults that some scenarios have instead of their last one. They use a separate random number stream, so that all other
-/// scenarios stay the same when one is added here. `PAIR` stands for two nodes that no process fault affects.
+/// Extra faults that occasionally replace a scenario's last fault. They use a separate RNG stream,
+/// so adding an entry does not change the scenarios that use none of them. `PAIR` expands to two
+/// nodes that no process fault targets.
 const OTHERS: [&str; 4] = [
     "record = { nodes = '<all|half|random(2)>', bytes = <1..8000>, every = '<0..2000ms>' }",
     "restart = { nodes = 'PAIR', swap_addresses = true }<return>",
@@ -135,18 +144,18 @@ const OTHERS: [&str; 4] = [
     "message = { nodes = '<all|half|random(2)>', every = '<0..2000ms>' }",
 ];
 
-/// One scenario in this number has one of them.
+/// One in this many scenarios uses a fault from [`OTHERS`].
 const OTHERS_IN: u32 = 8;
 
-/// The random stream of [`OTHERS`]. That of subnets is 1.
+/// The RNG stream for [`OTHERS`]. Stream 1 is taken by subnet generation.
 const OTHERS_STREAM: u64 = 2;
 
-/// Writes the text of a scenario file with random values.
+/// Generates the TOML text of a random scenario.
 struct Draw<'a> {
     rng: ChaCha8Rng,
     ranges: &'a Ranges,
     nodes: usize,
-    /// Nodes that no process fault affects yet.
+    /// Nodes not yet targeted by a process fault.
     free: Vec<usize>,
     /// Whether faults or loss may cause false downs of undisturbed nodes.
     confusing: bool,
@@ -156,7 +165,7 @@ impl<'a> Draw<'a> {
     fn new(ranges: &'a Ranges, seed: u64) -> Self {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let nodes = rng.random_range(ranges.nodes.clone());
-        // n0 is never affected by process faults, so one seed node always stays.
+        // Exempt n0 from process faults, so that at least one seed node stays up.
         let mut free: Vec<usize> = (1..nodes).collect();
         free.shuffle(&mut rng);
         Self { rng, ranges, nodes, free, confusing: false }
@@ -174,7 +183,7 @@ impl<'a> Draw<'a> {
                 network += &(self.fill(setting) + "\n");
             }
         }
-        // With permanent loss, suspicions can occur at any time, so there is no quiet phase.
+        // Skip the quiet phase on a lossy network, where suspicions can occur at any time.
         let quiet = if self.confusing { "quiet = '0s'" } else { "" };
         let faults = self.rng.random_range(self.ranges.faults.clone());
         let mut faults: Vec<String> =
@@ -184,13 +193,15 @@ impl<'a> Draw<'a> {
         let mut known_misses = "";
         if let Some(drawn) = swarm_subnets::draw(seed, count, self.ranges) {
             subnets = drawn.tables;
-            // The addresses of members may change long after a fault.
+            // Tolerate events in the quiet phase, because member addresses may change long after
+            // the fault.
             known_misses = "known_misses = ['quiet']";
             faults.pop();
             faults.push(drawn.fault);
             if drawn.has_virtual_seed {
                 virtual_seed = "virtual_seed = true";
-                // Parts of a cluster may not find each other there.
+                // With a load-balanced seed address, the parts of a split cluster may never meet,
+                // so don't require convergence.
                 known_misses = "known_misses = ['formed', 'converged', 'quiet']";
             }
         } else if let Some(fault) = self.other_fault(seed) {
@@ -198,15 +209,16 @@ impl<'a> Draw<'a> {
             faults.push(fault);
         }
         let faults = faults.concat();
-        // This limit is never reached. The scenario only requires that the views become correct.
+        // Allow practically unlimited false downs: lossy or impaired clusters only have to
+        // converge.
         let most = 1_000 * count * count;
         let expect = if self.confusing {
             format!("expect = {{ false_downs = {most} }}")
         } else {
             String::new()
         };
-        // Some random faults have no effect, such as a short DNS fault or a buffer that never
-        // overflows.
+        // Disable `all_faults_happen`, because a random fault may have no effect: a DNS fault may
+        // be too short, or a small buffer may never overflow.
         format!(
             "why = 'A random combination of faults.'\n\
              expected = 'No invariant is violated, and the views converge.'\n\
@@ -231,13 +243,14 @@ impl<'a> Draw<'a> {
         format!("{fault}\nat = '{}'", self.begin())
     }
 
-    /// Draws the start of a fault.
+    /// Picks a random start time for a fault.
     fn begin(&mut self) -> String {
         let latest = millis(self.ranges.begin_within).max(EARLIEST_FAULT_MILLIS);
         self.millis(EARLIEST_FAULT_MILLIS..=latest)
     }
 
-    /// Draws one of [`OTHERS`]. Most scenarios have none. Nothing may be drawn after it.
+    /// Occasionally picks a fault from [`OTHERS`]. This reseeds `self.rng`, so it must be the last
+    /// random choice.
     fn other_fault(&mut self, seed: u64) -> Option<String> {
         self.rng = ChaCha8Rng::seed_from_u64(seed);
         self.rng.set_stream(OTHERS_STREAM);
@@ -266,11 +279,12 @@ impl<'a> Draw<'a> {
         ))
     }
 
-    /// Generates a fault of processes on nodes of its own. Returns none if too few nodes are left.
+    /// Generates a process fault on nodes that no other process fault targets. Returns `None` if
+    /// too few nodes are left.
     fn process(&mut self) -> Option<String> {
         let most = (self.nodes / 4).max(1);
         let count = self.rng.random_range(1..=most).min(self.free.len());
-        // Some nodes stay unaffected, so that there are views to check.
+        // Spare some nodes, so that there are still views to check.
         if count == 0 || self.free.len() <= self.nodes / 4 {
             return None;
         }
@@ -282,7 +296,7 @@ impl<'a> Draw<'a> {
         Some(self.fill(&(fault.replace("NODES", &nodes.join("+")) + lasts)))
     }
 
-    /// Replaces the placeholders of a template, from left to right.
+    /// Expands the placeholders in `template`, from left to right.
     fn fill(&mut self, template: &str) -> String {
         let Some((before, rest)) = template.split_once('<') else { return template.to_owned() };
         let (placeholder, rest) = rest.split_once('>').expect("each placeholder has an end");
@@ -318,7 +332,8 @@ impl<'a> Draw<'a> {
         if let Some(to) = to.strip_suffix("ms") {
             self.millis(number(from)..=number(to))
         } else if let Some(to) = to.strip_suffix("i32") {
-            // The type of a number affects the random numbers after it.
+            // Sampling an `i64` instead would consume the RNG differently, and change the scenario
+            // that a seed generates.
             self.rng.random_range(number::<i32>(from)..=number(to)).to_string()
         } else {
             self.rng.random_range(number::<i64>(from)..=number(to)).to_string()
@@ -340,7 +355,7 @@ impl<'a> Draw<'a> {
     }
 }
 
-/// Reads a number of a template.
+/// Parses a number inside a placeholder.
 fn number<T: FromStr<Err = ParseIntError>>(text: &str) -> T {
     text.parse().expect("a template has valid numbers")
 }
@@ -356,7 +371,7 @@ mod tests {
     use super::*;
     use crate::scenario::{Fault, TimedFault};
 
-    /// Returns the keys of all faults, as the parser lists them after those of times.
+    /// Returns every fault key, extracted from the parser's "unknown field" error.
     fn all_kinds() -> BTreeSet<String> {
         let error = TimedFault::try_from("no_such_fault = 1").expect_err("unknown").to_string();
         let (_, kinds) = error.split_once("`again`, ").expect("a list of keys");

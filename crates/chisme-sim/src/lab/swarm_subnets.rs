@@ -1,23 +1,24 @@
-//! Generates the subnets of random scenarios.
+//! Generates subnets for random scenarios.
 //!
-//! Subnets use a separate random number stream, so that scenarios without subnets do not depend on them.
+//! Uses a separate RNG stream, so that changes here do not affect scenarios without subnets.
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use crate::scenario::Ranges;
 
-/// One scenario in this number has subnets.
+/// One in this many scenarios has subnets.
 const ONE_IN: u32 = 4;
 
-/// The random stream of subnets.
+/// The RNG stream for subnet generation.
 const SUBNETS: u64 = 1;
 
-/// Subnets, and a fault that changes them. `LAST` stands for the last node, `OTHERS` for all others, and `ONE` for some node.
+/// A subnet layout and a fault to inject into it. `LAST` expands to the last node, `OTHERS` to all
+/// other nodes, and `ONE` to a random node.
 struct Template {
     tables: &'static str,
     fault: &'static str,
-    /// Whether the fault ends after a while. All nodes reach each other during the fault, too.
+    /// Whether the fault gets a random duration. False for one-off faults such as a restart.
     has_end: bool,
 }
 
@@ -61,15 +62,15 @@ const TEMPLATES: [Template; 7] = [
 
 /// The subnets of a random scenario.
 pub(super) struct Subnets {
-    /// Their tables.
+    /// The `[[subnet]]` tables, as TOML.
     pub(super) tables: String,
-    /// A fault that changes them.
+    /// The `[[fault]]` table, as TOML.
     pub(super) fault: String,
-    /// Whether a virtual address leads to the seeds.
+    /// Whether the seed nodes sit behind a load-balanced virtual address.
     pub(super) has_virtual_seed: bool,
 }
 
-/// Draws the subnets of a scenario with this number of nodes. Most scenarios have none.
+/// Generates subnets for a cluster of size `nodes`. Returns `None` for most seeds.
 pub(super) fn draw(seed: u64, nodes: usize, ranges: &Ranges) -> Option<Subnets> {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     rng.set_stream(SUBNETS);

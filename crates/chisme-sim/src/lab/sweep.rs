@@ -1,6 +1,6 @@
 //! Runs a scenario at every point of its grid with every seed, in parallel.
 //!
-//! The results are sorted by point and seed, independent of the threads.
+//! Results are ordered by grid point and seed, regardless of thread scheduling.
 
 use std::collections::BTreeMap;
 use std::num::NonZero;
@@ -13,7 +13,7 @@ use super::run::run_with;
 use super::summary::Summary;
 use crate::scenario::{DetectorMode, Scenario};
 
-/// The seeds and the number of threads.
+/// The settings of a parallel run over many seeds.
 #[derive(Clone, Debug)]
 pub struct Sweep {
     /// The seeds that run at every point of the grid.
@@ -53,8 +53,8 @@ impl Sweep {
         Self { seeds: seeds.into_iter().collect(), jobs, stop: Arc::default() }
     }
 
-    /// Runs the scenario at every point with every seed. `progress` is called after each run, from any thread but never
-    /// concurrently.
+    /// Runs the scenario at every point with every seed. `progress` is called after each run, from
+    /// any thread but never concurrently.
     ///
     /// The results are in the order of [`Scenario::points`] and of the seeds. Cancelled runs are
     /// missing.
@@ -79,7 +79,8 @@ impl Sweep {
                         let seed = self.seeds[number % self.seeds.len()];
                         let outcome = run_with(scenario, point, seed, &self.stop, |_| ());
                         let Some(outcome) = outcome else { break };
-                        // The results stay usable if the progress callback panics.
+                        // Ignore poisoning: a panic in the progress callback does not corrupt the
+                        // collected outcomes.
                         let mut collected =
                             collected.lock().unwrap_or_else(PoisonError::into_inner);
                         collected.add(number, outcome, total);
@@ -98,16 +99,16 @@ impl Sweep {
         results
     }
 
-    /// Runs the scenario at one point with one seed. Ignores the seeds of the sweep. Returns none
+    /// Runs the scenario at one point with one seed. Ignores the seeds of the sweep. Returns `None`
     /// if the run was cancelled.
     pub fn run_one(&self, scenario: &Scenario, point: &Point, seed: u64) -> Option<Outcome> {
         run_with(scenario, point, seed, &self.stop, |_| ())
     }
 }
 
-/// The finished runs of all threads of a sweep.
+/// The finished runs, shared between the worker threads.
 struct Collected<P> {
-    /// By the number of the run.
+    /// Outcomes keyed by run index.
     outcomes: BTreeMap<usize, Outcome>,
     failed: usize,
     progress: P,
@@ -123,7 +124,7 @@ impl<P: FnMut(Progress<'_>)> Collected<P> {
 }
 
 impl Results {
-    /// Returns the figures of all runs together.
+    /// Aggregates the measurements of all runs.
     pub fn summary(&self) -> Summary {
         Summary::of(&self.runs.iter().collect::<Vec<_>>())
     }

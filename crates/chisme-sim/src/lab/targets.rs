@@ -1,4 +1,4 @@
-//! Compares the targets of a scenario with the results of all seeds of a point.
+//! Compares a scenario's targets with the aggregated results at each grid point.
 
 use serde::Serialize;
 
@@ -53,8 +53,8 @@ pub fn judge_targets(scenario: &Scenario, results: &[Results]) -> Vec<Judged> {
     judged
 }
 
-/// Returns whether a target applies to a point. Parameters that are not in the grid have the value
-/// of the file.
+/// Returns whether `target` applies at `point`. Parameters missing from `point` fall back to their
+/// values in the scenario file.
 fn applies(target: &Target, scenario: &Scenario, point: &Point) -> bool {
     for (key, wanted) in &target.at {
         let value = point.get(key).or_else(|| entry(&scenario.table, key));

@@ -1,4 +1,4 @@
-//! Tests that violate each rule of a run once, and check that the run reports the violation.
+//! Violates each invariant in turn, and checks that the run reports the violation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::simulation::Simulation;
 use crate::world::panics;
 use crate::world::tests::{Flaw, faulty};
 
-/// Passes an input to a node. Panics if the run does not fail at once.
+/// Feeds `input` to a node, and asserts that the run fails immediately.
 fn noticed(cluster: &mut Simulation, index: usize, input: Input<'_>) {
     cluster.world.feed(index, input);
     assert!(cluster.world.end().is_some(), "nobody has noticed");
@@ -47,7 +47,8 @@ fn demand(outcome: &Outcome, is: fn(String) -> Verdict, says: &str) {
     assert!(outcome.verdict == is(cause.clone()) && cause.contains(says), "{:?}", outcome.verdict);
 }
 
-/// Cuts off a node without registering the disturbance.
+/// Partitions `n4` without recording a disturbance, so the resulting Down events count as false
+/// positives.
 fn secret_cut(cluster: &mut Simulation) {
     cluster.partition(&["n4"]);
     cluster.run_for(secs(25));
@@ -81,13 +82,13 @@ fn logged_error_is_unsafe() {
     demand(&run(CALM, &inject), Verdict::Unsafe, "it cannot be");
 }
 
-/// Makes `n1` report these false events.
+/// Makes `n1` emit fabricated events, and asserts that the run fails.
 fn n1_says(cluster: &mut Simulation, events: impl IntoIterator<Item = Event>) {
     faulty(&mut cluster.world, 1).says.extend(events.into_iter().map(Output::Event));
     noticed(cluster, 1, Input::Timeout);
 }
 
-/// Returns the view that `n1` has of `n2`, with another state.
+/// Returns `n1`'s view of `n2`, with its state replaced by `state`.
 fn n2_as(cluster: &Simulation, state: MemberState) -> MemberView {
     let mut view = cluster.member("n1", "n2").expect("it is up");
     view.state = state;
@@ -138,8 +139,8 @@ fn false_up_with_frozen_observer_is_unsafe() {
         n1_says(cluster, [Event::Up(dead)]);
     };
     for text in [CALM, &CALM.replace("count = 6", "count = 6\nacquainted = true")] {
-        // The frozen n4 does not know that n5 is down, so only the comparison with n1's own
-        // snapshot finds the error.
+        // The frozen n4 still sees n5 as up, which makes the Up event plausible. Only the
+        // comparison with n1's own snapshot catches it.
         demand(&run(text, &rise), Verdict::Unsafe, "snapshot and events differ");
     }
 }
@@ -190,7 +191,7 @@ fn queue_above_limit_is_unsafe() {
         assert!(cluster.world.end().is_some(), "nobody has noticed");
     };
     demand(&run(CALM, &at_its_end), Verdict::Unsafe, says);
-    // A frozen node gets no inputs, so only the check at the end of the run finds the error.
+    // A frozen node receives no inputs, so only the end-of-run check can catch the overflow.
     let at_the_end_of_the_run = |cluster: &mut Simulation| {
         over(cluster);
         cluster.freeze("n3");
@@ -213,7 +214,7 @@ fn rejection_that_changes_view_is_unsafe() {
 
 #[test]
 fn ineffective_faults_are_harness_errors() {
-    // A crashed node can neither freeze nor leave.
+    // Crash the node first, so that the later `freeze` or `leave` has no effect.
     let dead = "[[fault]]\nat = '1s'\ncrash = 'node[1]'\n[[fault]]\nat = '2s'\n";
     let outcome = run(&format!("{CALM}{dead}for = '5s'\nfreeze = 'node[1]'"), &|_| ());
     demand(&outcome, Verdict::Harness, "it never happened: fault 1: ");
@@ -241,7 +242,7 @@ fn false_downs_of_undisturbed_nodes_fail() {
     demand(&outcome, Verdict::NotLive, "running and reachable; reason: no response for ");
     assert_eq!(outcome.figures.false_downs, 10, "each side declares the other down");
     assert!(outcome.figures.false_suspicions > 0);
-    // If the scenario sets a limit, only this decides.
+    // With an explicit `false_downs` limit, the run fails only if that limit is exceeded.
     let few = format!("{CALM}\n[expect]\nfalse_downs = 9");
     demand(&run(&few, &inject), Verdict::Unexpected, "false_downs is 10, expected at most 9");
     let enough = format!("{CALM}\n[expect]\nfalse_downs = 10");
@@ -290,7 +291,7 @@ fn suspicions_in_quiet_phase_are_not_live() {
 }
 
 #[test]
-fn missed_forming_time_is_unexpected() {
+fn formation_timeout_is_unexpected() {
     let outcome = run(&CALM.replace("count = 6", "count = 6\nformed_within = '2ms'"), &|_| ());
     demand(&outcome, Verdict::Unexpected, "formed: there was nothing to measure");
 }

@@ -1,4 +1,4 @@
-//! Builds the subnets of a scenario.
+//! Builds the network topology that a scenario describes.
 
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
@@ -6,8 +6,8 @@ use rand::rngs::ChaCha8Rng;
 use crate::scenario::{Group, Scenario, Subnet};
 use crate::world::{Barrier, NatSettings, SubnetSettings, Topology};
 
-/// Returns the subnets of a scenario with the interfaces of its nodes. `seeds` are the nodes behind the virtual address,
-/// if there is one.
+/// Creates the scenario's subnets and attaches its nodes. `seeds` lists the nodes behind the
+/// virtual address, if there is one.
 pub(super) fn of(scenario: &Scenario, seeds: &[usize], seed: u64) -> Topology {
     let mut topology = Topology::default();
     for subnet in &scenario.subnets {
@@ -46,7 +46,8 @@ fn settings(scenario: &Scenario, subnet: &Subnet) -> SubnetSettings {
     settings
 }
 
-/// Returns the members of a group that has no random ones.
+/// Resolves `group` to node indices. The RNG seed is irrelevant, because subnet groups cannot be
+/// random.
 fn members(scenario: &Scenario, group: Option<&Group>) -> Vec<usize> {
     let Some(group) = group else { return Vec::new() };
     let nodes = &scenario.nodes;

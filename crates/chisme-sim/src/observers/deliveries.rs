@@ -1,8 +1,10 @@
 //! Checks the message delivery guarantee:
 //!
-//! > If `publish` succeeds, every reader gets the message, or gets `Missed` after the message was published.
+//! > If `publish` succeeds, every reader gets the message, or gets `Missed` after the message
+//! > was published.
 //!
-//! Each process is a reader. The observer also checks per-sender ordering, and that a message which "was not sent" reaches nobody.
+//! Every process counts as a reader. The observer also checks per-sender ordering, and that a
+//! message reported as "not sent" was indeed never sent.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -14,44 +16,46 @@ use chisme_proto::{
 
 use crate::world::{Member, Observer, World, label};
 
-/// For so long after the `Missed` of a join, further ones belong to the join.
+/// A `Missed` within this period of a process's first `Missed` is attributed to its join, and is
+/// not counted.
 const JOIN_PERIOD: Duration = Duration::from_secs(1);
 
-/// What each process has to receive.
+/// Tracks which messages each process has yet to receive.
 #[derive(Default)]
 pub(crate) struct Deliveries {
-    /// By machine.
+    /// Delivery state, keyed by machine index.
     processes: BTreeMap<usize, Process>,
-    /// In the order in which they were sent.
+    /// All messages, in send order.
     messages: Vec<Sent>,
-    /// The places in `messages`, by name, session and number.
+    /// Maps sender name, session and sequence number to an index into `messages`.
     places: BTreeMap<(NameHash, Session, u64), usize>,
-    /// How often readers got `Missed` after their join.
+    /// How often readers received `Missed`, other than while joining.
     pub(crate) missed: u64,
 }
 
 #[derive(Default)]
 struct Process {
-    /// Its requests to publish that are neither sent nor refused, the oldest first.
+    /// Publish requests that have been neither sent nor rejected, oldest first.
     unsent: VecDeque<RequestId>,
-    /// Those that are sent and not answered, with their places.
+    /// Sent publish requests that await their result, each with its message index.
     unanswered: BTreeMap<RequestId, usize>,
-    /// The messages that it has not received, and that no `Missed` stands for. By the sender's machine and the place.
+    /// Messages neither received nor covered by a `Missed`, keyed by sender machine and message
+    /// index.
     owed: BTreeMap<(usize, usize), Relation>,
-    /// By the sender's machine, the place of the last message that it has received.
+    /// The index of the last message received from each machine.
     last_received: BTreeMap<usize, usize>,
     first_missed: Option<Instant>,
 }
 
-/// How a reader stood to the sender when a message was published.
+/// A reader's relationship to the sender when a message was published.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Relation {
-    /// Its node knew the process of the sender.
+    /// The reader knew the sender's current session.
     KnowsSender,
-    /// Its node was in the cluster of the sender, or in none yet.
+    /// The reader was in the sender's cluster, or had not joined a cluster yet.
     SameCluster,
-    /// Its node was in a cluster that had formed apart, or that shares no process with that of the sender any more. By the
-    /// guide, it may hear nothing if the sender ends before they meet.
+    /// The reader's cluster had no process in common with the sender's. The delivery guarantee does
+    /// not apply if the sender exits before the clusters merge.
     SeparateCluster,
 }
 
@@ -129,7 +133,8 @@ impl Deliveries {
         self.processes.entry(machine).or_default()
     }
 
-    /// A node gives a message to its own readers when it sends it. From then on, every other process is owed it.
+    /// Records `message` as sent, and as owed to every other process. Called on local delivery,
+    /// which a node performs at send time.
     fn sent_message(&mut self, world: &World, machine: usize, message: &Message) {
         let host = &world.hosts[machine];
         let Some(sender) = &host.process else { return };
@@ -151,7 +156,7 @@ impl Deliveries {
         let mut known = sender.node.members();
         known.push(sender.node.local());
         for (index, other) in world.hosts.iter().enumerate() {
-            // By the guide, processes with the same name do not get each other's messages.
+            // The delivery guarantee excludes processes that share the sender's name.
             if let Some(reader) = &other.process
                 && other.setup.name != host.setup.name
             {
@@ -164,7 +169,7 @@ impl Deliveries {
 
     fn received_message(&mut self, world: &World, machine: usize, message: &Message) {
         let key = (NameHash::of(&message.from), message.session, message.number);
-        // Only a faulty member can have made up another one.
+        // Ignore messages that no simulated node sent, since they can only be forged.
         let Some(&place) = self.places.get(&key) else { return };
         let Sent { machine: sender, run, .. } = self.messages[place];
         let reader = &world.hosts[machine].label;
@@ -185,11 +190,13 @@ impl Deliveries {
         }
     }
 
-    /// Describes a confirmed message that is older than `limit`, and that a running process is still owed.
+    /// Describes the first confirmed message older than `limit` that is still owed to a running
+    /// process.
     pub(crate) fn lost(&self, world: &World, limit: Duration) -> Option<String> {
         for (&machine, process) in &self.processes {
             let reader = &world.hosts[machine];
-            // By the guide, a cache may be stale while the cluster refuses its node.
+            // The delivery guarantee does not cover a node that has stopped, or that the cluster
+            // refuses to admit.
             if reader.process.as_ref().is_none_or(|process| process.node.reach().is_refused) {
                 continue;
             }
@@ -215,7 +222,8 @@ impl Deliveries {
     }
 }
 
-/// A reader is in a separate cluster if it has joined one, and knows none of the processes that the sender knows.
+/// Classifies the reader's relationship to the sender. The reader is in a separate cluster if it
+/// has joined but knows none of the processes in `known_to_sender`.
 fn relation(reader: &Member, message: &Message, known_to_sender: &[MemberView]) -> Relation {
     if reader.member(&message.from).is_some_and(|sender| sender.session == message.session) {
         return Relation::KnowsSender;

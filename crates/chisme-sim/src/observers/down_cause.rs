@@ -4,7 +4,8 @@ use chisme_proto::DownCause;
 
 use crate::world::label;
 
-/// Describes why a member is down, such as `the process exited (reported by n3, confirmed)`. Names the reporter by its label.
+/// Describes why a member is down, such as `the process exited (reported by n3, confirmed)`. Names
+/// the reporter by its label.
 pub fn describe_cause(cause: &DownCause) -> String {
     let text = cause.to_string();
     match &cause.reported_by {

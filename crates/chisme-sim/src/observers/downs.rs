@@ -7,23 +7,24 @@ use chisme_proto::{DownReason, Event, Instant, NameHash};
 use super::figures::{Detection, FaultDowns, Figures};
 use crate::world::{FastMap, GRACE, Observer, ProcessState, Scope, World};
 
-/// A fault, as far as Downs are attributed to it.
+/// A fault's time span and targets, used to attribute Down events to it.
 pub(crate) struct Window {
     pub(crate) name: String,
     pub(crate) from: Instant,
     pub(crate) to: Option<Instant>,
     pub(crate) effect: Effect,
-    /// The names of its groups, and the group of each machine that is in one. `all` and `rest` are left out.
+    /// The names of the fault's node groups. `groups` maps machines to indices into this list,
+    /// omitting the groups `all` and `rest`.
     pub(crate) group_names: Vec<String>,
     pub(crate) groups: BTreeMap<usize, usize>,
 }
 
-/// What a fault does.
+/// How a fault affects its targets.
 pub(crate) enum Effect {
     EndsProcesses,
-    /// It drops all datagrams on these links.
+    /// Drops all datagrams on these links.
     Cuts(Vec<Scope>),
-    /// Its nodes do not answer, although they run.
+    /// Leaves nodes running but unresponsive.
     StopsNodes,
     /// Anything milder, such as loss.
     Disturbs,
@@ -34,7 +35,7 @@ pub(crate) enum Effect {
 enum Fit {
     HasJustEnded,
     IsActive,
-    /// It affects the subject or the observer.
+    /// The fault targets the member declared down, or the node that reported it.
     HitsOne,
     StopsOne,
     SeparatesBoth,
@@ -45,29 +46,29 @@ struct Down {
     subject: usize,
     observer: usize,
     at: Instant,
-    /// When the process of the subject has ended. None if it runs.
+    /// When the subject's process exited, or `None` if it is still running.
     ended: Option<Instant>,
 }
 
-/// Counts the Downs of a run by fault.
+/// Counts Down events per fault.
 #[derive(Default)]
 pub(crate) struct DownsByFault {
-    /// Sorted by their start.
+    /// One window per fault, sorted by start time.
     windows: Vec<Window>,
-    /// The first machine with each name.
+    /// Maps each node name to the first machine that used it.
     machines: FastMap<NameHash, usize>,
-    /// When the last process of each machine has ended.
+    /// The most recent process exit time on each machine.
     ends: BTreeMap<usize, Instant>,
     /// Machine `i` is in zone `zones[i % zones.len()]`.
     zones: Vec<String>,
-    /// By window, subject, observer and reason.
+    /// Down counts, keyed by window index, subject side, observer side and reason.
     tallies: BTreeMap<(usize, Side, Side, &'static str), Tally>,
     detections: Vec<Detection>,
-    /// By window and subject: the times of the first and the last detection.
+    /// First and last partition detection times, keyed by window index and subject.
     detected: BTreeMap<(usize, usize), Tally>,
 }
 
-/// Where a machine stands in a fault.
+/// The category under which a machine is reported: its group in the fault, or else its zone.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Side {
     Group(usize),
@@ -108,7 +109,7 @@ impl Observer for DownsByFault {
             member.down_cause.as_ref().map_or(DownReason::NoResponse, |cause| cause.reason);
         let key = (place, self.side(window, subject), self.side(window, observer), reason.as_str());
         Tally::add(&mut self.tallies, key, seconds);
-        // `invariants` measures the detection of a process that has ended.
+        // Only record partition detections here. `invariants` measures crash detection.
         if fit == Fit::SeparatesBoth && is_running {
             self.detections.push(Detection::new(observer, subject, seconds));
             Tally::add(&mut self.detected, (place, subject), seconds);
@@ -121,7 +122,7 @@ impl Observer for DownsByFault {
 }
 
 impl Window {
-    /// Returns how well this fault explains a Down. None if it cannot.
+    /// Returns how well this fault explains `down`, or `None` if it cannot be the cause.
     fn fit(&self, down: &Down) -> Option<Fit> {
         let hits_subject = self.groups.contains_key(&down.subject) || self.groups.is_empty();
         if let Effect::EndsProcesses = self.effect {
@@ -151,14 +152,15 @@ impl Down {
 }
 
 impl DownsByFault {
-    /// Attributes the Downs from now on to these faults.
+    /// Sets the faults to which subsequent Down events are attributed.
     pub(crate) fn watch(&mut self, mut windows: Vec<Window>, zones: &[String]) {
         windows.sort_by_key(|window| window.from);
         self.windows = windows;
         self.zones = zones.to_vec();
     }
 
-    /// Returns the fault that best explains a Down. Of two cuts that is the earlier one, and otherwise the later fault.
+    /// Returns the fit and index of the fault that best explains `down`. Ties go to the later
+    /// fault, except that the earlier of two partitions wins.
     fn best_window(&self, down: &Down) -> Option<(Fit, usize)> {
         let mut best = None;
         for (place, window) in self.windows.iter().enumerate() {
@@ -189,7 +191,7 @@ impl DownsByFault {
         }
     }
 
-    /// Adds the Downs by fault, and the detections of partitions, to the figures of the run.
+    /// Adds the per-fault Down counts and partition detection times to `figures`.
     pub(crate) fn complete(self, figures: &mut Figures) {
         for (&(place, subject, observer, reason), tally) in &self.tallies {
             let window = &self.windows[place];

@@ -1,8 +1,8 @@
 //! Checks the event stream of each node against the rules that users rely on.
 //!
 //! A view that is built only from events must always be equal to the node's own view. For each
-//! member, `Up` alternates with `Down` or `Left`. `Left` may also follow `Down`, when the failed member is removed
-//! for good.
+//! member, `Up` alternates with `Down` or `Left`. `Left` may also follow `Down`, when the failed
+//! member is removed for good.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +10,12 @@ use chisme_proto::{Event, MemberState, MemberView, NameHash, NodeName};
 
 use crate::world::{Observer, SeenMember, View, World, change};
 
-/// About so many members are compared each time. In a cluster of up to 128 nodes, those are all members of all snapshots.
+/// The approximate number of member entries compared per snapshot check. This covers every node in
+/// a cluster of up to 128 nodes.
 const MEMBERS_PER_CHECK: usize = 16_384;
 
-/// Checks each event when it is reported, and each changed member after that.
+/// Validates each event as it is emitted, then compares the changed members with the node's own
+/// view.
 pub(crate) struct Stream;
 
 impl Observer for Stream {
@@ -40,8 +42,8 @@ impl Observer for Stream {
     }
 }
 
-/// Checks that the views match the reported events, to find changes without an event. In large clusters a different
-/// sample of nodes is checked each time.
+/// Compares each node's snapshot with its event stream, to catch changes that emitted no event. In
+/// large clusters, checks a different sample of nodes each time.
 pub(crate) fn check_snapshots(world: &World) {
     let all = world.hosts.len();
     let checked = MEMBERS_PER_CHECK.div_ceil(all.max(1)).min(all);
@@ -56,7 +58,7 @@ pub(crate) fn check_snapshots(world: &World) {
     }
 }
 
-/// Checks that an event may follow on the earlier ones.
+/// Checks that `event` is a valid transition from the member's state in `view`.
 fn check(view: &View, event: &Event) -> Result<(), String> {
     let Some((_, member, next)) = change(event) else { return Ok(()) };
     let before = view.of(&member.name);
@@ -82,7 +84,8 @@ fn check(view: &View, event: &Event) -> Result<(), String> {
     Ok(())
 }
 
-/// Compares one member with the node's own view. Used after each change, because [`compare`] takes too long for that.
+/// Compares one member in the event-derived `view` with `held`, the node's own entry. Unlike
+/// [`compare`], this is cheap enough to run after every change.
 fn compare_one(view: &View, name: &NodeName, held: Option<&MemberView>) -> Result<(), String> {
     let said = view.of(name).filter(|known| known.state.is_up());
     let held = held.filter(|member| member.state.is_up());
@@ -93,7 +96,7 @@ fn compare_one(view: &View, name: &NodeName, held: Option<&MemberView>) -> Resul
     Err(format!("snapshot and events differ: {name}: {said:?} by events, {held:?} held"))
 }
 
-/// Compares all members with the node's own snapshot.
+/// Compares the event-derived `view` with the node's own snapshot.
 fn compare(view: &View, snapshot: &[MemberView]) -> Result<(), String> {
     // The snapshot is sorted by name hash, so duplicates are adjacent.
     if snapshot.windows(2).any(|pair| pair[0].name == pair[1].name) {
@@ -182,7 +185,8 @@ pub(crate) mod tests {
             vec![up(), Event::Down(member(Down, 1))],
             vec![up(), Event::Left(member(Left, 1))],
         ];
-        // The columns: unknown, alive, suspect, down, left.
+        // Each array says whether the event is allowed for an unknown, alive, suspect, down or left
+        // member.
         for (event, allowed) in [
             (Event::Up(member(Alive, 1)), [true, false, false, true, true]),
             (Event::Suspect(member(Suspect, 1)), [false, true, false, false, false]),

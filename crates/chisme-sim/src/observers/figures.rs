@@ -1,4 +1,4 @@
-//! The measured figures of a run.
+//! The metrics collected during a run.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,15 @@ use serde::Serialize;
 
 use super::traffic::Traffic;
 
-/// The measured figures. Times are in seconds.
+/// The metrics of one run. Times are in seconds.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Figures {
     /// From the last start until all views were complete.
     pub formed: Option<f64>,
     /// From the end of the last fault until all views were correct.
     pub converged: Option<f64>,
-    /// For each crashed or partitioned process and each observer: until the observer declared it down.
+    /// For each crashed or partitioned process and each observer: until the observer declared it
+    /// down.
     pub detections: Vec<Detection>,
     /// For each crashed process: until the first suspicion.
     pub first_suspicions: Vec<f64>,
@@ -23,28 +24,29 @@ pub struct Figures {
     pub last_detections: Vec<f64>,
     /// Which nodes were declared down during each fault, by which nodes, and when.
     pub downs_by_fault: Vec<FaultDowns>,
-    /// Down events about running, reachable members. Those that a fault of the last 20 s explains are left out.
+    /// Down events about running, reachable members, excluding those explained by a fault in the
+    /// last 20 s.
     pub false_downs: u64,
     /// All down events of all observers.
     pub downs: u64,
     /// How often a member came back up at an observer that had declared the same process down.
     pub revivals: u64,
-    /// The number of pairs of an observer and a member with more than one revival.
+    /// The number of observer/member pairs with more than one revival.
     pub flaps: u64,
     /// How often subscribers received `Missed`, excluding the first second after their own join.
     pub missed: u64,
     /// Suspicions of running, reachable members.
     pub false_suspicions: u64,
-    /// Datagrams sent per node and second, on average.
+    /// Datagrams sent per node per second, on average.
     pub datagrams_per_second: f64,
-    /// Bytes of UDP payload sent per node and second, on average.
+    /// Bytes of UDP payload sent per node per second, on average.
     pub bytes_per_second: f64,
-    /// Datagrams per node and second during the faults. None if there were no faults.
+    /// Datagrams per node per second during the faults. `None` if there were no faults.
     pub datagrams_in_faults: Option<f64>,
-    /// Datagrams per node and second in the second half of the quiet phase, when earlier updates
-    /// have been disseminated. None if the run did not get there.
+    /// Datagrams per node per second in the second half of the quiet phase, when earlier updates
+    /// have been disseminated. `None` if the run did not get there.
     pub datagrams_at_rest: Option<f64>,
-    /// Bytes of UDP payload per node and second in the same period.
+    /// Bytes of UDP payload per node per second in the same period.
     pub bytes_at_rest: Option<f64>,
     /// The most datagrams that a single node sent within one second.
     pub peak_per_second: u64,
@@ -52,12 +54,13 @@ pub struct Figures {
     pub sent: BTreeMap<&'static str, Traffic>,
 }
 
-/// The time from the end of a process, or from the start of a `cut`, until an observer declared it down.
+/// The time from the end of a process, or from the start of a `cut`, until an observer declared it
+/// down.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Detection {
-    /// The number of the observer.
+    /// The observer's node index.
     pub observer: u32,
-    /// The number of the crashed node.
+    /// The index of the node that was declared down.
     pub subject: u32,
     /// The time in seconds.
     pub seconds: f64,
@@ -71,11 +74,11 @@ impl Detection {
     }
 }
 
-/// The Downs that one group of nodes has reported about another during a fault, for one reason. Times are in seconds from
-/// the start of the fault.
+/// The Downs that one group of nodes has reported about another during a fault, for one reason.
+/// Times are in seconds from the start of the fault.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct FaultDowns {
-    /// The fault, in the words of the scenario.
+    /// The fault, described in scenario file terms.
     pub fault: String,
     /// The group or zone whose nodes were declared down.
     pub down: String,
@@ -85,14 +88,14 @@ pub struct FaultDowns {
     pub reason: String,
     /// The number of Down events.
     pub count: u64,
-    /// The time of the first one.
+    /// The time of the first Down event.
     pub first: f64,
-    /// The time of the last one.
+    /// The time of the last Down event.
     pub last: f64,
 }
 
 impl FaultDowns {
-    /// Adds these Downs to the row with the same fault, groups and reason.
+    /// Merges `self` into the row with the same fault, groups and reason, or appends a new row.
     pub(crate) fn add_to(&self, rows: &mut Vec<Self>) {
         let Some(row) = rows.iter_mut().find(|row| row.key() == self.key()) else {
             return rows.push(self.clone());

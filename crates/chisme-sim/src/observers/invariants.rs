@@ -1,7 +1,7 @@
-//! Checks the invariants of a run, and counts events.
+//! Checks cluster-wide invariants, and counts membership events.
 //!
-//! `event_order` checks the events of single nodes, and `resource_limits` their limits. `views` checks what must hold after the
-//! faults.
+//! See `event_order` and `resource_limits` for per-node checks, and `views` for convergence after
+//! the faults.
 
 use std::collections::BTreeMap;
 
@@ -13,18 +13,19 @@ use crate::world::{
     Disturbances, FastMap, GRACE, Observer, ProcessState, World, before, label, seconds,
 };
 
-/// Checks the rules of a run and counts events.
+/// Checks membership events against the true state of each process, and counts them.
 #[derive(Debug, Default)]
 pub(crate) struct Rules {
-    /// All names used so far, by their hashes, each with its index in `processes`.
+    /// Maps each node name seen so far to its index in `processes`.
     names: FastMap<NameHash, usize>,
-    /// By name index, every process that ever had the name.
+    /// For each name, every process that has used it.
     processes: Vec<Vec<Process>>,
-    /// By machine, the place of its current or last process, and the last session of that.
+    /// The most recent process on each machine, with its latest session.
     present: FastMap<usize, (Place, Session)>,
-    /// How often a member came back up, by the observer's machine and run and by the member's name.
+    /// How often a member came back up after a Down, keyed by observer machine, observer run and
+    /// member name.
     revivals: BTreeMap<(usize, u64, NameHash), u32>,
-    /// The figures that this observer measures. Other observers fill the rest.
+    /// The run's metrics. This observer fills in the detection times and event counts.
     pub(crate) figures: Figures,
     /// Describes the first false down between undisturbed nodes.
     pub(crate) false_down: Option<String>,
@@ -37,23 +38,23 @@ struct Place {
     process: usize,
 }
 
-/// One run of a process.
+/// The history of one process, from start to exit.
 #[derive(Debug, Default)]
 struct Process {
     machine: usize,
-    /// A process may have had several sessions: it takes a higher one if it meets a newer session
-    /// of its name.
+    /// Every session that the process has used. It switches to a higher session when it discovers a
+    /// newer one under its own name.
     sessions: Vec<Session>,
     started: Instant,
     leaving: bool,
     ended: Option<(Instant, ProcessState)>,
     /// The number of running observers that see the process as up.
     observers: usize,
-    /// When no observer saw the ended process as up any more, for the first time.
+    /// The first time after the process exited at which no observer saw it as up.
     unseen_since: Option<Instant>,
     first_suspicion: bool,
     first_down: bool,
-    /// Its index in [`Figures::last_detections`].
+    /// This process's index in [`Figures::last_detections`].
     last_down: Option<usize>,
 }
 
@@ -78,7 +79,8 @@ impl Observer for Rules {
         }
     }
 
-    /// A process takes a higher session if it meets a newer session of its name.
+    /// Re-reads the session after each input, because a node switches to a higher session when it
+    /// discovers a newer one under its own name.
     fn handled(&mut self, world: &World, machine: usize) {
         if let Some(process) = &world.hosts[machine].process {
             self.takes_session(machine, process.node.session());
@@ -90,7 +92,7 @@ impl Observer for Rules {
         if let Event::Left(member) = event
             && host.record.view.of(&member.name).is_some_and(|known| !known.state.is_up())
         {
-            // The observer counted its end when it was down.
+            // Ignore a Left that follows a Down, because the departure has already been counted.
             return;
         }
         if let Event::Up(member) = event
@@ -101,7 +103,7 @@ impl Observer for Rules {
             self.revived(machine, host.run, &member.name);
         }
         let held = self.reports(machine, event, world.now, &world.disturbances);
-        // The baseline is only measured. Its wrong events do not fail the run.
+        // The baseline only serves as a comparison, so its violations do not fail the run.
         if let Err(broken) = held
             && host.setup.baseline.is_none()
         {
@@ -133,7 +135,8 @@ impl Rules {
         self.present.insert(machine, (place, session));
     }
 
-    /// Registers the end of a process. `shows` contains the members that it saw as up.
+    /// Records a process exit. `shows` lists the members that the process saw as up, each of which
+    /// loses an observer.
     fn ended(
         &mut self,
         machine: usize,
@@ -161,7 +164,7 @@ impl Rules {
         }
     }
 
-    /// Registers an event that a node has reported. Fails if it breaks a rule.
+    /// Records an event emitted by `observer`. Returns an error if the event violates an invariant.
     fn reports(
         &mut self,
         observer: usize,
@@ -179,8 +182,8 @@ impl Rules {
         Ok(())
     }
 
-    /// Checks that an up event refers to a process that runs, or to one that some observers still
-    /// see as up.
+    /// Checks that an Up event refers to a real process, and does not resurrect one that all nodes
+    /// have known to be dead for longer than `GRACE`.
     fn up(&mut self, member: &MemberView, now: Instant) -> Result<(), String> {
         let hash = NameHash::of(&member.name);
         let Some(place) = self.place(hash, member.session) else {
@@ -205,7 +208,8 @@ impl Rules {
         Ok(())
     }
 
-    /// Counts that a member is up again at a process that had declared it down.
+    /// Counts a member coming back up after `observer` declared it down. The second revival of the
+    /// same pair counts as a flap.
     fn revived(&mut self, observer: usize, run: u64, member: &NodeName) {
         self.figures.revivals += 1;
         let times = self.revivals.entry((observer, run, NameHash::of(member))).or_default();
@@ -267,14 +271,15 @@ impl Rules {
             self.figures.first_detections.push(seconds);
         }
         let watched = self.process_on(observer).is_some_and(|process| process.started < ended);
-        // An observer that was frozen or cut off in the meantime does not measure the detector.
+        // Skip observers that started after the crash or were impaired since, because their delay
+        // says nothing about the failure detector.
         if watched && !all.was_impaired(observer, ended, now) {
             self.figures.detections.push(Detection::new(observer, subject, seconds));
             self.detected_last(place, seconds);
         }
     }
 
-    /// Updates the time of the last detection. Detections are registered in order of time.
+    /// Overwrites the process's last detection time. Detections arrive in chronological order.
     fn detected_last(&mut self, place: Place, seconds: f64) {
         let known = self.figures.last_detections.len();
         let number = *self.at(place).last_down.get_or_insert(known);
@@ -284,7 +289,7 @@ impl Rules {
         }
     }
 
-    /// Checks that a member reported as left was really asked to leave.
+    /// Checks that a member reported as left really did leave, or was removed with `forget`.
     fn left(&mut self, member: &MemberView, now: Instant) -> Result<(), String> {
         let Some(place) = self.place(NameHash::of(&member.name), member.session) else {
             return Ok(());
@@ -298,8 +303,8 @@ impl Rules {
         Err(format!("{} is reported as left, but it never did", label(&member.name)))
     }
 
-    /// Returns whether a disturbance explains that an observer declares a running process suspect
-    /// or down.
+    /// Returns whether a leave, name conflict or disturbance justifies `observer` reporting a
+    /// running process as suspect or down.
     fn is_excused(&self, observer: usize, place: Place, now: Instant, all: &Disturbances) -> bool {
         let process = &self.processes[place.name][place.process];
         if process.leaving || self.is_contested(place, now) {
@@ -308,7 +313,7 @@ impl Rules {
         all.is_excused(observer, process.machine, now)
     }
 
-    /// Returns whether another process has lately used the same name at the same time. One of the two has to give way.
+    /// Returns whether the process is, or recently was, in a name conflict with another process.
     fn is_contested(&self, place: Place, now: Instant) -> bool {
         let processes = &self.processes[place.name];
         for (number, other) in processes.iter().enumerate() {
@@ -356,7 +361,7 @@ mod tests {
     use crate::world::Disturbance;
     use chisme_proto::MemberState;
 
-    /// The rules, and the disturbances of their world.
+    /// The observer under test, and the disturbances passed to it.
     #[derive(Default)]
     struct Watch {
         rules: Rules,
@@ -371,7 +376,7 @@ mod tests {
         named(&format!("n{node}@sim"), MemberState::Alive, session)
     }
 
-    /// Starts three machines. Their processes have the sessions 100, 101 and 102.
+    /// Starts three processes, with sessions 100, 101 and 102.
     fn started() -> Watch {
         let mut watch = Watch::default();
         for node in 0..3 {
@@ -381,7 +386,7 @@ mod tests {
         watch
     }
 
-    /// Starts three machines that see each other.
+    /// Starts three processes that all see each other as up.
     fn formed() -> Watch {
         let mut watch = started();
         for observer in 0..3 {
@@ -417,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn ended_process_stays_down_once_all_know() {
+    fn exited_process_stays_down_once_all_nodes_detect_it() {
         let mut acquainted = started();
         acquainted.rules.acquainted(&World::new(1));
         [formed(), acquainted].into_iter().for_each(stays_dead);
@@ -436,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn ended_observer_no_longer_counts() {
+    fn exited_observer_no_longer_counts() {
         let mut watch = formed();
         end(&mut watch, 2, ProcessState::Crashed, 10);
         emit(&mut watch, 0, Event::Down, 2, 15).expect("it is dead");
@@ -460,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn only_leaving_processes_may_be_left() {
+    fn left_event_requires_a_leave() {
         let mut watch = formed();
         assert!(emit(&mut watch, 0, Event::Left, 1, 5).is_err());
         let mut watch = formed();

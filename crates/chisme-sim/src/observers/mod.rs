@@ -1,8 +1,12 @@
-//! Observers of a world: they check its invariants, measure it and record its history.
+//! Observers that check invariants, collect metrics and record a run's history.
 //!
-//! Each one is an [`Observer`](crate::world::Observer). `event_order` checks the events of every node, `deliveries` the
-//! messages, and `resource_limits` its limits. `invariants` checks the events of all nodes together, and fills the `figures`. `downs` attributes Downs to faults, `traffic` counts datagrams, and
-//! `recorder` keeps the history for the playground. `views` checks whether all views are right.
+//! Most submodules implement [`Observer`](crate::world::Observer):
+//!
+//! - `event_order` and `resource_limits` check each node's events and resource usage.
+//! - `deliveries` checks message delivery, and `views` checks convergence.
+//! - `invariants` checks events across nodes, and fills in `figures`.
+//! - `downs` attributes Down events to faults, and `traffic` counts datagrams.
+//! - `recorder` keeps the history for the playground.
 
 mod deliveries;
 mod down_cause;

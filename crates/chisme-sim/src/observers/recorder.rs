@@ -1,4 +1,4 @@
-//! Records the history of a run: the changes of all views and processes, and all datagrams.
+//! Records a run's history: view changes, process state changes, datagrams and received messages.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use chisme_proto::{DownCause, Event, MemberState, NodeName, Received};
 
 use crate::world::{Observer, ProcessState, Sent, World, change, dissect, seconds};
 
-/// The maximum number of datagrams that are kept until somebody reads the history.
+/// The maximum number of datagrams buffered between reads of the history. Also caps `receipts`.
 const MAX_FLIGHTS: usize = 200_000;
 
 /// A change in an observer's view.
@@ -14,13 +14,14 @@ const MAX_FLIGHTS: usize = 200_000;
 pub struct Change {
     /// The time in seconds.
     pub at: f64,
-    /// The number of the observer.
+    /// The observer's node index.
     pub observer: u32,
-    /// The number of the member.
+    /// The member's node index.
     pub subject: u32,
     /// The new status.
     pub to: Seen,
-    /// Why the member is down. None for another status, and for the baseline, which gives no reasons.
+    /// Why the member is down. `None` for other statuses, and for the baseline, which gives no
+    /// reasons.
     pub down_cause: Option<Box<DownCause>>,
 }
 
@@ -39,12 +40,12 @@ pub enum Seen {
     Left,
 }
 
-/// A change of a process state.
+/// A process state change.
 #[derive(Clone, Copy, Debug)]
 pub struct ProcessChange {
     /// The time in seconds.
     pub at: f64,
-    /// The number of the node.
+    /// The node index.
     pub node: u32,
     /// The new state.
     pub to: ProcessState,
@@ -53,13 +54,13 @@ pub struct ProcessChange {
 /// A datagram with its send and arrival times.
 #[derive(Clone, Copy, Debug)]
 pub struct Flight {
-    /// The time of sending, in seconds.
+    /// The send time, in seconds.
     pub sent: f64,
-    /// The time of arrival. None if it was lost.
+    /// The arrival time, or `None` if the datagram was lost.
     pub arrived: Option<f64>,
-    /// The number of the sender.
+    /// The sender's node index.
     pub from: u32,
-    /// The number of the receiver.
+    /// The receiver's node index.
     pub to: u32,
     /// The kind of message.
     pub kind: &'static str,
@@ -70,18 +71,19 @@ pub struct Flight {
 pub struct Receipt {
     /// The time in seconds.
     pub at: f64,
-    /// The number of the node. If it is the sender, it has published the message.
+    /// The receiver's node index. Equal to `from` when a node publishes a message.
     pub node: u32,
-    /// The number of the sender. For `Missed`, that of the node itself.
+    /// The sender's node index. Equal to `node` for `Missed`.
     pub from: u32,
-    /// The number of the message. None for `Missed`.
+    /// The message's sequence number, or `None` for `Missed`.
     pub number: Option<u64>,
 }
 
-/// The history since somebody has last read it.
+/// Buffers the history recorded since the last read.
 #[derive(Debug, Default)]
 pub(crate) struct Recorder {
-    /// The first machine with each name. Changes of views are about that one.
+    /// Maps each node name to the first machine that used it. View changes are attributed to that
+    /// machine.
     names: BTreeMap<NodeName, u32>,
     pub(crate) changes: Vec<Change>,
     pub(crate) processes: Vec<ProcessChange>,
@@ -113,7 +115,7 @@ impl Observer for Recorder {
 
     fn event(&mut self, world: &World, machine: usize, event: &Event) {
         let Some((_, member, state)) = change(event) else { return };
-        // Names that no machine has can only come from an attacker.
+        // Skip names that belong to no machine, since they can only be forged.
         let Some(&subject) = self.names.get(&member.name) else { return };
         let to = match state {
             MemberState::Alive => Seen::Alive,

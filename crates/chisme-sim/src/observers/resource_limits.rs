@@ -1,4 +1,5 @@
-//! Checks the limits of each node, and that a rejected datagram changes nothing.
+//! Checks that each node stays within its resource limits, and that rejected datagrams do not
+//! change its view.
 //!
 //! Each check looks at a single node, before and after an input.
 
@@ -8,30 +9,30 @@ use chisme_proto::{Input, Instant, MemberView, NodeName, NodeStatus};
 
 use crate::world::{Member, Observer, ProcessState, Sent, World};
 
-/// The lowest limits for tombstones and for replay windows, used in small clusters.
+/// The minimum limits on tombstones and replay windows. Both limits grow with the cluster size.
 const TOMBSTONES: usize = 256;
 const WINDOWS: usize = 1_024;
 
-/// The limit of replay windows per live member in larger clusters.
+/// The number of replay windows allowed per live member in larger clusters.
 const WINDOWS_PER_MEMBER: usize = 4;
 
-/// The most datagrams that a node may send in one second. The constant part is twice the node's own
-/// limit for replies, which bounds a storm of joins. The part per simulated machine bounds updates
-/// and leaves.
+/// A node may send this many datagrams per second, plus `SENDS_PER_MACHINE` for each simulated
+/// machine. The base is twice the node's own reply rate limit, to allow for join storms. The
+/// per-machine part allows for updates and leaves.
 const SENDS_PER_SECOND: u64 = 4_000;
 const SENDS_PER_MACHINE: u64 = 8;
 
-/// The largest cluster in which every datagram is checked for changes after a rejection, and sizes
-/// are checked after every input. In larger clusters these checks would take longer than the input
-/// itself. There, one datagram in `hosts.len()` is checked, and sizes once per second. This still
-/// finds errors, because counters never decrease and an oversized map seldom shrinks.
+/// Above this cluster size, checks are sampled because they would cost more than handling the
+/// input. The rejection check then covers one in `hosts.len()` datagrams, and sizes are checked
+/// once a second. Sampling still finds bugs, because counters never decrease and an oversized map
+/// rarely shrinks.
 const SAMPLING_THRESHOLD: usize = 48;
 
-/// All maps and queues of a node are checked after one input in this many, and when its process or
-/// the run ends. An oversized map or queue seldom shrinks in between.
+/// The number of inputs between checks of all of a node's maps and queues. They are also checked
+/// when the process exits or the run ends. An oversized collection rarely shrinks in between.
 const QUEUE_CHECK_PERIOD: u64 = 64;
 
-/// The measurements of one process that are compared with its limits.
+/// Resource usage statistics for one process.
 #[derive(Clone, Debug, Default)]
 struct Sizes {
     /// The number of inputs so far.
@@ -46,7 +47,7 @@ struct Sizes {
 }
 
 impl Sizes {
-    /// Counts one input. Returns whether all maps and queues must be checked after it.
+    /// Counts one input, and returns whether a check of all maps and queues is due.
     fn takes(&mut self) -> bool {
         self.inputs += 1;
         self.inputs.is_multiple_of(QUEUE_CHECK_PERIOD)
@@ -63,7 +64,7 @@ impl Sizes {
         self.sent
     }
 
-    /// Checks that the sizes of a node are within their limits.
+    /// Checks that a node's table sizes and error counters are within their limits.
     fn holds(&mut self, status: &NodeStatus, room: usize) -> Result<(), String> {
         self.most_live = self.most_live.max(status.live);
         let windows = WINDOWS.max(WINDOWS_PER_MEMBER * self.most_live);
@@ -89,7 +90,7 @@ struct Before {
 }
 
 impl Before {
-    /// Describes the change that a rejected datagram caused, if there is one.
+    /// Describes how the member table changed, if it did so even though the datagram was rejected.
     fn disturbed(&self, node: &Member) -> Option<String> {
         let status = node.status();
         let before = &self.status;
@@ -119,12 +120,12 @@ fn rejected(status: &NodeStatus) -> u64 {
     status.counters.rejections().map(|(_, count)| count).sum()
 }
 
-/// Checks the usage of all nodes.
+/// Checks every node's resource usage.
 #[derive(Default)]
 pub(crate) struct UsageLimits {
-    /// By machine.
+    /// Usage statistics, indexed by machine.
     sizes: Vec<Sizes>,
-    /// By machine, the state before its current input, if the input is checked.
+    /// Each machine's state before its current input. Only present for sampled datagrams.
     before: BTreeMap<usize, Before>,
 }
 
@@ -151,7 +152,7 @@ impl Observer for UsageLimits {
         if !matches!(input, Input::Datagram { .. }) {
             return;
         }
-        // The nodes take turns.
+        // Offset by the machine index to stagger sampling across nodes.
         let turn = self.sizes[machine].inputs + machine as u64;
         let all = world.hosts.len();
         if let Some(process) = &world.hosts[machine].process
@@ -235,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_have_bounds() {
+    fn sizes_above_their_limits_are_rejected() {
         let mut sizes = Sizes::default();
         let mut holds = |status: &NodeStatus| sizes.holds(status, 1_000);
         holds(&status(1_001, 1_001, 1_024)).expect("at the limit");
@@ -253,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_count_by_the_second() {
+    fn send_count_resets_every_second() {
         let mut sizes = Sizes::default();
         let at = |millis: u64| Instant::from_nanos(millis * 1_000_000);
         assert_eq!([0, 400, 999, 1_000, 1_001].map(|ms| sizes.sends(at(ms))), [1, 2, 3, 1, 2]);

@@ -15,15 +15,15 @@ pub struct Traffic {
     pub bytes: u64,
 }
 
-/// The traffic of all nodes so far.
+/// Counts the traffic sent by all nodes.
 #[derive(Debug, Default)]
 pub(crate) struct TrafficMeter {
-    /// By kind of message.
+    /// Traffic per datagram kind.
     pub(crate) sent: BTreeMap<&'static str, Traffic>,
 }
 
 impl TrafficMeter {
-    /// Returns the traffic of all kinds together.
+    /// Returns the traffic summed over all kinds.
     pub(crate) fn total(&self) -> Traffic {
         let mut total = Traffic::default();
         for traffic in self.sent.values() {

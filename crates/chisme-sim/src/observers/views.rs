@@ -1,4 +1,4 @@
-//! Checks that all views are correct.
+//! Checks whether every node's membership view has converged.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,13 +7,15 @@ use chisme_proto::{NameHash, NodeName, Session};
 
 use crate::world::{Host, Member, World, label};
 
-/// In larger clusters, only the records of nodes that have one are compared. All with all would take minutes.
+/// Above this cluster size, empty records are not compared, because checking every pair of nodes
+/// would take minutes.
 const FULL_COMPARISON_THRESHOLD: usize = 1_000;
 
 /// The maximum number of differences in a failure message.
 const MAX_LISTED: usize = 12;
 
-/// All running nodes, sorted by name hash as the views are. If two processes have the same name, the later one counts.
+/// The running nodes, ordered by name hash like a node's member list. If two processes share a
+/// name, the one on the later machine wins.
 type RunningNodes = BTreeMap<NameHash, (NodeName, Session)>;
 
 /// Returns the running nodes that are not frozen.
@@ -27,7 +29,8 @@ pub(crate) fn are_complete(world: &World) -> bool {
     have_right_sizes(world) && incomplete(world).is_none()
 }
 
-/// Returns whether each view has as many members as there are. That is cheap, and finds most incomplete views.
+/// Returns whether every view has the expected member count. This cheap check catches most
+/// incomplete views.
 fn have_right_sizes(world: &World) -> bool {
     let all = world.running().count();
     awake(world).all(|(host, _)| host.record.view.up() + 1 == all)
@@ -54,14 +57,14 @@ pub(crate) fn incomplete(world: &World) -> Option<String> {
     None
 }
 
-/// Returns whether a node is one of these, and sees exactly the others.
+/// Returns whether `node` is in `all`, and sees exactly the other entries as up.
 fn sees_all(node: &Member, all: &RunningNodes) -> bool {
     let local = node.local();
     let own = NameHash::of(&local.name);
     if all.get(&own) != Some(&(local.name, local.session)) {
         return false;
     }
-    // Both lists are sorted by name hash, so compare them in step.
+    // Both lists are sorted by name hash, so walk them in lockstep.
     let mut others = all.iter().filter(|(hash, _)| **hash != own).map(|(_, other)| other);
     for member in node.members() {
         if member.state.is_up() && others.next() != Some(&(member.name, member.session)) {
@@ -91,28 +94,28 @@ fn differences(label: &str, node: &Member, all: &RunningNodes) -> String {
     format!("{label} sees {} of {}; {}", seen.len(), all.len(), rows.join("; "))
 }
 
-/// Describes the first wrong view after the faults. Pairs of nodes that a lasting fault separates are
-/// not checked.
+/// Describes the first incorrect view, ignoring node pairs affected by a fault that is still
+/// active.
 pub(crate) fn wrong(world: &World) -> Option<String> {
     wrong_from(world, &Cell::new(0))
 }
 
-/// Like [`wrong`], for repeated checks. `laggard` is the last machine that lacked a record. The search begins there, because
-/// reading the right views again and again would take longer than the simulation.
+/// Like [`wrong`], but for polling. The search resumes at `laggard`, the last machine found with a
+/// stale record, because rechecking correct views would cost more than the simulation itself.
 pub(crate) fn wrong_from(world: &World, laggard: &Cell<usize>) -> Option<String> {
     if !world.disturbances.continue_after(world.now) {
         if !have_right_sizes(world) {
             return incomplete(world);
         }
-        // Comparing all members of all views takes longest, so it comes last.
+        // Run the full membership comparison last, because it is the most expensive check.
         return unknown_record(world, laggard).or_else(|| incomplete(world));
     }
     let running: BTreeSet<&NodeName> = world.running().map(|(host, _)| &host.setup.name).collect();
     (0..world.hosts.len()).find_map(|observer| wrong_at(world, observer, &running))
 }
 
-/// Describes the first node that does not know the current tags and services of another. Only
-/// checked if some node publishes any from its start on.
+/// Describes the first node that has a stale copy of a peer's record. Skipped if no node is
+/// configured with tags or services.
 fn unknown_record(world: &World, laggard: &Cell<usize>) -> Option<String> {
     if world.hosts.iter().all(|host| host.setup.config.record.is_empty()) {
         return None;
@@ -147,7 +150,7 @@ fn unknown_record(world: &World, laggard: &Cell<usize>) -> Option<String> {
     None
 }
 
-/// Describes the first member of which a node has a wrong view.
+/// Describes the first incorrect entry in `observer`'s view.
 fn wrong_at(world: &World, observer: usize, running: &BTreeSet<&NodeName>) -> Option<String> {
     let host = &world.hosts[observer];
     let process = host.process.as_ref()?;
@@ -181,7 +184,7 @@ fn wrong_at(world: &World, observer: usize, running: &BTreeSet<&NodeName>) -> Op
     None
 }
 
-/// Returns whether a node is no member, because another process has its name.
+/// Returns whether the node was refused because another process holds its name.
 fn has_lost_name(world: &World, host: &Host) -> bool {
     if !host.process.as_ref().is_some_and(|process| process.node.reach().is_refused) {
         return false;
@@ -191,7 +194,8 @@ fn has_lost_name(world: &World, host: &Host) -> bool {
         .any(|(other, node)| other.setup.name == host.setup.name && !node.reach().is_refused)
 }
 
-/// Returns whether no present disturbance keeps one machine from knowing the state of another one.
+/// Returns whether `observer` can be expected to know `subject`'s state: neither is impaired, and
+/// no partition separates them.
 fn can_know(world: &World, observer: usize, subject: usize) -> bool {
     let now = world.now;
     let all = &world.disturbances;

@@ -1,4 +1,4 @@
-//! The expected results of a scenario: upper limits for the figures of its runs.
+//! A scenario's expected results, expressed as upper limits on metrics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,11 +7,11 @@ use serde::Deserialize;
 
 use crate::conditions::span;
 
-/// Names in `known_misses` for demands that are no limits of `[expect]`.
+/// The names by which `known_misses` refers to built-in checks that have no `[expect]` key.
 pub(crate) const CONVERGED: &str = "converged";
 pub(crate) const QUIET: &str = "quiet";
 
-/// Upper limits for the figures of a run.
+/// Upper limits on the metrics of a run.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Expect {
@@ -36,43 +36,43 @@ pub struct Expect {
     pub downs: Option<u64>,
     /// How often a member came back up at an observer that had declared the same process down.
     pub revivals: Option<u64>,
-    /// The number of pairs of an observer and a member with more than one revival.
+    /// The number of observer/member pairs with more than one revival.
     pub flaps: Option<u64>,
     /// How often subscribers received `Missed`, excluding the first second after their own join.
     pub missed: Option<u64>,
     /// The number of suspicions of running, reachable members.
     pub false_suspicions: Option<u64>,
-    /// Datagrams per node and second, on average over the run.
+    /// Datagrams per node per second, on average over the run.
     pub datagrams_per_second: Option<f64>,
-    /// Bytes of UDP payload per node and second, on average over the run.
+    /// Bytes of UDP payload per node per second, on average over the run.
     pub bytes_per_second: Option<f64>,
-    /// Datagrams per node and second, on average during the faults.
+    /// Datagrams per node per second, on average during the faults.
     pub datagrams_in_faults: Option<f64>,
-    /// Datagrams per node and second, on average in the second half of the quiet phase.
+    /// Datagrams per node per second, on average in the second half of the quiet phase.
     pub datagrams_at_rest: Option<f64>,
-    /// Bytes of UDP payload per node and second, on average in the same period.
+    /// Bytes of UDP payload per node per second, on average in the same period.
     pub bytes_at_rest: Option<f64>,
     /// The most datagrams that a single node sends within one second.
     pub peak_per_second: Option<u64>,
 }
 
-/// Upper limits of a distribution.
+/// Upper limits on a distribution.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Quantiles {
-    /// The limit of the median.
+    /// The limit on the median.
     #[serde(deserialize_with = "span")]
     pub p50: Option<Duration>,
-    /// The limit of the 99th percentile.
+    /// The limit on the 99th percentile.
     #[serde(deserialize_with = "span")]
     pub p99: Option<Duration>,
-    /// The limit of the maximum.
+    /// The limit on the maximum.
     #[serde(deserialize_with = "span")]
     pub max: Option<Duration>,
 }
 
-/// Expectations of all seeds of a grid point together. Distributions contain the values of all
-/// runs, times are those of the slowest run, counts are added up, and rates are averaged.
+/// Expectations aggregated over all seeds at a grid point. Distributions pool the values of all
+/// runs, times come from the slowest run, counts are summed, and rates are averaged.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Target {
@@ -86,7 +86,7 @@ pub struct Target {
     pub known_misses: Vec<String>,
 }
 
-/// An upper limit for a figure.
+/// An upper limit on a metric.
 pub(crate) struct Limit {
     /// The key in `[expect]`.
     pub(crate) key: String,
@@ -96,12 +96,10 @@ pub(crate) struct Limit {
 }
 
 impl Limit {
-    /// Returns a limit for a time.
     pub(crate) fn time(key: &str, most: Duration) -> Self {
         Self { key: key.to_owned(), most: most.as_secs_f64(), unit: "s" }
     }
 
-    /// Returns a limit for a number.
     pub(crate) fn count(key: &str, most: u64) -> Self {
         Self::rate(key, most as f64)
     }
@@ -112,7 +110,7 @@ impl Limit {
 }
 
 impl Expect {
-    /// Returns all limits.
+    /// Returns the limits that are set.
     pub(crate) fn limits(&self) -> Vec<Limit> {
         let mut limits = Vec::new();
         for (key, most) in [

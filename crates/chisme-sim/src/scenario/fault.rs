@@ -1,4 +1,4 @@
-//! The faults of a scenario, and their short descriptions.
+//! Fault definitions, with their parsing and short descriptions.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,26 +10,27 @@ use super::group::Group;
 use super::subnet::SubnetChange;
 use crate::conditions::{Answer, Link, span};
 
-/// The time after which a node that was asked to leave is started again.
+/// The delay between a node's leave and its next start in a rolling restart.
 pub(crate) const LEAVE_TIME: Duration = Duration::from_millis(1_500);
 
-/// The maximum number of settings listed for a link. An ellipsis stands for further ones.
+/// The maximum number of link settings shown in a description. The rest are replaced by an
+/// ellipsis.
 const MAX_LISTED_SETTINGS: usize = 2;
 
-/// A fault with its time.
+/// A fault with its start time and duration.
 #[derive(Clone, Debug)]
 pub struct TimedFault {
     /// The start time.
     pub at: Duration,
-    /// The duration. None for momentary faults and for those that never end.
+    /// The duration. `None` for momentary faults and for those that never end.
     pub lasts: Option<Duration>,
     /// The fault.
     pub fault: Fault,
-    /// The repetitions that a file asks for. A complete scenario contains each of them as a fault of its own.
+    /// The repetitions requested in the file. Parsing a scenario expands them into separate faults.
     pub(super) again: Option<Repetition>,
 }
 
-/// The number of repetitions of a fault, and the pause before each.
+/// How often a fault repeats, and the pause before each repetition.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Repetition {
@@ -40,9 +41,10 @@ pub(super) struct Repetition {
 
 /// The kinds of faults.
 ///
-/// To add one, add a variant, its words in `parts`, its ranges in `validate.rs`, its effect in `faults/ongoing/mod.rs` (or in
-/// `faults/mod.rs`, if it affects one node after another), and a section in the book's `reference/scenario-files.md`.
-/// Failing tests point out the remaining steps. A fault that only changes links is a setting of `Link`.
+/// To add one, add a variant, its words in `parts`, its ranges in `validate.rs`, its effect in
+/// `faults/ongoing/mod.rs` (or in `faults/mod.rs`, if it affects one node after another), and a
+/// section in the book's `reference/scenario-files.md`. Failing tests point out the remaining
+/// steps. A fault that only changes links is a setting of `Link`.
 #[expect(missing_docs, reason = "the variant explains its fields")]
 #[expect(clippy::large_enum_variant, reason = "a scenario has a handful of them")]
 #[derive(Clone, Debug, Deserialize)]
@@ -74,13 +76,15 @@ pub enum Fault {
         #[serde(deserialize_with = "span")]
         step: Duration,
     },
-    /// Crashes processes together with their hosts, as a power failure does. With a duration, they are started again after it.
+    /// Crashes processes together with their hosts, as a power failure does. With a duration, they
+    /// are started again after it.
     Crash(Group),
-    /// Kills processes (SIGKILL). Their hosts stay up, and close their connections. With a duration, they are started again
-    /// after it.
+    /// Kills processes (SIGKILL). Their hosts stay up, and close their connections. With a
+    /// duration, they are started again after it.
     Kill(Group),
-    /// Crashes processes and starts new ones: at the same moment, or when the fault ends. With `new_address` they
-    /// get addresses that were never used, and with `swap_addresses` each gets that of the next one in the group.
+    /// Crashes processes and starts new ones, either immediately or when the fault ends. With
+    /// `new_address` they get unused addresses. With `swap_addresses` each takes the address of the
+    /// next node in the group.
     Restart {
         nodes: Group,
         #[serde(default)]
@@ -101,7 +105,8 @@ pub enum Fault {
         #[serde(default, deserialize_with = "span")]
         every: Duration,
     },
-    /// Makes nodes publish new tags, with this many bytes of text, one after another if `every` is not zero.
+    /// Makes nodes publish new tags, with this many bytes of text, one after another if `every` is
+    /// not zero.
     Record {
         nodes: Group,
         bytes: usize,
@@ -132,8 +137,8 @@ pub enum Fault {
     ReuseAddress(Group),
     /// Starts a second node with the name of each node.
     DuplicateName(Group),
-    /// Makes both clocks drift, and moves the wall clock by some seconds. Running nodes notice a step at their next DNS
-    /// lookup.
+    /// Makes both clocks drift, and moves the wall clock by some seconds. Running nodes notice a
+    /// step at their next DNS lookup.
     Clock {
         nodes: Group,
         #[serde(default)]
@@ -141,7 +146,8 @@ pub enum Fault {
         #[serde(default)]
         step_seconds: i64,
     },
-    /// Changes the DNS answers for the seeds. `addresses` is the length of a partial answer, default 1.
+    /// Changes the DNS answers for the seeds. `addresses` is the length of a partial answer,
+    /// default 1.
     Dns { nodes: Group, answer: Answer, addresses: Option<usize> },
     /// Sends datagrams from an attacker without the cluster key.
     Attack(Attack),
@@ -160,7 +166,8 @@ pub enum Cut {
     OneWay { from: Group, to: Group },
     /// Drops datagrams between two groups in both directions. Other nodes still reach both.
     Between(Group, Group),
-    /// Groups that are only connected internally. They must not overlap. Nodes in no group are isolated.
+    /// Groups that are only connected internally. They must not overlap. Nodes in no group are
+    /// isolated.
     Islands(Vec<Group>),
     /// Two halves that do not reach each other, and nodes that reach both.
     Bridge(Group),
@@ -254,13 +261,13 @@ impl TimedFault {
 }
 
 impl From<Fault> for TimedFault {
-    /// Returns a fault that begins at once and has no end.
+    /// Returns a fault that starts immediately and never ends.
     fn from(fault: Fault) -> Self {
         Self { at: Duration::ZERO, lasts: None, fault, again: None }
     }
 }
 
-/// A fault is a table with its times and one key for its kind.
+/// Parses a table with optional timing keys and exactly one key that names the fault kind.
 impl<'de> Deserialize<'de> for TimedFault {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         from.deserialize_map(Table)
@@ -303,7 +310,8 @@ impl<'de> Visitor<'de> for Table {
     }
 }
 
-/// Reads the value of a key as the fault with that name. An error contains the line of the value.
+/// Deserializes a value as the fault kind named by its key, so that errors point at the value's
+/// line.
 struct Named(String);
 
 impl<'de> DeserializeSeed<'de> for Named {
@@ -313,7 +321,8 @@ impl<'de> DeserializeSeed<'de> for Named {
         let Self(name) = self;
         let fault = toml::Table::from_iter([(name.clone(), toml::Value::deserialize(from)?)]);
         fault.try_into().map_err(|error: toml::de::Error| {
-            // To serde the name is that of a variant. To users it is a key like the others.
+            // Reword serde's "unknown variant" as "unknown field", because users see the fault kind
+            // as an ordinary table key.
             let text = error.to_string();
             let start = format!("unknown variant `{name}`, expected one of ");
             let unknown = text.strip_prefix(&start).map(|faults| {
@@ -324,13 +333,13 @@ impl<'de> DeserializeSeed<'de> for Named {
     }
 }
 
-/// What a fault has in common with the others.
+/// The properties common to every fault kind.
 struct Parts<'a> {
     /// The key in a scenario file.
     key: &'static str,
-    /// The words before the nodes in a description.
+    /// The text that precedes the node groups in the fault's description.
     words: &'static str,
-    /// The groups, in the order of the file.
+    /// The node groups, in declaration order.
     groups: Vec<&'a Group>,
 }
 
@@ -381,12 +390,12 @@ impl Fault {
         self.parts().key
     }
 
-    /// Returns the groups of the fault, in the order of the file.
+    /// Returns the fault's node groups, in declaration order.
     pub(crate) fn groups(&self) -> Vec<&Group> {
         self.parts().groups
     }
 
-    /// Returns whether the fault blocks links, as opposed to making them worse.
+    /// Returns whether the fault blocks links entirely, rather than degrading them.
     pub(crate) const fn blocks_links(&self) -> bool {
         match self {
             Self::Cut(_) | Self::FlipFlop { .. } | Self::Swizzle { .. } => true,
@@ -395,7 +404,7 @@ impl Fault {
         }
     }
 
-    /// Describes one of several effects of this fault.
+    /// Formats a label for `what`, one of this fault's effects.
     pub(crate) fn doing(&self, what: &str) -> String {
         match self {
             Self::Link { from, to, both_ways: true, .. } => {
@@ -407,7 +416,7 @@ impl Fault {
     }
 }
 
-/// Describes a fault for reports, traces and marks, with the terms of scenario files.
+/// Describes the fault in scenario file terms, for reports, traces and effect counts.
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Parts { words, groups, .. } = self.parts();
@@ -433,7 +442,7 @@ impl fmt::Display for Fault {
     }
 }
 
-/// Describes the settings of a link.
+/// Summarizes a link's settings.
 fn in_short(link: &Link) -> String {
     if link.clog {
         return "clogged".to_owned();
@@ -443,7 +452,7 @@ fn in_short(link: &Link) -> String {
     settings[..settings.len().min(MAX_LISTED_SETTINGS)].join(", ") + rest
 }
 
-/// Returns the name that a value has in scenario files.
+/// Returns an enum variant's name as spelled in scenario files.
 fn name(value: impl Serialize) -> String {
     let value = toml::Value::try_from(value).expect("a name is a string");
     value.as_str().unwrap_or_default().to_owned()

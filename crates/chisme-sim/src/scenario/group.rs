@@ -1,7 +1,7 @@
 //! Selects the nodes of a fault: `all`, `half`, `third`, `first(3)`, `random(10)`, `node[0]`,
 //! `node[2..5]`, `node[1..]`, `zone:b`, `rest`. Several can be combined with `+`.
 //!
-//! A group is a description until it is resolved to the nodes of a run.
+//! A group is only a selector. It is resolved to concrete nodes in each run.
 
 use std::fmt;
 use std::str::FromStr;
@@ -21,20 +21,20 @@ pub struct Group {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Part {
     All,
-    /// This many nodes with the lowest numbers.
+    /// The first `n` nodes.
     First(usize),
     /// The first half or third of the nodes, rounded down.
     Share(usize),
     Random(usize),
     Range(usize, usize),
-    /// All nodes from this number on.
+    /// All nodes from this index onward.
     From(usize),
     Zone(String),
     /// All nodes that are not in another group of the same fault.
     Rest,
 }
 
-/// The error for a text that does not describe a group.
+/// The error returned when a string is not a valid group.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0:?} is not a group: expected all, half, third, first(N), random(N), node[I], node[I..J], node[I..], zone:NAME, rest, or several of these joined with +"
@@ -95,7 +95,8 @@ impl Part {
         }
     }
 
-    /// Checks that the part refers to existing nodes. The error continues a sentence that begins with the group.
+    /// Checks that the part refers to existing nodes. The caller prefixes the error with the
+    /// group's text.
     fn check(&self, count: usize, zones: &[String]) -> Result<(), String> {
         let last = count.saturating_sub(1);
         match self {
@@ -120,7 +121,7 @@ impl Part {
     }
 }
 
-/// Returns the text between `start` and `end`, if it has both.
+/// Strips the prefix `start` and the suffix `end`, or returns `None` if either is missing.
 fn between<'a>(text: &'a str, start: &str, end: &str) -> Option<&'a str> {
     text.strip_prefix(start)?.strip_suffix(end)
 }
@@ -147,7 +148,7 @@ impl Group {
         self.parts == [Part::Rest]
     }
 
-    /// Returns whether the group has random members.
+    /// Returns whether any part of the group is selected at random.
     pub(crate) fn is_drawn(&self) -> bool {
         self.parts.iter().any(|part| matches!(part, Part::Random(_)))
     }
@@ -194,7 +195,8 @@ impl Group {
         nodes
     }
 
-    /// Returns the members of each group. The group `rest` contains the nodes that are in none of the others.
+    /// Resolves each group to node indices. `rest` is resolved last, to the nodes in no other
+    /// group.
     pub(crate) fn resolve_all(
         groups: &[&Self],
         count: usize,

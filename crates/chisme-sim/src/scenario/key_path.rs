@@ -1,4 +1,5 @@
-//! Finds settings by their path, such as `fault.0.for`: values in a table, and lines in a file with an error.
+//! Resolves dotted key paths such as `fault.0.for` to TOML values, and to line numbers for error
+//! messages.
 
 use std::fmt;
 
@@ -23,27 +24,27 @@ pub enum ScenarioError {
     },
 }
 
-/// Returns an error about the value of a key. An empty key stands for the whole table.
+/// Creates a validation error for the key `place`. An empty key refers to the whole table.
 pub(super) fn meaning(place: impl fmt::Display, problem: impl fmt::Display) -> ScenarioError {
     ScenarioError::Meaning { place: place.to_string(), problem: problem.to_string() }
 }
 
 impl ScenarioError {
-    /// Changes the key and the text of the error.
+    /// Maps the key and message of a validation error. Syntax errors pass through unchanged.
     pub(super) fn map(self, change: impl FnOnce(String, String) -> (String, String)) -> Self {
         let Self::Meaning { place, problem } = self else { return self };
         let (place, problem) = change(place, problem);
         Self::Meaning { place, problem }
     }
 
-    /// Adds the table that contains the key.
+    /// Prefixes the error's key with the path of the enclosing table.
     pub(super) fn within(self, table: &str) -> Self {
         self.map(|key, problem| {
             (if key.is_empty() { table.to_owned() } else { format!("{table}.{key}") }, problem)
         })
     }
 
-    /// Adds the line of the key, if the key is in the file.
+    /// Adds the key's line number to the error, if the key appears in `text`.
     pub(super) fn in_file(self, text: &str) -> Self {
         self.map(|place, problem| match line(text, &place) {
             Some(line) => (format!("line {line}, {place}"), problem),
@@ -52,7 +53,7 @@ impl ScenarioError {
     }
 }
 
-/// Returns the line of a key, or of the nearest table or list around it.
+/// Returns the line number of a key, falling back to the nearest enclosing table or array.
 fn line(text: &str, path: &str) -> Option<usize> {
     let file = DeTable::parse(text).ok()?;
     let at = span_in(file.get_ref(), path)?;
@@ -92,8 +93,8 @@ pub(crate) fn entry<'a>(table: &'a Table, path: &str) -> Option<&'a Value> {
     })
 }
 
-/// Sets or removes the value at a path. Missing tables are created; list items must exist. Returns none if the path
-/// leads to no setting.
+/// Sets or removes the value at `path`. Missing tables are created, but array elements must exist.
+/// Returns `None` if the path cannot be resolved.
 pub(crate) fn replace(table: &mut Table, path: &str, value: Option<Value>) -> Option<()> {
     let Some((step, rest)) = path.split_once('.') else {
         match value {

@@ -1,9 +1,9 @@
-//! Scenarios: the faults of a cluster and the expected results, as plain data that is read from a file.
+//! Scenario files, which describe a cluster, its faults and the expected results.
 //!
-//! - `model` is a [`Scenario`] with its nodes and their settings. `fault` contains its faults, `expect` its limits, and
-//!   `group` selects nodes. `subnet` contains networks that only some nodes share, and `subnet_rules` checks them.
-//! - `parse` parses a scenario and creates variants of it, and `values` reads single values. `validate` checks numbers and
-//!   groups, and `key_path` finds settings by their path.
+//! - `model` defines [`Scenario`], its nodes and their settings.
+//! - `fault`, `expect`, `group` and `subnet` define faults, limits, node selectors and subnets.
+//! - `parse` parses a scenario and derives variants of it, and `values` parses ranges.
+//! - `validate` and `subnet_rules` validate a scenario, and `key_path` looks up settings by path.
 
 mod expect;
 mod fault;

@@ -57,7 +57,7 @@ pub struct Scenario {
     /// Further expectations of each run.
     #[serde(default)]
     pub expect: Expect,
-    /// Expectations of all seeds together.
+    /// Expectations aggregated over all seeds.
     #[serde(default, rename = "target")]
     pub targets: Vec<Target>,
     /// Expectations that the production node is known to miss. They are reported but do not fail
@@ -69,7 +69,7 @@ pub struct Scenario {
     /// scenario is reported as wrong. False for random scenarios.
     #[serde(default = "yes")]
     pub all_faults_happen: bool,
-    /// The seeds of a run without `--seeds`.
+    /// The random seeds to run if `--seeds` is not given.
     #[serde(default = "twenty_seeds", deserialize_with = "values::range")]
     pub seeds: RangeInclusive<u64>,
     /// Parameters with their values. The scenario runs for each combination. A key is the path of a
@@ -82,7 +82,7 @@ pub struct Scenario {
     /// The ranges of random scenarios. If set, nodes, network and faults are generated from the
     /// seed of each run.
     pub swarm: Option<Ranges>,
-    /// The parsed file, from which `at` creates variants.
+    /// The raw TOML, from which `at` derives variants.
     #[serde(skip)]
     pub(crate) table: toml::Table,
 }
@@ -123,8 +123,8 @@ pub struct Ranges {
 }
 
 impl Default for Ranges {
-    /// Ranges in which a correct implementation passes. Small clusters find the most errors,
-    /// because every node is affected by every fault.
+    /// Returns ranges in which a correct implementation passes. Small clusters find the most bugs,
+    /// because every fault affects every node.
     fn default() -> Self {
         Self {
             nodes: 4..=20,
@@ -187,7 +187,7 @@ impl Default for Nodes {
     }
 }
 
-/// Settings of some nodes that differ from those of the others.
+/// Settings that apply only to some nodes.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Override {
@@ -197,17 +197,19 @@ pub struct Override {
     pub config: Tuning,
 }
 
-/// The letters of generated tags. Nodes begin with the first one.
+/// The filler characters for generated tags. Nodes start with the first, and updates alternate
+/// between the two.
 const LETTERS: [char; 2] = ['x', 'y'];
 
-/// Returns tags with this many bytes of text that differ from those before.
+/// Returns tags with `bytes` bytes of filler text that differs from `before`.
 pub(crate) fn other_tags(before: &Tags, bytes: usize) -> Tags {
     let [first, second] = LETTERS;
     let has_first = before.iter().any(|(_, text)| text.starts_with(first));
     tags_of(bytes, if has_first { second } else { first })
 }
 
-/// Returns tags with this many bytes of text, which consists of one letter.
+/// Returns a single tag whose value is `letter` repeated `bytes` times, or no tags if `bytes` is
+/// zero.
 fn tags_of(bytes: usize, letter: char) -> Tags {
     if bytes == 0 {
         return Tags::default();
@@ -215,28 +217,29 @@ fn tags_of(bytes: usize, letter: char) -> Tags {
     [("text-0", letter.to_string().repeat(bytes))].into()
 }
 
-/// Defines [`Tuning`]: each setting, its type, and its place in the configuration of a node.
+/// Defines [`Tuning`] from `name: Type => path` entries, where `path` is the `Config` field to set.
 macro_rules! tuning {
     ($($(#[$attribute:meta])* $name:ident: $type:ty => $($place:ident).+,)*) => {
         /// Settings of the production node. Unset ones keep their defaults.
         #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
         #[serde(default, deny_unknown_fields)]
         pub struct Tuning {
-            /// The time in which a dead host is down. See [`Detector::new`].
+            /// The time within which a dead host is declared down. See [`Detector::new`].
             #[serde(deserialize_with = "span")]
             pub down_after: Option<Duration>,
             /// How long a process may be frozen while its host answers. See [`Detector::new`].
             #[serde(deserialize_with = "span")]
             pub max_freeze: Option<Duration>,
-            /// The size of the tags that each node publishes from its start on, in bytes of text, 0 to 16,000.
+            /// The size of the tags that each node publishes at startup, in bytes of text, 0 to
+            /// 65,000.
             pub record_bytes: Option<usize>,
-            /// Makes the node a candidate for a job with this bound, 1 to 256.
+            /// Enters the node in a leader election with at most this many candidates, 1 to 256.
             pub max_candidates: Option<usize>,
             $($(#[$attribute])* pub $name: Option<$type>,)*
         }
 
         impl Tuning {
-            /// Returns these settings, with those of `base` where they are unset.
+            /// Returns these settings, with unset fields taken from `base`.
             pub(crate) fn or(&self, base: &Self) -> Self {
                 Self {
                     down_after: self.down_after.or(base.down_after),
@@ -247,7 +250,7 @@ macro_rules! tuning {
                 }
             }
 
-            /// Applies all settings to the configuration of a node, and validates the result.
+            /// Applies the settings to `config`, and validates the result.
             pub(crate) fn apply(&self, config: &mut Config) -> Result<(), ConfigError> {
                 let down_after = self.down_after.unwrap_or(Detector::DEFAULT_DOWN_AFTER);
                 config.detector = Detector::new(down_after, self.max_freeze)?;

@@ -1,4 +1,4 @@
-//! Parses scenarios, and creates variants with other settings.
+//! Parses scenarios, and derives variants with overridden settings.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -64,7 +64,7 @@ impl Scenario {
         Ok(scenario)
     }
 
-    /// Returns this scenario with other settings. The rest of its grid stays.
+    /// Returns this scenario with `settings` overridden, keeping the rest of its grid.
     ///
     /// # Errors
     /// Fails in the same cases as [`at`](Self::at).
@@ -72,8 +72,8 @@ impl Scenario {
         self.changed(settings)?.checked()
     }
 
-    /// Checks the numbers of the network and the faults again, because they may have been changed
-    /// since the file was parsed.
+    /// Revalidates the network and faults, because these public fields may have been modified since
+    /// parsing.
     pub(crate) fn possible(self) -> Result<Self, ScenarioError> {
         validate::link(&self.network).map_err(|error| error.within("network"))?;
         for (n, timed) in self.faults.iter().enumerate() {
@@ -91,7 +91,7 @@ impl Scenario {
         Ok(self)
     }
 
-    /// Finds the parameter with the invalid value, if a single one causes the error.
+    /// Attributes `error` to the grid parameter that caused it, if a single parameter did.
     fn blame(&self, point: &BTreeMap<String, Value>, error: ScenarioError) -> ScenarioError {
         let mut error = error;
         if let ScenarioError::Syntax(problem) = &error {
@@ -130,7 +130,8 @@ impl Scenario {
         scenario.complete(&self.name, table)
     }
 
-    /// Sets what depends on several settings, and checks all numbers and groups that are known.
+    /// Finishes parsing: fills in derived settings, expands repeated faults and validates the
+    /// result.
     fn complete(mut self, name: &str, table: Table) -> Result<Self, ScenarioError> {
         name.clone_into(&mut self.name);
         self.table = table;
@@ -151,7 +152,7 @@ impl Scenario {
             let all = timed.repeated().map_err(|error| error.within(&format!("fault.{n}")))?;
             faults.extend(all.into_iter().map(|timed| (n, timed)));
         }
-        // With a grid, the scenario only needs to be valid at its points.
+        // A scenario with a grid only has to be valid at each grid point, which `checked` verifies.
         if self.grid.is_empty() {
             validate::point(&self, &faults)?;
         }
@@ -163,7 +164,7 @@ impl Scenario {
     }
 }
 
-/// Checks that a path such as `fault.0.for` leads to a fault of the file.
+/// Checks that the fault index in a path such as `fault.0.for` is in bounds.
 fn check_fault_number(path: &str, table: &Table) -> Result<(), ScenarioError> {
     let Some(rest) = path.strip_prefix("fault.") else { return Ok(()) };
     let faults = table.get("fault").and_then(Value::as_array).map_or(0, Vec::len);
@@ -178,7 +179,7 @@ fn check_fault_number(path: &str, table: &Table) -> Result<(), ScenarioError> {
 }
 
 impl TimedFault {
-    /// Returns the fault and its repetitions.
+    /// Validates the fault, and expands `again` into one fault per occurrence.
     fn repeated(self) -> Result<Vec<Self>, ScenarioError> {
         validate::alone(&self)?;
         let Some(again) = self.again else {

@@ -1,4 +1,4 @@
-//! The subnets of a cluster, as a scenario file describes them.
+//! Subnet definitions in scenario files.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::conditions::span;
 pub struct Subnet {
     /// The name by which faults and other subnets refer to it.
     pub name: String,
-    /// The nodes that have an interface there from the start. None if a fault attaches them.
+    /// The nodes attached to the subnet at startup. May be omitted if a fault attaches them later.
     pub nodes: Option<Group>,
     /// Whether its addresses are IPv6.
     #[serde(default)]
@@ -24,7 +24,7 @@ pub struct Subnet {
     /// Whether its nodes' default route goes through this subnet.
     #[serde(default)]
     pub default_route: bool,
-    /// The nodes with a firewall that drops the datagrams to the port of the node.
+    /// The nodes whose firewall drops incoming datagrams on the gossip port.
     pub firewall: Option<Group>,
     /// The NAT between each node and another subnet.
     pub nat: Option<NatTable>,
@@ -36,7 +36,7 @@ pub struct Subnet {
 pub struct NatTable {
     /// The name of the other subnet.
     pub outside: String,
-    /// Whether the port of the node is published there.
+    /// Whether the gossip port is published on the outside subnet.
     #[serde(default)]
     pub publish: bool,
     /// How long the NAT remembers an idle flow.
@@ -54,10 +54,10 @@ const fn thirty_seconds() -> Duration {
 pub enum SubnetChange {
     /// No datagram passes. The nodes keep their addresses and notice nothing.
     Break,
-    /// A firewall drops the datagrams to the ports of the nodes.
+    /// A firewall drops incoming datagrams on the gossip port.
     Firewall,
-    /// The nodes get an interface there.
+    /// The nodes gain an interface in the subnet.
     Attach,
-    /// The nodes lose their interface there.
+    /// The nodes lose their interface in the subnet.
     Detach,
 }

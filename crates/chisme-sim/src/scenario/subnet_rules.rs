@@ -4,22 +4,20 @@ use super::key_path::{ScenarioError, meaning};
 use super::model::Scenario;
 use super::subnet::{NatTable, Subnet, SubnetChange};
 
-/// The maximum number of subnets.
 const MAX_SUBNETS: usize = 16;
 
 impl Scenario {
-    /// Returns the number of a subnet.
+    /// Returns the index of the subnet called `name`.
     pub(crate) fn subnet(&self, name: &str) -> Option<usize> {
         self.subnets.iter().position(|subnet| subnet.name == name)
     }
 
-    /// Returns the names of all subnets, for errors.
+    /// Lists the subnet names for an error message.
     fn subnet_names(&self) -> String {
         let names: Vec<&str> = self.subnets.iter().map(|subnet| subnet.name.as_str()).collect();
         if names.is_empty() { "none".to_owned() } else { names.join(", ") }
     }
 
-    /// Checks the subnets of the scenario.
     pub(super) fn check_subnets(&self) -> Result<(), ScenarioError> {
         if self.subnets.len() > MAX_SUBNETS {
             let problem =
@@ -80,7 +78,7 @@ impl Scenario {
         Ok(())
     }
 
-    /// Checks that a fault changes a subnet of the scenario in a way that has an effect.
+    /// Checks that a subnet fault names an existing subnet, and can take effect there.
     pub(super) fn check_change(
         &self,
         name: &str,

@@ -1,6 +1,6 @@
 //! Validates scenarios: numbers must be in range and groups must not be empty.
 //!
-//! The keys in errors are relative to the table that is checked.
+//! Key paths in errors are relative to the table being checked.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -21,31 +21,33 @@ use crate::conditions::{Answer, DRIFT, Latency, Link, MAX_DURATION};
 /// The maximum number of repetitions of one fault.
 pub(super) const MAX_REPETITIONS: u32 = 1_000;
 
-/// The maximum number of points of a grid.
+/// The maximum number of points in a parameter grid.
 const MAX_POINTS: usize = 10_000;
 
-/// The maximum age of a cluster before its faults. A day of 32 nodes takes about a minute to simulate.
+/// The maximum warm-up time before the faults start. Simulating 32 nodes for a day takes about a
+/// minute.
 const MAX_AGE: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The maximum number of datagrams per second that an attacker sends to one node.
 const MAX_RATE: u32 = 10_000;
 
-/// The maximum size of generated tags, in bytes of text. With keys and lengths they still fit into
-/// a record.
+/// The maximum size of generated tag text, in bytes. Leaves room in the record for keys and length
+/// prefixes.
 const MAX_RECORD_BYTES: usize = 65_000;
 
-/// The step of a wall clock in seconds: at most 50 years, so that it stays after 1970.
+/// The allowed wall clock step, in seconds. Capped at 50 years, so that the clock stays after 1970.
 const STEP: RangeInclusive<i64> = -MAX_STEP..=MAX_STEP;
 const MAX_STEP: i64 = 50 * 365 * 24 * 60 * 60;
 
-/// The minimum mean length of a burst and of the time between bursts, because each change costs a
-/// simulation step.
+/// The minimum mean duration of a loss burst, and of the gap between bursts. Every transition has
+/// to be simulated, so shorter durations would be slow.
 const SHORTEST_BURST: Duration = Duration::from_millis(1);
 
 /// Keys that have no effect in a grid.
 const NOT_IN_GRID: [&str; 6] = ["seeds", "grid", "why", "expected", "source", "target"];
 
-/// The keys that do not go with `[swarm]`, because it generates them, or the nodes that they name.
+/// The keys that conflict with `[swarm]`, which generates these settings or the nodes they refer
+/// to.
 const DRAWN: [&str; 8] =
     ["nodes", "override", "network", "subnet", "fault", "expect", "quiet", "all_faults_happen"];
 
@@ -55,7 +57,6 @@ fn wrong(key: &str, problem: impl Into<String>) -> Checked {
     Err(meaning(key, problem.into()))
 }
 
-/// Checks that a number is in its range.
 fn within<T: PartialOrd + Display>(key: &str, number: T, range: RangeInclusive<T>) -> Checked {
     if range.contains(&number) {
         return Ok(());
@@ -63,12 +64,12 @@ fn within<T: PartialOrd + Display>(key: &str, number: T, range: RangeInclusive<T
     wrong(key, format!("is {number}; expected a value from {} to {}", range.start(), range.end()))
 }
 
-/// Checks that a time without which nothing would happen is not zero.
+/// Rejects a zero duration, which would make the fault a no-op.
 fn not_zero(key: &str, time: Duration) -> Checked {
     if time.is_zero() { wrong(key, "is 0s, which has no effect: increase it") } else { Ok(()) }
 }
 
-/// Checks the ranges of random scenarios, and that the file leaves the generated settings out.
+/// Checks the `[swarm]` ranges, and that the file sets none of the generated keys.
 pub(super) fn swarm(scenario: &Scenario) -> Checked {
     let Some(ranges) = &scenario.swarm else { return Ok(()) };
     for nodes in [ranges.nodes.start(), ranges.nodes.end()] {
@@ -85,7 +86,7 @@ pub(super) fn swarm(scenario: &Scenario) -> Checked {
     }
 }
 
-/// Checks the numbers of the nodes, and that nothing contradicts `acquainted`.
+/// Checks the node count and age, and that no setting conflicts with `acquainted`.
 pub(super) fn nodes(scenario: &Scenario) -> Checked {
     let nodes = &scenario.nodes;
     within("nodes.count", nodes.count, 2..=20_000)?;
@@ -142,7 +143,8 @@ pub(super) fn grid(grid: &BTreeMap<String, Vec<toml::Value>>) -> Checked {
     Ok(())
 }
 
-/// Checks what depends on the number of nodes. Each fault has its number in the file.
+/// Validates the scenario at one grid point, where the node count is known. `faults` pairs each
+/// fault with its index in the file, for error messages.
 pub(super) fn point(scenario: &Scenario, faults: &[(usize, TimedFault)]) -> Checked {
     let nodes = &scenario.nodes;
     let seeds = nodes.seeds.check(nodes.count, &nodes.zones);
@@ -160,7 +162,7 @@ pub(super) fn point(scenario: &Scenario, faults: &[(usize, TimedFault)]) -> Chec
     config(scenario)
 }
 
-/// Checks the settings of all nodes, and those of single ones.
+/// Validates the shared `[config]` table and each per-node override.
 fn config(scenario: &Scenario) -> Checked {
     let cookie = Cookie::new(&"00".repeat(32)).expect("64 hexadecimal digits are a cookie");
     let keys = KeyRing::new(&StretchedCookie::stretch(&cookie), &ClusterName::default());
@@ -182,8 +184,8 @@ fn config(scenario: &Scenario) -> Checked {
     Ok(())
 }
 
-/// Applies settings to those that a node has otherwise. Checks that a production node accepts the result in a cluster of
-/// this size.
+/// Applies `tuning` on top of `config`, and checks that the result is valid for a cluster of this
+/// size.
 fn tuning(tuning: &Tuning, nodes: &Nodes, config: &mut Config) -> Checked {
     if let Some(most) = tuning.max_members
         && nodes.acquainted
@@ -199,7 +201,7 @@ fn tuning(tuning: &Tuning, nodes: &Nodes, config: &mut Config) -> Checked {
     tuning.apply(config).map_err(|error| meaning("", error))
 }
 
-/// Checks that limits are finite and not negative, and that known misses are among the expectations.
+/// Checks that limits are finite and non-negative, and that each known miss names an expectation.
 pub(super) fn expectations(scenario: &Scenario) -> Checked {
     limits(&scenario.expect).map_err(|error| error.within("expect"))?;
     for (n, target) in scenario.targets.iter().enumerate() {
@@ -233,7 +235,7 @@ fn limits(expect: &Expect) -> Checked {
 }
 
 impl Scenario {
-    /// Returns the names of all expectations of a run.
+    /// Returns the expectation names that `known_misses` may refer to.
     fn expectations(&self) -> Vec<String> {
         let mut names = Vec::new();
         if !self.nodes.formed_within.is_zero() {
@@ -261,11 +263,11 @@ pub(super) fn targets(scenario: &Scenario) -> Checked {
     Ok(())
 }
 
-/// Checks that a fault affects at least one node, that its numbers are in range, and that it lasts
-/// long enough to affect all its nodes. `happens` requires that it has an effect. `count` is the
-/// number of machines.
+/// Checks that a fault targets at least one of the `count` machines, has parameters in range, and
+/// lasts long enough to reach all its targets. If `happens` is set, a no-op clock fault is rejected
+/// too.
 ///
-/// The message of the error is complete without its key.
+/// Error messages are self-contained, so callers can show them without the key.
 pub(crate) fn fault(
     timed: &TimedFault,
     count: usize,
@@ -299,18 +301,19 @@ pub(crate) fn fault(
     Ok(())
 }
 
-/// Returns the time at which a fault has ended.
+/// Returns the time at which a fault ends.
 fn end(timed: &TimedFault, count: usize, zones: &[String]) -> Duration {
     let turns = turns(&timed.fault, count, zones);
     timed.at.saturating_add(turns.max(timed.lasts.unwrap_or_default()))
 }
 
-/// Returns the members of each group of a fault. The number of random members does not depend on the generator.
+/// Resolves the fault's groups to node indices. A fixed RNG seed is enough for validation, because
+/// `random(N)` always selects `N` nodes.
 fn members(fault: &Fault, count: usize, zones: &[String]) -> Vec<Vec<usize>> {
     Group::resolve_all(&fault.groups(), count, zones, &mut ChaCha8Rng::seed_from_u64(0))
 }
 
-/// Checks that no group of a fault is empty, and that the fault can affect them.
+/// Checks that the fault's groups are non-empty and do not make the fault a no-op.
 fn groups_of(fault: &Fault, count: usize, zones: &[String], happens: bool) -> Result<(), String> {
     let groups = fault.groups();
     for group in &groups {
@@ -358,7 +361,7 @@ fn groups_of(fault: &Fault, count: usize, zones: &[String], happens: bool) -> Re
     }
 }
 
-/// Checks that no node is on two islands, with any seed.
+/// Checks that the sides of a partition cannot overlap, whatever the random seed.
 fn disjoint(islands: &[&Group], members: &[Vec<usize>]) -> Result<(), String> {
     for (place, one) in islands.iter().enumerate() {
         for (earlier, other) in islands[..place].iter().enumerate() {
@@ -378,8 +381,8 @@ fn disjoint(islands: &[&Group], members: &[Vec<usize>]) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns how long a fault needs to affect all its nodes one after another, including their
-/// return.
+/// Returns how long a staggered fault takes to work through all its nodes, including their
+/// recovery.
 fn turns(fault: &Fault, count: usize, zones: &[String]) -> Duration {
     let nodes = members(fault, count, zones).concat().len();
     let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);
@@ -396,13 +399,13 @@ fn turns(fault: &Fault, count: usize, zones: &[String]) -> Duration {
     }
 }
 
-/// Checks what does not depend on the cluster.
+/// Runs the fault checks that do not depend on the cluster's size or zones.
 pub(super) fn alone(timed: &TimedFault) -> Checked {
     numbers(&timed.fault)?;
     timed.lasts.map_or(Ok(()), |lasts| not_zero("for", lasts))
 }
 
-/// Checks that the numbers of a fault are in range and have an effect.
+/// Checks that a fault's parameters are in range and do not make it a no-op.
 fn numbers(fault: &Fault) -> Checked {
     match fault {
         Fault::Link { link, .. } => {
@@ -440,7 +443,7 @@ fn numbers(fault: &Fault) -> Checked {
     }
 }
 
-/// Checks that the numbers of a link are in range.
+/// Checks that a link's parameters are in range.
 pub(super) fn link(link: &Link) -> Checked {
     for (_, given) in link.given() {
         if let Some((key, part)) = given.fraction
@@ -473,13 +476,13 @@ pub(super) fn link(link: &Link) -> Checked {
     }
 }
 
-/// Checks that not all nodes crash for good, so that there are views to check after the faults.
+/// Rejects a fault that permanently stops every node, which would leave no views to check.
 fn survivors(scenario: &Scenario, faults: &[(usize, TimedFault)]) -> Result<(), String> {
     let nodes = &scenario.nodes;
     let mut ends_everybody = None;
     for (_, timed) in faults {
         match &timed.fault {
-            // These start processes.
+            // These faults start new processes, so assume that a node survives.
             Fault::Restart { .. } | Fault::RollingRestart { .. } | Fault::ReuseAddress(_) => {
                 return Ok(());
             }

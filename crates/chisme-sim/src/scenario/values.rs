@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer};
 /// The maximum number of seeds in a file.
 const MAX_SEEDS: u64 = 1_000_000;
 
-/// Reads a range from text: `1..50`, including both ends, or a single number.
+/// Parses an inclusive range such as `1..50`, or a single number.
 pub(super) fn range<'de, D: Deserializer<'de>, T: TryFrom<u64>>(
     from: D,
 ) -> Result<RangeInclusive<T>, D::Error> {

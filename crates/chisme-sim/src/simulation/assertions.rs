@@ -10,7 +10,7 @@ use super::state::{changes_of, some_of};
 use crate::observers::{Deliveries, describe_cause, views};
 use crate::world::{Host, label};
 
-/// The maximum number of changes in a failure message, and of recent events.
+/// How many changes and recent events a failure message lists at most.
 const MAX_LISTED: usize = 12;
 const MAX_RECENT_EVENTS: usize = 8;
 
@@ -35,8 +35,8 @@ impl Simulation {
         self.now() - since
     }
 
-    /// Panics unless every running node has received each confirmed message older than `limit`, or has received `Missed` since that
-    /// message was published.
+    /// Panics unless every running node has received each confirmed message older than `limit`, or
+    /// has received `Missed` since that message was published.
     #[track_caller]
     pub fn assert_delivered(&self, limit: Duration) {
         if let Some(lost) = self.lost_message(limit) {
@@ -44,13 +44,15 @@ impl Simulation {
         }
     }
 
-    /// Returns how often subscribers have received `Missed`, excluding the first second after their own join.
+    /// Returns how often subscribers have received `Missed`, excluding the first second after their
+    /// own join.
     pub fn missed(&self) -> u64 {
         let deliveries: &Deliveries = self.world.observer().expect("it observes each run");
         deliveries.missed
     }
 
-    /// Describes a message of more than `limit` ago that a member has neither received nor missed.
+    /// Describes the first confirmed message older than `limit` that a node has neither received
+    /// nor reported as `Missed`.
     pub(crate) fn lost_message(&self, limit: Duration) -> Option<String> {
         let deliveries: &Deliveries = self.world.observer().expect("it observes each run");
         deliveries.lost(&self.world, limit)
@@ -83,7 +85,7 @@ impl Simulation {
         }
     }
 
-    /// Lists the seeds of running nodes for which there is no machine.
+    /// Returns a failure message suffix listing the configured seeds that match no machine, if any.
     fn about_strange_seeds(&self) -> String {
         let world = &self.world;
         let seeds =
@@ -132,7 +134,8 @@ impl Simulation {
         }
     }
 
-    /// Describes the changes that the first node has reported after `since` that is not in `except`.
+    /// Finds the first running node outside `except` that reported changes after `since`, and
+    /// describes those changes.
     pub(crate) fn noise(&self, since: Instant, except: &[&str]) -> Option<String> {
         for label in self.running() {
             let changes = self.changes(&label, since);
@@ -179,7 +182,8 @@ impl Simulation {
     }
 }
 
-/// Returns the reason of a Down as the end of a message. Empty if an earlier process of the machine has reported the Down.
+/// Formats a Down event's cause as a failure message suffix. Empty if the reporting node has since
+/// restarted, because that resets its event log.
 fn reason_of_down(host: &Host, name: &NodeName, at: Instant) -> String {
     for (reported, event) in &host.record.events {
         if let Event::Down(member) = event

@@ -13,7 +13,7 @@ use crate::world::{Network, Setup, in_order, part_of_all};
 /// The time limit for a cluster to form on a network without loss.
 const FORMATION_TIMEOUT: Duration = secs(30);
 
-/// A callback that changes the configuration of a node, given its number.
+/// A callback that receives a node's index and adjusts its setup.
 type Configure<'a> = Box<dyn Fn(usize, &mut Setup) + 'a>;
 
 /// Configures and builds a cluster. Created by [`Simulation::builder`].
@@ -34,7 +34,7 @@ pub struct SimulationBuilder<'a> {
     nodes: usize,
     seed: u64,
     seeds: Vec<String>,
-    /// The settings of the network, with another seed.
+    /// The network settings. Their RNG seed is a placeholder, replaced when the cluster is built.
     network: Network,
     record: Record,
     configure: Option<Configure<'a>>,
@@ -94,8 +94,9 @@ impl<'a> SimulationBuilder<'a> {
         self
     }
 
-    /// Registers a service on each node at startup, as `chisme::Builder::service` does in production. If only some
-    /// nodes register it, change `setup.config.record` in [`configure`](Self::configure) instead.
+    /// Registers a service on each node at startup, as `chisme::Builder::service` does in
+    /// production. If only some nodes register it, change `setup.config.record` in
+    /// [`configure`](Self::configure) instead.
     pub fn service(mut self, service: Service) -> Self {
         self.record = self.record.with_service(service);
         self
@@ -116,7 +117,7 @@ impl<'a> SimulationBuilder<'a> {
     }
 
     /// Starts all nodes and runs until each node sees all others. Panics if this takes more than 30
-    /// s.
+    /// seconds.
     pub fn formed(&self) -> Simulation {
         let mut cluster = self.build();
         cluster.expect_complete_within(FORMATION_TIMEOUT);
@@ -136,8 +137,8 @@ impl<'a> SimulationBuilder<'a> {
         cluster
     }
 
-    /// Runs a test once per seed, each time with a newly formed cluster. Returns what `test` has returned, in the order of
-    /// the seeds.
+    /// Runs a test once per seed, each time with a newly formed cluster. Returns the results of
+    /// `test` in seed order.
     ///
     /// If the test panics, its seed is printed with the command that runs the current test again
     /// with only that seed. That command sets `CHISME_SIM_SEED`, which overrides `seeds`.
@@ -182,8 +183,8 @@ impl<'a> SimulationBuilder<'a> {
 /// Runs a test once per seed, each time with an empty cluster: the test starts the nodes that it
 /// needs.
 ///
-/// As with [`SimulationBuilder::check`], a failure prints its seed and the command that runs it again, and the values that `test`
-/// returns are returned.
+/// Like [`SimulationBuilder::check`], this returns the results of `test`, and on failure prints the
+/// seed and a command to reproduce it.
 ///
 /// ```
 /// use chisme_sim::{check, secs};

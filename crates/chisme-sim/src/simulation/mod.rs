@@ -1,8 +1,8 @@
-//! A cluster for tests: a world with its faults and its observers.
+//! The test API: a simulated cluster with fault injection and invariant checks.
 //!
-//! This module contains the methods that change machines and links, and those that let time pass. `state` reads the
-//! state of a cluster, `assertions` checks it, and `service_view` returns what a service sees in production. `builder`
-//! creates clusters, and `random_seeds` prints the command that repeats a failure.
+//! This module has the methods that change machines and links, and that advance time. `state` reads
+//! the cluster's state, and `assertions` checks it. `builder` creates clusters, and `random_seeds`
+//! selects seeds and builds the command that reproduces a failure.
 
 mod assertions;
 mod builder;
@@ -23,7 +23,7 @@ use crate::world::{Datagram, Network, NodeSet, RuleId, Scope, Setup, World, pani
 pub use builder::{SimulationBuilder, check};
 pub use random_seeds::{few_seeds, runs_all, seeds};
 
-/// How often a condition is checked while time passes.
+/// How often `run_until` evaluates its condition, in virtual time.
 const CHECK_INTERVAL: Duration = millis(10);
 
 /// A cluster of nodes in virtual time. The same seed and the same calls give the same run.
@@ -35,7 +35,7 @@ const CHECK_INTERVAL: Duration = millis(10);
 pub struct Simulation {
     pub(crate) world: World,
     pub(crate) faults: Faults,
-    /// The rules that `partition` and `hold` created. `heal` removes them.
+    /// The link rules added by `partition` and `hold`, which `heal` removes.
     cuts: Vec<RuleId>,
     requests: u64,
 }
@@ -82,13 +82,15 @@ impl Simulation {
         self.world.start(index);
     }
 
-    /// Kills a process, as SIGKILL does. Its host closes its connections, so peers detect the exit within milliseconds.
+    /// Kills a process, as SIGKILL does. Its host closes its connections, so peers detect the exit
+    /// within milliseconds.
     pub fn kill(&mut self, label: &str) {
         let index = self.index(label);
         assert!(self.world.kill(index), "{label} is not running");
     }
 
-    /// Crashes a process together with its host, as a power failure does. Peers need about 4 s to detect that.
+    /// Crashes a process together with its host, as a power failure does. Peers need about 4 s to
+    /// detect that.
     pub fn crash(&mut self, label: &str) {
         let index = self.index(label);
         assert!(self.world.crash(index), "{label} is not running");
@@ -121,20 +123,23 @@ impl Simulation {
         self.world.command(index, command);
     }
 
-    /// Makes a node connect to these machines. The result is stored in the node's [`log`](Self::log).
+    /// Makes a node connect to these machines. The result is stored in the node's
+    /// [`log`](Self::log).
     pub fn connect(&mut self, label: &str, to: &[&str]) -> RequestId {
         let contacts = to.iter().map(|to| Contact { addr: self.address(to), wanted_name: None });
         self.connect_to(label, contacts.collect())
     }
 
-    /// Makes a node connect to these contacts. The result is stored in the node's [`log`](Self::log).
+    /// Makes a node connect to these contacts. The result is stored in the node's
+    /// [`log`](Self::log).
     pub fn connect_to(&mut self, label: &str, contacts: Vec<Contact>) -> RequestId {
         let request = self.request();
         self.command(label, Command::Connect { request, contacts });
         request
     }
 
-    /// Makes a node measure the round-trip time to a member. The result is stored in the node's [`log`](Self::log).
+    /// Makes a node measure the round-trip time to a member. The result is stored in the node's
+    /// [`log`](Self::log).
     pub fn ping(&mut self, label: &str, member: &str) -> RequestId {
         let request = self.request();
         let name: NodeName = self.host(member).setup.name.clone();
@@ -148,14 +153,16 @@ impl Simulation {
         self.command(label, Command::Forget(name));
     }
 
-    /// Changes the tags or services that a node publishes. The result is stored in the node's [`log`](Self::log).
+    /// Changes the tags or services that a node publishes. The result is stored in the node's
+    /// [`log`](Self::log).
     pub fn edit_record(&mut self, label: &str, edit: RecordEdit) -> RequestId {
         let request = self.request();
         self.command(label, Command::EditRecord { request, edit });
         request
     }
 
-    /// Sends a message from a node to all members. The result is stored in the node's [`log`](Self::log).
+    /// Sends a message from a node to all members. The result is stored in the node's
+    /// [`log`](Self::log).
     pub fn publish(&mut self, label: &str, topic: &str, data: &str) -> RequestId {
         let request = self.request();
         let topic = topic.to_owned();
@@ -199,8 +206,9 @@ impl Simulation {
         self.world.unstall(index);
     }
 
-    /// Partitions these machines from all others in both directions, in addition to earlier partitions. A
-    /// machine that starts later needs a [`setup`](Self::setup) first; this applies to all partitions.
+    /// Partitions these machines from all others in both directions, in addition to earlier
+    /// partitions. A machine that starts later needs a [`setup`](Self::setup) first; this applies
+    /// to all partitions.
     ///
     /// # Panics
     /// If either side of the partition is empty.
@@ -247,9 +255,9 @@ impl Simulation {
         NodeSet::of(&numbers)
     }
 
-    /// Heals all partitions, and delivers the datagrams held back. That includes the active faults of
-    /// [`begin_fault`](Self::begin_fault) that block links: `cut`, `flip_flop`, `swizzle`, and links that clog or reject.
-    /// Loss, latency and other impairments stay.
+    /// Heals all partitions, and delivers the datagrams held back. That includes the active faults
+    /// of [`begin_fault`](Self::begin_fault) that block links: `cut`, `flip_flop`, `swizzle`, and
+    /// links that clog or reject. Loss, latency and other impairments stay.
     pub fn heal(&mut self) {
         self.faults.end_cuts(&mut self.world);
         for id in std::mem::take(&mut self.cuts) {
@@ -283,9 +291,9 @@ impl Simulation {
 
     /// Injects a fault of the kinds that scenario files support.
     ///
-    /// `fault` is a [`Fault`](crate::scenario::Fault) that begins now, a [`TimedFault`], or the text of a `[[fault]]`
-    /// table, in which `at` counts from now. The fault takes effect while time passes, together
-    /// with all other faults.
+    /// `fault` is a [`Fault`](crate::scenario::Fault) that begins now, a [`TimedFault`], or the
+    /// text of a `[[fault]]` table, in which `at` counts from now. The fault takes effect while
+    /// time passes, together with all other faults.
     ///
     /// Groups are resolved now. Node numbers refer to the existing machines in order of creation.
     /// `zone:NAME` refers to the zones set with [`zones`](Self::zones).
@@ -303,7 +311,9 @@ impl Simulation {
     /// use chisme_sim::{Simulation, scenario::Fault, secs};
     ///
     /// let mut cluster = Simulation::builder().nodes(8).rng_seed(3).formed();
-    /// cluster.begin_fault("for = '20s'\nlink = { from = 'node[1]', to = 'rest', is = { loss = 0.3 } }");
+    /// cluster.begin_fault(
+    ///     "for = '20s'\nlink = { from = 'node[1]', to = 'rest', is = { loss = 0.3 } }",
+    /// );
     /// let frozen = cluster.begin_fault(Fault::Freeze("node[5..7]".parse()?));
     /// cluster.run_for(secs(15));
     /// assert_eq!(cluster.end_fault(frozen), 2, "it has frozen two processes");
@@ -346,15 +356,17 @@ impl Simulation {
         check_snapshots(&self.world);
     }
 
-    /// Runs the cluster for this long, as a part of a real network. Returns the datagrams for addresses without a machine. Pass in
-    /// the replies of real processes with [`inject`](Self::inject). No events are kept.
+    /// Runs the cluster for this long, as a part of a real network. Returns the datagrams for
+    /// addresses without a machine. Pass in the replies of real processes with
+    /// [`inject`](Self::inject). No events are kept.
     pub fn run_live(&mut self, time: Duration) -> Vec<Datagram> {
         self.world.keeps_events = false;
         self.run_to(self.world.now + time);
         std::mem::take(&mut self.world.datagram_log.astray)
     }
 
-    /// Like [`run_for`](Self::run_for), without a check of all views.
+    /// Advances to `end`, applying faults as they come due. Unlike [`run_for`](Self::run_for), this
+    /// skips the snapshot check.
     pub(crate) fn run_to(&mut self, end: Instant) {
         self.world.network.check();
         while let Some(at) = self.faults.next_act().filter(|at| *at <= end) {
@@ -367,8 +379,8 @@ impl Simulation {
         self.world.run_to(end);
     }
 
-    /// Runs until all faults have ended. This terminates for scenarios, because their attacks have
-    /// a `for`.
+    /// Runs until no fault action is pending. An endless attack would loop forever, but scenarios
+    /// require every attack to have a duration.
     pub(crate) fn run_faults(&mut self) {
         while let Some(at) = self.faults.next_act()
             && self.world.end().is_none()
@@ -392,7 +404,8 @@ impl Simulation {
 
 impl Drop for Simulation {
     fn drop(&mut self) {
-        // Runs of scenarios report their failures themselves.
+        // Print how to reproduce a failed test. The scenario runner catches panics and reports them
+        // itself.
         if std::thread::panicking() && !panics::are_caught() {
             let again = random_seeds::command(self.world.seed);
             eprintln!("this was seed {} at {:?}; again: {again}", self.rng_seed(), self.elapsed());

@@ -1,4 +1,4 @@
-//! Selects the seeds of a test, and prints the command that repeats one of them.
+//! Selects a test's random seeds, and builds the command that reruns a single seed.
 
 use std::env;
 
@@ -11,18 +11,19 @@ pub fn seeds(count: u64) -> impl Iterator<Item = u64> {
     chosen(0..count)
 }
 
-/// Returns the seeds from 0 to `few`, or to `all` if the environment variable `CHISME_SIM_ALL` is `1`. For tests that
-/// would take long with all seeds.
+/// Returns the seeds from 0 to `few`, or to `all` if the environment variable `CHISME_SIM_ALL` is
+/// `1`. For tests that would take long with all seeds.
 pub fn few_seeds(few: u64, all: u64) -> impl Iterator<Item = u64> {
     seeds(if runs_all() { all } else { few })
 }
 
-/// Returns whether the environment variable `CHISME_SIM_ALL` is `1`: tests then run their exhaustive variants.
+/// Returns whether the environment variable `CHISME_SIM_ALL` is `1`: tests then run their
+/// exhaustive variants.
 pub fn runs_all() -> bool {
     env::var_os("CHISME_SIM_ALL").is_some_and(|value| value == "1")
 }
 
-/// Returns these seeds, or only the one in the environment variable.
+/// Returns `seeds`, unless `CHISME_SIM_SEED` overrides them with a single seed.
 pub(crate) fn chosen(seeds: impl IntoIterator<Item = u64>) -> impl Iterator<Item = u64> {
     let only = match env::var(VARIABLE) {
         Ok(text) => match text.parse::<u64>() {
@@ -37,8 +38,8 @@ pub(crate) fn chosen(seeds: impl IntoIterator<Item = u64>) -> impl Iterator<Item
 
 /// Returns the command that runs the current test with only this seed.
 ///
-/// The test's thread has the name of the test, its binary that of the file, and cargo sets the
-/// package.
+/// The test name comes from the thread name, the target from the executable name, and the package
+/// from cargo's environment.
 pub(crate) fn command(seed: u64) -> String {
     let thread = std::thread::current();
     let package = env::var("CARGO_PKG_NAME").ok();
@@ -46,7 +47,7 @@ pub(crate) fn command(seed: u64) -> String {
     compose(seed, package.as_deref(), binary_name().as_deref(), test)
 }
 
-/// Returns the name of this program without the hash that cargo adds.
+/// Returns the executable's name without cargo's hash suffix.
 fn binary_name() -> Option<String> {
     let path = env::current_exe().ok()?;
     let (name, _hash) = path.file_stem()?.to_str()?.rsplit_once('-')?;
@@ -55,7 +56,7 @@ fn binary_name() -> Option<String> {
 
 fn compose(seed: u64, package: Option<&str>, binary: Option<&str>, test: &str) -> String {
     let of_package = package.map_or_else(String::new, |package| format!(" -p {package}"));
-    // Unit tests of a library are in a binary with the name of the library.
+    // A binary named after the package holds the library's unit tests, so it needs `--lib`.
     let target = match binary {
         Some(name) if package.is_some_and(|package| package.replace('-', "_") == name) => {
             " --lib".to_owned()

@@ -14,7 +14,7 @@ use super::Simulation;
 use crate::observers::views;
 use crate::world::{Datagram, Host, Process, ProcessLog, describe, label};
 
-/// The maximum number of labels in a message.
+/// The maximum number of labels listed in a failure message.
 const MAX_LISTED: usize = 12;
 
 impl Simulation {
@@ -86,7 +86,8 @@ impl Simulation {
         self.process(label).node.members()
     }
 
-    /// Returns a member as another node sees it. If the member is down, [`MemberView::down_cause`] says why.
+    /// Returns a member as another node sees it. If the member is down, [`MemberView::down_cause`]
+    /// says why.
     pub fn member(&self, label: &str, of: &str) -> Option<MemberView> {
         self.members(label).into_iter().find(|member| self::label(&member.name) == of)
     }
@@ -207,8 +208,8 @@ impl Simulation {
         view
     }
 
-    /// Returns what a machine's current process, or its last one, has received and missed. This is what a service gets from
-    /// `subscribe()`, for all topics.
+    /// Returns what a machine's current process, or its last one, has received and missed. This is
+    /// what a service gets from `subscribe()`, for all topics.
     pub fn received_by(&self, of: &str) -> &[(Instant, Received)] {
         &self.log(of).received
     }
@@ -220,13 +221,13 @@ impl Simulation {
     }
 }
 
-/// Returns the membership changes that the node of a machine has reported after `since`.
+/// Returns the membership changes that the host's node reported after `since`.
 pub(super) fn changes_of(host: &Host, since: Instant) -> impl Iterator<Item = (Instant, String)> {
     let events = host.record.events.iter().filter(move |(at, _)| *at > since);
     events.filter_map(|(at, event)| Some((*at, describe(event)?)))
 }
 
-/// Lists the first few labels and the number of the others.
+/// Joins up to `MAX_LISTED` labels, and summarizes the rest as "and N more".
 pub(super) fn some_of<'a>(labels: impl ExactSizeIterator<Item = &'a str>) -> String {
     let all = labels.len();
     let listed = labels.take(MAX_LISTED).collect::<Vec<_>>().join(", ");

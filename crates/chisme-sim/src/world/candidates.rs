@@ -1,16 +1,16 @@
-//! Acts as the application on each machine whose setup makes it a candidate for a job, and checks
-//! that no two of them lead at once.
+//! Simulates an application that runs leader election on each machine with `max_candidates` set,
+//! and checks that there is at most one leader at a time.
 
 use chisme_proto::{CandidacyCommand, CandidacyId, Command, Goal, Input, LeaseTime, Right, Term};
 
 use super::World;
 use super::event::Scheduled;
 
-/// The id of that candidacy. Those of tests begin with 1.
+/// The simulated application's candidacy ID. Tests use IDs from 1 up.
 const ID: CandidacyId = CandidacyId(0);
 
 impl World {
-    /// Makes a new process a candidate, if its setup says so.
+    /// Enters a newly started process in the election, if `max_candidates` is set.
     pub(super) fn begin_candidacy(&mut self, index: usize) {
         let host = &self.hosts[index];
         let Some(bound) = host.setup.max_candidates else { return };
@@ -24,7 +24,8 @@ impl World {
         self.ask_for_votes(index, run);
     }
 
-    /// Campaigns or renews, and repeats that for as long as the process runs.
+    /// Campaigns for leadership or renews the lease, then reschedules itself until the process
+    /// exits.
     pub(super) fn ask_for_votes(&mut self, index: usize, run: u64) {
         let host = &self.hosts[index];
         if host.run != run || host.process.is_none() {
@@ -38,7 +39,7 @@ impl World {
         self.schedule(next, Scheduled::AskForVotes { host: index, run });
     }
 
-    /// Ends the run if two machines lead. Call it after each grant.
+    /// Fails the run if two machines are leader at the same time. Call this after each grant.
     pub(super) fn check_single_leader(&self) {
         let mut leaders = (0..self.hosts.len()).filter(|index| self.term_of(*index).is_some());
         if let (Some(one), Some(other)) = (leaders.next(), leaders.next()) {
@@ -47,7 +48,7 @@ impl World {
         }
     }
 
-    /// Returns the term in which the process on a machine leads now.
+    /// Returns the machine's leadership term, or `None` if it is not currently the leader.
     fn term_of(&self, index: usize) -> Option<Term> {
         let host = &self.hosts[index];
         host.process.as_ref()?;

@@ -1,7 +1,7 @@
-//! The clocks of one machine, as a function of the true time.
+//! A machine's clocks, derived from true simulation time.
 //!
-//! The monotonic clock, which the node uses for timers, never goes back. The wall clock, from which
-//! sessions are made, can be set to any time.
+//! The monotonic clock drives the node's timers and never goes backwards. The wall clock is used to
+//! generate sessions, and can jump in either direction.
 
 use std::time::Duration;
 
@@ -11,10 +11,11 @@ use crate::conditions::DRIFT;
 
 const MILLION: i128 = 1_000_000;
 
-/// The monotonic clock and the wall clock of a machine. Both drift by the same rate.
+/// A machine's monotonic and wall clocks. Both drift at the same rate.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Clock {
-    /// The true time of the last change of the rate, and the time of this clock at that moment.
+    /// The true time at which the drift last changed. `shown` is this clock's reading at that
+    /// moment.
     since: Instant,
     shown: Instant,
     /// The drift against true time, in parts per million.
@@ -24,7 +25,7 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
-    /// Returns the time of this clock at a true time.
+    /// Converts true time to this clock's local time.
     pub(crate) fn local(&self, now: Instant) -> Instant {
         if self.drift_ppm == 0 && self.since == self.shown {
             return now;
@@ -34,7 +35,7 @@ impl Clock {
         self.shown + nanos(gained)
     }
 
-    /// Returns the first true time at which this clock shows `local` or later.
+    /// Returns the earliest true time at which this clock reads `local` or later.
     pub(crate) fn when(&self, local: Instant) -> Instant {
         if self.drift_ppm == 0 && self.since == self.shown {
             return local;
@@ -45,7 +46,7 @@ impl Clock {
         self.since + nanos(needed)
     }
 
-    /// Returns the unix time in milliseconds. `epoch` is the unix time at the start of the
+    /// Returns the Unix time in milliseconds. `epoch` is the Unix time at the start of the
     /// simulation.
     pub(crate) fn unix_millis(&self, now: Instant, epoch: i64) -> i64 {
         let local = i64::try_from(self.local(now).as_nanos()).unwrap_or(i64::MAX);

@@ -11,7 +11,7 @@ const HEADER_LEN: usize = 30;
 const TAG_LEN: usize = 16;
 const SECTION_BODY: u8 = 2;
 
-/// Returns every name that [`kind`] returns for datagrams of nodes.
+/// Returns every name that [`kind`] can return for a production node's datagrams.
 pub fn kinds() -> impl Iterator<Item = &'static str> {
     let mut names = Vec::new();
     for kind in Kind::ALL {
@@ -36,7 +36,7 @@ pub fn kind(datagram: &[u8]) -> &'static str {
     }
 }
 
-/// Returns the name of a baseline message. The numbers are those of the baseline codec.
+/// Returns the name for a message type tag of the baseline codec.
 fn of_baseline(message: u8) -> &'static str {
     const OTHERS: [&str; 6] = ["announce", "feed", "gossip", "unknown", "turn_undead", "broadcast"];
     match message.checked_sub(6) {

@@ -1,29 +1,30 @@
 //! Tracks impaired machines and links, to distinguish expected Down events from false positives.
 //!
-//! Code that starts a fault registers it here, and observers read it. Machines are identified by number.
+//! Faults record their disturbances here, and observers query them. Machines are identified by
+//! index.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chisme_proto::Instant;
 
-/// How long after a disturbance its consequences are excused: the time that a suspicion takes among
-/// a thousand members, from the failed probe until the last observer learns the result.
+/// How long Down events are still excused after a disturbance ends. In a 1,000-member cluster, this
+/// covers the time from a failed probe until the last node learns the outcome.
 pub(crate) const GRACE: Duration = Duration::from_secs(20);
 
-/// The kinds of disturbances.
+/// A condition that can justify declaring a running member down.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Disturbance {
     /// Machines that are frozen, stalled or slow.
     Impaired(Vec<usize>),
     /// Datagrams sent by `from` do not reach `to`, or only with a long delay.
     Apart { from: Vec<usize>, to: Vec<usize> },
-    /// Links from `from` to `to` are worse than other links. `all` is the number of machines: if the smaller side has all of
-    /// them, none counts as disturbed.
+    /// The links from `from` to `to` are degraded. The smaller side counts as impaired, unless it
+    /// spans the whole cluster of `all` machines.
     Links { from: Vec<usize>, to: Vec<usize>, all: usize },
 }
 
-/// Identifies a disturbance, to end it.
+/// A handle for ending a disturbance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DisturbanceId(usize);
 
@@ -54,7 +55,8 @@ struct Entry {
 #[derive(Debug, Default)]
 pub(crate) struct Disturbances {
     entries: Vec<Entry>,
-    /// By machine, the entries that impair it, and those that block datagrams it sends.
+    /// For each machine, the indices of the entries that impair it. `silencing` likewise lists the
+    /// entries that block its outgoing datagrams.
     impairing: Vec<Vec<usize>>,
     silencing: Vec<Vec<usize>>,
     ever_disturbed: BTreeSet<usize>,
@@ -93,8 +95,7 @@ impl Disturbances {
         self.entries[id.0].span.until.get_or_insert(at);
     }
 
-    /// Marks a machine as disturbed by an event without duration: its process ended or was asked to
-    /// leave.
+    /// Marks a machine as disturbed by a one-off event, such as a process exit or a leave.
     pub(crate) fn mark_disturbed(&mut self, node: usize) {
         self.ever_disturbed.insert(node);
     }
@@ -126,8 +127,9 @@ impl Disturbances {
         })
     }
 
-    /// Returns whether `observer` may declare the running `subject` down at `now`: one of them did not work as usual, or
-    /// datagrams between them were lost in at least one direction.
+    /// Returns whether `observer` is justified in declaring the running `subject` down: within the
+    /// grace period, either machine was impaired, or the link between them was blocked in either
+    /// direction.
     pub(crate) fn is_excused(&self, observer: usize, subject: usize, now: Instant) -> bool {
         let since = before(now);
         self.was_impaired(observer, since, now)
@@ -142,7 +144,7 @@ impl Disturbances {
     }
 }
 
-/// Adds a disturbance to the lists of these machines.
+/// Appends `disturbance` to the list of each machine in `machines`.
 fn add_to_each(lists: &mut Vec<Vec<usize>>, machines: &[usize], disturbance: usize) {
     for &machine in machines {
         if lists.len() <= machine {
@@ -152,7 +154,7 @@ fn add_to_each(lists: &mut Vec<Vec<usize>>, machines: &[usize], disturbance: usi
     }
 }
 
-/// Returns the start of the period in which disturbances still count at `now`.
+/// Returns the start of the grace period that ends at `now`.
 pub(crate) fn before(now: Instant) -> Instant {
     let grace = u64::try_from(GRACE.as_nanos()).unwrap_or(u64::MAX);
     Instant::from_nanos(now.as_nanos().saturating_sub(grace))

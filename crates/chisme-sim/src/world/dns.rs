@@ -12,10 +12,10 @@ use super::topology::Topology;
 use crate::conditions::Answer;
 use crate::{millis, secs};
 
-/// While DNS flaps, how long its answers are empty and then correct again, in nanoseconds.
+/// Flapping DNS alternates between empty and correct answers at this interval.
 const FLAP_PERIOD_NANOS: u64 = 5_000_000_000;
 
-/// The time of a lookup, and the time until a resolver without an answer gives up.
+/// The latency of a normal lookup, and the timeout for an unanswered lookup.
 const LOOKUP_TIME: Duration = millis(5);
 const LOOKUP_TIMEOUT: Duration = secs(5);
 
@@ -28,7 +28,8 @@ impl World {
         }
     }
 
-    /// Starts a DNS fault on a machine. Partial answers contain `addresses`, and disjoint ones those of `peers`.
+    /// Starts a DNS fault on a machine. `addresses` is the length of a partial answer, and `peers`
+    /// lists the machines that a disjoint answer may include.
     pub(crate) fn dns_says(
         &mut self,
         index: usize,
@@ -46,8 +47,8 @@ impl World {
         self.hosts[index].wrong_dns.take().map_or(0, |wrong| wrong.wrong_answers)
     }
 
-    /// Resolves the seeds of a machine. If the lookup fails, the last good answer is returned, as
-    /// the production seed sources do.
+    /// Resolves a machine's seeds. Like the production seed sources, falls back to the last good
+    /// answer if the lookup fails.
     pub(super) fn resolve_seeds(&mut self, index: usize) -> Input<'static> {
         let truth = self.true_addresses(index);
         let now = self.now;
@@ -67,7 +68,8 @@ impl World {
         }
     }
 
-    /// Returns the seed machines of a machine and their current addresses.
+    /// Returns the correct answer to a machine's seed lookup, as pairs of machine index and
+    /// address.
     fn true_addresses(&self, index: usize) -> Vec<(usize, SocketAddr)> {
         let labels = self.hosts[index].setup.seeds.as_ref().unwrap_or(&self.seeds);
         if let Some(addr) = self.topology.as_ref().and_then(Topology::virtual_address) {

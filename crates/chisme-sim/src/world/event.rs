@@ -7,17 +7,17 @@ use chisme_proto::{LifelineId, ProbeId};
 
 use super::network::{Datagram, Journey};
 
-/// An event that happens at a known time.
+/// An event in the simulation queue.
 pub(crate) enum Scheduled {
     Arrive(Datagram, Option<PendingProbe>),
-    /// A machine receives an ICMP port unreachable message for a probe of its process.
+    /// An ICMP port unreachable error arrives in response to a probe.
     Refused(PendingProbe),
-    /// The kernel of a machine has answered a probe.
+    /// The target kernel's reply to a host probe arrives.
     HostAnswered(PendingProbe),
     OpenLifeline(Opening),
     LifelineEnded(LifelineEnd),
     Wake(usize),
-    /// A busy process continues to read its socket.
+    /// A busy process resumes reading its socket.
     Read {
         host: usize,
         run: u64,
@@ -26,26 +26,26 @@ pub(crate) enum Scheduled {
         host: usize,
         run: u64,
     },
-    /// A process learns what is at the TCP port of a seed.
+    /// A probe of a seed's TCP port completes.
     SeedProbed {
         host: usize,
         run: u64,
         addr: std::net::SocketAddr,
         port: chisme_proto::SeedPort,
     },
-    /// The application of a candidate campaigns, or renews its term.
+    /// The simulated application campaigns for leadership or renews its lease.
     AskForVotes {
         host: usize,
         run: u64,
     },
-    /// A process compares the addresses of its host with those that it knows.
+    /// A process polls its host's addresses for changes.
     AddressesCompared {
         host: usize,
         run: u64,
     },
 }
 
-/// A probe that a process has sent as a datagram.
+/// Identifies an in-flight probe and the process that sent it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PendingProbe {
     pub(crate) host: usize,
@@ -53,7 +53,8 @@ pub(crate) struct PendingProbe {
     pub(crate) probe: ProbeId,
 }
 
-/// A datagram held back by a clogged link, its two machines, and its fate after the release.
+/// A datagram held back by a clogged link. `journey` describes its delivery once the link is
+/// released.
 pub(crate) struct Held {
     pub(super) from: usize,
     pub(super) to: usize,
@@ -62,7 +63,7 @@ pub(crate) struct Held {
     pub(super) journey: Journey,
 }
 
-/// An open TCP connection, and the runs of the processes at its ends.
+/// An open TCP connection. `run` and `to_run` identify the client and server processes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Lifeline {
     pub(super) run: u64,
@@ -70,10 +71,10 @@ pub(crate) struct Lifeline {
     pub(super) to_run: u64,
 }
 
-/// The first bytes of a connection, on their way.
+/// An in-flight TCP connection attempt, with its initial payload.
 #[derive(Debug)]
 pub(crate) struct Opening {
-    /// The report to the process if the connection fails.
+    /// The notification to deliver to the client if the attempt fails.
     pub(crate) failure: LifelineEnd,
     /// The source address, as the receiver sees it.
     pub(super) from: Option<SocketAddr>,
@@ -81,7 +82,7 @@ pub(crate) struct Opening {
     pub(super) bytes: Vec<u8>,
 }
 
-/// The end of a connection, as the process hears of it that has opened the connection.
+/// Notifies the process that opened a TCP connection that it has closed or failed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LifelineEnd {
     pub(crate) host: usize,
@@ -90,14 +91,14 @@ pub(crate) struct LifelineEnd {
     pub(super) was_open: bool,
 }
 
-/// Bytes that a machine sends.
+/// An outgoing datagram or TCP payload, as reported to observers.
 pub(crate) struct Sent<'a> {
     pub(crate) from: usize,
     /// The receiving machine, or [`NOBODY`](super::NOBODY).
     pub(crate) to: usize,
     pub(crate) bytes: &'a [u8],
-    /// None for the first bytes of a connection.
+    /// `None` if the bytes are the initial payload of a TCP connection.
     pub(crate) datagram: Option<&'a Datagram>,
-    /// The latency of the datagram. None if it is lost or held back.
+    /// The datagram's latency, or `None` if it is lost, rejected or held back.
     pub(crate) arrives: Option<Duration>,
 }

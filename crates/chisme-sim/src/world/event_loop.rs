@@ -1,4 +1,4 @@
-//! Advances the virtual time: takes events from the queue and executes the outputs of nodes.
+//! The event loop: advances virtual time, dispatches queued events and executes node outputs.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -10,11 +10,11 @@ use super::host::ProcessState;
 use super::network::{Datagram, Fate, Journey};
 use super::view::change;
 
-/// How often timers may fire without time passing before the run fails. Added to the number of
-/// machines, because each node may have a timer at the same moment.
+/// How many timers may fire at the same instant before the run fails as a busy loop. The machine
+/// count is added to this limit, because every node may have a timer due at once.
 const SPIN_LIMIT: usize = 1_000;
 
-/// The maximum number of datagrams held back by clogged links. Further ones are lost.
+/// The maximum number of datagrams held back by clogged links. Any excess is dropped.
 const MAX_HELD: usize = 1 << 20;
 
 impl World {
@@ -30,7 +30,7 @@ impl World {
         }
     }
 
-    /// Advances the time to the next event, and executes it.
+    /// Advances virtual time to `at`, and executes `event`.
     fn step(&mut self, at: Instant, event: Scheduled) {
         self.events += 1;
         if at != self.now {
@@ -70,8 +70,8 @@ impl World {
         }
     }
 
-    /// Passes the answer of a lookup to a process. Before that, it reads the clock of its host as in production, because
-    /// somebody may have set it.
+    /// Passes a seed lookup result to a node. As in production, first refreshes the node's wall
+    /// clock, in case the host clock has been stepped.
     pub(super) fn pass_seeds(&mut self, index: usize, answer: Input<'_>) {
         let unix_millis = self.hosts[index].unix_millis(self.now);
         self.feed(index, Input::Command(Command::SetClock(unix_millis)));
@@ -91,8 +91,8 @@ impl World {
         }
     }
 
-    /// Replies to a probe with ICMP port unreachable if no process runs there and its kernel
-    /// answers. Only the sockets of questions get such errors.
+    /// Sends ICMP port unreachable for a datagram to a machine whose process has exited but whose
+    /// kernel is up. Only probes get the error, because only probe sockets report it.
     fn turn_away(&mut self, index: usize, len: usize, probe: Option<PendingProbe>) {
         let Some(probe) = probe.filter(|_| self.kernel_answers(index)) else { return };
         if !self.hosts[index].icmp_limit.allow(probe.host, self.now) {
@@ -121,7 +121,7 @@ impl World {
         self.feed(index, Input::Datagram { from: datagram.from, bytes: &datagram.bytes });
     }
 
-    /// Schedules the next read of a process that has waiting datagrams, after its current work.
+    /// If datagrams are queued, schedules a read for when the process is no longer busy.
     pub(super) fn read_later(&mut self, index: usize) {
         let host = &mut self.hosts[index];
         let run = host.run;
@@ -143,14 +143,14 @@ impl World {
         self.read_later(index);
     }
 
-    /// Reads waiting datagrams until the process is busy.
+    /// Handles queued datagrams until the socket is empty or the process is busy.
     pub(super) fn read_now(&mut self, index: usize) {
         while let Some(datagram) = self.next_datagram(index) {
             self.handle(index, &datagram);
         }
     }
 
-    /// Takes the next datagram from the socket of a process, if the process can read now.
+    /// Pops the next queued datagram, unless the process is frozen, stalled or busy.
     fn next_datagram(&mut self, index: usize) -> Option<Datagram> {
         let process = self.hosts[index].process.as_mut()?;
         if process.reads() && process.busy_until <= self.now {
@@ -166,7 +166,7 @@ impl World {
         let now = self.now;
         let host = &mut self.hosts[index];
         let Some(process) = &mut host.process else { return };
-        // The wake-up is outdated if another one replaced it or if the process was replaced.
+        // Ignore a stale wake-up that was superseded or belongs to an earlier process.
         if process.wake != Some(now) {
             return;
         }
@@ -175,7 +175,7 @@ impl World {
             return;
         }
         if !process.has_timer_due(now) {
-            // The node no longer needs the timer for which this wake-up was scheduled.
+            // The timer was cancelled or postponed, so schedule a wake-up for the next deadline.
             return self.schedule_wake(index);
         }
         if process.reads() && process.has_older_datagrams() {
@@ -220,7 +220,7 @@ impl World {
         self.notify(|observer, world| observer.drained(world, index, &changed));
     }
 
-    /// Asks a node for its first timer, and schedules a wake-up for it.
+    /// Polls the node's next timeout, and schedules a wake-up for it.
     pub(super) fn set_alarm(&mut self, index: usize) {
         let host = &mut self.hosts[index];
         let Some(process) = &mut host.process else { return };
@@ -228,7 +228,8 @@ impl World {
         self.schedule_wake(index);
     }
 
-    /// An existing earlier wake-up stays in the queue: a needless one costs less than removing it.
+    /// Schedules a wake-up for the next timer, unless an earlier wake-up is pending. A spurious
+    /// wake-up is cheaper than removing an entry from the queue.
     fn schedule_wake(&mut self, index: usize) {
         let Some(process) = &mut self.hosts[index].process else { return };
         let Some(first_timer) = process.first_timer else { return };
@@ -268,7 +269,7 @@ impl World {
                 let at = now + self.lookup_time(index);
                 self.schedule(at, Scheduled::SeedsResolved { host: index, run });
             }
-            // Only hosts that measure who answers need this output.
+            // The simulator does not track which peers answer.
             Output::Answered { .. } => {}
             Output::ProbeSeed(addr) => self.probe_seed(index, addr),
             Output::Connected { request, report } => record.connected.push((request, report)),
@@ -293,7 +294,7 @@ impl World {
                 record.published.push((request, result));
                 self.notify(|observer, world| observer.published(world, index, request, result));
             }
-            // Tests read the state from the node.
+            // Nothing to refresh, because tests read records directly from the node.
             Output::RecordsDropped => {}
             Output::Stopped(reason) => {
                 record.stopped = Some((now, reason));
@@ -310,10 +311,10 @@ impl World {
             self.hosts[index].last_probe = probe;
         }
         if self.topology.is_some() {
-            // A probe leaves from a socket of its own.
+            // Each probe is sent from its own socket, so it gets an ephemeral port.
             let port =
                 if probe.is_some() { self.ephemeral_ports.next_port() } else { DEFAULT_PORT };
-            // The route replaces the source address.
+            // `from` is a placeholder: `transmit_routed` fills in the source address.
             return self.transmit_routed(index, port, Datagram { from: to, to, bytes }, probe);
         }
         let Some(from) = self.hosts[index].source_for(to) else { return };
@@ -384,7 +385,7 @@ impl World {
 }
 
 impl super::DatagramLog {
-    /// Adds a datagram to the hash, and keeps it if a test has asked for that.
+    /// Counts a datagram and adds it to the digest. Keeps a copy if recording is enabled.
     pub(super) fn take(&mut self, datagram: &Datagram, now: Instant) {
         self.sent += 1;
         self.digest.number(now.as_nanos());

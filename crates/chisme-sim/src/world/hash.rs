@@ -1,4 +1,4 @@
-//! Fast hashes that are the same on every platform. They do not resist deliberate collisions.
+//! Fast, platform-independent hashes. They are not resistant to collision attacks.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
@@ -11,7 +11,7 @@ pub(crate) const fn mix(mut z: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// A hash of everything that a run sends.
+/// A running hash, used to fingerprint a run's traffic and as the hasher for `FastMap`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Digest(u64);
 
@@ -26,7 +26,7 @@ impl Digest {
         self.0 = (self.0.rotate_left(23) ^ number).wrapping_mul(0x9fb2_1c65_1e98_df25);
     }
 
-    /// Adds bytes and their number.
+    /// Hashes `bytes`, followed by their length.
     pub(crate) fn bytes(&mut self, bytes: &[u8]) {
         let (words, rest) = bytes.as_chunks::<8>();
         for word in words {
@@ -43,7 +43,8 @@ impl Digest {
     }
 }
 
-/// A fast map. Addresses and names of a simulation are not hostile, so no key can slow it down on purpose.
+/// A hash map with a fast hasher. Simulation keys are trusted, so HashDoS resistance is
+/// unnecessary.
 pub(crate) type FastMap<K, V> = HashMap<K, V, BuildHasherDefault<Digest>>;
 
 impl Hasher for Digest {
@@ -51,7 +52,8 @@ impl Hasher for Digest {
         self.bytes(bytes);
     }
 
-    // Without these, a number would count as bytes of some length, which takes three steps.
+    // Hash integers in one round. The default implementations go through `write`, which takes
+    // three.
     fn write_u64(&mut self, number: u64) {
         self.number(number);
     }

@@ -24,10 +24,10 @@ use super::process_log::ProcessLog;
 use super::view::{SharedRegistry, View};
 use crate::conditions::Answer;
 
-/// The unix time in milliseconds at which every simulation starts: 20 November 2026.
+/// The Unix time in milliseconds at which every simulation starts: 20 November 2026.
 pub(crate) const EPOCH_MILLIS: i64 = 1_795_132_800_000;
 
-/// The default number of datagrams that a socket can hold. Further ones are lost.
+/// The default socket buffer capacity, in datagrams. Any excess is dropped.
 pub(crate) const SOCKET_BUFFER: usize = 2_000;
 
 /// The configuration of a machine's node. Changes take effect at its next start.
@@ -42,12 +42,13 @@ pub struct Setup {
     pub addresses: Vec<SocketAddr>,
     /// The addresses that the node advertises. Default: the addresses of its socket.
     pub advertised: Option<Vec<SocketAddr>>,
-    /// How many seconds the wall clock is ahead. Negative if it is behind. A running node notices a change at its next DNS
-    /// lookup.
+    /// How many seconds the wall clock is ahead. Negative if it is behind. A running node notices a
+    /// change at its next DNS lookup.
     pub clock_offset: i64,
     /// The labels of its seed machines. Default: the seeds of the cluster.
     pub seeds: Option<Vec<String>>,
-    /// Makes the node a candidate for a job with this bound. The run ends if two candidates lead.
+    /// Enters the node in a leader election with at most this many candidates. The run fails if
+    /// there are two leaders at once.
     pub max_candidates: Option<usize>,
     /// Runs an unmodified foca instead of the production node, configured for this cluster size.
     pub(crate) baseline: Option<NonZeroU32>,
@@ -71,13 +72,13 @@ impl Setup {
     /// Sets the clock to the time of the real host.
     ///
     /// # Panics
-    /// If that is before 1970.
+    /// If the system time is before 1970.
     pub fn set_real_time(&mut self) {
         let today = SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock of the host");
         self.clock_offset = today.as_secs().cast_signed() - EPOCH_MILLIS / 1_000;
     }
 
-    /// Returns the identity of a process that starts at this unix time.
+    /// Returns the identity for a process that starts at `unix_millis`.
     fn identity(&self, unix_millis: u64, random: u32) -> Identity {
         let mut endpoints = Endpoints::default();
         for &addr in self.advertised.as_ref().unwrap_or(&self.addresses) {
@@ -88,60 +89,64 @@ impl Setup {
     }
 }
 
-/// The cookie of a simulated cluster. 64 hexadecimal digits need no key stretching.
+/// The default cluster cookie. It consists of 64 hex digits, so key stretching is skipped.
 const COOKIE: &str = "c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0";
 
-/// Returns the settings that machines have by default.
+/// Returns the default configuration for simulated nodes.
 pub(super) fn default_config() -> Config {
     let mut config = Config::new(keys(COOKIE, "default"));
     config.shared_records = Some(SharedRecords::default());
     config
 }
 
-/// Returns the keys of the nodes that have this cookie and this cluster name, for a [`Setup`].
+/// Derives the keys for a [`Setup`] from a cookie and a cluster name.
 ///
 /// # Panics
-/// If one of them is invalid.
+/// If the cookie or the cluster name is invalid.
 pub fn keys(cookie: &str, cluster_name: &str) -> KeyRing {
     let cookie = Cookie::new(cookie).unwrap_or_else(|error| panic!("{error}"));
     let name = ClusterName::parse(cluster_name).unwrap_or_else(|error| panic!("{error}"));
     KeyRing::new(&StretchedCookie::stretch(&cookie), &name)
 }
 
-/// One machine.
+/// A simulated machine, which runs at most one process at a time.
 pub(crate) struct Host {
     pub(crate) label: String,
     pub(crate) setup: Setup,
     /// The addresses of the running process. Copied from `setup.addresses` at every start.
     pub(crate) bound: Vec<SocketAddr>,
     pub(crate) process: Option<Process>,
-    /// Counts the starts, so that events for an earlier process do not reach a later one.
+    /// Incremented at every process start, so that events meant for an earlier process can be
+    /// discarded.
     pub(crate) run: u64,
-    /// Whether its last process was killed, so that its kernel still answers.
+    /// Whether the last process was killed while the host stayed up, so the kernel still responds.
     pub(crate) outlives_process: bool,
     pub(super) icmp_limit: IcmpLimit,
     /// The total running time of earlier processes.
     ran: Duration,
-    /// The record of the current process, or of the last one.
+    /// The log of the current or most recent process.
     pub(crate) record: ProcessLog,
-    /// The members that all its processes have declared down, as far as events are kept.
+    /// The members declared down by any process on this machine. Only recorded while
+    /// `World::keeps_events` is set.
     pub(crate) downs: Vec<(Instant, NodeName)>,
     pub(crate) clock: Clock,
     /// The number of datagrams that the socket can hold.
     pub(crate) socket_buffer: usize,
-    /// The processing time of one datagram.
+    /// How long the process takes to handle one datagram.
     pub(crate) per_datagram: Duration,
     /// The number of datagrams dropped because the socket was full.
     pub(crate) overflowed: u64,
     /// The DNS fault on this machine, if there is one.
     pub(super) wrong_dns: Option<WrongDns>,
-    /// The last question of its processes that a host could refuse.
+    /// The most recent probe sent from this machine, which forged ICMP errors target.
     pub(crate) last_probe: Option<PendingProbe>,
-    /// The last good DNS answer of the current process.
+    /// The last non-empty DNS answer that the current process received.
     pub(crate) good_seeds: Vec<SocketAddr>,
-    /// Whether the last process had peers when it ended. The next one knows that, as an agent does.
+    /// Whether the previous process had peers when it exited. Carried across restarts, as the real
+    /// agent does.
     had_peers: bool,
-    /// A separate generator, so that random numbers of other machines do not affect this one.
+    /// A per-machine RNG, so that activity on other machines does not change this machine's random
+    /// values.
     rng: ChaCha8Rng,
 }
 
@@ -162,13 +167,13 @@ pub enum ProcessState {
 #[derive(Clone, Debug)]
 pub(super) struct WrongDns {
     pub(super) answer: Answer,
-    /// The length of a partial answer.
+    /// The number of addresses in a partial answer.
     pub(super) addresses: usize,
-    /// The machines in the same zone.
+    /// The machines in the same zone, to which a disjoint answer is restricted.
     pub(super) peers: Vec<usize>,
     /// The correct answer at the start of the fault.
     pub(super) before: Vec<SocketAddr>,
-    /// The number of wrong answers.
+    /// The number of wrong answers returned so far.
     pub(super) wrong_answers: u64,
     pub(super) lookups: usize,
 }
@@ -177,25 +182,26 @@ pub(super) struct WrongDns {
 pub(crate) struct Process {
     pub(crate) node: Member,
     since: Instant,
-    /// The true time of the first timer, as the node told it after its last outputs.
+    /// The node's next timeout as last polled, converted to true time.
     pub(super) first_timer: Option<Instant>,
-    /// The time of the earliest wake-up in the cluster's queue.
+    /// The time of this process's pending wake-up in the event queue.
     pub(crate) wake: Option<Instant>,
-    /// How many active faults freeze the process, and how many only stall its reading. It continues
-    /// at zero.
+    /// The number of active faults that freeze the process. `stalled` counts those that only block
+    /// socket reads. The process resumes when the count drops to zero.
     pub(crate) frozen: u32,
     pub(crate) stalled: u32,
-    /// Datagrams that wait in the socket.
+    /// Datagrams queued in the socket buffer.
     pub(crate) inbox: VecDeque<Datagram>,
-    /// How many of them had arrived when a timer became due that has not fired yet.
+    /// While a timer is overdue, the number of queued datagrams that must still be read before it
+    /// fires.
     pub(crate) older_than_timer: Option<usize>,
-    /// The time at which it finishes the current datagram.
+    /// When the process will finish handling the current datagram.
     pub(crate) busy_until: Instant,
-    /// Whether its next read is already scheduled.
+    /// Whether the next socket read is already scheduled.
     pub(crate) will_read: bool,
-    /// Whether a seed lookup finished while it was frozen.
+    /// Whether a seed lookup finished while the process was frozen.
     pub(crate) seeds_came: bool,
-    /// The lifelines that ended while it was frozen, and whether they had been open.
+    /// The TCP connections that closed while the process was frozen, each with its `was_open` flag.
     pub(crate) ended_lifelines: Vec<(LifelineId, bool)>,
 }
 
@@ -230,7 +236,7 @@ impl Host {
         }
     }
 
-    /// Starts a new process, and replaces a running one.
+    /// Starts a new process, replacing any running process.
     pub(crate) fn start(&mut self, now: Instant) {
         let identity = self.setup.identity(self.unix_millis(now), self.rng.random());
         let local = self.clock.local(now);
@@ -269,14 +275,14 @@ impl Host {
         self.record = ProcessLog { view, ..ProcessLog::default() };
     }
 
-    /// Returns the unix time in milliseconds that this machine shows. It may be wrong.
+    /// Returns this machine's wall clock time in Unix milliseconds, including any skew.
     pub(crate) fn unix_millis(&self, now: Instant) -> u64 {
         let shown = self.clock.unix_millis(now, EPOCH_MILLIS);
         let ahead = self.setup.clock_offset.saturating_mul(1_000);
         u64::try_from(shown.saturating_add(ahead)).unwrap_or(0)
     }
 
-    /// Ends the process without a leave.
+    /// Removes the process, saving its final status and whether it had peers.
     pub(crate) fn end(&mut self, now: Instant) {
         self.ran = self.running_time(now);
         if let Some(process) = self.process.take() {
@@ -293,8 +299,8 @@ impl Host {
         self.ran + self.process.as_ref().map_or(Duration::ZERO, |process| now - process.since)
     }
 
-    /// Returns whether the only process of this machine ran at the same time as the last process of
-    /// `later`, which started later.
+    /// Returns whether this machine's process overlapped in time with the process on `later`.
+    /// Assumes that this machine was started only once, and before `later`.
     pub(crate) fn ran_beside(&self, later: &Self) -> bool {
         if self.process.is_some() {
             return true;
@@ -314,7 +320,8 @@ impl Host {
         self.bound.iter().copied().find(|addr| addr.is_ipv4() == to.is_ipv4())
     }
 
-    /// Stores a datagram in the socket if the process cannot read it now. Returns it otherwise.
+    /// Returns the datagram if the process can read it immediately. Otherwise queues it, or drops
+    /// it if the socket buffer is full.
     pub(crate) fn set_aside(&mut self, datagram: Datagram, now: Instant) -> Option<Datagram> {
         let process = self.process.as_mut()?;
         if process.reads_at_once(now) {
@@ -335,7 +342,8 @@ impl Process {
         self.frozen == 0 && self.stalled == 0
     }
 
-    /// A timer is due. Returns whether datagrams wait that have arrived before: as in production, the process reads them first.
+    /// Returns whether datagrams that arrived before the due timer are still queued. As in
+    /// production, they are read before the timer fires.
     pub(crate) fn has_older_datagrams(&mut self) -> bool {
         *self.older_than_timer.get_or_insert(self.inbox.len()) > 0
     }

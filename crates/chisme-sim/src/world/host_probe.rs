@@ -1,4 +1,4 @@
-//! Host probes: the kernel of a machine answers them even while its process is frozen.
+//! Simulates host probes, which a machine's kernel answers even while its process is frozen.
 
 use std::net::SocketAddr;
 
@@ -9,7 +9,8 @@ use super::event::{PendingProbe, Scheduled};
 use super::network::Fate;
 
 impl World {
-    /// Probes the kernel of the machine that has this address. A firewall that rejects the probe answers as a closed port does.
+    /// Probes the kernel of the machine at `member`. A firewall rejection counts as an answer,
+    /// because it looks the same as a closed port.
     pub(super) fn probe_host(&mut self, index: usize, member: SocketAddr, probe: ProbeId) {
         let receiver = self.passage(index, member).machine;
         if receiver >= self.hosts.len() {
@@ -25,8 +26,9 @@ impl World {
         self.schedule(answered, Scheduled::HostAnswered(probe));
     }
 
-    /// Returns when an ICMP error of a kernel arrives, or none if it is lost. A machine without a process counts as dead, unless
-    /// the process was killed or the network has `port_unreachable`.
+    /// Returns when an ICMP error sent by machine `from` reaches `to`, or `None` if it is lost or
+    /// rate-limited. A machine without a process stays silent, unless the process was killed or
+    /// `port_unreachable` is enabled.
     pub(super) fn icmp_arrival(
         &mut self,
         from: usize,

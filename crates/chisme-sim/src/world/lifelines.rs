@@ -1,6 +1,7 @@
-//! Simulates the TCP connections between nodes.
+//! Simulates lifelines, the idle TCP connections that reveal a peer's exit.
 //!
-//! A connection carries only its first bytes. The simulation decides how it ends, and when each end is notified.
+//! A connection carries only its initial payload. The simulation decides how it closes, and when
+//! the client is notified.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use super::routing::Passage;
 use crate::conditions::Tcp;
 use crate::{millis, secs};
 
-/// When a lost TCP segment is sent again, counted from the first time. After the last one the sender gives up.
+/// The send times of a TCP segment and its retransmissions, relative to the first attempt. The
+/// sender gives up after the last attempt.
 const RETRANSMISSION_TIMES: [Duration; 5] =
     [millis(0), millis(200), millis(600), millis(1_400), SEGMENT_TIMEOUT];
 const SEGMENT_TIMEOUT: Duration = secs(3);
@@ -53,8 +55,8 @@ impl World {
         }
     }
 
-    /// Reads the greeting of a seed, for a node with `require_seeds`. Other nodes get no answer,
-    /// and so keep waiting for their silent seeds.
+    /// Simulates reading the greeting from a seed's TCP port. Only nodes with `require_seeds` get a
+    /// result, so other nodes keep waiting for unresponsive seeds.
     pub(super) fn probe_seed(&mut self, host: usize, addr: SocketAddr) {
         if !self.hosts[host].setup.config.require_seeds {
             return;
@@ -80,7 +82,8 @@ impl World {
         }
     }
 
-    /// Ends the connections on links that reset TCP now. Both processes live on.
+    /// Closes every connection whose link currently resets TCP. The processes at both ends keep
+    /// running.
     pub(crate) fn reset_lifelines(&mut self) {
         for ((host, lifeline), held) in std::mem::take(&mut self.lifelines) {
             if self.network.tcp(host, held.to, self.now) == Some(Tcp::Reset) {
@@ -92,7 +95,7 @@ impl World {
         }
     }
 
-    /// The first bytes of a connection have arrived.
+    /// Accepts or refuses a connection attempt that has reached its destination.
     pub(super) fn lifeline_opens(&mut self, Opening { failure, from, to, bytes }: Opening) {
         let LifelineEnd { host, run, lifeline, .. } = failure;
         let Some(&receiver) = self.owners.get(&to) else { return };
@@ -106,7 +109,7 @@ impl World {
             }
             return;
         };
-        // The kernel of a frozen process accepts connections, too.
+        // A frozen process cannot check the payload, but its kernel still accepts the connection.
         let is_accepted = process.frozen > 0
             || process.node.accept_lifeline(from, &bytes, target.clock.local(self.now));
         let to_run = target.run;
@@ -118,8 +121,8 @@ impl World {
         }
     }
 
-    /// Removes the connections of a machine whose process has ended. If its kernel still runs, the other ends hear of
-    /// it.
+    /// Removes the connections of an exited process. If the kernel is still up, notifies the peers
+    /// that had connected to the process.
     pub(super) fn close_connections(&mut self, machine: usize, kernel_runs: bool) {
         let run = self.hosts[machine].run;
         self.lifelines.retain(|(host, _), held| (*host, held.run) != (machine, run));
@@ -137,14 +140,14 @@ impl World {
         }
     }
 
-    /// The machine `from` tells another one that a connection has ended.
+    /// Sends a connection close from machine `from` to the client, unless the network drops it.
     fn report_end(&mut self, from: usize, end: LifelineEnd) {
         if let Some(topology) = &self.topology
             && !topology.connects(from, end.host)
         {
             return;
         }
-        // A firewall that forgets idle connections drops their segments.
+        // The close is lost if a firewall blocks TCP or has expired the idle connection.
         let is_dropped =
             matches!(self.network.tcp(end.host, from, self.now), Some(Tcp::Block | Tcp::Forget));
         let arrives = self.segment(from, end.host);
@@ -155,7 +158,8 @@ impl World {
         }
     }
 
-    /// A process hears that a connection has ended, as soon as it runs.
+    /// Notifies a process that a connection has closed. If the process is frozen, defers the
+    /// notification until it resumes.
     pub(super) fn lifeline_ended(&mut self, end: LifelineEnd) {
         let LifelineEnd { host, run, lifeline, was_open } = end;
         let machine = &mut self.hosts[host];
@@ -167,13 +171,13 @@ impl World {
         }
     }
 
-    /// Returns how long a TCP segment takes from one machine to another, with its retransmissions. Returns none if
-    /// all of them are lost.
+    /// Returns the delivery time of a TCP segment including retransmissions, or `None` if every
+    /// attempt is lost.
     fn segment(&mut self, from: usize, to: usize) -> Option<Duration> {
         RETRANSMISSION_TIMES.into_iter().find_map(|wait| {
             match self.network.fate_of_segment(from, to, self.now + wait) {
                 Fate::Arrives(journey) => Some(wait + journey.after),
-                // The caller resets the connection.
+                // Treat a rejection as an arrival. `Network::tcp` reports the reset separately.
                 Fate::Rejected(after) => Some(wait + after),
                 Fate::Lost | Fate::Held(_) => None,
             }

@@ -1,4 +1,4 @@
-//! Changes machines, their processes and the links between them.
+//! Operations on machines, their processes and the links between them.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -12,17 +12,17 @@ use super::network::{Datagram, EffectCounts, Pulse, RuleId, Scope};
 use super::{Observer, World};
 use crate::conditions::Link;
 
-/// The number of requests whose answers nobody reads. Those of tests begin with 1.
+/// The ID for requests whose results are ignored. Tests use IDs from 1 up.
 const UNTRACKED_REQUEST: RequestId = RequestId(0);
 
 impl World {
-    /// Starts a process on a machine that has none.
+    /// Starts a process on a machine, which must not already be running one.
     pub(crate) fn start(&mut self, index: usize) {
         self.configure_addresses(index);
         let now = self.now;
         let host = &mut self.hosts[index];
         for addr in std::mem::take(&mut host.bound) {
-            // Another machine may have taken over the address.
+            // Release the old address, unless another machine has taken it over.
             if self.owners.get(&addr) == Some(&index) {
                 self.owners.remove(&addr);
             }
@@ -43,7 +43,8 @@ impl World {
         }
     }
 
-    /// Ends a process as SIGKILL does: its kernel closes its connections, and refuses datagrams. Returns false if there is none.
+    /// Kills a process as SIGKILL would: the kernel stays up, closes its connections and refuses
+    /// datagrams. Returns `false` if no process is running.
     pub(crate) fn kill(&mut self, index: usize) -> bool {
         if self.hosts[index].process.is_none() {
             return false;
@@ -53,12 +54,12 @@ impl World {
         true
     }
 
-    /// Returns whether the kernel of a machine without a process answers.
+    /// Returns whether a machine's kernel still responds after its process has exited.
     pub(super) fn kernel_answers(&self, index: usize) -> bool {
         self.network.port_unreachable || self.hosts[index].outlives_process
     }
 
-    /// Ends a process together with its host. Returns false if there is none.
+    /// Crashes a process together with its host. Returns `false` if no process is running.
     pub(crate) fn crash(&mut self, index: usize) -> bool {
         let runs = self.hosts.get(index).is_some_and(|host| host.process.is_some());
         if let Some(host) = self.hosts.get_mut(index) {
@@ -88,7 +89,7 @@ impl World {
         self.feed(index, Input::Command(command));
     }
 
-    /// Asks a process to leave. Returns false if it does not run or is frozen.
+    /// Asks a process to leave. Returns `false` if it is stopped or frozen.
     pub(crate) fn leave(&mut self, index: usize) -> bool {
         let can = self.hosts[index].process.is_some() && !self.hosts[index].is_frozen();
         if can {
@@ -97,8 +98,8 @@ impl World {
         can
     }
 
-    /// Lets a node publish other tags. Its later processes publish them from their start on. Returns false if it does not
-    /// run or is frozen.
+    /// Replaces a node's tags, and keeps them across restarts. Returns `false` if the node is
+    /// stopped or frozen.
     pub(crate) fn publish(&mut self, index: usize, tags: Tags) -> bool {
         let host = &mut self.hosts[index];
         if host.process.is_none() || host.is_frozen() {
@@ -110,7 +111,7 @@ impl World {
         true
     }
 
-    /// Lets a node send a message to all members. Returns false if it does not run or is frozen.
+    /// Publishes a message from a node. Returns `false` if the node is stopped or frozen.
     pub(crate) fn send_message(&mut self, index: usize) -> bool {
         let host = &self.hosts[index];
         if host.process.is_none() || host.is_frozen() {
@@ -118,7 +119,8 @@ impl World {
         }
         let topic = "scenario".to_owned();
         let data = host.label.clone().into_bytes();
-        // The requests of a test count up from 1.
+        // Count down from `u64::MAX` to avoid the request IDs that tests use, which count up from
+        // 1.
         self.messages += 1;
         let request = RequestId(u64::MAX - self.messages);
         self.command(index, Command::Publish { request, topic, data });
@@ -169,13 +171,13 @@ impl World {
         }
     }
 
-    /// Sets how long a process needs for each datagram.
+    /// Sets how long a process takes to handle each datagram.
     pub(crate) fn slow(&mut self, index: usize, per_datagram: Duration) {
         let host = &mut self.hosts[index];
         host.per_datagram = per_datagram;
         let run = host.run;
         let Some(process) = &mut host.process else { return };
-        // The new time also limits the datagram that is being processed.
+        // Also cap the time remaining for the datagram currently being handled.
         let done = self.now + per_datagram;
         if process.busy_until > done {
             process.busy_until = done;
@@ -184,7 +186,7 @@ impl World {
         }
     }
 
-    /// Sets the number of datagrams that the socket can hold. None stands for the default.
+    /// Sets the socket buffer capacity in datagrams. `None` restores the default.
     pub(crate) fn set_buffer(&mut self, index: usize, datagrams: Option<usize>) {
         self.hosts[index].socket_buffer = datagrams.unwrap_or(SOCKET_BUFFER);
     }
@@ -195,7 +197,7 @@ impl World {
         self.set_alarm(index);
     }
 
-    /// Gives the next process of a machine an address that was never used.
+    /// Assigns an unused address to a machine, for its next process.
     pub(crate) fn readdress(&mut self, index: usize) {
         if let Some(topology) = &mut self.topology {
             return topology.readdress(index);
@@ -206,7 +208,7 @@ impl World {
         self.hosts[index].setup.addresses = vec![addr];
     }
 
-    /// Exchanges the addresses of the next processes of two machines.
+    /// Swaps the addresses that two machines will use for their next processes.
     pub(crate) fn exchange_addresses(&mut self, one: usize, other: usize) {
         if let Some(topology) = &mut self.topology {
             return topology.exchange(one, other);
@@ -217,7 +219,7 @@ impl World {
         std::mem::swap(&mut one.setup.advertised, &mut other.setup.advertised);
     }
 
-    /// Starts a new machine at the address of one that has ended.
+    /// Starts a new machine that reuses the addresses of the stopped machine `from`.
     pub(crate) fn inherit_address(&mut self, from: usize) {
         let heir = self.another_like(from);
         let Setup { addresses, advertised, .. } = self.hosts[from].setup.clone();
@@ -229,7 +231,7 @@ impl World {
         self.start(heir);
     }
 
-    /// Starts a new machine with the name of a running one.
+    /// Starts a new machine with the same node name as machine `of`, and returns its index.
     pub(crate) fn start_twin(&mut self, of: usize) -> usize {
         let twin = self.another_like(of);
         self.hosts[twin].setup.name = self.hosts[of].setup.name.clone();
@@ -237,8 +239,8 @@ impl World {
         twin
     }
 
-    /// Creates a machine with the next free label of `x0`, `x1` and so on, and copies the
-    /// configuration of another.
+    /// Creates a machine with the next free label (`x0`, `x1`, ...). Copies the setup of `other`,
+    /// except for its name and addresses.
     fn another_like(&mut self, other: usize) -> usize {
         let label = (0..).map(|n| format!("x{n}")).find(|label| !self.labels.contains_key(label));
         let index = self.machine(&label.expect("there are fewer machines than numbers"));
@@ -251,46 +253,47 @@ impl World {
         index
     }
 
-    /// Delivers a datagram that no machine has sent.
+    /// Delivers a datagram that originates outside the simulated machines.
     pub(crate) fn inject(&mut self, index: usize, datagram: Datagram) {
         let delay = self.network.latency(index);
         self.schedule(self.now + delay, Scheduled::Arrive(datagram, None));
     }
 
-    /// Sends a node a forged ICMP port unreachable message. The kernel drops it unless it is about a question of the
-    /// node.
+    /// Delivers a forged ICMP port unreachable error for the node's latest probe, if any. A real
+    /// kernel would drop an error that matches no probe.
     pub(crate) fn refuse(&mut self, index: usize) {
         if let Some(probe) = self.hosts[index].last_probe {
             self.schedule(self.now, Scheduled::Refused(probe));
         }
     }
 
-    /// Adds a rule for links.
+    /// Adds a network rule that applies `link` to every link in `scope`.
     pub(crate) fn rule(&mut self, scope: Scope, link: Link, pulse: Option<Pulse>) -> RuleId {
         self.network.push(scope, link, pulse, self.now)
     }
 
-    /// Removes a rule, delivers the datagrams that only it held back, and returns its effects.
+    /// Removes a rule, delivers any datagrams that this unblocks, and returns the rule's effect
+    /// counts.
     pub(crate) fn end_rule(&mut self, id: RuleId) -> EffectCounts {
         let effects = self.network.remove(id).unwrap_or_default();
         self.release();
         effects
     }
 
-    /// Registers that machines or links stop working as usual.
+    /// Records the start of a disturbance.
     pub(crate) fn disturb(&mut self, disturbance: Disturbance) -> DisturbanceId {
         let id = self.disturbances.begin(disturbance, self.now);
         self.mark_last_working_machine();
         id
     }
 
-    /// Registers the end of a disturbance.
+    /// Records the end of a disturbance.
     pub(crate) fn calm(&mut self, id: DisturbanceId) {
         self.disturbances.end(id, self.now);
     }
 
-    /// If only one machine still works, marks it as disturbed too: it hears nobody and cannot tell
-    /// whether it is isolated itself.
+    /// If only one healthy machine remains, marks it as disturbed too: with no peer responding, it
+    /// cannot tell peer failures from its own isolation.
     fn mark_last_working_machine(&mut self) {
         let mut working = None;
         for (machine, host) in self.hosts.iter().enumerate() {
@@ -308,7 +311,7 @@ impl World {
         }
     }
 
-    /// Adds an observer before all others.
+    /// Adds an observer, which is notified before the existing observers.
     pub(crate) fn observe(&mut self, observer: impl Observer) {
         self.observers.insert(0, Box::new(observer));
     }

@@ -11,16 +11,16 @@ use chisme_proto::{
 use super::baseline::Baseline;
 use super::panics;
 
-/// A node of a cluster.
+/// The node implementation that a process runs.
 pub(crate) enum Member {
     Chisme(Box<Node>),
     Baseline(Box<Baseline>),
-    /// One of the first two with errors injected by a test.
+    /// A wrapped node with bugs injected by a test.
     #[cfg(test)]
     Faulty(Box<super::tests::FaultyNode>),
 }
 
-/// Calls a method of the node inside of the variant. A panic in it counts as a panic of the node.
+/// Forwards a call to the inner node, and attributes any panic to that node.
 macro_rules! either {
     ($member:expr, $node:ident => $call:expr) => {
         panics::node(|| match $member {
@@ -75,7 +75,7 @@ impl Member {
         either!(self, node => node.member(name))
     }
 
-    /// Returns how well the node reaches others. The baseline does not know.
+    /// Returns the node's connectivity, or the default for anything but a production node.
     pub(crate) fn reach(&self) -> Connectivity {
         match self {
             Member::Chisme(node) => node.reach(),
@@ -87,11 +87,11 @@ impl Member {
         either!(self, node => node.status())
     }
 
-    /// Returns a map or queue that exceeds its limit.
+    /// Returns the usage of the first map or queue that exceeds its limit, if any.
     pub(crate) fn overfull(&self) -> Option<Usage> {
         match self {
             Member::Chisme(node) => node.usage().find(Usage::is_over),
-            // The baseline is only measured. Its sizes are not limited.
+            // The baseline only serves as a comparison, and has no size limits.
             Member::Baseline(_) => None,
             #[cfg(test)]
             Member::Faulty(node) => node.overfull(),

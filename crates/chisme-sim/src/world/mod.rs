@@ -1,15 +1,20 @@
-//! The simulated world: machines, the network between them, their clocks, DNS answers, and one queue of events.
+//! The simulated world: machines, the network between them, their clocks, DNS answers, and one
+//! queue of events.
 //!
-//! The world does not depend on scenarios, faults or checks. An [`Observer`] sees everything that happens in it.
+//! The world does not depend on scenarios, faults or checks. An [`Observer`] sees everything that
+//! happens in it.
 //!
-//! - This module contains the [`World`]. `event_loop` executes its events, `machines` changes machines and links, `dns`
-//!   answers lookups, `lifelines` simulates TCP connections, and `preformed` starts large clusters.
-//! - `topology` models subnets and NATs, and `routing` sends datagrams through them. Most worlds have none.
-//! - `event` contains the events of the `queue`. `network` decides whether and when a datagram arrives. `disturbance`
-//!   records which machines are impaired.
-//! - `host` is a machine with its `clock` and its process. The process runs a `member`: a production node or the
-//!   `baseline`. Its `process_log` contains what it has reported, and `view` the members in it.
-//! - `dissect` classifies datagrams, `hash` contains fast hashes, and `panics` attributes panics to nodes.
+//! - This module contains the [`World`]. `event_loop` executes its events, `machines` changes
+//!   machines and links, `dns` answers lookups, `lifelines` simulates TCP connections, and
+//!   `preformed` starts large clusters.
+//! - `topology` models optional subnets and NATs, and `routing` sends datagrams through them.
+//! - `event` defines the entries of the `queue`. `network` decides whether and when a datagram
+//!   arrives. `disturbance` records which machines are impaired.
+//! - `host` is a machine with its `clock` and its process. The process runs a `member`: a
+//!   production node or the `baseline`. `process_log` stores its outputs, and `view` rebuilds its
+//!   member list from its events.
+//! - `dissect` classifies datagrams, `hash` contains fast hashes, and `panics` attributes panics to
+//!   nodes.
 
 mod baseline;
 mod candidates;
@@ -67,41 +72,42 @@ pub(crate) use topology::{Barrier, NatSettings, SubnetSettings, Topology};
 use view::SharedRegistry;
 pub(crate) use view::{SeenMember, View, change};
 
-/// Sees everything that happens in a world, and changes nothing.
+/// Read-only hooks into everything that happens in a world.
 ///
-/// An observer that finds a broken rule calls [`World::broken`].
+/// An observer reports an invariant violation by calling [`World::broken`].
 pub(crate) trait Observer: Any + Send {
-    /// An event is taken from the queue.
+    /// Called before a queued event is executed.
     fn begins(&mut self, _: &World, _event: &Scheduled) {}
 
-    /// A new process has started on a machine. None of its outputs was executed yet.
+    /// Called when a process starts, before any of its outputs are executed.
     fn started(&mut self, _: &World, _machine: usize) {}
 
-    /// A process was frozen, or continues.
+    /// Called when a process is frozen or resumed.
     fn frozen(&mut self, _: &World, _machine: usize, _is_frozen: bool) {}
 
-    /// A node is asked to leave.
+    /// Called when a node is asked to leave.
     fn leaves(&mut self, _: &World, _machine: usize) {}
 
-    /// A process ends. It still exists.
+    /// Called when a process exits, before it is removed from its host.
     fn ends(&mut self, _: &World, _machine: usize, _how: ProcessState) {}
 
-    /// A node gets an input.
+    /// Called before a node handles an input.
     fn input(&mut self, _: &World, _machine: usize, _input: &Input<'_>) {}
 
-    /// The node has handled the input. None of its outputs was executed yet.
+    /// Called after a node handles an input, before its outputs are executed.
     fn handled(&mut self, _: &World, _machine: usize) {}
 
-    /// All outputs of a node were executed. These members have changed.
+    /// Called after all of a node's outputs have been executed, with the names of the members that
+    /// changed.
     fn drained(&mut self, _: &World, _machine: usize, _changed: &[NodeName]) {}
 
-    /// A node reports an event to its user. Its record does not contain the event yet.
+    /// Called when a node emits an event, before the event is added to the process log.
     fn event(&mut self, _: &World, _machine: usize, _event: &Event) {}
 
-    /// A node hands a message to its user, or says that messages may be missing.
+    /// Called when a node delivers a message or `Missed` to its application.
     fn received(&mut self, _: &World, _machine: usize, _received: &Received) {}
 
-    /// A node answers a request to publish a message.
+    /// Called when a publish request completes.
     fn published(
         &mut self,
         _: &World,
@@ -111,10 +117,10 @@ pub(crate) trait Observer: Any + Send {
     ) {
     }
 
-    /// A machine sends a datagram, or the first bytes of a connection.
+    /// Called when a machine sends a datagram or opens a TCP connection.
     fn sent(&mut self, _: &World, _sent: &Sent<'_>) {}
 
-    /// All running nodes were told about each other.
+    /// Called after `World::preform` has given every node the full member list.
     fn acquainted(&mut self, _: &World) {}
 }
 
@@ -123,26 +129,26 @@ pub(crate) struct World {
     pub(crate) seed: u64,
     pub(crate) now: Instant,
     pub(crate) hosts: Vec<Host>,
-    /// The machines by label.
+    /// Maps labels to machine indices.
     pub(crate) labels: BTreeMap<String, usize>,
-    /// The machines by address. The order of iteration is not used.
+    /// Maps addresses to machine indices. Nothing depends on the iteration order.
     pub(crate) owners: FastMap<SocketAddr, usize>,
-    /// The default settings of the nodes.
+    /// The default node configuration.
     config: Config,
-    /// What the views of all nodes have in common.
+    /// The interned names and sessions, shared by all nodes' views.
     registry: SharedRegistry,
     pub(crate) network: Network,
-    /// The subnets of the machines. None if each has one address that all others reach.
+    /// The subnet layout. `None` means a flat network in which all machines can reach each other.
     pub(crate) topology: Option<Topology>,
-    /// Datagrams that wait for an answer at a port of their own.
+    /// The ephemeral ports that await a reply.
     ephemeral_ports: EphemeralPorts,
     pub(crate) disturbances: Disturbances,
     queue: Queue<Scheduled>,
-    /// How often timers have fired without time passing.
+    /// How many timers have fired at the current instant, to detect busy loops.
     spins: usize,
     /// The labels of the seed machines.
     pub(crate) seeds: Vec<String>,
-    /// How many machines were moved to a new address of their own.
+    /// How many fresh addresses `readdress` has allocated.
     moves: u16,
     /// How many messages a scenario has published.
     messages: u64,
@@ -151,32 +157,32 @@ pub(crate) struct World {
     /// Datagrams held back by clogged links.
     held: Vec<Held>,
     pub(crate) datagram_log: DatagramLog,
-    /// How many events the queue has returned.
+    /// The number of events executed so far.
     pub(crate) events: u64,
-    /// Whether the events of all nodes are kept. If not, only the last event of each node is.
+    /// Whether process logs keep every event, rather than just the latest.
     pub(crate) keeps_events: bool,
     pub(crate) observers: Vec<Box<dyn Observer>>,
-    /// Whether a broken rule ends the run. If not, it panics, as a test expects.
+    /// Whether an invariant violation ends the run cleanly. If false, it panics to fail the test.
     pub(crate) ends_if_broken: bool,
-    /// Why the run has ended early.
+    /// Why the run ended early, if it did.
     end: OnceCell<End>,
 }
 
-/// Why a run has ended early.
+/// Why a run ended early.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// A rule is broken that must hold at every moment.
+    /// An invariant was violated.
     Broken(String),
-    /// Nobody needs the result any more.
+    /// The caller cancelled the run.
     Cancelled,
 }
 
-/// The datagrams that were sent, as far as a test asked to keep them.
+/// Counts and hashes all sent datagrams, and keeps copies while `recording` is set.
 #[derive(Default)]
 pub(crate) struct DatagramLog {
     pub(crate) recording: bool,
     pub(crate) datagrams: Vec<Datagram>,
-    /// Datagrams sent to addresses without a machine.
+    /// Datagrams sent to addresses that belong to no machine.
     pub(crate) astray: Vec<Datagram>,
     pub(crate) sent: u64,
     pub(crate) digest: Digest,
@@ -213,7 +219,8 @@ impl World {
         }
     }
 
-    /// Returns the machine with a label. Creates it if needed, with the next free address in 10.0.0.0/16.
+    /// Returns the index of the machine with `label`. Creates the machine if needed, with the next
+    /// free address in 10.0.0.0/16.
     pub(crate) fn machine(&mut self, label: &str) -> usize {
         if let Some(&index) = self.labels.get(label) {
             return index;
@@ -234,53 +241,54 @@ impl World {
         self.now - Instant::default()
     }
 
-    /// Returns the true unix time in milliseconds.
+    /// Returns the true Unix time in milliseconds.
     pub(crate) fn unix_millis(&self) -> u64 {
         EPOCH_MILLIS.unsigned_abs() + self.now.as_nanos() / 1_000_000
     }
 
-    /// Returns the running time of all processes, added up.
+    /// Returns the total running time of all processes.
     pub(crate) fn running_time(&self) -> Duration {
         self.hosts.iter().map(|host| host.running_time(self.now)).sum()
     }
 
-    /// Returns all machines with a process, and their nodes.
+    /// Returns each machine that is running a process, together with its node.
     pub(crate) fn running(&self) -> impl Iterator<Item = (&Host, &Member)> {
         self.hosts.iter().filter_map(|host| Some((host, &host.process.as_ref()?.node)))
     }
 
-    /// Says that a rule is broken. This ends the run, or the test.
+    /// Reports an invariant violation. Ends the run if `ends_if_broken` is set, and panics
+    /// otherwise.
     #[track_caller]
     pub(crate) fn broken(&self, what: &str) {
         let what = format!("after {:?}: {what}", self.elapsed());
         assert!(self.ends_if_broken, "{what}");
-        // The first broken rule is the cause of others.
+        // Keep only the first violation, since later ones are likely to be its consequences.
         _ = self.end.set(End::Broken(what));
     }
 
-    /// Ends the run, because nobody needs its result any more.
+    /// Cancels the run, unless it has already ended.
     pub(crate) fn cancel(&self) {
         _ = self.end.set(End::Cancelled);
     }
 
-    /// Returns why the run has ended early. Time then stands still.
+    /// Returns why the run ended early, if it did. Virtual time stops advancing at that point.
     pub(crate) fn end(&self) -> Option<&End> {
         self.end.get()
     }
 
-    /// Returns the first observer of a type.
+    /// Returns the first observer of type `T`.
     pub(crate) fn observer<T: Observer>(&self) -> Option<&T> {
         self.observers.iter().find_map(|observer| (&**observer as &dyn Any).downcast_ref())
     }
 
-    /// Like [`observer`](Self::observer), to change it.
+    /// Like [`observer`](Self::observer), but returns a mutable reference.
     pub(crate) fn observer_mut<T: Observer>(&mut self) -> Option<&mut T> {
         self.observers
             .iter_mut()
             .find_map(|observer| (&mut **observer as &mut dyn Any).downcast_mut())
     }
 
-    /// Calls a method of each observer.
+    /// Invokes `call` on each observer.
     fn notify(&mut self, call: impl Fn(&mut dyn Observer, &Self)) {
         let observers = std::mem::take(&mut self.observers);
         let mut notifying = Notifying { world: self, observers };
@@ -295,7 +303,7 @@ pub(crate) fn seconds(at: Instant) -> f64 {
     at.as_nanos() as f64 / 1e9
 }
 
-/// Puts the observers back into their world, even if one of them panics.
+/// A drop guard that moves the observers back into the world, even if one of them panics.
 struct Notifying<'a> {
     world: &'a mut World,
     observers: Vec<Box<dyn Observer>>,

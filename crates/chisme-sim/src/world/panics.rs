@@ -1,24 +1,24 @@
-//! Catches panics, and decides whether a node or the simulator has caused them.
+//! Catches panics, and attributes them to either a node or the simulator.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{self, AssertUnwindSafe, PanicHookInfo};
 use std::sync::Once;
 
 thread_local! {
-    /// Whether code of a node currently runs on this thread.
+    /// Whether this thread is currently executing node code.
     static IN_NODE: Cell<bool> = const { Cell::new(false) };
-    /// The name of the run on this thread, if [`catch`] will handle its panic.
+    /// The name of the current run, while this thread is inside [`catch`].
     static CURRENT: RefCell<Option<String>> = const { RefCell::new(None) };
     /// The message and location of the last panic.
     static LAST: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Whose panic ended a run.
+/// The source of the panic that ended a run.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
-    /// A node has panicked.
+    /// The node under test panicked.
     Node(String),
-    /// Other code has panicked.
+    /// The simulator or the test panicked.
     Other(String),
 }
 
@@ -27,18 +27,18 @@ pub(crate) fn are_caught() -> bool {
     CURRENT.with_borrow(Option::is_some)
 }
 
-/// Runs code of a node. A panic in it counts as a panic of the node.
+/// Runs `work`, attributing any panic to the node under test.
 pub(crate) fn node<T>(work: impl FnOnce() -> T) -> T {
     let outer = IN_NODE.replace(true);
     let result = work();
-    // Not reset after a panic, so that `catch` can see where it occurred.
+    // A panic deliberately skips this reset, so that `catch` can tell that the node caused it.
     IN_NODE.set(outer);
     result
 }
 
 /// Runs `work`. Returns the cause if it panicked.
 ///
-/// A program that aborts on panics ends instead. It then tells the `name` of the run.
+/// With `panic = "abort"`, the process prints the run's `name` and aborts instead.
 pub(crate) fn catch<T>(name: &str, work: impl FnOnce() -> T) -> Result<T, Cause> {
     install_hook();
     let outer = CURRENT.replace(Some(name.to_owned()));
@@ -52,7 +52,7 @@ pub(crate) fn catch<T>(name: &str, work: impl FnOnce() -> T) -> Result<T, Cause>
     Err(if in_node { Cause::Node(what) } else { Cause::Other(what) })
 }
 
-/// Installs a panic hook for panics inside of [`catch`]. It stores their message instead of printing it.
+/// Installs a panic hook that, inside [`catch`], stores the panic message instead of printing it.
 fn install_hook() {
     static INSTALLED: Once = Once::new();
     INSTALLED.call_once(|| {
@@ -70,7 +70,7 @@ fn install_hook() {
     });
 }
 
-/// Returns the first line of a panic and its place.
+/// Returns the first line of the panic message, with its source location.
 fn describe(info: &PanicHookInfo<'_>) -> String {
     let payload = info.payload();
     let said = if let Some(text) = payload.downcast_ref::<String>() {

@@ -6,16 +6,17 @@ use chisme_proto::{Command, Event, Identity, Input, NameHash, Output};
 
 use super::World;
 
-/// The number of members passed to a node in one command. Bounds the outputs that queue up in it.
+/// The number of members passed to a node per command, which bounds the node's output queue.
 const BATCH_SIZE: usize = 256;
 
 impl World {
-    /// Tells every node about all other nodes. Their `Up` events are replaced by a view. An observer compares it
-    /// with the members that each node has.
+    /// Gives every node the full member list, without any join traffic. Discards the resulting `Up`
+    /// events and fills in each event-derived view directly. An observer then checks the views
+    /// against the nodes' snapshots.
     ///
-    /// Only for clusters whose nodes have just been started: earlier views are dropped.
+    /// Call this only on freshly started nodes, because it overwrites their existing views.
     pub(crate) fn preform(&mut self) {
-        // Sorted by name hash, so that each insert appends to the node's table.
+        // Sort by name hash, so that each insert appends to the node's member table.
         let mut everybody = BTreeMap::new();
         for (_, node) in self.running() {
             let local = node.local();

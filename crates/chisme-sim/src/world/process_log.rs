@@ -12,7 +12,7 @@ use super::view::{View, change};
 /// Everything that a process has reported to its user, from its start to its end.
 #[derive(Debug, Default)]
 pub struct ProcessLog {
-    /// Its events in order of time.
+    /// The events, in chronological order.
     pub events: Vec<(Instant, Event)>,
     /// The results of `connect`.
     pub connected: Vec<(RequestId, Vec<ContactReport>)>,
@@ -22,13 +22,13 @@ pub struct ProcessLog {
     pub ponged: Vec<(RequestId, Option<Duration>)>,
     /// The results of tag and service updates.
     pub edited: Vec<(RequestId, Result<(), RecordError>)>,
-    /// The messages that it has received, and those that it has missed.
+    /// The received messages and `Missed` notifications.
     pub received: Vec<(Instant, Received)>,
     /// The results of `publish`.
     pub published: Vec<(RequestId, Result<(), PublishError>)>,
     /// The results of beginning a candidacy.
     pub begun: Vec<(CandidacyId, Result<(), CandidacyError>)>,
-    /// What each candidacy was granted, in order of time.
+    /// The grants for each candidacy, in chronological order.
     pub grants: Vec<(Instant, CandidacyId, Option<Grant>)>,
     /// When and why it stopped by itself, if it did.
     pub stopped: Option<(Instant, StopReason)>,
@@ -37,12 +37,12 @@ pub struct ProcessLog {
     pub(crate) view: View,
 }
 
-/// Describes a membership change in two words, such as `up n1`. Returns none for other events.
+/// Describes a membership change in two words, such as `up n1`. Returns `None` for other events.
 pub fn describe(event: &Event) -> Option<String> {
     change(event).map(|(verb, member, _)| format!("{verb} {}", label(&member.name)))
 }
 
-/// Returns the label of a node: its name without the host `@sim`.
+/// Returns a node's label, which is its name without the `@sim` suffix.
 pub(crate) fn label(name: &NodeName) -> String {
     let text = name.as_str();
     text.strip_suffix("@sim").unwrap_or(text).to_owned()

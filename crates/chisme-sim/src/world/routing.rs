@@ -1,7 +1,8 @@
-//! Sends datagrams and connections through the [`Topology`] of a world, and changes the interfaces of its machines.
+//! Routes datagrams and connections through the world's [`Topology`], and changes machine
+//! interfaces.
 //!
-//! A machine in a topology has the addresses that others can send to as the addresses of its [`Setup`]. Its node advertises
-//! the host's own addresses, as in production.
+//! In a topology, a machine's [`Setup`] lists its externally reachable addresses. As in production,
+//! the node advertises the host's local addresses, which may be different.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,21 +17,21 @@ use super::network::{Datagram, NOBODY};
 use super::topology::{Arrival, Route, Topology};
 use crate::secs;
 
-/// How often a process compares the addresses of its host.
+/// How often a process polls its host's addresses for changes.
 const ADDRESS_POLL_INTERVAL: Duration = secs(2);
 
-/// How long a node waits for an answer at a port of its own.
+/// How long an ephemeral port stays open for a reply.
 const RESPONSE_TIMEOUT: Duration = secs(1);
 
-/// The first port of sockets that have no fixed one.
+/// The start of the ephemeral port range.
 const FIRST_PORT: u16 = 32_768;
 
-/// Datagrams that left from a port of their own and wait for an answer there.
+/// Allocates ephemeral ports, and tracks the ports that await a reply.
 #[derive(Debug, Default)]
 pub(super) struct EphemeralPorts {
-    /// How many such ports were used.
+    /// The offset of the most recently allocated port from `FIRST_PORT`.
     used: u16,
-    /// By port.
+    /// The sockets that await a reply, keyed by port.
     waiting: BTreeMap<u16, Waiting>,
 }
 
@@ -42,17 +43,17 @@ struct Waiting {
     until: Instant,
 }
 
-/// The way of a TCP connection.
+/// The resolved route of a TCP connection.
 pub(super) struct Passage {
-    /// The machine that accepts it, or [`NOBODY`].
+    /// The destination machine, or [`NOBODY`].
     pub(super) machine: usize,
-    /// The source address, as that machine sees it. None if the caller has no address of that family.
+    /// The source address as seen by the destination, or `None` if the client has no route to it.
     pub(super) from: Option<SocketAddr>,
     pub(super) to: SocketAddr,
 }
 
 impl EphemeralPorts {
-    /// Returns the port of the next socket. Ports are used again after 32,768 others.
+    /// Allocates the next ephemeral port, wrapping around after 32,768 ports.
     pub(super) const fn next_port(&mut self) -> u16 {
         self.used = (self.used + 1) % FIRST_PORT;
         FIRST_PORT + self.used
@@ -60,7 +61,7 @@ impl EphemeralPorts {
 }
 
 impl Topology {
-    /// Changes the addresses in the configuration of a machine to those that it has now.
+    /// Updates `setup` with the machine's current addresses.
     fn configure(&self, machine: usize, setup: &mut Setup) {
         let own = self.own_addresses(machine);
         let mut advertised: Vec<SocketAddr> = self.published(machine).into_iter().collect();
@@ -73,7 +74,8 @@ impl Topology {
 }
 
 impl World {
-    /// Gives all machines the interfaces of a topology. None of their processes may have started yet.
+    /// Installs `topology` and assigns each machine its addresses. Must be called before any
+    /// process starts.
     pub(crate) fn set_topology(&mut self, topology: Topology) {
         for (machine, host) in self.hosts.iter_mut().enumerate() {
             topology.configure(machine, &mut host.setup);
@@ -81,15 +83,15 @@ impl World {
         self.topology = Some(topology);
     }
 
-    /// Updates the configuration of a machine, if it is in a topology.
+    /// Refreshes the addresses in a machine's setup, if the world has a topology.
     pub(super) fn configure_addresses(&mut self, index: usize) {
         if let Some(topology) = &self.topology {
             topology.configure(index, &mut self.hosts[index].setup);
         }
     }
 
-    /// Adds or removes the interface of a machine in a subnet. Its process notices that within two seconds. Returns
-    /// false if nothing has changed.
+    /// Attaches a machine to a subnet, or detaches it. Its process notices at the next address
+    /// poll. Returns `false` if nothing changed.
     pub(crate) fn set_interface(&mut self, index: usize, subnet: usize, is_on: bool) -> bool {
         let Some(topology) = &mut self.topology else { return false };
         let has_changed =
@@ -114,7 +116,8 @@ impl World {
         true
     }
 
-    /// Tells a process the present addresses of its host, unless its user has told it which one to advertise.
+    /// Passes the host's current addresses to its node, unless the advertised address was
+    /// configured explicitly.
     pub(super) fn compare_addresses(&mut self, index: usize, run: u64) {
         let host = &self.hosts[index];
         if host.run != run || !host.setup.config.endpoint_is_guess {
@@ -128,14 +131,15 @@ impl World {
         for &addr in host.setup.advertised.iter().flatten() {
             endpoints.add(addr);
         }
-        // A host without a network keeps the old ones: it may get them again.
+        // If the host has lost all its addresses, keep advertising the old ones, since they may
+        // come back.
         if !endpoints.is_empty() {
             let all = host.setup.config.addresses.clone();
             self.feed(index, Input::Command(Command::SetAddresses { endpoints, all }));
         }
     }
 
-    /// Sends a datagram from a port of a machine. Its source address depends on the route.
+    /// Sends a datagram from `port` through the topology, which determines its source address.
     pub(super) fn transmit_routed(
         &mut self,
         index: usize,
@@ -161,7 +165,7 @@ impl World {
         }
     }
 
-    /// Tells the observers of a datagram that reaches no machine.
+    /// Notifies the observers of a datagram that was sent but reaches no machine.
     fn lose(&mut self, index: usize, datagram: &Datagram) {
         self.notify(|observer, world| {
             let bytes = datagram.bytes.as_slice();
@@ -170,7 +174,8 @@ impl World {
         });
     }
 
-    /// A NAT answers a question with ICMP port unreachable, if the network has this enabled.
+    /// Simulates a NAT rejecting a probe with ICMP port unreachable, if `port_unreachable` is
+    /// enabled.
     fn refuse_on_the_way(&mut self, probe: Option<PendingProbe>) {
         let Some(probe) = probe else { return };
         if self.network.port_unreachable {
@@ -179,7 +184,7 @@ impl World {
         }
     }
 
-    /// Finds the machine to which a TCP connection leads.
+    /// Resolves the route of a TCP connection from machine `index` to the address `to`.
     pub(super) fn passage(&mut self, index: usize, to: SocketAddr) -> Passage {
         let Some(topology) = &mut self.topology else {
             let machine = self.owners.get(&to).copied().unwrap_or(NOBODY);
@@ -192,7 +197,7 @@ impl World {
         }
     }
 
-    /// Sends a datagram from a new port, and waits for an answer there.
+    /// Sends a datagram from a new ephemeral port, and keeps the port open for a reply.
     pub(super) fn send_from_ephemeral_port(
         &mut self,
         index: usize,
@@ -216,7 +221,7 @@ impl World {
         self.forward(index, receiver, datagram, None);
     }
 
-    /// Returns the machine that has this address, or [`NOBODY`]. A port of its own for one question counts.
+    /// Returns the machine bound to `addr`, which may be an ephemeral port, or [`NOBODY`].
     pub(super) fn receiver(&self, addr: SocketAddr) -> usize {
         if let Some(&owner) = self.owners.get(&addr) {
             return owner;
@@ -227,7 +232,8 @@ impl World {
         if is_own { waiting.host } else { NOBODY }
     }
 
-    /// Handles a datagram to an address at which no node listens. It may be the answer to a datagram from a new port.
+    /// Handles a datagram that is not addressed to a node's main socket. Delivers it only if it is
+    /// the reply that an ephemeral port is waiting for.
     pub(super) fn arrive_elsewhere(&mut self, mut datagram: Datagram) {
         let port = datagram.to.port();
         let Some(waiting) = self.ephemeral_ports.waiting.get(&port) else {

@@ -1,4 +1,4 @@
-//! A node with injected errors, for the tests of all checks.
+//! A deliberately buggy node, for testing the invariant checks.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,23 +9,23 @@ use chisme_proto::{
 
 use super::{Member, World};
 
-/// A node with injected errors. Otherwise it behaves like the node inside.
+/// Wraps a node and injects bugs into its behaviour.
 #[derive(Default)]
 pub(crate) struct FaultyNode {
     pub(crate) node: Option<Member>,
-    /// Outputs that it returns before those of the node.
+    /// Fabricated outputs, returned ahead of the inner node's outputs.
     pub(crate) says: VecDeque<Output>,
-    /// The number added to the counter of dropped outputs.
+    /// An offset added to the `outputs_dropped` counter.
     pub(crate) dropped: u64,
-    /// The map or queue that it reports as over its limit.
+    /// The name of a map or queue to report as over its limit.
     pub(crate) overfills: Option<&'static str>,
-    /// A record that it claims to publish, but has never sent.
+    /// A record to report as the local record, without ever sending it to peers.
     pub(crate) conceals: Option<Record>,
-    /// Whether its timer is always due.
+    /// Whether `poll_timeout` always returns an expired deadline.
     pub(crate) hurries: bool,
-    /// The method in which it panics.
+    /// The name of the method that should panic.
     pub(crate) breaks_in: &'static str,
-    /// The error that appears after it rejected a datagram.
+    /// The bug to exhibit once the node has rejected a datagram.
     pub(crate) on_rejection: Flaw,
     rejected: bool,
 }
@@ -34,9 +34,9 @@ pub(crate) struct FaultyNode {
 pub(crate) enum Flaw {
     #[default]
     None,
-    /// It hides a member.
+    /// Omits one member from the member list.
     Members,
-    /// It counts one member too many.
+    /// Overstates the live member count by one.
     Count,
 }
 
@@ -106,7 +106,7 @@ impl FaultyNode {
     }
 }
 
-/// Replaces the node of a machine by a [`FaultyNode`] that contains it.
+/// Wraps a machine's node in a [`FaultyNode`], and returns the wrapper.
 pub(crate) fn faulty(world: &mut World, index: usize) -> &mut FaultyNode {
     let node = &mut world.hosts[index].process.as_mut().expect("it runs").node;
     let whole = std::mem::replace(node, Member::Faulty(Box::default()));

@@ -1,7 +1,7 @@
 //! The membership view that a user reconstructs from a node's events.
 //!
-//! In a simulation of 10,000 nodes, there are 100 million view entries. So an entry takes four bytes, and the identity of
-//! the process is in a list that all nodes share.
+//! A 10,000-node simulation has 100 million view entries. To save memory, each entry is packed into
+//! four bytes, and refers to a process in a registry shared by all nodes.
 
 use std::num::NonZeroU32;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,30 +10,31 @@ use chisme_proto::{Event, MemberState, MemberView, NameHash, NodeName, Session};
 
 use super::hash::FastMap;
 
-/// By how many members a view grows.
+/// A view's capacity grows in steps of this many members.
 const GROWTH: usize = 512;
 
-/// The state of a member, and the session of its process.
+/// A member's state and session, as last reported by an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SeenMember {
     pub(crate) state: MemberState,
     pub(crate) session: Session,
 }
 
-/// The view of a user who has read all events of a node.
+/// The member list obtained by applying all of a node's events.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct View {
-    /// By the number of the name, what was last said of it.
+    /// The last reported state of each member, indexed by its name's registry index.
     members: Vec<Option<Seen>>,
     up: usize,
     registry: SharedRegistry,
 }
 
-/// The number of a process, and in the last two bits its state. The first number is 1, so that `Option<Seen>` is not larger.
+/// A process ID, packed with the member state in the low two bits. IDs start at 1, so that
+/// `Option<Seen>` also fits in four bytes.
 #[derive(Clone, Copy, Debug)]
 struct Seen(NonZeroU32);
 
-/// All names and processes of a simulation, with their numbers.
+/// Interns the names and processes of a simulation as small integers.
 #[derive(Debug, Default)]
 struct Registry {
     names: FastMap<NameHash, usize>,
@@ -41,7 +42,7 @@ struct Registry {
     processes: Vec<(NameHash, Session)>,
 }
 
-/// The registry that all nodes of a world share. A world may move to another thread.
+/// The registry shared by all views in a world. Uses `Arc<Mutex>` so that the world is `Send`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SharedRegistry(Arc<Mutex<Registry>>);
 
@@ -84,18 +85,16 @@ impl Seen {
 }
 
 impl View {
-    /// Returns an empty view.
     pub(crate) fn new(registry: &SharedRegistry) -> Self {
         Self { registry: registry.clone(), ..Self::default() }
     }
 
-    /// Forgets all members.
     pub(crate) fn clear(&mut self) {
         self.members = Vec::new();
         self.up = 0;
     }
 
-    /// All these members are alive, except the one of which this is the view.
+    /// Resets the view to list all `members` as alive, except the local node `own`.
     pub(crate) fn set_others(&mut self, members: &[(NodeName, Session)], own: &NodeName) {
         self.clear();
         for (name, session) in members {
@@ -126,7 +125,7 @@ impl View {
         up
     }
 
-    /// Adds an event of the node.
+    /// Updates the view from `event`, if it is a membership change.
     pub(crate) fn apply(&mut self, event: &Event) {
         if let Some((_, member, state)) = change(event) {
             self.set(NameHash::of(&member.name), member.session, state);
@@ -139,7 +138,8 @@ impl View {
         let process = registry.process(hash, session);
         drop(registry);
         if self.members.len() <= name {
-            // Doubling would waste hundreds of megabytes in a large simulation.
+            // Grow in fixed steps: doubling the capacity would waste hundreds of megabytes in a
+            // large simulation.
             self.members.reserve_exact((name + 1).next_multiple_of(GROWTH) - self.members.len());
             self.members.resize(name + 1, None);
         }
@@ -154,7 +154,8 @@ impl View {
     }
 }
 
-/// Returns a word for a membership change, the member, and its new state.
+/// Splits a membership event into its name, the member and the member's new state. Returns `None`
+/// for other events.
 pub(crate) fn change(event: &Event) -> Option<(&'static str, &MemberView, MemberState)> {
     match event {
         Event::Up(member) => Some(("up", member, MemberState::Alive)),

@@ -1,4 +1,4 @@
-//! A cluster, and a node with other settings that tries to join it.
+//! A three-node cluster, and a differently configured node that tries to join it.
 
 use chisme_sim::{Setup, Simulation, secs};
 

@@ -1,4 +1,4 @@
-//! Tests of the protocol, in simulated clusters.
+//! Protocol tests in simulated clusters.
 
 mod conversations;
 mod data;

@@ -1,4 +1,5 @@
-//! The simulator answers the question that was asked: a fault does what it says or is refused, and its Downs are reported.
+//! A fault either behaves as specified or is rejected, and each Down is attributed to the fault
+//! that caused it.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -13,7 +14,7 @@ fn passed(text: &str) -> Outcome {
     outcome
 }
 
-/// Returns the fault, the groups, the reason and the count of each row.
+/// Formats each row of `downs_by_fault` as one line.
 fn rows(outcome: &Outcome) -> Vec<String> {
     let mut rows = Vec::new();
     for row in &outcome.figures.downs_by_fault {
@@ -44,7 +45,7 @@ fn partition_has_detection_times_by_zone() {
 }
 
 #[test]
-fn kill_is_known_at_once_and_crash_after_seconds() {
+fn kill_is_detected_immediately_and_crash_after_seconds() {
     let outcome = passed(
         "nodes = { count = 5 }
          fault = [{ at = '10s', kill = 'node[3]' }, { at = '20s', crash = 'node[4]' }]",
@@ -59,7 +60,7 @@ fn kill_is_known_at_once_and_crash_after_seconds() {
 }
 
 #[test]
-fn downs_go_to_the_fault_that_explains_them() {
+fn downs_are_attributed_to_the_causing_fault() {
     let outcome = passed(
         "nodes = { count = 6 }
          fault = [
@@ -97,13 +98,13 @@ fn cut_both_ways_leaves_other_links_open() {
     let received = ["n0", "n1"].map(|label| two.counters(label).datagrams_received);
     two.run_for(secs(20));
     for (label, before) in ["n0", "n1"].into_iter().zip(received) {
-        // A few were on their way.
+        // Allow for datagrams that were already in flight when the link was cut.
         assert!(two.counters(label).datagrams_received <= before + 5, "{label}");
     }
 }
 
 #[test]
-fn cuts_that_would_do_something_else_are_refused() {
+fn ambiguous_or_ineffective_cuts_are_rejected() {
     for (cut, problem) in [
         ("islands = ['node[0]+node[1]', 'node[1]+node[2]']", "node 1 is on two islands"),
         ("islands = ['random(1)', 'node[2]']", "may overlap"),
@@ -132,7 +133,7 @@ fn partitions_that_cut_nothing_panic() {
 }
 
 #[test]
-fn heal_ends_the_cuts_of_faults() {
+fn heal_ends_cut_and_clog_faults() {
     for fault in
         ["cut = { off = 'half' }", "link = { from = 'half', to = 'rest', is = { clog = true } }"]
     {

@@ -1,4 +1,5 @@
-//! A run counts how often each requested fault had an effect. A fault without any effect invalidates the run.
+//! A run counts how often each requested fault had an effect. A fault without any effect
+//! invalidates the run.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,7 @@ use chisme_sim::outcome::{Outcome, Verdict};
 use chisme_sim::run;
 use chisme_sim::scenario::Scenario;
 
-/// Runs a scenario of six acquainted nodes with additional settings.
+/// Runs a scenario with six nodes that already know each other. `more` is appended to its TOML.
 fn outcome(more: &str) -> Outcome {
     let text = format!(
         "why = ''\nexpected = ''\nsource = ''\nquiet = '0s'\n\
@@ -17,7 +18,8 @@ fn outcome(more: &str) -> Outcome {
     run(&scenario, &BTreeMap::new(), 1)
 }
 
-/// Returns the marks that were never counted. Checks that the verdict agrees.
+/// Runs the scenario and returns the effects that never occurred. Asserts that the verdict lists
+/// the same effects.
 fn missing(more: &str) -> Vec<String> {
     let outcome = outcome(more);
     let never: Vec<String> = outcome
@@ -42,7 +44,7 @@ fn link(is: &str) -> String {
 }
 
 #[test]
-fn each_link_setting_has_a_mark() {
+fn each_link_setting_has_an_effect_count() {
     let all = "loss = 0.05, burst = { good = '500ms', bad = '200ms', loss = 0.5 }, \
         latency = '5ms', bandwidth = 500, mtu = 170, duplicate = 0.1, reorder = 0.1, \
         corrupt = 0.1, truncate = 0.1, late_replay = { part = 0.1, after = '2s' }";
@@ -57,7 +59,7 @@ fn each_link_setting_has_a_mark() {
     assert_eq!(missing(&link(few)), ["fault 0: links between all and all: mtu 1400 B"]);
     let one = missing(&link("is = { mtu = 1400 }"));
     assert_eq!(one, ["fault 0: links from all to all: mtu 1400 B"]);
-    // A probability of zero needs no effect.
+    // A setting with probability zero is not required to have an effect.
     let more = "is = { duplicate = 0.1, corrupt = 0.0, bandwidth = 2000 }";
     assert_eq!(missing(&link(more)), [""; 0]);
     assert_eq!(
@@ -68,8 +70,8 @@ fn each_link_setting_has_a_mark() {
 }
 
 #[test]
-fn likely_network_settings_have_marks() {
-    // Keeps the run going for 20 s.
+fn likely_network_effects_are_counted() {
+    // This fault only serves to keep the run going for 20 s.
     let cut = "[[fault]]\nfor = '20s'\ncut = { off = 'node[0]' }\n";
     let marks = |with: &str| {
         let outcome = outcome(&format!("[network]\n{with}\n{cut}"));
@@ -81,7 +83,7 @@ fn likely_network_settings_have_marks() {
     let seen = |words: &str| (format!("network: {words}"), true);
     let usual = marks("loss = 0.05\ncorrupt = 0.02\nlatency = '3ms'");
     assert_eq!(usual, [seen("corrupt 2 %"), seen("latency 3 ms"), seen("loss 5 %")]);
-    // Rare effects, and limits that no datagram reaches, are not required.
+    // Improbable effects, and limits that no datagram reaches, are not required to occur.
     assert_eq!(marks("loss = 0.05\nmtu = 1400\nport_unreachable = true"), [seen("loss 5 %")]);
     assert_eq!(marks("loss = 0.0\nduplicate = 0.00001"), []);
     let gone = "[network]\nport_unreachable = true\n[[fault]]\ncrash = 'node[3]'\n";
@@ -108,7 +110,7 @@ fn optional_faults_need_not_happen() {
 const GONE: &str = "[[fault]]\nat = '1s'\ncrash = 'node[2]'\n\
     [[fault]]\nat = '1s'\nfor = '10s'\ncrash = 'node[3]'\n";
 
-/// Adds a third fault at 2 s.
+/// Like [`missing`], for the crashes in [`GONE`] followed by `fault` at 2 s.
 fn missing_after_crashes(fault: &str) -> Vec<String> {
     missing(&format!("{GONE}[[fault]]\nat = '2s'\n{fault}\n"))
 }
@@ -125,7 +127,7 @@ fn clock_fault_needs_a_running_process() {
             "node 3 starts with this clock"
         );
     }
-    // Node 3 returns after the end of the drift; the step is permanent.
+    // Node 3 restarts after the drift has ended, so only the permanent clock step affects it.
     let both = format!("for = '3s'\n{}", clock(3, "step_seconds = 5, drift_ppm = 100"));
     assert_eq!(missing_after_crashes(&both), ["fault 2: wrong clocks: node[3]: drift 100 ppm"]);
 }

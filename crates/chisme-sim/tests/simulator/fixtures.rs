@@ -1,4 +1,4 @@
-//! A small scenario that tests change.
+//! A small base scenario for tests to modify, and parsing helpers.
 
 use chisme_sim::scenario::Scenario;
 

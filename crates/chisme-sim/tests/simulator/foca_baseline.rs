@@ -48,10 +48,12 @@ fn both_detectors_notice_a_crash() {
         assert_eq!(outcome.figures.detections.len(), 31, "{:?}", outcome.detector);
     }
     assert!(theirs.figures.sent.contains_key("ack") && !theirs.figures.sent.contains_key("hello"));
-    // foca's own LAN preset waits for 4 periods times the logarithm of the members.
+    // With foca's `Config::new_lan`, a suspicion lasts 4 probe periods times the logarithm of the
+    // cluster size.
     let first = theirs.figures.first_detections[0];
     assert!((5.0..20.0).contains(&first), "{first}");
-    // foca reports only the failed probe, which follows within one or two rounds of probes.
+    // For foca, the first failed probe counts as the suspicion. Expect it within a few probe
+    // periods.
     let suspected = theirs.figures.first_suspicions[0];
     assert!((1.0..5.0).contains(&suspected) && suspected + 4.0 < first, "{suspected}");
 }
@@ -71,7 +73,8 @@ fn both_detectors_get_the_same_network() {
         .replace("[[fault]]", "[network]\nloss = 0.2\n\n[[fault]]");
     let scenario = Scenario::parse("lossy", &lossy.replace("node[9]", "node[5]"))
         .unwrap_or_else(|error| panic!("{error}"));
-    // The latency of each datagram in nanoseconds, in order of sending on each link. None if it was lost.
+    // Collect each link's datagram latencies in nanoseconds, in send order. `None` marks a lost
+    // datagram.
     let [ours, theirs] = [0, 1].map(|point: usize| {
         let scenario = scenario.at(&scenario.points()[point]).expect("a point of its own grid");
         let mut live = Live::new(&scenario, 1).expect("valid");
@@ -87,7 +90,7 @@ fn both_detectors_get_the_same_network() {
         let theirs = theirs.get(link).map_or(&[][..], Vec::as_slice);
         for (one, other) in ours.iter().zip(theirs) {
             match (one, other) {
-                // Times are floats in seconds, so that they differ by rounding.
+                // Allow for rounding errors, because the timestamps are floating-point seconds.
                 (Some(one), Some(other)) => {
                     assert!(one.abs_diff(*other) <= 10, "{link:?}: {one} and {other}");
                     arrived += 1;
@@ -101,9 +104,9 @@ fn both_detectors_get_the_same_network() {
 }
 
 #[test]
-fn missed_baseline_expectation_is_no_failure() {
-    // To the baseline a Down is final: when the isolated node returns, each member that it has declared down takes a new
-    // identity.
+fn missed_baseline_expectation_is_not_a_failure() {
+    // The baseline converges slowly because foca treats Down as final: when the isolated node
+    // returns, every member that it declared down must take a new identity.
     let cut = SIDE_BY_SIDE
         .replace("crash = \"node[9]\"", "for = \"30s\"\ncut = { off = \"node[9]\" }")
         .replace("false_downs = 0", "false_downs = 0\nconverged_within = \"5s\"");

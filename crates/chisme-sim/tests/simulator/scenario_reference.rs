@@ -6,12 +6,13 @@ use chisme_sim::scenario::Scenario;
 
 const REFERENCE: &str = include_str!("../../../chisme-book/src/reference/scenario-files.md");
 
-/// Returns the texts between backquotes.
+/// Returns the substrings that are enclosed in backticks.
 fn quoted(text: &str) -> impl Iterator<Item = &str> {
     text.split('`').skip(1).step_by(2)
 }
 
-/// Returns the keys that a table of a scenario accepts, as the error about an unknown one lists them.
+/// Returns the keys that the scenario table at `path` accepts, by parsing the error message for an
+/// unknown key.
 pub(crate) fn accepted(path: &str) -> BTreeSet<String> {
     let list = path
         .split('.')

@@ -28,7 +28,7 @@ fn fault_ends_with_its_last_node() {
         let processes = live.advance_to(secs(40)).processes;
         let last = processes.iter().rfind(|one| one.to == state).expect("it happened").at;
         let end = live.faults()[0].to.expect("it has ended").as_secs_f64();
-        // A node needs a moment to leave.
+        // Allow 1.5 s for the last node to finish leaving.
         assert!((end..end + 1.5).contains(&(last + 1e-6)), "{fault}: {end}, {last}");
     }
 }
@@ -93,7 +93,7 @@ fn members_that_come_back_are_counted() {
     let text = SPLIT.replace("cut = { off = \"half\" }", twice);
     let text = format!("{text}\n[expect]\nrevivals = 13\nflaps = 6\npeak_per_second = 1");
     let outcome = run(&scenario(&text), &BTreeMap::new(), 1);
-    // Each of the seven others declares it down twice.
+    // Each of the seven peers sees node 3 come back twice, and the second time counts as a flap.
     assert_eq!((outcome.figures.revivals, outcome.figures.flaps), (14, 7));
     let cause = outcome.verdict.cause().unwrap_or_default();
     for missed in ["revivals is 14, expected", "flaps is 7, expected", "peak_per_second is "] {

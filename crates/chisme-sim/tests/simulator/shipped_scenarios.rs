@@ -1,5 +1,5 @@
-//! Runs the shipped scenarios that take at most a few seconds. Some runs are compared with the hashes of a
-//! release build.
+//! Runs the shipped scenarios that take at most a few seconds. Some runs are compared with the
+//! hashes of a release build.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -11,7 +11,7 @@ use chisme_sim::outcome::Verdict;
 use chisme_sim::scenario::{DetectorMode, Scenario};
 use chisme_sim::{Results, Sweep, dissect, judge_targets, runs_all};
 
-/// Scenarios that take minutes of processor time, because of 1,000 nodes or a large grid.
+/// Scenarios that take minutes of CPU time, because they have many nodes or a large grid.
 /// `.ci/nightly` runs them.
 const LARGE: [&str; 11] = [
     "bootstrap",
@@ -27,15 +27,15 @@ const LARGE: [&str; 11] = [
     "starved-readers",
 ];
 
-/// Points of a grid with more nodes take as long.
+/// Grid points with more nodes than this are skipped, because they take minutes.
 const MOST_NODES: i64 = 400;
 
-/// Scenarios with more nodes take most of the time of all. They run with `CHISME_SIM_ALL=1`, as in
-/// CI.
+/// Scenarios with more nodes than this dominate the test time, so they run only with
+/// `CHISME_SIM_ALL=1`, as in CI.
 const MANY: usize = 40;
 
-/// Trace hashes of a release build. Only a change of the protocol or of a scenario's random choices may
-/// change them. In that case replace them with the hashes that the test prints.
+/// Expected trace hashes, from a release build. They should change only if the protocol or a
+/// scenario's random choices change. In that case, paste in the hashes that the test prints.
 const HASHES: [(&str, u64, u64); 6] = [
     ("auth-hostile", 1, 0x74df_9a65_a72d_4fe1),
     ("clock-step-back", 2, 0x674f_d22b_041e_1bac),
@@ -45,7 +45,8 @@ const HASHES: [(&str, u64, u64); 6] = [
     ("swizzle-clog", 1, 0x437f_3025_d4aa_39ca),
 ];
 
-/// Returns the file of each scenario by its name. Each file is in a folder of `simulations`.
+/// Returns the paths of the scenario files in the subdirectories of `simulations`, by scenario
+/// name.
 fn files() -> BTreeMap<String, PathBuf> {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../../simulations");
     let mut files = BTreeMap::new();
@@ -80,7 +81,7 @@ fn run(scenario: &Scenario, seed: u64) -> Vec<Results> {
     sweep.run(scenario, |_| ())
 }
 
-/// Returns the results of seed 1 for each scenario that is not in `LARGE`, with its name.
+/// Runs the scenarios outside `LARGE` with random seed 1, and caches their names and results.
 fn all_results() -> &'static [(String, Vec<Results>)] {
     static ALL: OnceLock<Vec<(String, Vec<Results>)>> = OnceLock::new();
     ALL.get_or_init(|| {
@@ -94,7 +95,7 @@ fn all_results() -> &'static [(String, Vec<Results>)] {
                 continue;
             }
             if !runs_all() {
-                // Only the first point of its grid.
+                // To save time, run only the first grid point.
                 scenario = scenario.at(&scenario.points()[0]).expect("a point of its own grid");
             } else if let Some(counts) = scenario.grid.get_mut("nodes.count") {
                 counts.retain(|count| count.as_integer() <= Some(MOST_NODES));
@@ -120,7 +121,8 @@ fn shipped_scenarios_pass() {
     assert!(failures.is_empty(), "seed 1 of\n{}", failures.join("\n"));
 }
 
-/// A target needs all seeds of its scenario, so `.ci/nightly` judges those of larger clusters.
+/// Checking a target takes a run for each of the scenario's random seeds, so larger clusters are
+/// left to `.ci/nightly`.
 #[test]
 fn small_scenarios_meet_their_targets() {
     let mut judged = Vec::new();
@@ -129,7 +131,8 @@ fn small_scenarios_meet_their_targets() {
         if scenario.targets.is_empty() || scenario.nodes.count > MANY {
             continue;
         }
-        // These have 400 runs or more. `protocol::detection::settings` samples their targets.
+        // Skip the `down-after` scenarios, which have 400 runs or more.
+        // `protocol::detection::settings` spot-checks their targets.
         if name.starts_with("down-after") {
             continue;
         }
@@ -146,10 +149,11 @@ fn small_scenarios_meet_their_targets() {
 fn shipped_scenarios_cover_every_message() {
     let runs =
         all_results().iter().flat_map(|(_, all)| all.iter().flat_map(|results| &results.runs));
-    // The baseline uses the same message names for another wire format.
+    // Exclude baseline runs, which use the same message names for a different wire format.
     let runs = runs.filter(|run| run.detector == DetectorMode::Chisme);
     let seen: BTreeSet<&str> = runs.flat_map(|run| run.figures.sent.keys().copied()).collect();
-    // No scenario changes the cookie: `key_rotation.rs` does.
+    // Exempt `keys` messages, because no scenario rotates the cookie. `key_rotation.rs` covers
+    // them.
     let others = dissect::kinds().filter(|kind| *kind != "keys");
     let missing: Vec<&str> = others.filter(|kind| !seen.contains(kind)).collect();
     assert!(missing.is_empty(), "no scenario sends {missing:?}");

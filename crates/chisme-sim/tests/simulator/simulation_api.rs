@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use chisme_proto::Event;
 use chisme_sim::{Simulation, check, millis, secs};
 
-/// Elects the lowest name of a node's view, as a service might do.
+/// Picks the lowest name in a node's view as the leader, as a simple service might.
 fn leader(cluster: &Simulation, of: &str) -> String {
     cluster.view_of(of).into_iter().next().expect("it sees itself")
 }

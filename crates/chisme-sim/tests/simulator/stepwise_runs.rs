@@ -1,4 +1,4 @@
-//! A run that goes on step by step is the same as a run in one piece.
+//! Advancing a run in small steps gives the same result as running it in one go.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ fn told(changes: &[Change]) -> Vec<String> {
 }
 
 #[test]
-fn steps_have_the_history_of_one_run() {
+fn stepwise_run_matches_uninterrupted_run() {
     let scenario = Scenario::parse("faults", FAULTS).expect("valid");
     for seed in 0..5 {
         let mut whole = Live::new(&scenario, seed).expect("valid");
@@ -56,7 +56,7 @@ fn steps_have_the_history_of_one_run() {
 }
 
 #[test]
-fn history_is_that_of_the_judged_run() {
+fn live_run_matches_batch_run() {
     let scenario = Scenario::parse("faults", FAULTS).expect("valid");
     let outcome = run(&scenario, &[].into(), 3);
     let mut live = Live::new(&scenario, 3).expect("valid");
@@ -69,7 +69,7 @@ fn history_is_that_of_the_judged_run() {
 }
 
 #[test]
-fn history_before_a_new_fault_stays() {
+fn added_fault_does_not_change_earlier_history() {
     let without = Scenario::parse("faults", FAULTS).expect("valid");
     let with = format!("{FAULTS}\n[[fault]]\nat = '4s'\nfreeze = 'node[2]'");
     let with = Scenario::parse("faults", &with).expect("valid");

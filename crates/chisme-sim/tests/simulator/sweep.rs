@@ -145,7 +145,8 @@ fn known_miss_of_a_target_excuses_only_its_own_key() {
 fn rates_count_only_running_nodes() {
     let scenario_text = CRASH.replace("count = 4", "count = 8").replace("[4, 6]", "[8]");
     let scenario_text = scenario_text.replace("quiet = \"0s\"", "quiet = \"20s\"");
-    // The seeds stay, because members keep dialling a seed that has left.
+    // Only non-seed nodes leave, because members would keep dialling a departed seed and inflate
+    // the rate.
     let scenario_text = scenario_text
         .replace("crash = \"node[1]\"", "leave = { nodes = \"node[4..8]\", every = \"500ms\" }");
     for results in sweep(&scenario_text, 2) {

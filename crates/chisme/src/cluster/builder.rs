@@ -204,7 +204,7 @@ impl Builder {
         self
     }
 
-    /// Sets whether the node must make sure of its cluster before it is
+    /// Sets whether the node must verify that it is in the right cluster before it is
     /// [ready](Cluster::readiness). Default: false.
     ///
     /// The node is then ready when a ready node has accepted it, or when it has tried its seeds and
@@ -359,7 +359,8 @@ impl Builder {
         self
     }
 
-    /// Runs the node on a simulated host, for [tests under partitions](crate::testing). Default: this machine.
+    /// Runs the node on a simulated host, for [tests under partitions](crate::testing). Default:
+    /// this machine.
     pub fn run_on(mut self, host: Host) -> Self {
         self.platform = host.0;
         self
@@ -410,7 +411,8 @@ impl Builder {
         }
     }
 
-    /// Returns the settings of the node, apart from those that depend on its sockets. Stretching the cookie takes about 25 ms.
+    /// Builds the protocol configuration, except for the fields that depend on the sockets. Blocks
+    /// for about 25 ms to stretch each uncached cookie.
     pub(super) fn config(&self, cluster: &ClusterName) -> Result<Config, StartError> {
         let cookie = self.cookie.as_ref().ok_or(StartError::NoCookie)?;
         let keys = key_ring(cookie, &self.accepted, cluster);
@@ -433,7 +435,7 @@ impl Builder {
     }
 }
 
-/// Checks the addresses that the user wants.
+/// Validates the bind addresses: at most one per address family, and none on [`KERNEL_PORT`].
 pub(super) fn check_bind(requested: &[SocketAddr]) -> Result<(), StartError> {
     for family in [SocketAddr::is_ipv4, SocketAddr::is_ipv6] {
         if let Some(&second) = requested.iter().filter(|addr| family(addr)).nth(1) {

@@ -1,4 +1,5 @@
-//! Derives keys from cookies. Stretching takes tens of milliseconds, so a process stretches each cookie only once.
+//! Derives keys from cookies. Stretching takes tens of milliseconds, so a process stretches each
+//! cookie only once.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -9,7 +10,8 @@ const CACHE_CAPACITY: usize = 8;
 
 static CACHE: Mutex<Vec<(Cookie, StretchedCookie)>> = Mutex::new(Vec::new());
 
-/// Derives the keys. That takes about 25 ms for each cookie.
+/// Builds a key ring that seals with `cookie` and also accepts the cookies in `accepted`. May block
+/// in [`stretch`].
 pub(super) fn key_ring(cookie: &Cookie, accepted: &[Cookie], cluster: &ClusterName) -> KeyRing {
     let mut ring = KeyRing::new(&stretch(cookie), cluster);
     for cookie in accepted {
@@ -18,7 +20,7 @@ pub(super) fn key_ring(cookie: &Cookie, accepted: &[Cookie], cluster: &ClusterNa
     ring
 }
 
-/// Returns the stretched form of `cookie`. Blocks for about 30 ms the first time.
+/// Returns the stretched form of `cookie`. Blocks for about 25 ms on a cache miss.
 pub(super) fn stretch(cookie: &Cookie) -> StretchedCookie {
     // Keep the lock while stretching, so that two nodes that start at the same time do the work
     // only once.

@@ -31,8 +31,8 @@ impl Cluster {
     }
 }
 
-/// A stream of events that starts with a snapshot and ends with [`Event::Stopped`]. A slow reader does not delay the
-/// protocol.
+/// A stream of events that starts with a snapshot and ends with [`Event::Stopped`]. A slow reader
+/// does not delay the protocol.
 #[derive(Debug)]
 pub struct Events(StreamAdapter<Reader, Event>);
 
@@ -40,7 +40,8 @@ pub struct Events(StreamAdapter<Reader, Event>);
 struct Reader {
     receiver: Arc<fanout::Reader<EventQueue>>,
     snapshots: latest::Receiver<Published>,
-    /// The version of the last snapshot. It contains the events up to this version.
+    /// The version of the last snapshot returned. Events up to this version are skipped, because
+    /// the snapshot already reflects them.
     seen: u64,
     next: Next,
 }

@@ -27,10 +27,11 @@ use crate::view::published::Published;
 use crate::view::snapshot::Snapshot;
 use crate::view::status::Status;
 
-/// The maximum duration of [`Cluster::leave`] and [`Cluster::stop`]: the limit of the protocol and a margin.
+/// How long [`Cluster::leave`] and [`Cluster::stop`] wait for the node: the protocol's leave
+/// timeout plus a margin.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long [`Cluster::connect`] waits for the records of the members that it has joined.
+/// How long [`Cluster::connect`] waits for the contacted members' records.
 const CONNECT_RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A handle to a running cluster node.
@@ -62,17 +63,18 @@ struct Inner {
     task: NodeTask,
 }
 
-/// Dropping it stops the node, and waits for its thread. The fields are dropped in this order.
+/// Stops the node and waits for its thread when dropped. Field order matters: `stop` must be
+/// dropped before `_thread`.
 #[derive(Debug)]
 pub(super) struct NodeTask {
-    /// Any change stops the node.
+    /// Modifying or dropping this sender stops the node.
     pub(super) stop: latest::Sender<()>,
-    /// Never changes, and closes after the sockets of the node.
+    /// Closes once the node has released its sockets. No value is ever sent.
     pub(super) sockets: latest::Receiver<()>,
     pub(super) _thread: Option<NodeThread>,
 }
 
-/// The channels to and from the task.
+/// The channels between the handles and the driver task.
 #[derive(Debug)]
 pub(crate) struct Channels {
     pub(crate) requests: mpsc::Sender<Request>,
@@ -81,11 +83,11 @@ pub(crate) struct Channels {
     pub(crate) clock: Clock,
     pub(crate) events: Arc<Fanout<EventQueue>>,
     pub(crate) subscriptions: Arc<Fanout<MessageQueue>>,
-    /// Lets only some messages of this node be under way.
+    /// Limits the number of in-flight publishes.
     pub(crate) publishing: Semaphore,
 }
 
-/// What does not change while the node runs.
+/// Settings that are fixed for the lifetime of the node.
 #[derive(Debug)]
 pub(crate) struct FixedSettings {
     pub(crate) name: NodeName,
@@ -113,7 +115,7 @@ pub enum ConnectError {
     Lookup {
         /// The seed.
         seed: String,
-        /// The error of the look-up.
+        /// The lookup error.
         error: SeedError,
     },
     /// No address led to a member. The report has the result for each address.
@@ -210,9 +212,9 @@ impl Cluster {
     /// node that becomes isolated later stays ready, because it may be the last survivor. On
     /// Kubernetes, set [`require_seeds`](crate::Builder::require_seeds).
     ///
-    /// A node is joining until it has the member list of a peer, and the tags and services of these
-    /// members. It waits up to 10 s for the list. It gives up a record after 10 s without progress,
-    /// or after a minute: see [`Member::is_record_known`].
+    /// A node is joining until it has a peer's member list, and those members' tags and services.
+    /// It waits up to 10 s for the list. It gives up on a record after 10 s without progress, or
+    /// after a minute: see [`Member::is_record_known`].
     ///
     /// # Errors
     /// [`NotReady`], whose message explains what to check.
@@ -232,7 +234,7 @@ impl Cluster {
         (reach.state, self.0.channels.clock.time_of_day(reach.state_since))
     }
 
-    /// Returns the time by the clock of [`Member::since`], which does not jump.
+    /// Returns the current time on the clock that [`Member::since`] uses, which does not jump.
     #[doc(hidden)]
     pub fn now(&self) -> SystemTime {
         let clock = &self.0.channels.clock;
@@ -292,7 +294,8 @@ impl Cluster {
     /// long as a handle exists.
     pub async fn leave(&self) {
         let leave = async {
-            // If it has stopped already, its sockets may still be open for a moment.
+            // Wait even if the request fails, because a stopped node may not have closed its
+            // sockets yet.
             _ = self.request(Request::Leave).await;
             self.stopped().await
         };
@@ -310,16 +313,18 @@ impl Cluster {
         self.wait_for_end(self.stopped()).await;
     }
 
-    /// Waits for the end of the node, unless it is stuck.
+    /// Waits for `end`, but gives up with a warning if the node is stuck for [`STOP_TIMEOUT`].
     async fn wait_for_end(&self, end: impl Future<Output = StopReason>) {
         let mut end = pin!(end);
-        // The caller's clock may be paused and jump ahead, so the time of the node counts.
+        // Measure the timeout on the node's clock, because the caller's tokio clock may be paused
+        // and auto-advance.
         let platform = &self.fixed().platform;
         let begun = platform.now();
         let mut checked = begun;
         while tokio::time::timeout(STOP_TIMEOUT, &mut end).await.is_err() {
             let now = platform.now();
-            // The clock of a turmoil host stands still once its software has returned.
+            // Also give up if the clock has stopped, as it does on a turmoil host whose main future
+            // has returned.
             if now - begun >= STOP_TIMEOUT || now == checked {
                 return tracing::warn!("the node did not stop in time and may still hold its port");
             }
@@ -417,8 +422,8 @@ impl Cluster {
         blocked.await.map_err(|_| Stopped)
     }
 
-    /// Waits until a snapshot fulfils `condition`, and the node does not fetch its cluster's
-    /// members any more. Returns that snapshot, or the last snapshot after `timeout`.
+    /// Waits until the initial member sync is complete and a snapshot satisfies `condition`.
+    /// Returns that snapshot, or the latest snapshot after `timeout`.
     pub(super) async fn wait_for(
         &self,
         timeout: Duration,
@@ -434,7 +439,8 @@ impl Cluster {
                 if !published.is_syncing() && condition(&published.snapshot) {
                     return Ok(published.snapshot);
                 }
-                // While somebody holds a snapshot, the next change copies all members.
+                // Release the snapshot before waiting. Holding it would force the next update to
+                // copy all members.
                 drop(published);
                 snapshots.changed().await.map_err(|_| Stopped)?;
             }

@@ -10,7 +10,7 @@ use super::cookie_cache::{key_ring, stretch};
 use super::handle::{Cluster, Stopped};
 use crate::driver::Request;
 
-/// How long a change waits for the end of another one, and how often it looks.
+/// How long a key change is retried while another change is in progress.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(15);
 const BUSY_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -47,8 +47,9 @@ pub enum KeyError {
 /// Each key is derived from a cookie. A node *seals* (authenticates, and optionally encrypts)
 /// outgoing datagrams with one key, and *accepts* incoming datagrams sealed with any of its keys.
 ///
-/// To rotate the cookie of a running cluster, call [`add`](Self::add) until each member has the key, then
-/// [`use_key`](Self::use_key), and then [`use_only`](Self::use_only). `chisme keys rotate` does the same.
+/// To rotate the cookie of a running cluster, call [`add`](Self::add) until each member has the
+/// key, then [`use_key`](Self::use_key), and then [`use_only`](Self::use_only). `chisme keys
+/// rotate` does the same.
 ///
 /// If a cluster-wide change is cancelled, some members may already have applied it. Call the method
 /// again to finish it.
@@ -208,7 +209,8 @@ impl Keys<'_> {
         if keys.iter().any(|known| known.id == key) { Ok(()) } else { Err(KeyError::Unknown(key)) }
     }
 
-    /// Waits for the end of another change, because members refuse a second one.
+    /// Requests a key change, retrying for up to [`BUSY_TIMEOUT`] while another change is in
+    /// progress.
     async fn change_keys(self, change: KeyChange) -> Result<Vec<MemberKeys>, KeyError> {
         let end = Instant::now() + BUSY_TIMEOUT;
         loop {
@@ -223,7 +225,7 @@ impl Keys<'_> {
         let (answer, members) = oneshot::channel();
         self.0.request(Request::ChangeKeys { change, answer }).await?;
         let members = members.await.map_err(|_| Stopped)?;
-        // If it answers, this node itself is among them.
+        // An empty list means busy, because a real result always includes this node.
         if members.is_empty() { Err(KeyError::Busy) } else { Ok(members) }
     }
 }

@@ -16,7 +16,7 @@ pub(super) struct Update<T> {
     pub(super) now: Vec<T>,
 }
 
-/// A stream of the changes of a list. It ends when the node has stopped.
+/// A stream of changes to a list. Ends when the node stops.
 pub(super) struct ListWatch<T>(StreamAdapter<Watched<T>, Update<T>>);
 
 struct Watched<T> {
@@ -60,8 +60,8 @@ impl<T: Clone + PartialEq> Watched<T> {
         (self, None)
     }
 
-    /// A stopped node's view gets older and older, so a new watch does not get it. A watch that has
-    /// shown a list still learns that this node has dropped out.
+    /// Computes the current list. Returns `None` for a new watch on a stopped node, whose view is
+    /// stale. A watch that is already in use still gets the final list, without this node.
     fn list(&mut self) -> Option<Vec<T>> {
         let published = self.snapshots.get_and_mark();
         if published.stopped.is_some() && self.shown.is_none() {

@@ -89,7 +89,7 @@ impl Stream for MemberWatch {
     }
 }
 
-/// Finds the process of `member` in a list that is sorted by name.
+/// Finds the entry with the same name and session as `member`. `members` must be sorted by name.
 fn same_process<'a>(members: &'a [Member], member: &Member) -> Option<&'a Member> {
     let place = members.binary_search_by(|other| other.name.cmp(&member.name)).ok()?;
     Some(&members[place]).filter(|found| found.session == member.session)

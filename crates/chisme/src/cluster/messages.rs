@@ -16,10 +16,10 @@ use crate::driver::Request;
 use crate::view::fanout::Reader;
 use crate::view::message_queue::MessageQueue;
 
-/// The maximum number of messages of this node that are in flight.
+/// The maximum number of in-flight publishes.
 pub(super) const MAX_IN_FLIGHT: usize = 64;
 
-/// How long a message waits for its turn.
+/// How long a publish waits for one of the [`MAX_IN_FLIGHT`] slots.
 const TURN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Broadcast messages (publish/subscribe).
@@ -59,7 +59,8 @@ impl Cluster {
         let (answer, result) = oneshot::channel();
         let request = Request::Publish { topic: topic.to_owned(), data, answer };
         self.request(request).await.map_err(|_| PublishError::Stopped)?;
-        // The node has ended without an answer, so it may have sent the message.
+        // If the node stops without answering, it may already have sent the message, so report
+        // `NotConfirmed` rather than `Stopped`.
         result.await.unwrap_or(Err(PublishError::NotConfirmed))
     }
 
@@ -97,7 +98,7 @@ impl Cluster {
 
 /// A stream of messages. Messages from the same sender arrive in order.
 ///
-/// The messages of a new member wait for up to 3 s until the member is listed, with its tags.
+/// Messages from a new member are held for up to 3 s, until the member is listed with its tags.
 #[derive(Debug)]
 pub struct Messages(StreamAdapter<Arc<Reader<MessageQueue>>, Received>);
 

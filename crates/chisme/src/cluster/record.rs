@@ -1,4 +1,4 @@
-//! Reads and edits the record of this node, which holds its tags and services.
+//! Reads and edits this node's record, which holds its tags and services.
 
 use std::sync::Arc;
 

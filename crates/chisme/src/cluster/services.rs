@@ -59,9 +59,9 @@ impl Cluster {
     }
 }
 
-/// Shuffles the instances. That of this node still comes first.
+/// Shuffles the instances, keeping the local ones first.
 fn in_random_order(mut instances: Vec<Instance>, rng: &mut impl Rng) -> Vec<Instance> {
-    // `Snapshot::instances` has put the local instances first.
+    // `Snapshot::instances` returns the local instances first, so the list is already partitioned.
     let local = instances.partition_point(|one| one.member.is_local);
     instances[..local].shuffle(rng);
     instances[local..].shuffle(rng);
@@ -159,7 +159,8 @@ fn changes(before: &[Instance], now: &[Instance]) -> Vec<ServiceChange> {
     changes
 }
 
-/// Identifies an instance across changes. A restart of its member makes it a new instance.
+/// Returns the key that identifies an instance across changes. It includes the session, so a
+/// restart yields a new instance.
 fn identity(instance: &Instance) -> (Session, &NodeName, &str) {
     (instance.member.session, &instance.member.name, &instance.service.id)
 }
@@ -186,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_lead_from_one_list_to_the_next() {
+    fn diff_reports_removed_changed_and_added_instances() {
         let [a, b, c] = ["a@h", "b@h", "c@h"].map(|name| instance(name, 1, "1"));
         let newer = instance("b@h", 1, "2");
         let restarted = instance("c@h", 2, "1");

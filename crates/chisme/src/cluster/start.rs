@@ -23,10 +23,10 @@ use crate::view::context::NodeContext;
 use crate::view::published::Published;
 use crate::view::{fanout, latest};
 
-/// The maximum number of requests that wait for the driver.
+/// The capacity of the driver's request queue.
 const REQUEST_CAPACITY: usize = 64;
 
-/// What a handle needs from a node that has started.
+/// The parts of a [`Cluster`] handle that become available once the sockets are open.
 type Opened = (Channels, FixedSettings);
 
 impl Builder {
@@ -35,14 +35,16 @@ impl Builder {
     /// The node runs on a dedicated thread, so your tasks cannot stall it, and this method needs no
     /// tokio runtime. In a test with paused time, use [`run_on`](Self::run_on).
     ///
-    /// Not cancel safe: a node that has already started stops again and frees its port, but peers may have seen it.
+    /// Not cancel safe: a node that has already started stops again and frees its port, but peers
+    /// may have seen it.
     ///
     /// # Errors
     /// [`StartError`] if a setting is invalid or an address cannot be bound. Nothing is left
     /// running.
     pub async fn start(self) -> Result<Cluster, StartError> {
         let platform = Arc::clone(&self.platform);
-        // First of all: a process that starts later may stretch its cookie sooner, and must not count as older.
+        // Create the session before the slow cookie stretching, so that session order matches the
+        // order in which processes started.
         let session = match self.session {
             Some(session) => session,
             None => {
@@ -62,14 +64,14 @@ impl Builder {
         Ok(Cluster::new(channels, fixed, task))
     }
 
-    /// Runs the node to its end. As soon as its sockets are open, `sender` gets the parts of its handle.
+    /// Opens the sockets, reports the result on `sender`, and runs the node until it stops.
     async fn run(
         self,
         session: Session,
         stop: latest::Receiver<()>,
         sender: oneshot::Sender<Result<Opened, StartError>>,
     ) {
-        // Sending fails if the caller has dropped its future.
+        // Send errors are ignored: they only mean that the caller has cancelled `start`.
         match self.open(session).await {
             Ok((opened, driver)) => {
                 _ = sender.send(Ok(opened));
@@ -80,7 +82,7 @@ impl Builder {
         }
     }
 
-    /// Opens the sockets, and returns the node with the parts of its handle.
+    /// Opens the sockets, and builds the driver and the parts of its handle.
     async fn open(self, session: Session) -> Result<(Opened, Driver), StartError> {
         let name = NodeName::parse(&self.name)?;
         let cluster = self.cluster()?;
@@ -119,11 +121,12 @@ impl Builder {
         let node = Node::new(config, identity, random, clock.now());
         let mut node = node.map_err(|error| StartError::Config(error.to_string()))?;
         if !has_seeds {
-            // So the node is ready as soon as the caller has its handle.
+            // Report an empty lookup now, so that a node without seeds is ready when `start`
+            // returns.
             node.handle_input(Input::SeedsResolved(Vec::new()), clock.now());
         }
         if save_cookie.is_some() {
-            // The caller took this cookie from where the next start finds it, so it counts as saved.
+            // Mark the initial cookie as saved, because the caller loaded it from its own storage.
             node.handle_input(Input::Command(Command::SetSaved(key)), clock.now());
         }
 
@@ -181,7 +184,8 @@ fn connect(
     (channels, requests, publisher)
 }
 
-/// Binds the requested addresses. Without any, binds all addresses of the host at the first free default port.
+/// Binds the requested addresses. If there are none, binds the wildcard address on the first free
+/// default port.
 async fn bind(
     platform: &dyn Platform,
     requested: &[SocketAddr],
@@ -194,7 +198,8 @@ async fn bind(
     let last = DEFAULT_PORT + PORT_SPAN - 1;
     let mut error = io::Error::from(io::ErrorKind::AddrInUse);
     for port in DEFAULT_PORT..=last {
-        // A host without IPv6 refuses the first of these with another error.
+        // Try dual-stack first. Fall back to IPv4 on any error but `AddrInUse`, because the host
+        // may lack IPv6.
         for any in [IpAddr::V6(Ipv6Addr::UNSPECIFIED), IpAddr::V4(Ipv4Addr::UNSPECIFIED)] {
             match platform.bind(&[SocketAddr::new(any, port)]).await {
                 Ok(transport) => {
@@ -207,7 +212,7 @@ async fn bind(
                 break;
             }
         }
-        // Another port would fail in the same way.
+        // Give up if the address itself is unavailable, because every port would fail the same way.
         if error.kind() == io::ErrorKind::AddrNotAvailable {
             return Err(StartError::Bind { addr: (Ipv4Addr::UNSPECIFIED, port).into(), error });
         }

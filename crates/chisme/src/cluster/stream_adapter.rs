@@ -8,10 +8,11 @@ use std::task::{Context, Poll};
 
 type Step<S, T> = Pin<Box<dyn Future<Output = (S, Option<T>)> + Send>>;
 
-/// A state, or the running step that will return it with the next item. A dropped caller loses nothing.
+/// Holds either the idle state or the in-progress step that owns it. Storing the step here makes
+/// `next` cancel safe.
 pub(crate) struct StreamAdapter<S, T> {
     state: Option<S>,
-    /// The mutex is never locked. It only allows threads to share a reference to the stream.
+    /// The in-progress step. The mutex is never locked; it only makes the adapter `Sync`.
     running: Mutex<Option<Step<S, T>>>,
     step: fn(S) -> Step<S, T>,
 }

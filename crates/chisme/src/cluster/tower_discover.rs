@@ -21,10 +21,10 @@ pub struct Discovery<S, F> {
     waiting: VecDeque<Change<Key, S>>,
 }
 
-/// The member of an instance, and the id of its service.
+/// Identifies an instance by its member name and service id.
 type Key = (NodeName, String);
 
-/// A start of a process, and its address.
+/// An instance's session and address. The endpoint is replaced when either changes.
 type Place = (Session, Option<String>);
 
 impl Cluster {
@@ -102,7 +102,8 @@ mod tests {
     use crate::view::published::Published;
     use crate::{Member, Snapshot};
 
-    /// Returns the view of a node in which `a` and `b` offer a service, and have these states.
+    /// Returns a view in which the members `a` and `b` run the `billing` service and have the given
+    /// states.
     fn view(states: [MemberState; 2]) -> Published {
         let mut members = ["a@h", "b@h"].map(|name| Member::started(name, 1));
         for (member, state) in members.iter_mut().zip(states) {
@@ -126,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn suspected_member_has_endpoint_only_without_others() {
+    fn suspected_member_is_used_only_as_a_last_resort() {
         let (node, snapshots) = latest::channel(view([Alive, Alive]));
         let instances = ServiceWatch::new(snapshots, "billing", Snapshot::instances);
         let mut endpoints = Discovery::new(instances, |_: &Instance| ());

@@ -35,8 +35,8 @@ pub enum WaitError {
 
 /// Waiting for members and services, for example at startup.
 ///
-/// While the node fetches the members that it has found, both methods wait for all of them, until
-/// the timeout at most.
+/// While the node is still syncing the member list, both methods wait for the sync to finish or for
+/// the timeout.
 impl Cluster {
     /// Waits until `n` members are up, including this node, and returns that snapshot. The members
     /// have their tags and services, unless these are [unknown](crate::Member::is_record_known).
@@ -78,7 +78,7 @@ impl Cluster {
     }
 }
 
-/// Returns the services without an instance that takes requests.
+/// Returns the services that have no available instance.
 fn missing(snapshot: &Snapshot, services: &[&str]) -> Vec<String> {
     let mut missing = Vec::new();
     for &name in services {

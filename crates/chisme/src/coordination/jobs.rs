@@ -1,4 +1,4 @@
-//! Lists the elections of the cluster, as gossip shows them.
+//! Lists the cluster's leader elections, based on gossiped records.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

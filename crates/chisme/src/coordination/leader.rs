@@ -13,8 +13,8 @@ use super::quorum::{CoordinationError, Quorum};
 use crate::view::latest;
 use crate::{Cluster, Stopped, Term};
 
-/// How long a term is kept for a caller that stopped waiting just before the election, for example
-/// to run another branch of its `select!` loop.
+/// How long a newly won term is kept for a caller to claim. The caller may be busy in another
+/// branch of its `select!` loop when the election is won.
 const UNCLAIMED_TERM_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Cluster {
@@ -109,17 +109,17 @@ pub struct Candidacy {
     _task: JoinSet<()>,
 }
 
-/// What the calls of [`Candidacy::elected`] have done so far.
+/// State that persists across calls to [`Candidacy::elected`].
 #[derive(Debug, Default)]
 struct Waits {
-    /// The last term that has a guard, or was given back without one.
+    /// The latest term that was either handed out as a [`Leader`] or resigned unclaimed.
     claimed: Option<Term>,
-    /// When the core was last told to campaign.
+    /// When the last `Campaign` command was sent.
     campaigned: Option<Instant>,
 }
 
 impl Waits {
-    /// Returns whether a term was still unclaimed.
+    /// Marks `term` as claimed. Returns false if it, or a later term, was already claimed.
     fn claim(&mut self, term: Term) -> bool {
         let was_unclaimed = self.claimed < Some(term);
         self.claimed = self.claimed.max(Some(term));
@@ -157,8 +157,8 @@ impl Candidacy {
         }
     }
 
-    /// Tells the core to campaign, at most once in each interval. Returns the time until the next
-    /// command.
+    /// Sends a `Campaign` command, at most once per interval. Returns the time until the next
+    /// command is due.
     fn campaign(&self) -> Duration {
         let interval = self.participation.interval();
         let now = self.participation.cluster.channels().clock.now();
@@ -174,8 +174,8 @@ impl Candidacy {
     }
 }
 
-/// Gives back each term that nobody has claimed. With a long lease, the job would otherwise have no
-/// leader for that long.
+/// Resigns any term that no caller claims within [`UNCLAIMED_TERM_TIMEOUT`]. Otherwise the job
+/// would have no working leader until the lease expired.
 async fn resign_unclaimed_terms(
     mut grants: latest::Receiver<Option<Grant>>,
     waits: Arc<Mutex<Waits>>,
@@ -215,7 +215,7 @@ pub struct Leader {
     participation: Arc<Participation>,
     term: Term,
     stop_time: Duration,
-    /// A renewal may arrive just after a caller has seen the term end. The term stays lost then.
+    /// Set once a caller has seen the term end, so that a late renewal cannot revive the term.
     is_lost: Arc<AtomicBool>,
     _renewals: JoinSet<()>,
 }
@@ -271,7 +271,8 @@ impl Leader {
             if left.is_zero() {
                 return;
             }
-            // Timers stand still during a suspend, so one long sleep could end too late.
+            // Wake at least once per interval. Timers stop during a system suspend, so a single
+            // long sleep could overshoot the lease.
             _ = timeout(left.min(participation.interval()), grants.changed()).await;
         }
     }

@@ -1,13 +1,12 @@
-//! Leader election and key ownership. The core does the voting, on the node's thread. This module
-//! is the API, and confirms from the application's runtime that the application still runs.
+//! Leader election and key ownership. The protocol core does the voting on the node's thread. This
+//! module provides the API, and requests renewals from the application's runtime, so that a hung
+//! application loses its lease.
 //!
-//! | module | subject |
-//! |---|---|
-//! | `quorum` | the settings and errors of both features |
-//! | `participation` | the handle to one candidacy of the core, and the task that keeps it alive |
-//! | `leader` | candidacies for a job, and the guard of a term |
-//! | `jobs` | the list of all elections in the cluster |
-//! | `owners` | the keys of a service |
+//! - `quorum`: shared settings and errors
+//! - `participation`: the handle to a candidacy in the core, and its renewal task
+//! - `leader`: candidacies for a job, and the leadership guard
+//! - `jobs`: lists the cluster's elections
+//! - `owners`: shards keys across a service's instances
 
 pub(crate) mod jobs;
 pub(crate) mod leader;

@@ -70,7 +70,7 @@ impl Cluster {
 #[must_use = "the service is deregistered when this is dropped"]
 pub struct Owners {
     shared: Arc<Shared>,
-    /// What [`changed`](Self::changed) has last reported through this clone.
+    /// The assignment that [`changed`](Self::changed) last reported on this clone.
     seen: Mutex<Option<Assignment>>,
 }
 
@@ -90,7 +90,7 @@ struct Assignment {
     instances: Vec<Instance>,
 }
 
-/// Who serves a key.
+/// The instance whose claim scores highest for a key.
 enum Winner {
     ThisInstance,
     Other(Claim),
@@ -120,8 +120,8 @@ impl Owners {
         if own == OwnClaim::Settled(claim.id) {
             return Some(Winner::ThisInstance);
         }
-        // This instance's claim has not settled, or an earlier process with this name made the
-        // claim.
+        // The winning claim names this instance, but has not settled or was made by an earlier
+        // process. The key has no owner for now.
         if claim.hash_seed == self.shared.hash_seed {
             return None;
         }

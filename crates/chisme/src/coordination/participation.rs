@@ -1,4 +1,4 @@
-//! The handle to one candidacy of the core.
+//! The handle to a candidacy in the protocol core.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,13 +13,13 @@ use crate::driver::{Release, Request};
 use crate::view::latest;
 use crate::{Cluster, Stopped, Term};
 
-/// A candidacy for a job or for keys. Dropping it withdraws the candidacy.
+/// A candidacy for leadership or key ownership. Dropping it withdraws the candidacy.
 #[derive(Debug)]
 pub(super) struct Participation {
     pub(super) cluster: Cluster,
     id: CandidacyId,
     lease: LeaseTime,
-    /// Closes when the node stops or begins to leave.
+    /// The latest grant from the core. The channel closes when the node stops or starts to leave.
     pub(super) grants: latest::Receiver<Option<Grant>>,
 }
 
@@ -32,7 +32,8 @@ impl Participation {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let lease = LeaseTime::new(quorum.lease).ok_or(CoordinationError::Lease(quorum.lease))?;
         let id = CandidacyId(NEXT_ID.fetch_add(1, Ordering::Relaxed));
-        // A call that is cancelled while it waits for room must not queue a release.
+        // Reserve a queue slot before creating `Self`, so that a call that is cancelled while
+        // waiting does not send a release.
         let room = cluster.channels().requests.reserve().await.map_err(|_| Stopped)?;
         let (sender, grants) = latest::channel(None);
         // From here on, a cancelled call withdraws the candidacy.
@@ -44,7 +45,7 @@ impl Participation {
         Ok(participation)
     }
 
-    /// Returns the grant, if it is in force.
+    /// Returns the current grant, unless it has expired.
     pub(super) fn grant(&self) -> Option<Grant> {
         self.grants.get().filter(|grant| !self.time_left(grant).is_zero())
     }
@@ -53,7 +54,7 @@ impl Participation {
         grant.until - self.cluster.channels().clock.now()
     }
 
-    /// Returns how often the core expects a command from a candidate that wants votes.
+    /// Returns how often a `Campaign` or `Renew` command must be repeated to stay in effect.
     pub(super) fn interval(&self) -> Duration {
         self.lease.command_interval()
     }
@@ -79,15 +80,15 @@ impl Participation {
         }
     }
 
-    /// Returns a function that gives the votes of a term back. It does not keep the candidacy
-    /// alive.
+    /// Returns a closure that resigns a term. The closure does not keep the candidacy alive.
     pub(super) fn resigner(&self) -> impl Fn(Term) + use<> {
         let releases = self.cluster.channels().releases.clone();
         let id = self.id;
         move |term| _ = releases.send(Release::Term(id, term))
     }
 
-    /// Sends a command that the caller repeats, unless the node's queue is full.
+    /// Sends a command, or drops it if the request queue is full. Use this only for commands that
+    /// are repeated.
     pub(super) fn try_send(&self, command: CandidacyCommand) {
         _ = self.cluster.channels().requests.try_send(Request::Candidacy(self.id, command));
     }

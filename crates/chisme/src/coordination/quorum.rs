@@ -1,4 +1,4 @@
-//! The settings that all participants of an election or sharding share, and the errors of both.
+//! Settings and errors shared by leader election and sharding.
 
 use std::time::Duration;
 
@@ -79,7 +79,8 @@ impl From<Stopped> for CoordinationError {
     }
 }
 
-/// Returns the members that are up and take part in `subject`, and what each announces.
+/// Returns the live members that participate in `subject` and their announced candidacies, as
+/// parallel lists.
 pub(super) fn participants<'a>(
     snapshot: &'a Snapshot,
     subject: &Subject,

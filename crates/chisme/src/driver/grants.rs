@@ -1,4 +1,4 @@
-//! Publishes what the core has granted to each candidacy.
+//! Forwards lease grants from the protocol core to the candidacy handles.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,8 @@ use tokio::sync::oneshot;
 
 use crate::view::latest;
 
-/// The channels to the handles of all candidacies. The core limits their number.
+/// One channel per candidacy. The map is bounded, because the core limits the number of
+/// candidacies.
 #[derive(Debug, Default)]
 pub(super) struct Grants {
     channels: BTreeMap<CandidacyId, Channel>,
@@ -16,11 +17,11 @@ pub(super) struct Grants {
 #[derive(Debug)]
 struct Channel {
     grants: latest::Sender<Option<Grant>>,
-    /// None once the candidacy has begun.
+    /// Reports the result of the `Begin` command. `None` once that result has been sent.
     answer: Option<oneshot::Sender<Result<(), CandidacyError>>>,
 }
 
-/// However the candidacy or the node ends, the handle is left without a grant.
+/// Clears the grant, so that a handle cannot keep it after the candidacy or the node has ended.
 impl Drop for Channel {
     fn drop(&mut self) {
         self.grants.modify(|grant| *grant = None);
@@ -43,7 +44,8 @@ impl Grants {
             self.close(id);
         }
         if let Some(answer) = answer {
-            // If the caller has dropped its future, a withdrawal follows.
+            // A send error needs no cleanup, because a cancelled caller withdraws the candidacy
+            // itself.
             _ = answer.send(result);
         }
     }

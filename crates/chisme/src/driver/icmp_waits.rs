@@ -6,19 +6,20 @@ use std::net::SocketAddr;
 use chisme_proto::Input;
 use tokio::task::{AbortHandle, JoinSet};
 
-/// Waits for the answers to up to `LIMIT` probes.
+/// Waits for the ICMP responses to up to `LIMIT` probes.
 ///
-/// At the limit, a new probe cancels an older wait. Otherwise the probes of dead hosts would take
-/// all sockets, and a frozen process elsewhere would be reported down.
+/// At the limit, a new probe cancels an older wait. Otherwise probes to dead hosts could use up all
+/// sockets, and a process that is merely frozen would be reported down.
 #[derive(Default)]
 pub(super) struct IcmpWaits<const LIMIT: usize> {
     tasks: JoinSet<Option<Input<'static>>>,
-    /// Oldest first.
+    /// The destination and task of each pending wait, oldest first.
     pending: Vec<(SocketAddr, AbortHandle)>,
 }
 
 impl<const LIMIT: usize> IcmpWaits<LIMIT> {
-    /// Returns false during a burst, because cancelled tasks keep their sockets until they run.
+    /// Returns whether another probe may open a socket. Aborted tasks keep their sockets until the
+    /// runtime drops them, so a burst is capped at twice `LIMIT`.
     pub(super) fn has_room(&self) -> bool {
         self.tasks.len() < 2 * LIMIT
     }
@@ -32,7 +33,8 @@ impl<const LIMIT: usize> IcmpWaits<LIMIT> {
     ) {
         self.pending.retain(|(_, task)| !task.is_finished());
         if self.pending.len() == LIMIT {
-            // The first wait for each address stays, so that a distant host has time to answer.
+            // Prefer to evict a repeated probe. Keeping the first probe to each address gives a
+            // distant host time to answer.
             let (_, task) = self.pending.remove(self.oldest_repetition().unwrap_or(0));
             task.abort();
         }

@@ -1,9 +1,10 @@
-//! The task that owns the sockets, the timers and the state machine of a node.
+//! The task that owns a node's sockets, timers and state machine.
 //!
 //! The task reads pending datagrams before it fires a due timer. Otherwise a busy node could time
 //! out a probe whose Ack is already in its socket buffer, and suspect a healthy peer.
 //!
-//! `requests` handles the calls of a `Cluster`, and `publishing` sends snapshots and events back.
+//! `requests` handles calls from `Cluster` handles, and `publishing` sends snapshots and events
+//! back.
 
 mod grants;
 mod icmp_waits;
@@ -41,23 +42,26 @@ use crate::view::clock::Clock;
 use crate::view::event::Queued;
 use crate::view::latest;
 
-/// The maximum number of datagrams read before a due timer fires. No socket holds more by default on Linux.
+/// The maximum number of datagrams to read before firing a due timer. This is enough to drain a
+/// default-sized socket buffer on Linux.
 const MAX_DATAGRAMS: usize = 1_024;
 
-/// How long the task reads before it lets other tasks of the program run.
+/// How long the driver reads datagrams before it yields to other tasks.
 const MAX_READ_TIME: Duration = Duration::from_millis(5);
 
-/// The maximum number of datagrams that wait for a reply at a new socket. Further ones are dropped.
+/// The maximum number of temporary sockets awaiting a reply. At the limit, datagrams that need a
+/// new socket are dropped.
 const MAX_PROBE_SOCKETS: usize = 64;
 
-/// How many probes of processes wait for an ICMP error, and how many probes of hosts.
+/// The maximum number of probes awaiting an ICMP error. Applies separately to process probes and
+/// host probes.
 const MAX_ICMP_WAITS: usize = 48;
 
-/// How long a seed may take to greet on its TCP port. A probe ends before the next one starts, and
-/// before the dial ends.
+/// How long to wait for a seed's TCP greeting. Short enough that a probe finishes before the next
+/// probe starts and before the dial times out.
 const SEED_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long the task pauses after an error of the socket itself.
+/// The backoff after a socket receive error.
 const RECEIVE_ERROR_PAUSE: Duration = Duration::from_millis(10);
 
 /// Saves a new cookie for the next start, and returns whether that succeeded.
@@ -79,28 +83,30 @@ pub(crate) struct Driver {
     pub(crate) state: State,
 }
 
-/// The state of the task apart from the node.
+/// The driver's own bookkeeping, as opposed to the protocol state in [`Node`].
 #[derive(Default)]
 pub(crate) struct State {
-    /// Datagrams that wait for a refusal. Only a connected socket gets ICMP errors.
+    /// Process probes awaiting an ICMP "port unreachable". Each has its own socket, because only
+    /// connected sockets receive ICMP errors.
     awaiting_refusal: IcmpWaits<MAX_ICMP_WAITS>,
-    /// Probes of members' hosts. Pings to suspects must not take their places.
+    /// Pending host probes. Kept separate, so that process probes cannot evict them.
     host_probes: IcmpWaits<MAX_ICMP_WAITS>,
-    /// Datagrams that wait for a reply at a new socket. Behind a virtual address, a new flow may reach another host.
+    /// Tasks awaiting a reply on a temporary socket. See [`Output::TransmitFromNewSocket`].
     awaiting_reply: JoinSet<Option<(SocketAddr, Vec<u8>)>>,
-    /// At most one for each seed that the node dials.
+    /// Pending TCP probes, at most one per seed being dialled.
     seed_probes: JoinSet<Input<'static>>,
-    /// What handles know of the node's state, and of why it is not ready.
+    /// The last published node state, used with `not_ready` to detect changes.
     node_state: NodeState,
     not_ready: Option<NotReady>,
     lookups: JoinSet<Input<'static>>,
     lookup_wanted: bool,
-    /// Events that readers have not seen yet.
+    /// Events queued for the next publish.
     events: Vec<Queued>,
     batch_record_memory: usize,
-    /// Whether the snapshot has records that the node has dropped.
+    /// Whether the snapshot still holds records that the node has dropped.
     has_dropped_records: bool,
-    /// At most one task that saves a cookie, because the last cookie must be the last that is written.
+    /// The task that is saving a cookie. Only one runs at a time, so that the newest cookie is
+    /// written last.
     saving: JoinSet<Option<KeyId>>,
     unsaved: Option<(KeyId, Cookie)>,
     connects: BTreeMap<RequestId, oneshot::Sender<Vec<ContactReport>>>,
@@ -110,7 +116,7 @@ pub(crate) struct State {
     key_changes: BTreeMap<RequestId, oneshot::Sender<Vec<MemberKeys>>>,
     owners: ServiceOwners,
     grants: Grants,
-    /// The node's next timeout, by its own clock and by that of the runtime.
+    /// The node's next timeout, and its cached conversion to the tokio clock.
     next_timeout: Option<(Instant, tokio::time::Instant)>,
     last_request: u64,
     blocked: BTreeSet<SocketAddr>,
@@ -131,14 +137,15 @@ enum Wake {
     Release(Release),
     /// `stop` was called, or the last handle was dropped.
     Stop,
-    /// A probe has ended. The member's host may have responded with an ICMP error.
+    /// An ICMP or seed probe has finished, with the resulting input for the node.
     Probed(Option<Input<'static>>),
-    /// The reply to a datagram in `awaiting_reply`, with its sender. None if there was none in time.
+    /// A task in `awaiting_reply` has finished, with the sender and the reply. `None` if no reply
+    /// arrived.
     ReplyAtNewSocket(Option<(SocketAddr, Vec<u8>)>),
     Lifeline(LifelineEvent),
-    /// A look-up of the seeds has ended, with this input for the node.
+    /// A seed lookup has finished, with the resulting input for the node.
     Seeds(Input<'static>),
-    /// The cookie of this key has been saved, or could not be saved.
+    /// Saving a cookie has finished. Holds the key id on success.
     Saved(Option<KeyId>),
     Siblings(Vec<Sibling>),
 }
@@ -158,10 +165,11 @@ impl Driver {
             let wake = self.wait(&stop).await;
             if !self.read_arrived(&mut buffer).await {
                 self.state.not_received += 1;
-                // The socket reports that it is readable but fails. The pause prevents a busy loop.
+                // Back off, because a failing socket that stays readable would cause a busy loop.
                 tokio::time::sleep(RECEIVE_ERROR_PAUSE).await;
             }
-            // A request that is handled now must see the datagrams that have arrived before it.
+            // Publish before handling a request, so that it sees the effects of the datagrams just
+            // read.
             self.publish();
             match wake {
                 Wake::Readable | Wake::Due | Wake::Probed(None) | Wake::ReplyAtNewSocket(None) => {}
@@ -179,18 +187,20 @@ impl Driver {
                 Wake::Request(request) => self.handle_request(request),
                 Wake::Release(release) => self.handle_release(release),
                 Wake::Stop => {
-                    // A guard may have been the last handle.
+                    // Handle pending releases first, because dropping a guard may be what dropped
+                    // the last handle.
                     self.handle_releases();
                     self.publisher.stop_reason.get_or_insert(StopReason::Stopped);
                 }
                 Wake::Seeds(found) => {
-                    // The system clock may have been adjusted since the last look-up.
+                    // Refresh the node's wall clock, which may have been adjusted since the last
+                    // lookup.
                     self.input(Input::Command(Command::SetClock(self.platform.unix_millis())));
                     self.input(found);
                     self.report_gauges();
                 }
                 Wake::Saved(Some(key)) => self.input(Input::Command(Command::SetSaved(key))),
-                // A newer cookie may wait.
+                // The save failed, but a newer cookie may be queued.
                 Wake::Saved(None) => self.start_saving(),
                 Wake::Siblings(siblings) => {
                     self.input(Input::Command(Command::SetSiblings(siblings)));
@@ -230,8 +240,9 @@ impl Driver {
             }
         };
         tokio::select! {
-            // A random order would make simulated runs differ. The last three branches cannot starve, because each
-            // wake-up also serves a request, the socket and the timer.
+            // Poll in a fixed order to keep simulations deterministic. The last three branches
+            // cannot starve, because every wake-up also services a request, the socket and the
+            // timer.
             biased;
             _ = stop.changed() => Wake::Stop,
             Some(answer) = self.state.awaiting_refusal.next() => Wake::Probed(Some(answer)),
@@ -253,8 +264,8 @@ impl Driver {
         }
     }
 
-    /// Returns when the node's next timeout is due, by the clock of the runtime. The last
-    /// conversion is reused, because each new deadline costs the alarm a system call.
+    /// Returns the node's next timeout on the tokio clock. The conversion is cached, because
+    /// rearming the alarm with a slightly different deadline costs a system call.
     fn next_timeout(&mut self) -> Option<tokio::time::Instant> {
         let due = self.node.poll_timeout()?;
         if let Some((known, converted)) = self.state.next_timeout
@@ -268,10 +279,10 @@ impl Driver {
         Some(converted)
     }
 
-    /// Reads the datagrams that have arrived. Returns false if the socket itself failed.
+    /// Passes pending datagrams to the node. Returns false on a socket error.
     ///
-    /// A limit keeps a flood from stopping the timers. It is a number of datagrams, not a time. With a time limit, a node on an
-    /// overloaded host would suspect members whose answers wait in the socket.
+    /// Stops after [`MAX_DATAGRAMS`], so that a flood cannot starve the timers. A time limit would
+    /// make an overloaded node suspect members whose Acks are still in the socket buffer.
     async fn read_arrived(&mut self, buffer: &mut [u8]) -> bool {
         let mut begun = self.platform.now();
         for n in 0..MAX_DATAGRAMS {
@@ -345,10 +356,11 @@ impl Driver {
                     self.state.seed_warnings.seed_answered();
                 }
                 Output::Connected { request, report } => {
-                    // Publish first: the health must show a refusal when the caller gets the answer.
+                    // Publish first: `health` must reflect a refusal when the caller gets the
+                    // answer.
                     self.publish();
                     if let Some(answer) = self.state.connects.remove(&request) {
-                        // The caller may have dropped its future.
+                        // Ignore a send error: the caller may have dropped its future.
                         let _ = answer.send(report);
                     }
                 }
@@ -375,11 +387,13 @@ impl Driver {
                 Output::Granted { candidacy, grant } => self.state.grants.publish(candidacy, grant),
                 Output::RecordsDropped => self.state.has_dropped_records = true,
                 Output::Received(missed @ chisme_proto::Received::Missed) => {
-                    // Deliver first: a task that subscribes when it sees the join must not get the `Missed` of the join.
+                    // Do not publish first: a task that subscribes after seeing the join must not
+                    // receive the `Missed` that the join caused.
                     self.publisher.messages.send(&missed);
                 }
                 Output::Received(received) => {
-                    // Publish first: the snapshot must contain the sender when a reader gets the message.
+                    // Publish first: the snapshot must contain the sender when a reader gets the
+                    // message.
                     self.publish();
                     self.publisher.messages.send(&received);
                 }
@@ -423,7 +437,7 @@ impl Driver {
         }
     }
 
-    /// Sends a datagram from a new socket, where its reply arrives.
+    /// Sends a datagram from a temporary socket, and spawns a task that waits for the reply.
     fn send_from_new_socket(&mut self, to: SocketAddr, bytes: Vec<u8>) {
         if self.state.blocked.contains(&to) {
             self.state.dropped_blocked += 1;
@@ -436,13 +450,13 @@ impl Driver {
             Some(reply) => {
                 _ = self.state.awaiting_reply.spawn(async move { Some((to, reply.await?)) })
             }
-            // A simulated network has no such sockets. The reply then arrives at the main one.
+            // Simulated transports have no temporary sockets, so fall back to the main socket.
             None => self.transmit(to, bytes, None),
         }
     }
 
     fn probe_host(&mut self, member: SocketAddr, probe: ProbeId) {
-        // A blocked member must look like a dead host.
+        // Skip blocked members, so that they look like dead hosts.
         if self.state.blocked.contains(&member) || !self.state.host_probes.has_room() {
             return;
         }
@@ -450,7 +464,7 @@ impl Driver {
         self.state.host_probes.spawn(member, responds, Input::HostAnswered(probe));
     }
 
-    /// Finds out whether a node runs at a seed that does not answer.
+    /// Probes an unresponsive seed over TCP, to find out whether a node is running there.
     fn probe_seed(&mut self, addr: SocketAddr) {
         let connecting = self.transport.connect(addr);
         self.state.seed_probes.spawn(async move {
@@ -460,7 +474,7 @@ impl Driver {
         });
     }
 
-    /// Starts a look-up of all seed sources, unless one is running.
+    /// Starts a seed lookup if the node has requested one and none is running.
     fn start_lookup(&mut self) {
         if self.state.lookup_wanted && self.state.lookups.is_empty() {
             self.state.lookup_wanted = false;
@@ -480,7 +494,7 @@ impl Driver {
         }
     }
 
-    /// Saves the last cookie that a member has sent, unless an earlier one is being written.
+    /// Starts saving the newest cookie from a key rotation, unless a save is already in progress.
     fn start_saving(&mut self) {
         if !self.state.saving.is_empty() {
             return;

@@ -12,21 +12,22 @@ use crate::view::published::Published;
 use crate::view::snapshot::Snapshot;
 use crate::view::{fanout, latest};
 
-/// The events of one batch are published as soon as their records take so much memory, in bytes.
+/// A batch of events is published early once its records exceed this many bytes.
 const MAX_BATCH_RECORD_MEMORY: usize = 4 << 20;
 
-/// The channels from the task to its handles.
+/// The channels from the driver to the handles.
 #[derive(Debug)]
 pub(crate) struct Publisher {
     pub(crate) snapshots: latest::Sender<Published>,
     pub(crate) events: fanout::Sender<EventQueue>,
     pub(crate) messages: fanout::Sender<MessageQueue>,
     pub(crate) clock: Clock,
-    /// Set when the task is about to end in an orderly way.
+    /// Set before a clean shutdown. If it is still `None` on drop, the node is reported as crashed.
     pub(crate) stop_reason: Option<StopReason>,
 }
 
-/// However the task ends, its last view says so. This runs before the channels close, so readers find the reason then.
+/// Marks the final snapshot as stopped, even if the driver panics. This runs before the channels
+/// close, so a reader that sees them close can find the stop reason.
 impl Drop for Publisher {
     fn drop(&mut self) {
         self.snapshots.modify(|published| {
@@ -37,7 +38,7 @@ impl Drop for Publisher {
 }
 
 impl Driver {
-    /// Keeps an event of the node until the next [`publish`](Self::publish).
+    /// Queues an event for the next [`publish`](Self::publish).
     pub(super) fn queue_event(&mut self, event: NodeEvent) {
         if let NodeEvent::Down(member) | NodeEvent::Left(member) = &event {
             self.clock.context.forget_rtt(member.session);
@@ -51,8 +52,8 @@ impl Driver {
         }
     }
 
-    /// Publishes the events that have come since the last time, and one snapshot with all of them. A snapshot costs more the
-    /// more members there are. So a node that has much to read publishes less often, and does not fall behind.
+    /// Publishes the queued events, and a single snapshot that reflects them all. Snapshots are
+    /// expensive in large clusters, so batching keeps a busy node from falling behind.
     pub(super) fn publish(&mut self) {
         let events = std::mem::take(&mut self.state.events);
         if events.is_empty() {
@@ -66,8 +67,8 @@ impl Driver {
         // Publish the snapshot before the events: readers of an Up must find the member in it,
         // readers of a Down must not.
         self.publisher.snapshots.modify(|published| {
-            // Further Up events may wait in the node, and a ready node must list their members. So
-            // only `publish_state`, which runs after the last output, makes the node ready.
+            // Leave the transition to ready to `publish_state`, which runs after the last output.
+            // More Up events may be pending, and a ready node must list those members.
             let becomes_ready =
                 published.reach.state == NodeState::Joining && reach.not_ready.is_none();
             if !becomes_ready {
@@ -89,15 +90,15 @@ impl Driver {
         }
     }
 
-    /// Publishes the state of the node, which may change without an event. Call it when the node
-    /// has no further outputs.
+    /// Publishes the node's state, which can change without an event. Call this only after draining
+    /// the node's outputs.
     pub(super) fn publish_state(&mut self) {
         self.publish();
         self.publisher.snapshots.modify(|published| published.reach = self.node.reach());
         self.report_gauges();
     }
 
-    /// Takes the records that the node has dropped out of the snapshot.
+    /// Refreshes the snapshot after the node has dropped the records of departed members.
     pub(super) fn publish_departed(&mut self) {
         self.publish();
         self.publisher
@@ -110,14 +111,14 @@ impl Driver {
         self.publisher.snapshots.get().snapshot
     }
 
-    /// Returns whether the snapshot has the same members as the node. The events of one batch have changed it.
+    /// Returns whether the incrementally updated snapshot matches one built from scratch.
     pub(super) fn snapshot_is_complete(&self) -> bool {
         let new = Published::of(&self.node, &self.clock, self.state.version, &[]);
         let published = self.publisher.snapshots.get();
         !published.is_member() || published.snapshot.members() == new.snapshot.members()
     }
 
-    /// Sets the gauges. Call it when the view or the seeds may have changed.
+    /// Updates the metrics gauges. Call this when the view or the seeds may have changed.
     pub(super) fn report_gauges(&self) {
         #[cfg(feature = "metrics")]
         {

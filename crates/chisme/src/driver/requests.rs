@@ -21,7 +21,7 @@ use crate::view::status::{KeyUse, Status};
 /// The maximum number of blocked addresses.
 const MAX_BLOCKED: usize = 1_024;
 
-/// A request from a handle to the task.
+/// A request from a handle to the driver.
 #[derive(Debug)]
 pub(crate) enum Request {
     Connect {
@@ -41,7 +41,7 @@ pub(crate) enum Request {
         data: Vec<u8>,
         answer: oneshot::Sender<Result<(), PublishError>>,
     },
-    /// `command` is `Begin`.
+    /// Starts a candidacy. `command` must be [`CandidacyCommand::Begin`].
     BeginCandidacy {
         id: CandidacyId,
         command: CandidacyCommand,
@@ -64,8 +64,8 @@ pub(crate) enum Request {
         answer: oneshot::Sender<()>,
     },
     Advertise(Vec<SocketAddr>),
-    /// Changes the record of this node. With `guard`, the edit fails if the service no longer
-    /// belongs to that guard. Without `answer`, nobody waits for the result.
+    /// Edits this node's record. If `guard` is set, the edit fails when that guard no longer owns
+    /// the service. If `answer` is `None`, the result is discarded.
     EditRecord {
         edit: RecordEdit,
         guard: Option<GuardId>,
@@ -73,12 +73,12 @@ pub(crate) enum Request {
     },
 }
 
-/// Reports that a guard was dropped. Releases have their own queue, because `drop` cannot wait for
-/// room, and a later request must not overtake them.
+/// Reports that a guard was dropped. Releases have their own unbounded queue, because `drop` cannot
+/// wait for capacity, and a later request must not overtake them.
 ///
-/// The driver empties this queue before each request, and only a request creates a guard. So its
-/// length is limited by the capacity of the request queue, and by a term and a withdrawal for each
-/// of the [`MAX_CANDIDACIES`](chisme_proto::MAX_CANDIDACIES).
+/// The queue stays short, because only requests create guards and the driver drains it before each
+/// request. It holds at most one release per queued request, plus a resignation and a withdrawal
+/// for each of the [`MAX_CANDIDACIES`](chisme_proto::MAX_CANDIDACIES).
 #[derive(Debug)]
 pub(crate) enum Release {
     Term(CandidacyId, Term),
@@ -87,7 +87,7 @@ pub(crate) enum Release {
 
 impl Driver {
     pub(super) fn handle_request(&mut self, request: Request) {
-        // The caller may have dropped a guard just before this request.
+        // Handle releases first, so that this request cannot overtake an earlier guard drop.
         self.handle_releases();
         self.state.last_request += 1;
         let id = RequestId(self.state.last_request);
@@ -110,20 +110,22 @@ impl Driver {
                 self.state.published.insert(id, answer);
                 Command::Publish { request: id, topic, data }
             }
-            // The caller has dropped its future, and its release may have come first.
+            // Skip a cancelled request. Its release may already have been handled, so the candidacy
+            // would never be withdrawn.
             Request::BeginCandidacy { answer, .. } if answer.is_closed() => return,
             Request::BeginCandidacy { id, command, grants, answer } => {
                 self.state.grants.open(id, grants, answer);
                 Command::Candidacy(id, command)
             }
             Request::Candidacy(id, command) => {
-                // Terms come from the time of day, which may have been corrected since the start.
+                // Refresh the wall clock, because terms are derived from it and it may have been
+                // adjusted.
                 self.input(Input::Command(Command::SetClock(self.platform.unix_millis())));
                 Command::Candidacy(id, command)
             }
             Request::Forget(name) => Command::Forget(name),
             Request::Leave => {
-                // Before any peer hears of it, and takes over.
+                // Give up ownership locally before any peer learns of the leave and takes over.
                 let snapshots = &self.publisher.snapshots;
                 snapshots.modify(|published| published.withdraw(MemberState::Left, &self.clock));
                 self.state.grants.close_all();
@@ -132,7 +134,7 @@ impl Driver {
             Request::SetAccepted(cookies) => Command::SetAccepted(cookies),
             Request::SetKeys(keys) => {
                 if self.save_cookie.is_some() {
-                    // The caller took this cookie from where the next start finds it, so it counts as saved.
+                    // Mark the cookie as saved, because the caller loaded it from its own storage.
                     self.input(Input::Command(Command::SetSaved(keys.id())));
                 }
                 Command::SetKeys(*keys)
@@ -164,7 +166,7 @@ impl Driver {
         self.input(Input::Command(command));
     }
 
-    /// Handles the releases that have arrived.
+    /// Handles all pending releases.
     pub(super) fn handle_releases(&mut self) {
         while let Ok(release) = self.releases.try_recv() {
             self.handle_release(release);
@@ -182,7 +184,8 @@ impl Driver {
         self.input(Input::Command(command));
     }
 
-    /// Returns whether a change of the record may go to the node. Then its answer will go to the caller.
+    /// Checks a record edit against its guard, and stores `answer` for the result. Returns false if
+    /// the edit must not be applied.
     fn begin_edit(
         &mut self,
         id: RequestId,
@@ -192,7 +195,8 @@ impl Driver {
     ) -> bool {
         let is_guarded_registration = guard.is_some() && matches!(edit, RecordEdit::Register(_));
         if is_guarded_registration && answer.as_ref().is_some_and(oneshot::Sender::is_closed) {
-            // The caller has dropped its future, so it never gets the guard that would end the registration.
+            // The caller has cancelled and dropped its guard, so the service might never be
+            // deregistered.
             return false;
         }
         if let Some(name) = self.state.owners.lost(edit, guard) {
@@ -221,7 +225,7 @@ impl Driver {
             });
         }
         let snapshot = self.snapshot();
-        // A seed that is a member answers, even if nobody has dialled it since.
+        // Count seeds that are live members as answering, even if they were not dialled recently.
         self.seeds.mark_answering(self.platform.time_of_day(), |addr| {
             snapshot.others().any(|member| member.endpoints.contains(addr))
         });

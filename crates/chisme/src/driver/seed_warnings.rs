@@ -13,29 +13,29 @@ use crate::seed::SeedAddresses;
 
 /// The time until the first warning.
 const FIRST_WARNING_DELAY: Duration = Duration::from_secs(10);
-/// The time until the first warning if the seeds have only addresses of this node. It may be the
-/// first of several nodes that start.
+/// The time until the first warning if the seeds resolve only to this node. It is longer, because
+/// this node may simply be the first to start.
 const FIRST_WARNING_DELAY_ALONE: Duration = Duration::from_secs(30);
 /// The time between later warnings.
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
-/// How long a seed counts as answering after an answer. A node without members dials its seeds at
-/// least every 15 s.
+/// How long a seed counts as responsive after its last answer. By default, a node without peers
+/// dials its seeds at least every 15 s.
 const ANSWER_TTL: Duration = Duration::from_secs(40);
 
-/// Tracks when a seed last answered.
+/// Schedules the warnings about unresponsive seeds.
 #[derive(Debug, Default)]
 pub(crate) struct SeedWarnings {
-    /// The time of the next warning. None while the node has members or no seed addresses.
+    /// When to warn that no seed answers. `None` while the node has peers, or has no seeds to dial.
     due: Option<Instant>,
-    /// The same for the warning that the seeds have only addresses of this node.
+    /// When to warn that the seeds resolve only to this node.
     own_due: Option<Instant>,
     /// When a seed last answered.
     answered: Option<Instant>,
 }
 
 impl SeedWarnings {
-    /// Returns when to call [`check`](Self::check) again at the latest.
+    /// Returns the deadline for the next call to [`check`](Self::check).
     pub(crate) fn due(&self) -> Option<Instant> {
         self.due.or(self.own_due)
     }
@@ -53,7 +53,7 @@ impl SeedWarnings {
         self.answered.is_some_and(|at| at.elapsed() < ANSWER_TTL)
     }
 
-    /// Logs the warning if it is due. `addresses` returns the addresses of the seeds.
+    /// Logs a warning if one is due. `addresses` lazily supplies the resolved seed addresses.
     pub(crate) fn check(
         &mut self,
         is_alone: bool,
@@ -83,7 +83,7 @@ impl SeedWarnings {
         self.due = Some(now + WARNING_INTERVAL);
     }
 
-    /// Logs the warning for seeds that have only addresses of this node, `own`.
+    /// Warns that the seeds resolve only to this node's `own` addresses, if that warning is due.
     fn check_own(&mut self, own: &[SocketAddr], full_names: &[String]) {
         if own.is_empty() {
             return;
@@ -102,7 +102,7 @@ impl SeedWarnings {
     }
 }
 
-/// Logs that this number of seed addresses do not answer.
+/// Warns that no seed answers. `addresses` is the number of seed addresses.
 fn report(addresses: usize, full_names: &[String], not_ready: Option<NotReady>) {
     if let Some(NotReady::SeedIgnoresNode(seed)) = not_ready {
         return tracing::warn!(
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn answer_of_a_seed_postpones_the_warning() {
+    async fn seed_response_postpones_the_warning() {
         let mut warnings = SeedWarnings::default();
         warnings.check(true, None, others);
         warnings.seed_answered();

@@ -17,11 +17,11 @@ impl GuardId {
     }
 }
 
-/// The services that have a guard.
+/// Maps local services to the guards that own them.
 #[derive(Debug, Default)]
 pub(crate) struct ServiceOwners {
     by_service: BTreeMap<String, GuardId>,
-    /// The changes of ownership to apply when the pending edits succeed.
+    /// The ownership change to apply if each pending edit succeeds.
     pending: BTreeMap<RequestId, Change>,
 }
 
@@ -33,7 +33,7 @@ enum Change {
 }
 
 impl ServiceOwners {
-    /// Returns the name of the service that `edit` changes, if `guard` no longer owns it.
+    /// Returns the id of the service that `edit` changes, if `guard` no longer owns that service.
     pub(crate) fn lost<'a>(&self, edit: &'a RecordEdit, guard: Option<GuardId>) -> Option<&'a str> {
         let name = match edit {
             RecordEdit::SetStatus { name, .. } | RecordEdit::Deregister(name) => name,

@@ -7,31 +7,35 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::system::os::AddressNotifications;
 
-/// The shortest time between two comparisons of the host's addresses, and the poll interval without netlink.
+/// The minimum interval between address comparisons. Also the poll interval when netlink is
+/// unavailable.
 const MIN_COMPARE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The longest time between two comparisons, in case a change comes without a notification.
+/// The maximum interval between address comparisons, in case a change triggers no notification.
 const MAX_COMPARE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Signals when the addresses or routes of this host may have changed. Reading them takes dozens of system calls.
+/// Signals when this host's addresses or routes may have changed. This saves callers from rereading
+/// them needlessly, which takes dozens of system calls.
 #[derive(Debug)]
 pub struct AddressWatch {
     notifications: Option<AddressNotifications>,
-    /// When the caller was last told to compare the addresses. None before the first time.
+    /// When a possible change was last reported, if ever.
     compared: Option<Instant>,
     /// When to check for notifications again.
     next_check: Instant,
 }
 
 impl AddressWatch {
-    /// Starts to watch. The first result reports a change, because the caller has read the addresses before.
+    /// Starts watching. The first check always reports a change, because the addresses may have
+    /// changed since the caller read them.
     pub fn start() -> Self {
         let next_check = Instant::now() + MIN_COMPARE_INTERVAL;
         let notifications = AddressNotifications::subscribe().ok();
         Self { notifications, compared: None, next_check }
     }
 
-    /// Returns whether to compare the addresses now. Makes no system call if the last check was less than 2 s ago.
+    /// Returns whether the addresses may have changed. Returns false without a system call if the
+    /// last check was less than 2 s ago.
     pub(crate) fn take_change(&mut self) -> bool {
         let now = Instant::now();
         if now < self.next_check {
@@ -47,7 +51,7 @@ impl AddressWatch {
         true
     }
 
-    /// Waits until the addresses should be compared. Cancel safe.
+    /// Waits until the addresses may have changed. Cancel safe.
     pub async fn changed(&mut self) {
         loop {
             sleep_until(self.next_check).await;

@@ -13,8 +13,8 @@ use tokio::net::UdpSocket;
 use crate::net::udp::is_refused;
 use crate::system::os::IcmpErrors;
 
-/// Returns whether the host of a member answers within a second. Returns false on a system that does not report who has
-/// sent an ICMP message.
+/// Returns whether a member's host responds within a second. Always false on platforms that do not
+/// report the sender of an ICMP error.
 pub(crate) async fn host_responds(from: IpAddr, member: SocketAddr) -> bool {
     probe(from, member).await.unwrap_or(false)
 }
@@ -22,7 +22,8 @@ pub(crate) async fn host_responds(from: IpAddr, member: SocketAddr) -> bool {
 async fn probe(from: IpAddr, mut member: SocketAddr) -> io::Result<bool> {
     member.set_port(KERNEL_PORT);
     let socket = UdpSocket::bind(SocketAddr::new(from, 0)).await?;
-    // The answer may come before `send` returns.
+    // Enable error reporting before sending, because the ICMP error may arrive before `send`
+    // returns.
     let errors = IcmpErrors::enable(&socket)?;
     socket.connect(member).await?;
     socket.send(&[]).await?;
@@ -32,7 +33,7 @@ async fn probe(from: IpAddr, mut member: SocketAddr) -> io::Result<bool> {
     Ok(errors.next_sender()? == Some(member.ip()))
 }
 
-/// `tests/networks/firewalls.rs` of the repository has a router that answers for a dead host.
+/// The case of a router that answers for a dead host is covered by `tests/networks/firewalls.rs`.
 #[cfg(test)]
 #[cfg(target_os = "linux")]
 mod linux {
@@ -41,7 +42,7 @@ mod linux {
     use super::*;
 
     #[tokio::test]
-    async fn kernel_of_this_host_answers() {
+    async fn local_kernel_answers_host_probes() {
         let any = Ipv4Addr::UNSPECIFIED.into();
         assert!(host_responds(any, SocketAddr::from(([127, 0, 0, 1], 4747))).await);
         assert!(
@@ -52,7 +53,7 @@ mod linux {
     }
 
     #[tokio::test]
-    async fn process_at_the_port_does_not_count() {
+    async fn udp_reply_does_not_count_as_host_response() {
         let host = IpAddr::from([127, 0, 0, 46]);
         let process = UdpSocket::bind((host, KERNEL_PORT)).await.expect("nobody else has it");
         let answers = tokio::spawn(host_responds(host, SocketAddr::new(host, 4747)));

@@ -10,7 +10,8 @@ use super::address_watch::AddressWatch;
 use super::transport::wanted_endpoints;
 use crate::system::os::temporary_addresses;
 
-/// Guessed endpoints. They change when the host joins another network, or gets another address there.
+/// Tracks auto-detected endpoints, which change when the host switches networks or gets a new
+/// address.
 #[derive(Debug)]
 pub(crate) struct GuessedEndpoints {
     bound: Vec<SocketAddr>,
@@ -23,8 +24,8 @@ impl GuessedEndpoints {
         Self { bound, last: endpoints, changes: AddressWatch::start() }
     }
 
-    /// Returns the new endpoints and all addresses of the host, if the endpoints have changed. A host without a network keeps
-    /// the old ones: it may get them again.
+    /// Returns the new endpoints and all host addresses, if the endpoints have changed. An offline
+    /// host keeps its old endpoints, because it may get them back.
     pub(crate) fn changed(&mut self) -> Option<(Endpoints, Vec<IpAddr>)> {
         if !self.changes.take_change() {
             return None;
@@ -53,7 +54,7 @@ pub(crate) fn advertised(bound: &[SocketAddr], advertise: &[SocketAddr]) -> (End
     }
     let mut endpoints = wanted_endpoints(bound, advertise);
     let (others, _) = guess(bound);
-    // Those who share a network with this host may try these, too.
+    // Append the detected addresses as fallbacks for peers on the same network.
     for addr in others.all().filter(|addr| !addr.ip().is_loopback()) {
         endpoints.add_last(addr);
     }
@@ -71,7 +72,8 @@ fn guess(bound: &[SocketAddr]) -> (Endpoints, bool) {
         }
         guessed = true;
         let takes_both = addr.is_ipv6() && bound.len() == 1;
-        // The address towards the default route is only the first guess: peers may see this host at another one.
+        // Prefer the default route's source address, but list the other addresses too, because
+        // peers may be on another network.
         let all = addresses();
         let mut candidates = Vec::new();
         for destination in ROUTE_PROBE_ADDRESSES {
@@ -88,7 +90,8 @@ fn guess(bound: &[SocketAddr]) -> (Endpoints, bool) {
         }
     }
     if endpoints.is_empty() {
-        // There is no route at all. Peers on the same host can still reach loopback.
+        // No usable address was found. Fall back to loopback, which peers on the same host can
+        // still reach.
         for &addr in bound {
             let loopback = if addr.is_ipv4() {
                 IpAddr::V4(Ipv4Addr::LOCALHOST)
@@ -101,7 +104,7 @@ fn guess(bound: &[SocketAddr]) -> (Endpoints, bool) {
     (endpoints, guessed)
 }
 
-/// Returns whether other hosts may reach this one at an address.
+/// Returns whether `ip` is routable: not loopback, unspecified or link-local.
 fn is_routable(ip: &IpAddr) -> bool {
     let is_link_local = match ip {
         IpAddr::V4(ip) => ip.is_link_local(),
@@ -110,10 +113,10 @@ fn is_routable(ip: &IpAddr) -> bool {
     !ip.is_loopback() && !ip.is_unspecified() && !is_link_local
 }
 
-/// Returns the addresses at which other hosts may reach this one. Those of bridges for containers count only if the default
-/// route uses them, or if there are no others.
+/// Returns the local addresses that other hosts may be able to reach. A container bridge's address
+/// is included only if the default route uses it, or if its address family has no alternative.
 pub(crate) fn addresses() -> Vec<IpAddr> {
-    // Without this list, peers may still see the address towards the default route.
+    // A failure is not fatal, because `guess` can still use the default route's source address.
     let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
     let temporary = temporary_addresses();
     let mut found = Vec::new();
@@ -123,7 +126,8 @@ pub(crate) fn addresses() -> Vec<IpAddr> {
             continue;
         }
         let sysfs = Path::new("/sys/class/net").join(&interface.name);
-        // One that is switched off may hold addresses of others, such as those of services of Kubernetes.
+        // Skip disabled interfaces, which may hold foreign addresses such as Kubernetes service
+        // IPs.
         if is_routable(&ip) && !temporary.contains(&ip) && !is_off(&sysfs) {
             found.push((is_container_bridge(&sysfs), ip));
         }
@@ -146,14 +150,17 @@ pub(crate) fn addresses() -> Vec<IpAddr> {
     addresses
 }
 
-/// Returns the addresses of 169.254.0.0/16, which hosts on a cable without DHCP have. Those of IPv6 need an interface name.
+/// Returns the IPv4 link-local addresses (169.254.0.0/16), which hosts use without DHCP. IPv6
+/// link-local addresses are excluded, because they need a scope id.
 fn link_local_addresses(interfaces: &[Interface]) -> Vec<IpAddr> {
     let all = interfaces.iter().map(Interface::ip);
     all.filter(|ip| matches!(ip, IpAddr::V4(ip) if ip.is_link_local())).collect()
 }
 
-/// Returns whether an address was added to the own address of its interface. It may move to another host at any moment, as
-/// with keepalived. `earlier` are the addresses that the system lists before it: a primary address precedes its secondary ones.
+/// Returns whether `address` is a secondary address of its interface, such as a keepalived virtual
+/// IP, and so may move to another host at any time.
+///
+/// `earlier` holds the entries listed before `address`. The system lists primary addresses first.
 fn is_floating(address: &Interface, earlier: &[Interface], all: &[Interface]) -> bool {
     let network = network_of(address);
     if is_single_address(network) {
@@ -164,13 +171,13 @@ fn is_floating(address: &Interface, earlier: &[Interface], all: &[Interface]) ->
         && networks_beside(address, earlier).any(|own| own.trunc() == network.trunc())
 }
 
-/// Returns the networks of the same family that the interface of `address` has in a list.
+/// Returns the networks in `list` that have the same device and address family as `address`.
 fn networks_beside(address: &Interface, list: &[Interface]) -> impl Iterator<Item = IpNet> {
     let same = list.iter().filter(|other| device(other) == device(address));
     same.filter(|other| other.ip().is_ipv4() == address.ip().is_ipv4()).map(network_of)
 }
 
-/// Returns the name of an interface without the label of an alias, as in `eth0:1`.
+/// Returns the interface name without its alias suffix: `eth0` for `eth0:1`.
 fn device(interface: &Interface) -> &str {
     interface.name.split_once(':').map_or(&interface.name, |(device, _)| device)
 }
@@ -187,12 +194,13 @@ fn is_single_address(network: IpNet) -> bool {
     network.prefix_len() == network.max_prefix_len()
 }
 
-/// Returns whether an interface is a bridge without a port that leads out of this host.
+/// Returns whether the interface is a bridge with no uplink, such as `docker0`.
 fn is_container_bridge(sysfs: &Path) -> bool {
     let Ok(ports) = std::fs::read_dir(sysfs.join("brif")) else { return false };
     for port in ports.flatten() {
         let port = sysfs.with_file_name(port.file_name());
-        // Tunnels such as VXLAN have a device type, and the veth pairs of containers have none.
+        // A port with a device type, such as a VXLAN tunnel, is an uplink. Container veth pairs
+        // have no device type.
         let uevent = std::fs::read_to_string(port.join("uevent")).unwrap_or_default();
         if uevent.contains("DEVTYPE=") {
             return false;
@@ -200,7 +208,8 @@ fn is_container_bridge(sysfs: &Path) -> bool {
         let Ok(parts) = std::fs::read_dir(port) else { continue };
         for part in parts.flatten() {
             let name = part.file_name();
-            // A device, a TAP device, or the device below a VLAN or a bond.
+            // These entries also mark an uplink: a physical device, a TAP device, or a VLAN or
+            // bond.
             if name == "device"
                 || name == "tun_flags"
                 || name.to_string_lossy().starts_with("lower_")
@@ -212,16 +221,18 @@ fn is_container_bridge(sysfs: &Path) -> bool {
     true
 }
 
-/// Returns whether an interface is switched off. One without a carrier is not: it may get it again at any moment.
+/// Returns whether an interface is administratively down. A lost carrier does not count, because it
+/// may return at any time.
 fn is_off(sysfs: &Path) -> bool {
-    /// As in `linux/if.h`.
+    /// The "interface is up" flag from `linux/if.h`.
     const IFF_UP: u32 = 1;
     let text = std::fs::read_to_string(sysfs.join("flags")).unwrap_or_default();
     let flags = u32::from_str_radix(text.trim().trim_start_matches("0x"), 16);
     flags.is_ok_and(|flags| flags & IFF_UP == 0)
 }
 
-/// Returns `ip` if it is one of the addresses of this host that last, or else another one of its network.
+/// Replaces a temporary IPv6 address with a stable address from the same /64, or returns `None` if
+/// there is none. `all` lists the host's stable addresses.
 fn stable_address(ip: IpAddr, all: &[IpAddr]) -> Option<IpAddr> {
     let IpAddr::V6(v6) = ip else { return Some(ip) };
     if all.is_empty() || all.contains(&ip) {
@@ -237,7 +248,7 @@ fn stable_address(ip: IpAddr, all: &[IpAddr]) -> Option<IpAddr> {
     None
 }
 
-/// Returns the source address of datagrams from this host to `destination`.
+/// Returns the source address that the kernel would use to reach `destination`.
 fn source_towards(destination: IpAddr) -> Option<IpAddr> {
     let any: SocketAddr = match destination {
         IpAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),

@@ -18,34 +18,34 @@ use tokio::time::{sleep, timeout};
 
 use super::transport::{Connecting, Connection, Listener, Transport};
 
-/// The limits of connections that others have opened, for each listening socket: in all, and from one IP address.
-/// Three are usual.
+/// Limits on incoming connections per listener: in total, and per source IP address. A node
+/// typically has three incoming lifelines.
 const MAX_ACCEPTED: usize = 64;
 const MAX_ACCEPTED_PER_IP: usize = 16;
 
-/// The limit of first bytes that wait for the node.
+/// The capacity of the queue that passes [`FirstBytes`] to the driver.
 const MAX_PENDING_FIRST_BYTES: usize = 16;
 
-/// How long another node may take to send its first bytes.
+/// How long an incoming connection has to send its first message.
 const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long it may take until a lifeline of this node is connected.
+/// The connect timeout for outgoing lifelines.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long the listener pauses after an error, for example because the process has no file descriptor left.
+/// The backoff after an accept error, such as running out of file descriptors.
 const ACCEPT_ERROR_PAUSE: Duration = Duration::from_millis(100);
 
-/// The one message on a lifeline that another node has opened: a datagram, by which the node decides whether to keep the
-/// connection.
+/// The only message on an incoming lifeline: a datagram that the node checks to decide whether to
+/// keep the connection.
 #[derive(Debug)]
 pub(crate) struct FirstBytes {
     pub(crate) from: SocketAddr,
     pub(crate) bytes: Vec<u8>,
-    /// Whether to keep the connection.
+    /// Carries the node's decision: true keeps the connection open.
     pub(crate) answer: oneshot::Sender<bool>,
 }
 
-/// All TCP connections of a node. They close when this is dropped.
+/// A node's incoming and outgoing lifelines. Dropping this closes them all.
 #[derive(Debug)]
 pub(crate) struct Lifelines {
     opened: JoinSet<(LifelineId, bool)>,
@@ -56,18 +56,19 @@ pub(crate) struct Lifelines {
     greeting: watch::Sender<Greeting>,
 }
 
-/// An event of a TCP connection.
+/// A lifeline event for the driver to handle.
 #[derive(Debug)]
 pub(crate) enum LifelineEvent {
-    /// A lifeline of this node has ended. It was open, or could not be opened.
+    /// An outgoing lifeline has closed. `was_open` is false if it never connected.
     Ended { lifeline: LifelineId, was_open: bool },
-    /// Another node has opened one.
+    /// A peer has opened a lifeline and sent its first message.
     Accepted(FirstBytes),
 }
 
 impl Lifelines {
-    /// Listens for connections at the addresses of the transport, from the `allowed` networks or, if there are none, from
-    /// all. An address that another program uses is left out.
+    /// Listens on the transport's addresses, and skips with a warning any address that cannot be
+    /// bound. Accepts connections from loopback and the `allowed` networks, or from anywhere if
+    /// `allowed` is empty.
     pub(crate) fn listen(transport: &mut dyn Transport, allowed: &[IpNet]) -> Self {
         let (sender, accepted) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
         let mut listeners = JoinSet::new();
@@ -95,7 +96,7 @@ impl Lifelines {
         }
     }
 
-    /// Neither listens nor connects.
+    /// Creates an instance without listeners, for a node that has lifelines disabled.
     pub(crate) fn none() -> Self {
         let (_, accepted) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
         Self {
@@ -108,13 +109,13 @@ impl Lifelines {
         }
     }
 
-    /// Returns whether this node has the TCP port at each of its addresses. Otherwise peers must
-    /// not connect, because they would reach another program.
+    /// Returns whether this node is listening on all its addresses. If not, peers must not connect,
+    /// because they could reach another program.
     pub(crate) const fn is_listening(&self) -> bool {
         self.is_listening
     }
 
-    /// Sets what incoming connections get from now on.
+    /// Sets the greeting that is sent to new incoming connections.
     pub(crate) fn set_greeting(&self, greeting: Greeting) {
         if *self.greeting.borrow() != greeting {
             self.greeting.send_replace(greeting);
@@ -137,7 +138,7 @@ impl Lifelines {
             tokio::select! {
                 biased;
                 Some(ended) = self.opened.join_next() => {
-                    // An aborted one was closed by this node.
+                    // Ignore aborted tasks, because the node closed those lifelines itself.
                     if let Ok((lifeline, was_open)) = ended {
                         self.handles.remove(&lifeline);
                         return LifelineEvent::Ended { lifeline, was_open };
@@ -150,12 +151,12 @@ impl Lifelines {
     }
 }
 
-/// Opens a lifeline and waits for its end. Returns whether it was open.
+/// Opens a lifeline and waits until it closes. Returns false if it never connected.
 async fn hold(connecting: Connecting, bytes: &[u8]) -> bool {
     let connected = timeout(CONNECT_TIMEOUT, connecting).await;
     let Ok(Ok(mut stream)) = connected else { return false };
     let len = u16::try_from(bytes.len()).expect("a datagram is far below 64 KiB");
-    // An error shows again at the end.
+    // Ignore a write error, because the read below also detects a broken connection.
     let _ = stream.write_all(&[&len.to_be_bytes(), bytes].concat()).await;
     if read_greeting(&mut stream).await.is_some() {
         wait_for_end(&mut stream).await;
@@ -163,14 +164,14 @@ async fn hold(connecting: Connecting, bytes: &[u8]) -> bool {
     true
 }
 
-/// Finds out whether a node runs at the other end of a connection.
+/// Checks whether a chisme node is listening at the other end, by waiting for its greeting.
 pub(crate) async fn probe(connecting: Connecting) -> SeedPort {
     let mut stream = match connecting.await {
         Ok(stream) => stream,
         Err(error) if error.kind() == ErrorKind::ConnectionRefused => return SeedPort::Closed,
         Err(_) => return SeedPort::Silent,
     };
-    // An empty message, because a proxy that detects the protocol waits for the client's bytes.
+    // Send an empty message, because a protocol-sniffing proxy waits for the client to write first.
     _ = stream.write_all(&[0, 0]).await;
     read_greeting(&mut stream).await.map_or(SeedPort::Silent, SeedPort::Node)
 }
@@ -181,12 +182,14 @@ async fn read_greeting(stream: &mut Connection) -> Option<Greeting> {
     Greeting::from_bytes(&bytes)
 }
 
-/// Waits until the connection is closed. Peers send nothing more on a lifeline, so another byte also counts as its end.
+/// Waits until the connection closes. Peers send no further data on a lifeline, so an unexpected
+/// byte is treated as a close.
 async fn wait_for_end(stream: &mut Connection) {
     let _ = stream.read(&mut [0]).await;
 }
 
-/// Accepts connections within the limits, and closes those above them at once.
+/// Accepts incoming lifelines. Connections that exceed the limits or fail the allowlist are closed
+/// immediately.
 async fn accept(
     mut listener: Box<dyn Listener>,
     allowed: Vec<IpNet>,
@@ -210,7 +213,8 @@ async fn accept(
                     continue;
                 };
                 let source = from.ip().to_canonical();
-                // The proxy of a service mesh passes connections on from a loopback address.
+                // Always allow loopback, because a service mesh sidecar forwards connections from
+                // there.
                 if !source.is_loopback() && !is_allowed(source, &allowed) {
                     continue;
                 }
@@ -228,7 +232,7 @@ async fn accept(
     }
 }
 
-/// Greets, and keeps the connection open if the node accepts its first bytes.
+/// Sends the greeting, then holds the connection open if the node accepts the peer's first message.
 async fn keep(
     mut stream: Connection,
     from: SocketAddr,
@@ -242,7 +246,7 @@ async fn keep(
     let Ok(Some(bytes)) = timeout(FIRST_BYTES_TIMEOUT, exchange).await else { return };
     let (answer, is_accepted) = oneshot::channel();
     let is_sent = node.send(FirstBytes { from, bytes, answer }).await.is_ok();
-    // From here on this task only waits, so it gives its handle back.
+    // Drop the sender now, rather than hold it for the lifetime of the connection.
     drop(node);
     if is_sent && is_accepted.await == Ok(true) {
         wait_for_end(&mut stream).await;
@@ -278,14 +282,16 @@ mod tests {
         socket.into()
     }
 
-    /// Opens a connection from each of these hosts, and checks that the listener closes only the last one.
+    /// Opens a connection from each of these hosts, and checks that the listener closes only the
+    /// last one.
     async fn expect_only_last_refused(hosts: Vec<u8>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let addr = listener.local_addr().expect("it is bound");
         let (node, _first_bytes) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
         let (_sender, greeting) = watch::channel(Greeting::Ready);
         tokio::spawn(accept(Box::new(listener), Vec::new(), greeting, node));
-        // A paused clock stands still while a blocking task runs, so no timeout closes a connection.
+        // tokio does not auto-advance a paused clock while a blocking task runs, so no connection
+        // can time out during these checks.
         let client = tokio::task::spawn_blocking(move || {
             let mut streams: Vec<_> = hosts.iter().map(|&host| connect_from(host, addr)).collect();
             let mut last = streams.pop().expect("there are hosts");
@@ -301,23 +307,23 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn connections_of_one_address_are_limited() {
+    async fn connections_per_ip_are_limited() {
         expect_only_last_refused(vec![1; 17]).await;
     }
 
-    /// This test needs several loopback addresses.
+    /// Linux only, because the test needs several loopback addresses.
     #[cfg(target_os = "linux")]
     mod linux {
         use super::expect_only_last_refused;
 
         #[tokio::test(start_paused = true)]
-        async fn connections_of_many_addresses_are_limited() {
+        async fn total_connections_are_limited() {
             expect_only_last_refused((10..).take(65).collect()).await;
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn silent_stranger_is_disconnected_after_a_second() {
+    async fn silent_client_is_disconnected_after_a_second() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let _stranger = connect_from(1, listener.local_addr().expect("it is bound"));
         let (stream, from) = listener.accept().await.expect("a connection");

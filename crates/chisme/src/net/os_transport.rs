@@ -9,11 +9,11 @@ use super::udp::{self, Sockets};
 use super::{icmp, tcp};
 use crate::system::BoxFuture;
 
-/// The sockets of a node on this host.
+/// A [`Transport`] backed by real UDP and TCP sockets.
 #[derive(Debug)]
 pub(crate) struct OsTransport {
     sockets: Sockets,
-    /// None if the user has set the addresses to advertise.
+    /// The auto-detected endpoints. `None` if the user has configured explicit addresses.
     guess: Option<GuessedEndpoints>,
 }
 
@@ -30,7 +30,7 @@ impl Transport for OsTransport {
     }
 
     fn readable(&mut self) -> BoxFuture<'_, ()> {
-        // An error shows again when the socket is read.
+        // Ignore an error here, because the next read reports it.
         Box::pin(async { _ = self.sockets.readable().await })
     }
 
@@ -57,7 +57,8 @@ impl Transport for OsTransport {
         to: SocketAddr,
     ) -> Option<BoxFuture<'static, Option<Vec<u8>>>> {
         let socket = udp::send_connected(bytes, self.sockets.source_for(to), to);
-        // If no socket is left, there is no reply. One at the main socket would prove less.
+        // If the send failed, report no reply. Returning `None` would fall back to the main socket,
+        // which does not test a new flow.
         Some(Box::pin(async { udp::receive_reply(socket.ok()?).await }))
     }
 
@@ -96,7 +97,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn advertised_address_of_the_user_ends_the_guess() {
+    async fn explicit_advertise_address_disables_auto_detection() {
         let mut transport = OsTransport::bind(&[([0, 0, 0, 0], 0).into()]).expect("a free port");
         transport.advertise(&[]);
         assert!(transport.guess.is_some());

@@ -1,4 +1,4 @@
-//! Chooses the source address of replies: the local address to which the peer has sent its datagrams.
+//! Makes replies come from the local address that the peer sent its datagram to.
 //!
 //! On a multihomed host, the operating system would choose the source address from its routing
 //! table. A NAT router drops such a reply, because it matches no known flow.
@@ -7,31 +7,32 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
-/// The maximum number of peers. Beyond it, all are forgotten and learned again.
+/// The maximum number of cached peers. At the limit, the cache is cleared.
 const MAX_PEERS: usize = 4_096;
 
-/// How long an address counts after a peer has asked there. After half of it, the address is compared with the one that the
-/// system would choose by then.
+/// How long a cached source address stays valid. After half of this time, the next reply refreshes
+/// the entry and rechecks the kernel's default source address.
 const ENTRY_TTL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(crate) struct ReplySources {
-    /// The peer whose datagram is being handled, and the address of this host to which it was sent.
+    /// The sender and local destination address of the datagram being handled.
     current: Option<(SocketAddr, IpAddr)>,
     peers: BTreeMap<SocketAddr, Source>,
 }
 
 #[derive(Debug)]
 struct Source {
-    /// The address from which answers leave. None if the system chooses the right one anyway.
+    /// The source address to set on replies. `None` if the kernel's default is already correct.
     ip: Option<IpAddr>,
-    /// The address at which the peer has asked.
+    /// The local address that the peer sent its datagram to.
     asked: IpAddr,
     at: Instant,
 }
 
 impl ReplySources {
-    /// A datagram has arrived. Only if the node answers it, its sender is remembered.
+    /// Notes the sender and local destination of an incoming datagram. The sender is cached only if
+    /// the node replies.
     pub(crate) const fn arrived(&mut self, from: SocketAddr, at: Option<IpAddr>) {
         self.current = match at {
             Some(at) => Some((from, at)),
@@ -39,12 +40,12 @@ impl ReplySources {
         };
     }
 
-    /// The datagram has been handled.
+    /// Marks the current datagram as handled, so that later sends do not count as replies.
     pub(crate) const fn end_of_datagram(&mut self) {
         self.current = None;
     }
 
-    /// Returns the address from which a datagram has to leave. None: the system chooses it.
+    /// Returns the source address for a datagram to `to`, or `None` to let the kernel choose.
     pub(crate) fn towards(&mut self, to: SocketAddr) -> Option<IpAddr> {
         let now = Instant::now();
         if let Some((from, asked)) = self.current
@@ -59,7 +60,7 @@ impl ReplySources {
         known.ip
     }
 
-    /// Remembers at which address of this host a peer has asked.
+    /// Records that `peer` reaches this host at the local address `asked`.
     fn learn(&mut self, peer: SocketAddr, asked: IpAddr, now: Instant) {
         if let Some(known) = self.peers.get(&peer)
             && known.asked == asked
@@ -74,13 +75,14 @@ impl ReplySources {
         self.peers.insert(peer, Source { ip, asked, at: now });
     }
 
-    /// Forgets a peer, for example because this host has lost the address.
+    /// Drops a peer's cached source address, for example because the host no longer has that
+    /// address.
     pub(crate) fn forget(&mut self, peer: SocketAddr) {
         self.peers.remove(&peer);
     }
 }
 
-/// Returns the address that the system would choose.
+/// Returns the source address that the kernel would use to reach `to`.
 fn default_source(to: SocketAddr) -> Option<IpAddr> {
     let any: SocketAddr = if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }.parse().ok()?;
     let socket = UdpSocket::bind(any).ok()?;
@@ -93,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answer_leaves_from_the_address_that_was_asked() {
+    fn reply_source_matches_request_destination() {
         let peer: SocketAddr = "127.0.0.1:9".parse().expect("valid");
         let ip = |text: &str| text.parse::<IpAddr>().expect("valid");
         let mut sources = ReplySources::default();

@@ -1,4 +1,4 @@
-//! The TCP sockets of lifelines, with keepalives.
+//! TCP sockets for lifelines, with keepalive enabled.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -10,17 +10,18 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use super::transport::{Connection, Listener};
 use crate::system::{BoxFuture, os};
 
-/// How long a TCP connection is idle before the kernel asks whether the other end still is there. Firewalls forget
-/// idle connections after some minutes.
+/// The keepalive idle time for outgoing connections. It is short, because firewalls drop idle
+/// connections after a few minutes.
 const KEEPALIVE: Duration = Duration::from_secs(60);
 
-/// The same for a connection that another node has opened. If its host is gone, the connection must end some time.
+/// The keepalive idle time for incoming connections, so that connections from dead hosts eventually
+/// close.
 const ACCEPTED_KEEPALIVE: Duration = Duration::from_secs(600);
 
-/// The limit of TCP connections that wait to be accepted.
+/// The maximum number of connections waiting to be accepted.
 const BACKLOG: i32 = 128;
 
-/// Opens a TCP connection that costs nothing while it is idle, apart from keepalives.
+/// Opens a TCP connection from the local address `from`, with keepalive enabled.
 pub(super) async fn connect(from: IpAddr, to: SocketAddr) -> io::Result<TcpStream> {
     let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.bind(SocketAddr::new(from, 0))?;
@@ -36,7 +37,7 @@ pub(super) fn listen(addr: SocketAddr, dual_stack: bool) -> io::Result<TcpListen
     }
     os::allow_rebinding(&raw)?;
     raw.set_nonblocking(true)?;
-    // Connections take over this setting.
+    // Accepted connections inherit the listener's keepalive setting.
     raw.set_tcp_keepalive(&TcpKeepalive::new().with_time(ACCEPTED_KEEPALIVE))?;
     raw.bind(&addr.into())?;
     raw.listen(BACKLOG)?;

@@ -8,13 +8,13 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::system::BoxFuture;
 
-/// The size of the buffer for datagrams that the kernel has put together.
+/// The read buffer size, large enough for a batch of datagrams coalesced by the kernel (GRO).
 pub(crate) const MAX_RECEIVE_BYTES: usize = 1 << 16;
 
-/// The bound port of a node: datagrams, ICMP errors, TCP connections, and the addresses of its host.
+/// A node's access to the network: datagrams, ICMP errors, TCP connections and local addresses.
 ///
-/// Only datagrams are required. The other methods describe a network without ICMP and TCP by default, on which a crashed
-/// process looks like a dead host.
+/// Only the datagram methods are required. The default implementations model a network without ICMP
+/// or TCP, where a crashed process looks like a dead host.
 pub(crate) trait Transport: Send + Sync {
     /// Returns the bound addresses.
     fn local_addrs(&self) -> Vec<SocketAddr>;
@@ -22,22 +22,23 @@ pub(crate) trait Transport: Send + Sync {
     /// Waits until a datagram can be read. Cancel safe.
     fn readable(&mut self) -> BoxFuture<'_, ()>;
 
-    /// Reads the next datagrams. Fails with `WouldBlock` if none has arrived.
+    /// Reads one datagram or a coalesced batch. Fails with `WouldBlock` if nothing is pending.
     fn try_receive(&mut self, buffer: &mut [u8]) -> io::Result<Received>;
 
-    /// The last datagrams have been handled. What the node sends from now on is no answer to them.
+    /// Marks the received datagrams as handled, so that later sends do not count as replies.
     fn end_of_datagram(&mut self) {}
 
     /// Sends one datagram. Returns false if the network did not accept it.
     fn send(&mut self, bytes: &[u8], to: SocketAddr) -> bool;
 
-    /// Sends a datagram, and returns whether the host refuses it because no process listens. None if nothing was sent.
+    /// Sends a datagram, and returns a future that resolves to true on an ICMP "port unreachable".
+    /// Returns `None` if nothing was sent.
     fn send_probe(&mut self, _bytes: &[u8], _to: SocketAddr) -> Option<BoxFuture<'static, bool>> {
         None
     }
 
-    /// Sends a datagram from a new port, and returns the reply if one comes. None if the network
-    /// has no such ports.
+    /// Sends a datagram from a temporary socket, and returns a future for the reply. Returns `None`
+    /// if the transport does not support temporary sockets.
     fn send_from_new_socket(
         &mut self,
         _bytes: &[u8],
@@ -46,7 +47,7 @@ pub(crate) trait Transport: Send + Sync {
         None
     }
 
-    /// Returns whether the kernel of a member's host answers.
+    /// Probes a member's host, and resolves to true if its kernel responds.
     fn probe_host(&self, _member: SocketAddr) -> BoxFuture<'static, bool> {
         Box::pin(async { false })
     }
@@ -61,20 +62,22 @@ pub(crate) trait Transport: Send + Sync {
         Vec::new()
     }
 
-    /// Returns what to advertise from now on: the addresses that the user wants, or else those of the host.
+    /// Selects and returns the addresses to advertise: `wanted`, or the host's own addresses if
+    /// `wanted` is empty.
     fn advertise(&mut self, wanted: &[SocketAddr]) -> Addresses {
         let bound = self.local_addrs();
         let endpoints = wanted_endpoints(&bound, if wanted.is_empty() { &bound } else { wanted });
         Addresses { endpoints, is_guess: false, all: bound.iter().map(SocketAddr::ip).collect() }
     }
 
-    /// Returns the new addresses if the last ones were a guess, and the host has others now.
+    /// Returns the new addresses if they are auto-detected and have changed.
     fn changed_addresses(&mut self) -> Option<Addresses> {
         None
     }
 }
 
-/// Datagrams of one sender, which the kernel may have put together.
+/// Describes one read: a single datagram, or several from the same sender that the kernel has
+/// coalesced (GRO).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Received {
     pub(crate) from: SocketAddr,
@@ -89,17 +92,17 @@ impl Received {
     }
 }
 
-/// Where others reach a node.
+/// The addresses at which peers can reach this node.
 #[derive(Debug)]
 pub(crate) struct Addresses {
     pub(crate) endpoints: Endpoints,
-    /// Whether the endpoints were chosen among several, without the user.
+    /// Whether the endpoints were auto-detected rather than configured.
     pub(crate) is_guess: bool,
     /// All addresses of the host.
     pub(crate) all: Vec<IpAddr>,
 }
 
-/// Returns the endpoints that the user wants to advertise. Port 0 stands for the bound port.
+/// Converts the configured advertise addresses to endpoints, replacing port 0 with the bound port.
 pub(crate) fn wanted_endpoints(bound: &[SocketAddr], wanted: &[SocketAddr]) -> Endpoints {
     let mut endpoints = Endpoints::default();
     for addr in wanted {
@@ -119,7 +122,7 @@ pub(crate) type Connection = Box<dyn Stream>;
 /// A TCP connection that is being opened.
 pub(crate) type Connecting = BoxFuture<'static, io::Result<Connection>>;
 
-/// A stream of bytes in both directions.
+/// A bidirectional byte stream.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}

@@ -1,4 +1,4 @@
-//! The UDP sockets of a node: one for both address families or one for each, with large buffers.
+//! A node's UDP sockets: either one dual-stack socket, or one socket per address family.
 
 use std::io::{self, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -15,20 +15,22 @@ use super::tcp;
 use super::transport::Received;
 use crate::system::os;
 
-/// The socket buffers hold a burst of datagrams until the task runs. The kernel may grant less.
+/// The requested receive buffer size, which absorbs bursts until the driver runs. The kernel may
+/// grant less.
 ///
-/// Linux keeps some 300 datagrams in this one. It must not hold many more: a process with little time would answer probes that are
-/// ten seconds old, and be called down. Among 1,000 agents on two processors, that went on for minutes with 1 MiB.
+/// This holds about 300 datagrams on Linux. With a much larger buffer, a CPU-starved process
+/// answers probes ten seconds late and is declared down. With 1 MiB, 1,000 agents on two CPUs
+/// stayed in that state for minutes.
 const RECEIVE_BUFFER: usize = 128 << 10;
 const SEND_BUFFER: usize = 256 << 10;
 
-/// The maximum number of errors of earlier datagrams that one call skips.
+/// The maximum number of per-datagram errors, such as ICMP errors, that one read skips.
 const MAX_ERRORS: usize = 64;
 
-/// How long a host may take to refuse a datagram.
+/// How long a temporary socket waits for an ICMP error or a reply.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The sockets of a node: one, or one for each family.
+/// A node's UDP sockets, at most one per address family.
 #[derive(Debug)]
 pub(crate) struct Sockets {
     all: Vec<Socket>,
@@ -40,8 +42,9 @@ pub(crate) struct Sockets {
 #[derive(Debug)]
 struct Socket {
     udp: UdpSocket,
-    /// Reads and sets the local address of each datagram. None if the system refuses that, as Wine does for IPv4 sockets.
-    /// Then a host with several addresses may answer from another one than it was asked at.
+    /// Gets and sets each datagram's local address through ancillary data. `None` where that is
+    /// unsupported, as for IPv4 under Wine. A multihomed host may then reply from the wrong
+    /// address.
     ancillary: Option<UdpSocketState>,
     local: SocketAddr,
     /// Whether this IPv6 socket also sends and receives IPv4.
@@ -77,10 +80,10 @@ impl Sockets {
         }
     }
 
-    /// Reads the next datagrams, if some have arrived. Several sockets are read in turn.
+    /// Reads one datagram or a coalesced batch without blocking. The sockets are read round-robin.
     ///
     /// # Errors
-    /// `WouldBlock` if nothing has arrived, or the error of the socket.
+    /// `WouldBlock` if nothing is pending, or the socket's error.
     pub(crate) fn try_receive(&mut self, buffer: &mut [u8]) -> io::Result<Received> {
         self.turn = self.turn.wrapping_add(1);
         let (before, first) = self.all.split_at(self.turn % self.all.len().max(1));
@@ -98,12 +101,12 @@ impl Sockets {
         Err(last)
     }
 
-    /// The last datagrams have been handled. What the node sends from now on is no answer to them.
+    /// Marks the received datagrams as handled, so that later sends do not count as replies.
     pub(crate) const fn end_of_datagram(&mut self) {
         self.sources.end_of_datagram();
     }
 
-    /// Returns a TCP listener for each address, or the error of the system.
+    /// Opens a TCP listener on each bound address, and returns the result per address.
     pub(crate) fn listeners(
         &self,
     ) -> impl Iterator<Item = (SocketAddr, io::Result<TcpListener>)> + '_ {
@@ -114,7 +117,8 @@ impl Sockets {
         self.all.iter().find(|socket| socket.reaches(addr))
     }
 
-    /// Returns the IP address from which to reach `to`. It is unspecified if the system chooses it.
+    /// Returns the local address to bind in order to reach `to`. An unspecified address lets the
+    /// kernel choose.
     pub(crate) fn source_for(&self, to: SocketAddr) -> IpAddr {
         match self.towards(to) {
             Some(socket) if socket.local.is_ipv4() == to.is_ipv4() => socket.local.ip(),
@@ -132,15 +136,16 @@ impl Sockets {
         if source.is_none() {
             return false;
         }
-        // This host may have lost the address.
+        // The host may no longer have the cached source address, so retry without it.
         let is_sent = socket.send(bytes, to, None);
         self.sources.forget(to);
         is_sent
     }
 }
 
-/// Sends a datagram from a socket that is connected to `to`, because only such a socket gets ICMP errors. A member
-/// answers to the endpoint that this node advertises, so its Ack arrives at the main socket.
+/// Sends a datagram from a new socket connected to `to`, because only connected sockets receive
+/// ICMP errors. A probe's Ack still arrives on the main socket, because members send it to the
+/// advertised endpoint.
 pub(crate) fn send_connected(bytes: &[u8], from: IpAddr, to: SocketAddr) -> io::Result<UdpSocket> {
     let socket = std::net::UdpSocket::bind(SocketAddr::new(from, 0))?;
     socket.set_nonblocking(true)?;
@@ -150,13 +155,13 @@ pub(crate) fn send_connected(bytes: &[u8], from: IpAddr, to: SocketAddr) -> io::
     UdpSocket::from_std(socket)
 }
 
-/// Waits for a refusal of what was sent. Returns whether the host says that no process listens there.
+/// Returns whether `socket` receives an ICMP "port unreachable" within [`REFUSAL_TIMEOUT`].
 pub(crate) async fn is_refused(socket: &UdpSocket) -> bool {
     let answer = timeout(REFUSAL_TIMEOUT, socket.recv(&mut [0])).await;
     matches!(answer, Ok(Err(error)) if error.kind() == os::PORT_UNREACHABLE)
 }
 
-/// Waits for an answer to what was sent.
+/// Waits up to [`REFUSAL_TIMEOUT`] for a reply on `socket`.
 pub(crate) async fn receive_reply(socket: UdpSocket) -> Option<Vec<u8>> {
     let mut buffer = vec![0; chisme_proto::MAX_DATAGRAM + 1];
     let len = timeout(REFUSAL_TIMEOUT, socket.recv(&mut buffer)).await.ok()?.ok()?;
@@ -175,7 +180,7 @@ impl Socket {
         if addr.is_ipv6() {
             raw.set_only_v6(!dual_stack)?;
         }
-        // A smaller buffer is no reason to fail.
+        // Best effort: the node also works with the default buffer sizes.
         let _ = raw.set_recv_buffer_size(RECEIVE_BUFFER);
         let _ = raw.set_send_buffer_size(SEND_BUFFER);
         raw.set_nonblocking(true)?;
@@ -186,7 +191,7 @@ impl Socket {
             Err(error) if os::lacks_ancillary_data(&error) => None,
             Err(error) => return Err(error),
         };
-        // quinn-udp has just forbidden them.
+        // Re-enable IP fragmentation, which `UdpSocketState::new` disables.
         os::allow_fragments(&SockRef::from(&udp));
         let local = udp.local_addr()?;
         Ok(Self { udp, ancillary, local, dual_stack })
@@ -199,7 +204,7 @@ impl Socket {
             }
             to => to,
         };
-        // Call the kernel directly: tokio would first wait until the socket is writable.
+        // Bypass tokio, which would not send until it had seen the socket become writable.
         let Some(ancillary) = &self.ancillary else {
             return SockRef::from(&self.udp).send_to(contents, &destination.into()).is_ok();
         };
@@ -207,7 +212,8 @@ impl Socket {
         ancillary.try_send((&self.udp).into(), &datagram).is_ok()
     }
 
-    /// Also returns the address of this host to which the datagrams were sent, if it may have several.
+    /// Reads without blocking. On a wildcard socket, also returns the local address that the
+    /// datagrams were sent to.
     fn try_receive(&self, buffer: &mut [u8]) -> io::Result<(Received, Option<IpAddr>)> {
         for _ in 0..MAX_ERRORS {
             match self.try_read(buffer) {
@@ -219,7 +225,8 @@ impl Socket {
                     }
                     return Ok((Received { from, len, segment_len: stride.max(1) }, at));
                 }
-                // The kernel reports an ICMP error of an earlier datagram: skip it.
+                // Skip errors that affect only one datagram, such as an ICMP error from an earlier
+                // send.
                 Err(error) if os::concerns_one_datagram(&error) => {}
                 Err(error) => return Err(error),
             }

@@ -1,7 +1,8 @@
 //! Resolves A, AAAA and SRV records with the system's name servers and search list, or with
 //! configured name servers.
 //!
-//! Nothing is cached: each query reads the system's settings again, because a node may start before its network.
+//! Nothing is cached. Each query re-reads the system settings, because a node may start before the
+//! network is configured.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -17,25 +18,26 @@ use super::lookup::{Target, is_own};
 use super::{SeedError, name_servers};
 use crate::system::os;
 
-/// The maximum number of targets of one SRV name that are resolved.
+/// The maximum number of targets to resolve per SRV name.
 const MAX_TARGETS: usize = 128;
 
 const DNS_PORT: u16 = 53;
 
-/// Clones share their state.
+/// A DNS client. Clones share their state.
 #[derive(Clone, Debug)]
 pub(super) struct Dns {
-    /// Empty for the servers of the system.
+    /// The user-configured name servers. If empty, the system's name servers are used.
     chosen_servers: Arc<[SocketAddr]>,
-    /// The full name under which each name was last found, for at most [`MAX_SEEDS`] names.
+    /// The fully qualified name under which each name last resolved. Holds at most [`MAX_SEEDS`]
+    /// entries.
     found_as: Arc<Mutex<BTreeMap<String, Name>>>,
 }
 
-/// The parts of `/etc/resolv.conf` that say where a name is looked up.
+/// The name servers and search rules from `/etc/resolv.conf`.
 struct Settings {
     servers: Vec<SocketAddr>,
     search: Vec<Name>,
-    /// Names with fewer dots are first looked up in the domains of the search list.
+    /// For names with fewer dots than this, the search domains are tried first.
     ndots: usize,
 }
 
@@ -44,14 +46,16 @@ impl Dns {
         Self { chosen_servers: chosen_servers.into(), found_as: Arc::default() }
     }
 
-    /// Returns the addresses of one family. The hosts file counts as well, because the system is not always asked.
+    /// Resolves `host` for one address family. Also checks the hosts file, because the system
+    /// resolver is not always used.
     pub(super) async fn addresses(
         self,
         host: String,
         family: RecordType,
     ) -> Result<Vec<IpAddr>, SeedError> {
         let listed = hosts_file(&host, &[family]);
-        // If several containers have the name of their service as host name, the hosts file of each lists only itself.
+        // Skip DNS only if the hosts file lists another host. When several containers use their
+        // service name as host name, each hosts file lists only the container itself.
         if listed.iter().any(|ip| !is_own(*ip)) {
             return Ok(listed);
         }
@@ -67,7 +71,7 @@ impl Dns {
     pub(super) async fn targets(&self, name: &str) -> Result<Vec<Target>, SeedError> {
         let mut records = Vec::new();
         for data in self.query(name, RecordType::SRV).await? {
-            // The root as target says that there is no such service.
+            // Skip the target ".", which means that the service is not available (RFC 2782).
             if let RData::SRV(srv) = data
                 && !srv.target.is_root()
             {
@@ -86,7 +90,8 @@ impl Dns {
         Ok(targets)
     }
 
-    /// Returns the full name under which `name` was last found, or else all that are tried.
+    /// Returns the fully qualified name under which `name` last resolved, or all candidate names if
+    /// it has not resolved yet.
     pub(super) fn full_names(&self, name: &str) -> Vec<String> {
         if let Some(found) = self.found_as().get(name) {
             return vec![found.to_ascii()];
@@ -95,7 +100,7 @@ impl Dns {
         tried.iter().map(Name::to_ascii).collect()
     }
 
-    /// Returns the records of the first full name that has some.
+    /// Queries each fully qualified form of `name` in turn, and returns the first non-empty answer.
     async fn query(&self, name: &str, kind: RecordType) -> Result<Vec<RData>, SeedError> {
         let settings = self.settings();
         let mut worst = SeedError::NoSuchName;
@@ -105,7 +110,8 @@ impl Dns {
                     self.note_found(name, full_name);
                     return Ok(found);
                 }
-                // systemd-resolved refuses a name without a dot, instead of looking it up.
+                // Ignore REFUSED for a single-label name, which systemd-resolved declines to look
+                // up.
                 Err(error) if full_name.num_labels() == 1 && name_servers::is_refusal(&error) => {}
                 Err(error) => worst = std::cmp::max_by_key(worst, error, SeedError::severity),
             }
@@ -134,7 +140,7 @@ impl Dns {
 }
 
 impl Settings {
-    /// Ignores invalid lines and domains.
+    /// Parses `resolv.conf`, ignoring invalid lines and domains.
     fn parse(text: &[u8]) -> Self {
         let text = String::from_utf8_lossy(text);
         let (config, _errors) = resolv_conf::Config::parse_with_errors(text.as_bytes());
@@ -150,7 +156,7 @@ impl Settings {
         Self { servers, search, ndots: config.ndots as usize }
     }
 
-    /// Returns the full names to try for `name`, in the order of resolv.conf(5).
+    /// Returns the fully qualified names to try for `name`, in the order given by resolv.conf(5).
     fn full_names(&self, name: &str) -> Result<Vec<Name>, SeedError> {
         let mut plain = Name::from_ascii(name).map_err(|e| SeedError::Other(e.to_string()))?;
         if plain.is_fqdn() {
@@ -158,7 +164,7 @@ impl Settings {
         }
         let mut names = Vec::new();
         for domain in &self.search {
-            // A name that becomes too long is skipped.
+            // Skip the domain if the combined name would be too long.
             names.extend(plain.clone().append_domain(domain));
         }
         plain.set_fqdn(true);
@@ -171,9 +177,9 @@ impl Settings {
     }
 }
 
-/// Returns the addresses of a name that needs no name server, IPv4 first.
+/// Resolves `localhost` and hosts file entries without a DNS query. IPv4 addresses come first.
 pub(super) fn local_addresses(host: &str) -> Vec<IpAddr> {
-    // RFC 6761, section 6.3.
+    // `localhost` always resolves to loopback (RFC 6761, section 6.3).
     if host.eq_ignore_ascii_case("localhost") {
         return vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
     }

@@ -18,17 +18,18 @@ use super::lookup::{GATHER_TIMEOUT, NameService, Target};
 use super::{ResolverSettings, SeedError, system};
 use crate::system::{BoxFuture, os};
 
-/// How long a look-up waits for further queries once it has addresses.
+/// How long a lookup waits for its remaining queries after the first addresses arrive.
 const GRACE: Duration = Duration::from_millis(300);
 
-/// The names that this host knows.
+/// The name service of a real host, backed by DNS and the system resolver.
 #[derive(Debug)]
 pub(super) struct HostNames {
     #[cfg(feature = "dns")]
     dns: Dns,
-    /// False if the user has chosen name servers.
+    /// Whether to query the system resolver. False if the user has configured name servers.
     asks_system: bool,
-    /// The queries that have outlived their look-up, for at most [`MAX_SEEDS`] names.
+    /// Queries that were still pending when their lookup returned, by host name. Holds at most
+    /// [`MAX_SEEDS`] names.
     late: Mutex<BTreeMap<String, Queries>>,
 }
 
@@ -41,7 +42,7 @@ enum Source {
 
 type Addresses = Result<Vec<IpAddr>, SeedError>;
 
-/// The running queries for one name, at most one for each source.
+/// The in-flight queries for one name, at most one per source.
 #[derive(Debug, Default)]
 struct Queries {
     tasks: JoinSet<(Source, Addresses)>,
@@ -49,7 +50,7 @@ struct Queries {
 }
 
 impl HostNames {
-    /// Reads and sends nothing yet.
+    /// Creates the name service without doing any I/O.
     pub(super) fn new(settings: ResolverSettings) -> Self {
         Self {
             asks_system: settings.uses_system(),
@@ -73,7 +74,7 @@ impl HostNames {
             }
             match timeout_at(deadline, queries.next()).await {
                 Ok(Some((_, Ok(ips)))) => found.extend(ips),
-                // The failure of an earlier query may be outdated.
+                // Retry a failed query from an earlier lookup, because its error may be stale.
                 Ok(Some((source, Err(_)))) if inherited.remove(&source) => {
                     self.start_one(source, host, &mut queries);
                 }
@@ -128,7 +129,8 @@ impl NameService for HostNames {
                 Err(_) if is_this_host(host) => {
                     Ok(vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()])
                 }
-                // Multicast DNS has no negative answers, and name servers need not answer for it (RFC 6762, section 22.1).
+                // Treat any failure for a `.local` name as NXDOMAIN: mDNS has no such response, and
+                // unicast name servers need not answer for these names (RFC 6762, section 22.1).
                 Err(_) if is_multicast_name(host) => Err(SeedError::NoSuchName),
                 result => result,
             }
@@ -159,12 +161,13 @@ impl Queries {
         }
     }
 
-    /// Returns the addresses that have arrived since the last look-up.
+    /// Returns the addresses that have arrived since the previous lookup.
     fn take_late_addresses(&mut self) -> BTreeSet<IpAddr> {
         let mut found = BTreeSet::new();
         while let Some(ended) = self.tasks.try_join_next() {
             let Ok((source, result)) = ended else {
-                // The runtime of the last look-up has ended.
+                // The previous lookup's runtime has shut down and cancelled the queries, so start
+                // over.
                 *self = Self::default();
                 break;
             };
@@ -184,7 +187,8 @@ impl Queries {
     }
 }
 
-/// Returns the error of a look-up without addresses. The system does not say whether a name exists, so DNS has precedence.
+/// Picks the error to report for a failed lookup. DNS errors take precedence, because the system
+/// resolver's errors do not reveal whether the name exists.
 fn explain(mut errors: BTreeMap<Source, SeedError>) -> SeedError {
     let of_system = errors.remove(&Source::System);
     let of_dns = errors.into_values().max_by_key(SeedError::severity);
@@ -207,7 +211,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn late_answer_goes_to_the_next_lookup() {
+    async fn late_answer_is_used_by_the_next_lookup() {
         let ip = IpAddr::from([10, 0, 0, 1]);
         let mut queries = Queries::default();
         queries.start(Source::System, async move {

@@ -1,5 +1,5 @@
-//! Runs an application's seed source on a thread of its own. On the node's thread, a source that
-//! blocks would keep the node from answering probes.
+//! Runs an application's seed source on a dedicated thread, so that a blocking source cannot stop
+//! the node from answering probes.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,14 +12,15 @@ use crate::system::thread::spawn_runtime;
 
 type Answer = oneshot::Sender<Result<Vec<Contact>, SeedError>>;
 
-/// The node's end of a seed source. Dropping it ends the thread, once the source returns.
+/// A handle to a seed source on another thread. Dropping the handle stops the thread as soon as the
+/// source yields.
 pub(crate) struct Isolated {
-    /// Has room for one request, so a blocked source costs no further memory.
+    /// Bounded to one request, so that requests cannot pile up behind a blocked source.
     requests: mpsc::Sender<Answer>,
     names: Arc<Mutex<Names>>,
 }
 
-/// What the source has last said about itself.
+/// The cached results of the source's `name` and `full_names` methods.
 struct Names {
     name: String,
     full_names: Vec<String>,
@@ -28,7 +29,7 @@ struct Names {
 impl Isolated {
     pub(crate) fn spawn(source: Box<dyn SeedSource>) -> io::Result<Self> {
         let (requests, receiver) = mpsc::channel(1);
-        // The source tells its name on its own thread, a moment later.
+        // Use a placeholder until the source's thread has read the real name.
         let names = Names { name: "custom seed source".to_owned(), full_names: Vec::new() };
         let names = Arc::new(Mutex::new(names));
         let task = serve(source.into(), receiver, Arc::clone(&names));
@@ -45,7 +46,8 @@ impl SeedSource for Isolated {
     fn contacts(&self) -> SeedFuture<'_> {
         Box::pin(async {
             let (answer, result) = oneshot::channel();
-            // If the thread has ended, this drops `answer`.
+            // If the thread has exited, the failed send drops `answer`, which causes the error
+            // below.
             _ = self.requests.send(answer).await;
             result.await.unwrap_or_else(|_| Err(SeedError::Other("the source panicked".to_owned())))
         })
@@ -63,7 +65,7 @@ async fn serve(
 ) {
     read_names(&*source, &names);
     while let Some(answer) = requests.recv().await {
-        // In a task, a panic ends only this lookup.
+        // Spawn a task, so that a panic in the source fails only this lookup.
         _ = tokio::spawn(look_up(Arc::clone(&source), answer, Arc::clone(&names))).await;
     }
 }
@@ -71,7 +73,7 @@ async fn serve(
 async fn look_up(source: Arc<dyn SeedSource>, mut answer: Answer, names: Arc<Mutex<Names>>) {
     let result = tokio::select! {
         biased;
-        // The node's timeout has expired, or the node has stopped.
+        // Cancel the lookup if it has timed out or the node has stopped.
         () = answer.closed() => return,
         result = async { source.contacts().await } => result,
     };
@@ -79,7 +81,8 @@ async fn look_up(source: Arc<dyn SeedSource>, mut answer: Answer, names: Arc<Mut
     _ = answer.send(result);
 }
 
-/// Calls the source without the lock, which the node's thread takes too.
+/// Refreshes the cached names. Calls the source before taking the lock, so that a blocking source
+/// cannot stall the node's thread.
 fn read_names(source: &dyn SeedSource, names: &Mutex<Names>) {
     let new = Names { name: source.name(), full_names: source.full_names() };
     *lock(names) = new;

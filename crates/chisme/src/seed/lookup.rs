@@ -13,11 +13,11 @@ use tokio::time::Instant;
 use super::SeedError;
 use crate::system::BoxFuture;
 
-/// The maximum duration of one look-up, including all its queries.
+/// The timeout for one lookup, including all of its queries.
 pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// When parallel look-ups end. Those that are not done by then count as timeouts. It is below
-/// [`LOOKUP_TIMEOUT`], so that the results of the others are not lost.
+/// How long to wait for concurrent lookups. Shorter than [`LOOKUP_TIMEOUT`], so that partial
+/// results are returned before the outer timeout discards them.
 pub(super) const GATHER_TIMEOUT: Duration = Duration::from_millis(4_700);
 
 /// Settings for host name resolution.
@@ -48,7 +48,7 @@ impl ResolverSettings {
     }
 }
 
-/// Looks names up: in DNS, or in a simulated network.
+/// Resolves names, either through DNS or on a simulated network.
 pub(crate) trait NameService: Debug + Send + Sync {
     /// Returns all addresses of a host.
     fn addresses<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Vec<IpAddr>, SeedError>>;
@@ -56,7 +56,8 @@ pub(crate) trait NameService: Debug + Send + Sync {
     /// Returns the targets of an SRV name.
     fn targets<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<Target>, SeedError>>;
 
-    /// Returns the name with the search domain in which it was last found, or else all full names that are tried.
+    /// Returns the fully qualified name under which a name last resolved, or all candidate names if
+    /// it has not resolved yet.
     fn full_names(&self, _name: &str) -> Vec<String> {
         Vec::new()
     }
@@ -65,16 +66,17 @@ pub(crate) trait NameService: Debug + Send + Sync {
 /// A target of an SRV record.
 pub(crate) struct Target {
     pub(super) host: String,
-    /// Zero stands for the default port.
+    /// Zero means the default port.
     pub(super) port: u16,
 }
 
 type Lookups = JoinSet<Result<(usize, Vec<Contact>), SeedError>>;
 
-/// Waits for parallel look-ups until `until`, and returns their contacts in the order of their numbers.
+/// Waits for concurrent lookups up to the deadline `until`, and returns their contacts ordered by
+/// lookup index.
 ///
-/// Returns an error if all look-ups have failed, or if some got no answer and the others found only this host. That would
-/// look like evidence that the node is the first one.
+/// Fails if every lookup fails, or if some got no definite answer and the rest found only this
+/// host. In the latter case, the node would wrongly conclude that it is the cluster's first node.
 pub(super) async fn gather(
     lookups: Lookups,
     until: Instant,
@@ -90,7 +92,7 @@ pub(super) async fn gather(
     }
 }
 
-/// Like [`gather`], but returns all contacts together with the worst error.
+/// Like [`gather`], but returns the contacts found together with an error if any lookup failed.
 pub(super) async fn gather_with_error(
     mut lookups: Lookups,
     until: Instant,
@@ -116,9 +118,9 @@ pub(super) async fn gather_with_error(
     (found, failed)
 }
 
-/// Merges the lists: the first contact of each, then the second of each, and so on. Thus a name
-/// with hundreds of dead addresses does not displace the others. The shortest lists come first,
-/// because a seed with a single address is the most likely to be right.
+/// Merges the lists round-robin, so that a name with hundreds of dead addresses cannot crowd out
+/// the other seeds. Shorter lists go first, because a seed with a single address is the most likely
+/// to be correct.
 pub(super) fn interleave(mut lists: Vec<&[Contact]>) -> Vec<Contact> {
     lists.sort_by_key(|contacts| contacts.len());
     let longest = lists.last().map_or(0, |contacts| contacts.len());
@@ -137,16 +139,18 @@ pub(super) fn interleave(mut lists: Vec<&[Contact]>) -> Vec<Contact> {
     taken
 }
 
-/// Loopback does not count: other nodes of this host may listen there.
+/// Returns whether `ip` is a non-loopback address of this host. Loopback is excluded because other
+/// local nodes may be listening on it.
 fn is_only_here(ip: IpAddr) -> bool {
     !ip.is_loopback() && is_own(ip)
 }
 
-/// Returns whether this host has the address.
+/// Returns whether `ip` belongs to this host.
 pub(super) fn is_own(ip: IpAddr) -> bool {
     match if_addrs::get_if_addrs() {
         Ok(interfaces) => ip.is_loopback() || interfaces.iter().any(|own| own.ip() == ip),
-        // Only in a sandbox that hides the interfaces: Wine, and Linux with `ip_nonlocal_bind`, let a socket bind any address.
+        // If a sandbox hides the interfaces, try binding instead. This is only a fallback, because
+        // any bind succeeds under Wine, or on Linux with `ip_nonlocal_bind`.
         Err(_) => std::net::UdpSocket::bind((ip, 0)).is_ok(),
     }
 }

@@ -49,13 +49,13 @@ pub enum SeedError {
     /// The lookup timed out.
     #[error("no answer in time")]
     Timeout,
-    /// Only some entries of a list have resolved. The node dials these, but does not take them for
-    /// the whole list.
+    /// Only some entries of a list resolved. The node dials their addresses, but treats the list as
+    /// incomplete.
     #[error("{cause}")]
     Partial {
-        /// The addresses of the other entries.
+        /// The addresses of the entries that resolved.
         contacts: Vec<Contact>,
-        /// Why an entry has no address.
+        /// Why an entry failed to resolve.
         cause: Box<Self>,
     },
     /// Any other error, for example no configured name server or an unreadable file.
@@ -64,7 +64,8 @@ pub enum SeedError {
 }
 
 impl SeedError {
-    /// Returns how little the error says about the name. After an error of the server, the record may still exist.
+    /// Ranks errors from most to least conclusive. NXDOMAIN ranks lowest, because it proves that
+    /// the record does not exist, whereas a server failure proves nothing.
     const fn severity(&self) -> u8 {
         match self {
             Self::NoSuchName => 0,

@@ -1,6 +1,7 @@
 //! Sends one DNS query to name servers, through hickory.
 //!
-//! With several servers in one resolver, hickory returns the first answer, even an error. So each server has its own.
+//! Each server gets its own resolver, because a hickory resolver with several servers returns the
+//! first response even if it is an error.
 
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -19,15 +20,16 @@ use tokio::time::timeout;
 
 use super::SeedError;
 
-/// The maximum duration of a query.
+/// The timeout for a query to one server.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a server may take before it also gets a [plain query](plain_query).
+/// How long to wait for a response before also sending a [plain query](plain_query).
 const PLAIN_QUERY_DELAY: Duration = Duration::from_secs(1);
 
 type Records = Result<Vec<RData>, SeedError>;
 
-/// Asks all servers at once, and returns the first records. Without any, returns the most definite error.
+/// Queries all servers concurrently, and returns the first successful answer. If all of them fail,
+/// returns the most conclusive error.
 pub(super) async fn query(servers: &[SocketAddr], name: &Name, kind: RecordType) -> Records {
     let mut queries = JoinSet::new();
     for &server in servers {
@@ -57,7 +59,7 @@ async fn query_server(server: SocketAddr, query: Query) -> Records {
     }
 }
 
-/// Asks with EDNS, and over TCP if the answer is truncated.
+/// Queries with EDNS, and retries over TCP if the response is truncated.
 async fn full_query(server: SocketAddr, query: &Query) -> Records {
     let mut connections = vec![ConnectionConfig::udp(), ConnectionConfig::tcp()];
     for connection in &mut connections {
@@ -77,8 +79,8 @@ async fn full_query(server: SocketAddr, query: &Query) -> Records {
     matching(lookup.answers(), query).ok_or(SeedError::NoData)
 }
 
-/// Asks over UDP without EDNS, and takes a truncated answer as it is: any of its addresses leads to the cluster. This gets
-/// through where TCP or long datagrams are blocked, and where a server rejects EDNS.
+/// Queries over UDP without EDNS, as a fallback for when TCP or large datagrams are blocked, or the
+/// server rejects EDNS. Accepts a truncated response, because one address is enough to join.
 async fn plain_query(server: SocketAddr, query: &Query) -> Option<Vec<RData>> {
     let mut options = DnsRequestOptions::default();
     options.use_edns = false;
@@ -99,7 +101,7 @@ fn matching(records: &[Record], query: &Query) -> Option<Vec<RData>> {
     if found.is_empty() { None } else { Some(found) }
 }
 
-/// Returns whether a server has answered REFUSED.
+/// Returns whether the error is a REFUSED response.
 pub(super) fn is_refusal(error: &SeedError) -> bool {
     *error == SeedError::ServerFailure(ResponseCode::Refused.to_string())
 }

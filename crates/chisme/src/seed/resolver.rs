@@ -46,14 +46,14 @@ impl Resolver {
         Ok(found)
     }
 
-    /// Resolves a list of seeds that are separated by white space. A `#` starts a comment, which
-    /// ends with its line.
+    /// Resolves a whitespace-separated list of seeds. A `#` starts a comment that runs to the end
+    /// of the line.
     ///
     /// Needs a tokio runtime with I/O and time enabled. Cancel safe.
     ///
     /// # Errors
-    /// [`SeedError`] if an entry is invalid or does not resolve. If others do, that is
-    /// [`SeedError::Partial`] with their addresses.
+    /// [`SeedError`] if an entry is invalid or does not resolve. If other entries do resolve, the
+    /// error is [`SeedError::Partial`] and contains their addresses.
     pub async fn resolve_list(&self, text: &str) -> Result<Vec<Contact>, SeedError> {
         let until = Instant::now() + GATHER_TIMEOUT;
         let lines = text
@@ -75,7 +75,7 @@ impl Resolver {
         }
     }
 
-    /// Returns the full DNS names that `seed` stands for. Empty for an address.
+    /// Returns the fully qualified DNS names for `seed`. Empty if the seed is an IP address.
     pub(super) fn full_names(&self, seed: &Seed) -> Vec<String> {
         let name = match &seed.kind {
             SeedKind::Address(_) => return Vec::new(),
@@ -97,7 +97,7 @@ impl Resolver {
         }
     }
 
-    /// Returns the addresses of the node `name`: with the given port, or with each port of the
+    /// Resolves a `name@host` seed. If no port is given, returns contacts for every port in the
     /// default range.
     async fn node(&self, name: &NodeName, port: Option<u16>) -> Result<Vec<Contact>, SeedError> {
         let ips = self.addresses(name.host()).await?;
@@ -115,8 +115,8 @@ impl Resolver {
         Ok(contacts)
     }
 
-    /// Returns the addresses of all targets of an SRV name, with the port of each target. A target
-    /// that cannot be resolved is skipped.
+    /// Resolves an SRV name to its targets' addresses and ports. Skips targets that fail to
+    /// resolve.
     async fn service(&self, name: &str) -> Result<Vec<Contact>, SeedError> {
         let until = Instant::now() + GATHER_TIMEOUT;
         let mut lookups = JoinSet::new();
@@ -131,14 +131,14 @@ impl Resolver {
         Ok(gather(lookups, until).await?.concat())
     }
 
-    /// Returns the addresses of `localhost` and of a name in the hosts file, without asking DNS.
+    /// Resolves `localhost` and hosts file entries without a DNS query.
     #[cfg(feature = "dns")]
     #[doc(hidden)]
     pub fn local_addresses(host: &str) -> Vec<IpAddr> {
         super::dns::local_addresses(host)
     }
 
-    /// Returns all addresses of a host, or the address itself if it is a literal.
+    /// Resolves a host name or IP literal to its addresses.
     #[doc(hidden)]
     pub async fn addresses(&self, host: &str) -> Result<Vec<IpAddr>, SeedError> {
         match host.parse() {

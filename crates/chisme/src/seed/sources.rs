@@ -25,8 +25,8 @@ pub type SeedFuture<'a> =
 /// The node polls the source every 1 to 15 s while it has no peers, and otherwise about once a
 /// minute. A lookup times out after 5 s.
 ///
-/// Each source runs on a thread with a tokio runtime of its own. A source that blocks counts as a
-/// lookup that times out, and the node keeps running. On a [simulated host](crate::testing), it
+/// Each source runs on a dedicated thread with its own tokio runtime. If a source blocks, the
+/// lookup times out and the node keeps running. On a [simulated host](crate::testing), the source
 /// runs on the test's runtime.
 pub trait SeedSource: Send + Sync + 'static {
     /// Returns the source's name, for the status and the log.
@@ -143,7 +143,8 @@ impl FileSeeds {
     }
 
     fn read(&self) -> Result<String, SeedError> {
-        // Opening a named pipe would block the runtime until another process opens it too.
+        // Check the file type first: opening a named pipe would block the runtime until a writer
+        // appears.
         let metadata = std::fs::metadata(&self.path).map_err(|error| self.error(error))?;
         if !metadata.is_file() {
             return Err(self.error("not a regular file"));
@@ -204,7 +205,7 @@ pub struct SeedStatus {
 /// All seed sources of a node.
 pub struct Seeds {
     sources: Vec<Arc<dyn SeedSource>>,
-    /// The networks in which seeds may have their addresses. If there are none, all may be dialled.
+    /// The networks in which seed addresses are allowed. If empty, any address is allowed.
     allowed: Vec<IpNet>,
     answers: Mutex<Vec<Answer>>,
     /// Addresses that lead back to this node.
@@ -218,7 +219,7 @@ pub(crate) struct SeedAddresses {
     pub(crate) others: Vec<SocketAddr>,
     /// The addresses of this node.
     pub(crate) own: Vec<SocketAddr>,
-    /// The DNS names that were looked up.
+    /// The fully qualified DNS names that were looked up.
     pub(crate) full_names: Vec<String>,
 }
 
@@ -245,7 +246,7 @@ impl Seeds {
         Self { sources, allowed: Vec::new(), answers, own: Mutex::default() }
     }
 
-    /// Leaves out contacts outside of these networks.
+    /// Restricts contacts to these networks.
     pub(crate) fn allowing(mut self, networks: &[IpNet]) -> Self {
         self.allowed = networks.to_vec();
         self
@@ -276,7 +277,7 @@ impl Seeds {
         self.known()
     }
 
-    /// Returns whether every source has answered its last look-up. "No such name" is an answer.
+    /// Returns whether every source's last lookup got a definite answer, even a negative one.
     pub(crate) fn have_all_answered(&self) -> bool {
         let answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
         answers.iter().all(|answer| match &answer.last {
@@ -288,13 +289,13 @@ impl Seeds {
         })
     }
 
-    /// Returns whether the last look-up of every source has found contacts.
+    /// Returns whether every source's last lookup found at least one contact.
     pub(crate) fn have_all_found(&self) -> bool {
         let answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
         answers.iter().all(|answer| matches!(answer.last, SeedOutcome::Found(1..)))
     }
 
-    /// Returns the contacts in use of all sources.
+    /// Returns the last known good contacts from all sources.
     fn known(&self) -> Vec<Contact> {
         let answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
         interleave(answers.iter().map(|answer| &*answer.good).collect())
@@ -339,7 +340,8 @@ impl Seeds {
         }
     }
 
-    /// Records that another node answers at each contact for which `is_there` returns true.
+    /// Sets the `answered` time of each source that has a contact for which `is_there` returns
+    /// true.
     pub(crate) fn mark_answering(&self, now: SystemTime, is_there: impl Fn(SocketAddr) -> bool) {
         let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
         for answer in answers.iter_mut() {
@@ -357,7 +359,8 @@ impl Seeds {
         }
     }
 
-    /// Returns the addresses of the seeds. This node advertises `endpoints`.
+    /// Splits the seed addresses into this node's and other nodes'. `endpoints` are the addresses
+    /// that this node advertises.
     pub(crate) fn addresses(&self, endpoints: &Endpoints) -> SeedAddresses {
         let known = self.known();
         let own = self.own.lock().unwrap_or_else(PoisonError::into_inner);
@@ -391,8 +394,7 @@ impl Seeds {
     }
 }
 
-/// Logs the result of a look-up. It is called only when the result changes, because look-ups may
-/// run every second.
+/// Logs a lookup result. Called only when the result changes, because lookups may run every second.
 fn log_change(source: &str, full_names: &[String], outcome: &SeedOutcome) {
     match outcome {
         SeedOutcome::NotAsked => {}

@@ -11,13 +11,12 @@ const MAX_LEN: usize = 270;
 
 /// An address or DNS name through which a node joins a cluster.
 ///
-/// | text | resolves to |
-/// |---|---|
-/// | `10.0.0.7:4747`, `[fd00::7]:4747`, `10.0.0.7`, `fd00::7` | that address; without a port, the default port |
-/// | `host`, `host:port`, `dns+host:port` | every A and AAAA record of the name |
-/// | `_service._proto.domain`, `dnssrv+name` | every target and port of the SRV records |
-/// | `node1@host` | the node of that name, on the default port or one of the 15 after it |
-/// | `node1@host:port` | the node of that name, on that port |
+/// - `10.0.0.7:4747`, `[fd00::7]:4747`: that address.
+/// - `10.0.0.7`, `fd00::7`: that address, on the default port.
+/// - `host`, `host:port`, `dns+host:port`: every A and AAAA record of the name.
+/// - `_service._proto.domain`, `dnssrv+name`: every target and port of the SRV records.
+/// - `node1@host`: the node of that name, on the default port or one of the 15 after it.
+/// - `node1@host:port`: the node of that name, on that port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seed {
     text: String,
@@ -88,7 +87,7 @@ fn parse(text: &str) -> Result<SeedKind, &'static str> {
     host_and_port(text)
 }
 
-/// Parses an IP address with or without a port. Returns none if the text is something else.
+/// Parses an IP address with an optional port. Returns `Ok(None)` if `text` is not an IP address.
 fn address(text: &str) -> Result<Option<SocketAddr>, &'static str> {
     let address = if let Ok(address) = text.parse::<SocketAddr>() {
         address
@@ -110,7 +109,8 @@ fn address(text: &str) -> Result<Option<SocketAddr>, &'static str> {
     Ok(Some(address))
 }
 
-/// Returns whether an IPv6 address such as `fd00::7:4747` may stand for an address and a port.
+/// Returns whether the last group of an IPv6 address could be meant as a port, as in
+/// `fd00::7:4747`.
 fn seems_to_end_with_port(address: &str) -> bool {
     let Some((start, last_group)) = address.rsplit_once(':') else { return false };
     if start.parse::<Ipv6Addr>().is_err() {
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_seed_is_quoted() {
+    fn parse_error_quotes_the_invalid_seed() {
         let long = "x".repeat(300);
         for bad in [
             "",

@@ -8,7 +8,8 @@ use tokio::sync::{Semaphore, oneshot};
 use super::SeedError;
 use crate::system::os;
 
-/// The limit of threads that wait for the system. A call cannot be cancelled, and may take half a minute.
+/// The maximum number of threads blocked in the system resolver. A call cannot be cancelled, and
+/// may take 30 s.
 const MAX_THREADS: usize = 16;
 
 static THREADS: Semaphore = Semaphore::const_new(MAX_THREADS);
@@ -21,7 +22,7 @@ pub(super) async fn addresses(host: String) -> Result<Vec<IpAddr>, SeedError> {
     }
     let thread = THREADS.acquire().await.expect("the semaphore is never closed");
     let (sender, found) = oneshot::channel();
-    // Without a thread the lookup fails. On this thread it could block the node for half a minute.
+    // If no thread can be spawned, fail the lookup. Resolving inline could block the node for 30 s.
     let spawned = std::thread::Builder::new().spawn(move || {
         let _thread = thread;
         _ = sender.send((host, 0).to_socket_addrs());

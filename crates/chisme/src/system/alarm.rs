@@ -1,4 +1,4 @@
-//! The timer of the driver: a timerfd on Linux, and tokio's timer where that is not available.
+//! The driver's timer: a timerfd where available, and tokio's timer otherwise.
 
 use std::time::Duration;
 
@@ -6,9 +6,10 @@ use tokio::time::{Instant, sleep_until};
 
 use super::os::KernelTimer;
 
-/// A timer that wakes the thread once for each deadline.
+/// A timer that wakes the thread only once per deadline.
 ///
-/// tokio's timer wheel wakes it twice for a deadline that is more than 64 ms away, such as the next probe.
+/// tokio's timer wheel causes two wake-ups for a deadline more than 64 ms away, such as the next
+/// probe.
 #[derive(Debug)]
 pub(crate) struct Alarm {
     kernel: Option<KernelTimer>,
@@ -22,16 +23,18 @@ impl Alarm {
         Self { kernel: KernelTimer::new().ok(), armed: None }
     }
 
-    /// Creates a timer that follows the clock of the tokio runtime, which may be paused.
+    /// Creates a timer that uses the tokio runtime's clock, which tests can pause.
     pub(crate) const fn of_runtime() -> Self {
         Self { kernel: None, armed: None }
     }
 
-    /// Waits until `deadline`. It may return early after a call with another deadline was cancelled. Cancel safe.
+    /// Waits until `deadline`. Cancel safe, but may return early if a previous wait with a
+    /// different deadline was cancelled.
     pub(crate) async fn wait(&mut self, deadline: Instant) {
         let Some(timer) = &self.kernel else { return sleep_until(deadline).await };
         if self.armed != Some(deadline) {
-            // Whole milliseconds, as in tokio, so that close deadlines share a wake-up. Zero would disarm the timer.
+            // Round up to whole milliseconds like tokio, so that nearby deadlines share a wake-up.
+            // Wait at least 1 ns, because zero would disarm the timer.
             let nanos = deadline.saturating_duration_since(Instant::now()).as_nanos();
             let millis = u64::try_from(nanos.div_ceil(1_000_000)).unwrap_or(u64::MAX);
             let delay = Duration::from_millis(millis).max(Duration::from_nanos(1));
@@ -57,7 +60,7 @@ mod tests {
             let distant = Instant::now() + Duration::from_secs(3_600);
             assert!(timeout(Duration::from_millis(1), alarm.wait(distant)).await.is_err());
             let soon = Instant::now() + Duration::from_millis(20);
-            // The second time, the deadline has passed.
+            // The second iteration covers a deadline that has already passed.
             for _ in 0..2 {
                 timeout(Duration::from_secs(60), alarm.wait(soon)).await.expect("it expires");
                 assert!(Instant::now() >= soon);

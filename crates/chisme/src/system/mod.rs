@@ -1,9 +1,9 @@
-//! Threads, timers and signals, and all code that differs between operating systems.
+//! Threads, timers, signals and all OS-specific code.
 
 pub(crate) mod alarm;
 pub(crate) mod os;
 pub(crate) mod signals;
 pub(crate) mod thread;
 
-/// A future that a trait object can return.
+/// A boxed future, for async methods of trait objects.
 pub(crate) type BoxFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;

@@ -10,10 +10,12 @@ use tracing::subscriber::NoSubscriber;
 
 use super::BoxFuture;
 
-/// How long dropping a [`NodeThread`] blocks at most. A node normally ends within a millisecond.
+/// The maximum time that dropping a [`NodeThread`] blocks. A node normally stops within a
+/// millisecond.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The thread of a node. Dropping it blocks until the node, which must have been told to stop, has closed its sockets.
+/// A handle to a node's thread. Dropping it blocks until the node has closed its sockets, so tell
+/// the node to stop first.
 #[derive(Debug)]
 pub(crate) struct NodeThread {
     id: ThreadId,
@@ -22,8 +24,10 @@ pub(crate) struct NodeThread {
 }
 
 impl NodeThread {
-    /// Starts a thread with a tokio runtime that only `node` uses. Drops `on_end` when the runtime is gone, and with it
-    /// all sockets. If there can be no runtime, drops both.
+    /// Runs `node` on a new thread with its own tokio runtime.
+    ///
+    /// Drops `on_end` once the runtime has shut down and all sockets are closed. If the runtime
+    /// cannot be created, drops both arguments.
     pub(crate) fn spawn(node: BoxFuture<'static, ()>, on_end: Box<dyn Send>) -> io::Result<Self> {
         let (running, ended) = mpsc::channel();
         let id = spawn_runtime("chisme", node, Box::new((on_end, running)))?;
@@ -31,7 +35,8 @@ impl NodeThread {
     }
 }
 
-/// Starts a thread with a tokio runtime that runs `task`. Drops `on_end` when the runtime is gone.
+/// Runs `task` on a new thread with its own tokio runtime. Drops `on_end` once the runtime has shut
+/// down.
 pub(crate) fn spawn_runtime(
     name: &str,
     task: BoxFuture<'static, ()>,
@@ -39,10 +44,10 @@ pub(crate) fn spawn_runtime(
 ) -> io::Result<ThreadId> {
     let log = tracing::dispatcher::get_default(Clone::clone);
     let thread = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
-        // This is dropped last, also in a panic.
+        // Declared first so that it is dropped last, even on panic.
         let _on_end = on_end;
-        // A test may have a subscriber for its thread only. Without one, a service may set that of
-        // the process later.
+        // Inherit the caller's subscriber, which may be thread-local in a test. If there is none,
+        // set nothing, so that a global subscriber installed later still takes effect.
         let _subscriber = if log.is::<NoSubscriber>() {
             None
         } else {
@@ -67,7 +72,7 @@ impl Drop for NodeThread {
     }
 }
 
-/// Runs work that takes a while on a new thread. If the system has no thread left, runs it here.
+/// Runs blocking work on a new thread, or inline if no thread can be spawned.
 pub async fn in_background<W, T>(work: W) -> T
 where
     W: FnOnce() -> T + Send + 'static,
@@ -78,7 +83,7 @@ where
     let theirs = Arc::clone(&shared);
     let spawned = std::thread::Builder::new().spawn(move || {
         if let Some(work) = take(&theirs) {
-            // The caller may have dropped its future.
+            // Ignore the error: the caller may have dropped its future.
             _ = sender.send(work());
         }
     });

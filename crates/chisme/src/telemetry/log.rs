@@ -1,22 +1,21 @@
-//! Logs one tracing event per change, with stable names and fields, inside the span of the node.
+//! Logs one tracing event per change, with stable names and fields, inside the node's span.
 
 use chisme_proto::{NodeName, Rejection};
 use tracing::Span;
 
 use crate::{Change, Event, Member, Service};
 
-/// Returns the span of a node. It shows in each log line which node of the process the line is
-/// about.
+/// Returns the span that labels log lines with the node name, since a process may run several
+/// nodes.
 pub(crate) fn span(name: &NodeName) -> Span {
     tracing::error_span!("node", %name)
 }
 
-/// Returns the span of a look-up of all seeds.
+/// Returns the span for one round of seed lookups.
 pub(crate) fn lookup_span() -> Span {
     tracing::error_span!("seeds")
 }
 
-/// Logs an event.
 pub(crate) fn event(event: &Event) {
     match event {
         Event::Up(m) if !m.is_record_known => tracing::warn!(
@@ -75,7 +74,8 @@ pub(crate) fn event(event: &Event) {
     }
 }
 
-/// Warns of the services with a loopback address that these changes of this node have registered.
+/// Checks each local service that is new or has a new address, and warns if the address is
+/// loopback.
 fn note_loopback_services(local: &Member, changes: &[Change]) {
     for change in changes {
         if let Change::Service { old, new: Some(service), .. } = change
@@ -86,7 +86,7 @@ fn note_loopback_services(local: &Member, changes: &[Change]) {
     }
 }
 
-/// Warns if a service of this node is hidden from other hosts by its loopback address.
+/// Warns if a local service is hidden from other hosts because it has a loopback address.
 pub(crate) fn note_loopback_service(local: &Member, service: &Service) {
     if service.has_loopback_address() && !local.service_ips().all(|ip| ip.is_loopback()) {
         tracing::warn!(
@@ -97,7 +97,8 @@ pub(crate) fn note_loopback_service(local: &Member, service: &Service) {
     }
 }
 
-/// Logs a Down with its cause. The field `reported_by` is absent if this node has detected the failure.
+/// Logs a `Down` event with its cause. Omits the `reported_by` field if this node detected the
+/// failure.
 fn down(member: &Member) {
     let Some(cause) = &member.down_cause else {
         return tracing::warn!(peer = %member.name, addr = %member.endpoints, "member down");
@@ -109,7 +110,7 @@ fn down(member: &Member) {
     );
 }
 
-/// Describes changes, up to a limit.
+/// Formats the first few changes for a log line, and counts the rest.
 fn list(changes: &[Change]) -> String {
     const MAX: usize = 8;
     let mut shown: Vec<String> = changes.iter().take(MAX).map(Change::to_string).collect();

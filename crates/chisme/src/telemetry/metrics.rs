@@ -13,14 +13,14 @@ use metrics::{
 
 use crate::{Event, Health, Member, Snapshot};
 
-/// The handles of the series that change with each datagram. Looking a series up by name would
-/// cost more than handling the datagram.
+/// Cached handles for the per-datagram metrics. Looking up a series by name would cost more than
+/// processing the datagram.
 #[derive(Debug)]
 pub(crate) struct Metrics {
     pub(crate) sent: Traffic,
     pub(crate) received: Traffic,
     pub(crate) round_trip: Histogram,
-    /// In the order of [`Counters::rejections`], each with its last reported value.
+    /// Each rejection counter and its last reported value, ordered like [`Counters::rejections`].
     rejections: Vec<(Counter, u64)>,
 }
 
@@ -53,7 +53,7 @@ impl Metrics {
     }
 }
 
-/// The datagrams of one direction. A rejected datagram counts under the kind that it claims.
+/// Traffic counters for one direction. A rejected datagram is counted under the kind in its header.
 #[derive(Debug)]
 pub(crate) struct Traffic {
     direction: &'static str,
@@ -91,7 +91,7 @@ fn describe() {
     describe_counter!("chisme_bytes_total", "Datagram bytes by direction and kind");
     describe_counter!("chisme_rejected_datagrams_total", "Datagrams dropped, by reason");
     describe_histogram!("chisme_round_trip_seconds", "Round-trip time to members");
-    // Prometheus sees no increase in a counter that begins with 1.
+    // Initialise the counters to 0, or Prometheus would miss their first increment.
     for name in EVENTS {
         counter!("chisme_member_events_total", "event" => name).absolute(0);
     }
@@ -102,11 +102,11 @@ fn describe() {
     }
 }
 
-/// The values of the label `event`, except `down`, whose series have more labels.
+/// The values of the `event` label, except for `down`, which has additional labels.
 const EVENTS: [&str; 7] =
     ["up", "suspect", "busy", "recovered", "left", "unreachable", "reachable"];
 
-/// Returns the counter of the Downs that have this cause.
+/// Returns the counter for `Down` events with this cause.
 fn downs(reason: DownReason, detected_by: &'static str) -> Counter {
     let labels = [("event", "down"), ("reason", reason.as_str()), ("detected_by", detected_by)];
     counter!("chisme_member_events_total", &labels)
@@ -129,7 +129,7 @@ pub(crate) fn seed_contacts(count: usize) {
     gauge!("chisme_seed_contacts").set(count as f64);
 }
 
-/// Counts joins, leaves, and suspicions with their outcomes.
+/// Counts a change in a member's state or reachability, and ignores other events.
 pub(crate) fn event(event: &Event) {
     let name = match event {
         Event::Up(_) => "up",

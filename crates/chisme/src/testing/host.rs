@@ -18,44 +18,46 @@ use crate::system::BoxFuture;
 use crate::system::alarm::Alarm;
 use crate::system::thread::NodeThread;
 
-/// The time of day at which each simulation starts, as a Unix time.
+/// The wall-clock time at which every simulation starts, as a Unix timestamp.
 const EPOCH: Duration = Duration::from_secs(1_800_000_000);
 
-/// How long a node takes to start. So the node that is started later is the younger one, and a dropped node has closed
-/// its port before its successor binds it.
+/// The simulated startup time of a node. It gives nodes that start in sequence distinct start
+/// times, and lets a dropped node release its port before a successor binds it.
 const START_DELAY: Duration = Duration::from_millis(1);
 
-/// A simulated host, for [`Builder::run_on`](crate::Builder::run_on). Clone it to run several nodes there.
+/// A simulated host, for [`Builder::run_on`](crate::Builder::run_on). Clone it to run several nodes
+/// there.
 ///
 /// A host has one IP address, and its name works as a seed. Its nodes run as tasks on the tokio
 /// runtime in which the host was created.
 #[derive(Clone, Debug)]
 pub struct Host(pub(crate) Arc<dyn Platform>);
 
-/// How a simulated host is connected to its network.
+/// A simulated host's connection to its network.
 pub(super) trait Link: Debug + Send + Sync + 'static {
-    /// Returns the address of this host.
+    /// Returns this host's IP address.
     fn ip(&self) -> IpAddr;
 
-    /// Binds a port of this host. With 0, the network chooses the port.
+    /// Binds a port on this host. Port 0 selects a free port.
     fn bind(&self, port: u16) -> BoxFuture<'_, io::Result<Box<dyn Transport>>>;
 
-    /// Returns the address of the host with this name.
+    /// Resolves a simulated host's name to its IP address.
     fn look_up<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Option<IpAddr>>;
 
-    /// Returns the speed of this host's monotonic clock, relative to the true time.
+    /// Returns the rate of this host's monotonic clock relative to simulation time.
     fn clock_rate(&self) -> f64 {
         1.0
     }
 
-    /// Hands over the task of a node on this host, for a network that ends processes itself.
+    /// Registers a node's task, so that the network can abort it to simulate a crash.
     fn adopt(&self, _node: AbortHandle) {}
 }
 
 impl Host {
-    /// Returns a host of a simulation that has run for `elapsed`.
+    /// Creates a host. `elapsed` is the time since the simulation started.
     pub(super) fn new(link: impl Link, rng_seed: u64, elapsed: Duration) -> Self {
-        // Each host has its own numbers, and other ones after a restart.
+        // Mix the IP address and elapsed time into the seed, so that every host and every restart
+        // gets a different random sequence.
         let ip = match link.ip() {
             IpAddr::V4(ip) => ip.to_ipv6_mapped(),
             IpAddr::V6(ip) => ip,
@@ -80,7 +82,7 @@ struct Simulated {
     link: Arc<dyn Link>,
     runtime: Handle,
     clock_rate: f64,
-    /// The same moment by both clocks.
+    /// The host's creation time on the monotonic clock. `created_at` is the wall-clock equivalent.
     created: Instant,
     created_at: SystemTime,
     rng: Mutex<ChaCha8Rng>,
@@ -101,13 +103,14 @@ impl Platform for Simulated {
         Ok(None)
     }
 
-    /// Work takes no virtual time.
+    /// Runs the work inline, since it takes no virtual time.
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
         Box::pin(async { work() })
     }
 
     fn now(&self) -> Instant {
-        // Under turmoil each host has a clock of its own, and a test may call a handle from anywhere.
+        // Enter this host's runtime to read the right clock: each turmoil host has its own, and the
+        // caller may be running on another host.
         let _runtime = self.runtime.enter();
         tokio::time::Instant::now().into_std()
     }
@@ -126,7 +129,8 @@ impl Platform for Simulated {
 
     fn random_bytes(&self, node: &str) -> io::Result<[u8; 32]> {
         let mut key: [u8; 32] = self.rng.lock().unwrap_or_else(PoisonError::into_inner).random();
-        // Two nodes may each have made a `Host` of the same host at the same moment.
+        // Mix in the node name, because two `Host` values created for the same host at the same
+        // instant can have identical seeds.
         for (place, byte) in node.bytes().enumerate() {
             key[place % 32] = key[place % 32].rotate_left(1) ^ byte;
         }
@@ -151,7 +155,7 @@ impl Platform for Simulated {
     }
 }
 
-/// The names of the hosts of a simulation.
+/// Resolves the names of simulated hosts.
 #[derive(Debug)]
 struct HostNames(Arc<dyn Link>);
 

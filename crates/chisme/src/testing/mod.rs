@@ -1,13 +1,15 @@
 //! Deterministic simulation testing: runs your real service under network partitions, in virtual
 //! time. The same random seed gives the same run.
 //!
-//! [`Builder::run_on`](crate::Builder::run_on) puts a node on a simulated [`Host`]. Everything else stays as in production:
-//! the same [`Cluster`](crate::Cluster), the same code behind it, and the same bytes on the network.
+//! [`Builder::run_on`](crate::Builder::run_on) puts a node on a simulated [`Host`]. Everything else
+//! stays as in production: the same [`Cluster`](crate::Cluster), the same code behind it, and the
+//! same bytes on the network.
 //!
-//! | your service | use | faults |
-//! |---|---|---|
-//! | has no sockets of its own | an in-memory [`Network`], in `#[tokio::test(start_paused = true)]` | partitions, one-way partitions, loss, killed processes, dead hosts |
-//! | makes TCP, HTTP or gRPC calls | `Host::turmoil`, with the `turmoil` feature | those of [turmoil](https://docs.rs/turmoil), for the node and for your calls alike |
+//! - If your service has no sockets of its own, use an in-memory [`Network`] in
+//!   `#[tokio::test(start_paused = true)]`. It simulates partitions, one-way partitions, packet
+//!   loss, killed processes and dead hosts.
+//! - If your service makes TCP, HTTP or gRPC calls, use `Host::turmoil`, with the `turmoil`
+//!   feature. [turmoil](https://docs.rs/turmoil)'s faults affect both the node and your calls.
 //!
 //! ```
 //! use std::time::Duration;
@@ -42,10 +44,13 @@
 //! [`instances`](crate::Cluster::instances), and the choices of
 //! [`select::weighted`](crate::select::weighted). Your own code must not add nondeterminism:
 //!
-//! - Use one thread, as `#[tokio::test]` and turmoil do, and [`cookie`] instead of `Cookie::random()`.
+//! - Use one thread, as `#[tokio::test]` and turmoil do, and [`cookie`] instead of
+//!   `Cookie::random()`.
 //! - Write `biased;` in `tokio::select!`, which otherwise polls its branches in random order.
-//! - Do not depend on the order of a `HashMap`, or on the order in which `tokio::sync::watch` wakes several tasks.
-//! - Under turmoil, partition a host before you crash it. Otherwise its tasks close their connections in varying order.
+//! - Do not depend on the order of a `HashMap`, or on the order in which `tokio::sync::watch` wakes
+//!   several tasks.
+//! - Under turmoil, partition a host before you crash it. Otherwise its tasks close their
+//!   connections in varying order.
 //! - Name hosts with [`Builder::seed`](crate::Builder::seed). `DnsSeeds` and `FileSeeds` have their
 //!   own resolver, which queries real DNS.
 //! - Read the time from `tokio::time::Instant`. For simulated nodes, the wall clock starts at

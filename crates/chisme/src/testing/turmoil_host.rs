@@ -11,7 +11,7 @@ use super::host::{Host, Link};
 use crate::net::transport::{Received, Transport};
 use crate::system::BoxFuture;
 
-/// How long a datagram from a host to itself may take. It takes one tick.
+/// The timeout for a datagram that a host sends to itself. Delivery normally takes one tick.
 const LOOPBACK_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Host {
@@ -25,8 +25,8 @@ impl Host {
     /// detect. turmoil's default latency of up to 100 ms is supported. The node stops when its
     /// host's future returns.
     ///
-    /// **Do not combine `fail_rate` with `partition_oneway`.** In turmoil 0.7.2, a random failure of a link repairs its
-    /// one-way partition. [`Network`](super::Network) supports both at once.
+    /// **Do not combine `fail_rate` with `partition_oneway`.** In turmoil 0.7.2, a random failure
+    /// of a link repairs its one-way partition. [`Network`](super::Network) supports both at once.
     ///
     /// ```
     /// use std::time::Duration;
@@ -35,11 +35,15 @@ impl Host {
     /// use chisme::testing::{self, Host};
     ///
     /// async fn start(host: &str) -> turmoil::Result<Cluster> {
-    ///     let builder = Cluster::builder(&format!("web@{host}")).cookie(testing::cookie()).seed("a");
+    ///     let builder =
+    ///         Cluster::builder(&format!("web@{host}")).cookie(testing::cookie()).seed("a");
     ///     Ok(builder.run_on(Host::turmoil(host, 42)).start().await?)
     /// }
     ///
-    /// let mut sim = turmoil::Builder::new().rng_seed(42).simulation_duration(Duration::from_secs(60)).build();
+    /// let mut sim = turmoil::Builder::new()
+    ///     .rng_seed(42)
+    ///     .simulation_duration(Duration::from_secs(60))
+    ///     .build();
     /// sim.host("a", || async {
     ///     start("a").await?.stopped().await;
     ///     Ok(())
@@ -93,8 +97,8 @@ impl Link for TurmoilLink {
     }
 }
 
-/// Fails unless a datagram to `ip` arrives at this host. turmoil does not say on which host code runs, and it gives an
-/// address to any name.
+/// Verifies that `ip` belongs to the current host by sending a datagram to it. turmoil does not
+/// expose the current host, and assigns an address to any name, even a mistyped one.
 async fn check_is_this_host(ip: IpAddr, any: IpAddr) -> io::Result<()> {
     let udp = UdpSocket::bind((any, 0)).await?;
     let is_sent = udp.try_send_to(&[0], (ip, udp.local_addr()?.port())).is_ok();

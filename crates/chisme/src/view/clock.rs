@@ -1,4 +1,4 @@
-//! The clock of a node. It converts the times in members and events to wall-clock time.
+//! The node's clock, which converts timestamps in members and events to wall-clock time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,16 +10,17 @@ use super::context::NodeContext;
 use super::member::Member;
 use crate::platform::Platform;
 
-/// Converts the time of the state machine, which starts with the driver, to the time of day.
+/// Converts between the state machine's time, which counts from driver startup, and the host's
+/// clocks.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
     platform: Arc<dyn Platform>,
-    /// The uptime of the host at the start.
+    /// The host's uptime at driver startup.
     start: Duration,
     start_of_day: SystemTime,
-    /// The round-trip times and random numbers of the members in the view.
+    /// The round-trip times and random number generator shared by all members in the view.
     pub(crate) context: NodeContext,
-    /// When the node last heard another one, in nanoseconds after the start. 0 if never.
+    /// When the node last heard from a peer, in nanoseconds since startup, or 0 if it never has.
     heard: Arc<AtomicU64>,
 }
 
@@ -38,13 +39,13 @@ impl Clock {
         self.heard.store(at.map_or(0, Instant::as_nanos), Ordering::Relaxed);
     }
 
-    /// Returns when the node last heard another one.
+    /// Returns when the node last heard from a peer.
     pub(crate) fn last_heard(&self) -> Option<Instant> {
         let at = self.heard.load(Ordering::Relaxed);
         (at > 0).then(|| Instant::from_nanos(at))
     }
 
-    /// Converts `at` for the timers of the node's runtime.
+    /// Converts `at` to a deadline for tokio's timers.
     pub(crate) fn to_tokio(&self, at: Instant) -> tokio::time::Instant {
         let wait = at - self.now();
         (self.platform.now() + wait).into()

@@ -21,7 +21,7 @@ pub(crate) struct NodeContext(Arc<Shared>);
 struct Shared {
     /// The last known round-trip time to each member that is up.
     rtts: Mutex<BTreeMap<Session, Duration>>,
-    /// Balances load, and protects nothing.
+    /// Used only for load balancing, so it need not be cryptographically secure.
     rng: Mutex<Xoshiro256PlusPlus>,
 }
 
@@ -33,12 +33,10 @@ impl NodeContext {
         Self(Arc::new(Shared { rtts: Mutex::default(), rng }))
     }
 
-    /// Sets the round-trip time to a member.
     pub(crate) fn set_rtt(&self, member: Session, rtt: Duration) {
         lock(&self.0.rtts).insert(member, rtt);
     }
 
-    /// Removes the round-trip time to a member.
     pub(crate) fn forget_rtt(&self, member: Session) {
         lock(&self.0.rtts).remove(&member);
     }
@@ -47,7 +45,7 @@ impl NodeContext {
         lock(&self.0.rtts).get(&member).copied()
     }
 
-    /// Returns the random number generator of the node.
+    /// Locks the node's random number generator.
     pub(crate) fn rng(&self) -> MutexGuard<'_, Xoshiro256PlusPlus> {
         lock(&self.0.rng)
     }
@@ -57,8 +55,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Contexts compare equal, so that a changed round-trip time does not affect the equality of
-/// members.
+/// All contexts compare equal, so that round-trip times do not affect `Member` equality.
 impl PartialEq for NodeContext {
     fn eq(&self, _: &Self) -> bool {
         true

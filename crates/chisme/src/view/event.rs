@@ -1,4 +1,4 @@
-//! The events that a node reports to the application, and the queue in which they wait.
+//! The events that a node reports to the application, and the per-reader event queue.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,11 +7,12 @@ use super::fanout::Queue;
 use super::member::Member;
 use super::snapshot::Snapshot;
 
-/// The maximum number of events that wait for a reader. A reader that exceeds it gets `Lagged`.
+/// The maximum number of queued events per reader. A reader that falls further behind gets
+/// `Lagged`.
 const MAX_QUEUED_EVENTS: usize = 1_024;
 
-/// The same for the memory of the records in these events, in bytes. Each `Updated` has its own
-/// version of a record.
+/// The maximum memory used by the records in a reader's queued events, in bytes. Each `Updated`
+/// event keeps its own version of a record alive.
 const MAX_QUEUED_RECORD_MEMORY: usize = 32 << 20;
 
 /// A membership change, or a condition that needs an operator's attention.
@@ -37,21 +38,22 @@ const MAX_QUEUED_RECORD_MEMORY: usize = 32 << 20;
 /// ```
 pub type Event = chisme_proto::Event<Member, Arc<Snapshot>>;
 
-/// An event on its way to the readers.
+/// An event queued for delivery to readers.
 #[derive(Debug)]
 pub(crate) struct Queued {
     pub(crate) event: Event,
-    /// The version of the first snapshot that contains the event.
+    /// The version of the first snapshot that reflects this event.
     pub(crate) version: u64,
     pub(crate) record_memory: usize,
 }
 
-/// The events that wait for one reader.
+/// One reader's pending events.
 #[derive(Debug, Default)]
 pub(crate) struct EventQueue {
     waiting: VecDeque<Arc<Queued>>,
     record_memory: usize,
-    /// The number of events that were dropped. The reader's next snapshot replaces them.
+    /// The number of events dropped on overflow. The reader gets `Lagged` and a fresh snapshot
+    /// instead.
     lost: u64,
 }
 
@@ -84,7 +86,7 @@ impl Queue for EventQueue {
 mod tests {
     use super::*;
 
-    /// Offers events with so much memory each, and returns the first event that the reader gets.
+    /// Pushes `count` events of `record_memory` bytes each, and returns the first event popped.
     fn first_after(count: usize, record_memory: usize) -> Event {
         let mut queue = EventQueue::default();
         for _ in 0..count {

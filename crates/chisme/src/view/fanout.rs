@@ -1,14 +1,15 @@
-//! A queue for each reader of a stream, so that a slow reader does not delay the others.
+//! A broadcast channel with one queue per reader, so that a slow reader does not delay other
+//! readers.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use tokio::sync::Notify;
 
-/// The queue of one reader. It decides what to drop when it is full.
+/// A reader's queue. The implementation decides what to drop on overflow.
 pub(crate) trait Queue {
     type Item;
 
-    /// Offers an item, and returns whether the reader has something new to read.
+    /// Offers an item to the queue, and returns whether to wake the reader.
     fn push(&mut self, item: &Self::Item) -> bool;
 
     fn pop(&mut self) -> Option<Self::Item>;
@@ -36,7 +37,7 @@ struct Inbox<Q> {
     has_ended: bool,
 }
 
-/// The writing end. Dropping it ends the stream, after the readers have read what waits.
+/// The sending half. Dropping it ends the stream once readers have drained their queues.
 #[derive(Debug)]
 pub(crate) struct Sender<Q>(Arc<Fanout<Q>>);
 

@@ -33,7 +33,8 @@ pub struct Health {
 }
 
 impl Health {
-    /// Returns the health of a node at the time `now` of [`Connectivity::last_heard`].
+    /// Computes a node's health. `now` must come from the same clock as
+    /// [`Connectivity::last_heard`].
     pub(crate) fn new(snapshot: &Snapshot, reach: Connectivity, now: Instant) -> Self {
         let departed = snapshot.departed().iter();
         Self {
@@ -49,7 +50,7 @@ impl Health {
     }
 }
 
-/// Writes a duration as a whole number of milliseconds.
+/// Serialises a duration as whole milliseconds.
 #[cfg(feature = "serde")]
 mod millis {
     use std::time::Duration;
@@ -72,7 +73,7 @@ mod millis {
     }
 }
 
-/// Writes a state as its name.
+/// Serialises a node state as its name.
 #[cfg(feature = "serde")]
 mod by_name {
     use chisme_proto::NodeState;

@@ -72,7 +72,8 @@ impl Instance {
         ips.into_iter().map(move |ip| SocketAddr::new(ip, port))
     }
 
-    /// Returns `HOST:PORT` for a URL, with the host name or the first IP address. None if the service has no port.
+    /// Returns `HOST:PORT` for a URL, with the host name or the first IP address. None if the
+    /// service has no port.
     pub fn authority(&self) -> Option<String> {
         match self.host_name() {
             Some(host) if self.service.port != 0 => Some(format!("{host}:{}", self.service.port)),

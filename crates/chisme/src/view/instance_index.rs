@@ -1,7 +1,7 @@
 //! The index of a snapshot's instances by service name.
 //!
-//! Successive snapshots share the list of each service until one of its members changes. So a
-//! lookup reads one service, and a change touches the services of one member.
+//! Successive snapshots share each service's list until a member that offers the service changes. A
+//! lookup reads only one list, and an update copies only the changed member's lists.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use super::select;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct InstanceIndex {
-    /// By service name in lower case. No list is empty.
+    /// Keyed by lowercase service name. Lists are never empty.
     lists: BTreeMap<Arc<str>, Arc<List>>,
 }
 
@@ -96,7 +96,7 @@ impl List {
     }
 }
 
-/// Service names are case-insensitive.
+/// Lowercases a service name, because lookups are case-insensitive.
 fn key(service: &str) -> Cow<'_, str> {
     if service.bytes().any(|byte| byte.is_ascii_uppercase()) {
         Cow::Owned(service.to_ascii_lowercase())

@@ -13,7 +13,7 @@ pub(crate) fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
     (Sender(Arc::clone(&shared)), Receiver { shared, seen: 0 })
 }
 
-/// Dropping it closes the channel. The last value stays.
+/// The sending half. Dropping it closes the channel, but the last value remains readable.
 #[derive(Debug)]
 pub(crate) struct Sender<T>(Arc<Shared<T>>);
 
@@ -23,7 +23,7 @@ pub(crate) struct Receiver<T> {
     seen: u64,
 }
 
-/// The sender is gone, and the receiver has seen the last value.
+/// The sender was dropped, and the receiver has seen the last value.
 #[derive(Debug)]
 pub(crate) struct Closed;
 
@@ -75,15 +75,15 @@ impl<T: Clone> Receiver<T> {
         self.shared.read().value.clone()
     }
 
-    /// Returns the value, which counts as seen from now on.
+    /// Returns the current value and marks it as seen.
     pub(crate) fn get_and_mark(&mut self) -> T {
         let slot = self.shared.read();
         self.seen = slot.version;
         slot.value.clone()
     }
 
-    /// Waits until there is a value that this receiver has not seen. Only [`get_and_mark`](Self::get_and_mark) marks
-    /// it as seen. Cancel safe.
+    /// Waits until there is a value that this receiver has not seen. Only
+    /// [`get_and_mark`](Self::get_and_mark) marks it as seen. Cancel safe.
     pub(crate) async fn changed(&self) -> Result<(), Closed> {
         loop {
             let notified = self.shared.changed.notified();

@@ -48,13 +48,13 @@ pub struct Member {
     /// time, exceeds the [memory limit](crate::Builder::max_record_memory), or belongs to a member
     /// that departed long ago. An `Updated` event reports if it arrives later.
     pub is_record_known: bool,
-    /// An address of this host, if this node advertises the address of a NAT.
+    /// The host's local address. Set only for this node, and only if it advertises a NAT address.
     pub(crate) host_ip: Option<IpAddr>,
     pub(crate) context: NodeContext,
 }
 
 impl Member {
-    /// Returns a member as a node sees it. `since` is the time of [`MemberView::since`].
+    /// Creates a member from the core's view. `since` is [`MemberView::since`] as wall-clock time.
     pub(crate) fn new(view: MemberView, since: SystemTime, context: &NodeContext) -> Self {
         Self {
             name: view.name,

@@ -1,4 +1,4 @@
-//! The messages that wait for one subscriber.
+//! The per-subscriber message queue.
 
 use std::collections::VecDeque;
 
@@ -6,13 +6,13 @@ use chisme_proto::Received;
 
 use super::fanout::Queue;
 
-/// The maximum number of messages that wait for a reader. It gets one `Missed` in place of further
-/// ones.
+/// The maximum number of queued messages per reader. Excess messages are replaced by a single
+/// `Missed`.
 const QUEUE_CAPACITY: usize = 1_024;
 
 #[derive(Debug)]
 pub(crate) struct MessageQueue {
-    /// Without a topic, the reader follows all topics.
+    /// The subscribed topic, or `None` for all topics.
     topic: Option<Box<str>>,
     waiting: VecDeque<Received>,
 }
@@ -26,7 +26,8 @@ impl MessageQueue {
 impl Queue for MessageQueue {
     type Item = Received;
 
-    /// The topics of missing messages are unknown, so every reader gets `Missed`.
+    /// Filters messages by topic. `Missed` goes to every reader, because the topics of lost
+    /// messages are unknown.
     fn push(&mut self, received: &Received) -> bool {
         if let (Some(topic), Received::Message(message)) = (&self.topic, received)
             && **topic != *message.topic
@@ -52,13 +53,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn unread_missed_in_a_row_become_one() {
+    async fn consecutive_unread_missed_are_coalesced() {
         let (sender, readers) = fanout::channel();
         let reader = readers.subscribe(MessageQueue::new(Some("cache")));
         sender.send(&Received::Missed);
         sender.send(&Received::Missed);
         assert_eq!(reader.next().await, Some(Received::Missed));
-        // The reader may have filled its cache again.
+        // A later `Missed` must still be delivered, because the reader may have refilled its cache.
         sender.send(&Received::Missed);
         drop(sender);
         assert_eq!(reader.next().await, Some(Received::Missed));

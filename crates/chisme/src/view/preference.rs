@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use super::member::Member;
 
-/// The tag that also matches all members on the same host, without being set.
+/// The preference key that matches all members on the same host, even if they lack a `node` tag.
 const NODE_KEY: &str = "node";
 
-/// Says which members are near, by comparing their tags with those of one member. The default has
-/// no preference.
+/// Determines which members are nearby, by comparing their tags with a reference member's. The
+/// default has no preference.
 ///
 /// [`Builder::prefer`](crate::Builder::prefer) sets the preference of a node, and
 /// [`Snapshot::preference`](crate::Snapshot::preference) returns it.
@@ -25,7 +25,7 @@ impl Preference {
         Self { origin: Some(origin.clone()), keys: keys.into() }
     }
 
-    /// Returns the keys of the tags, nearest first.
+    /// Returns the tag keys, nearest first.
     pub fn keys(&self) -> &[String] {
         &self.keys
     }

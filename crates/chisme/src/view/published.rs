@@ -7,42 +7,42 @@ use chisme_proto::{Connectivity, MemberState, Node, NodeName, NodeState, NotRead
 use super::clock::Clock;
 use super::snapshot::Snapshot;
 
-/// A snapshot and its version, which grows with every change. A reader skips the events that the
-/// snapshot already contains.
+/// The node's latest snapshot and connectivity. The version increases with every change, which lets
+/// readers skip events that the snapshot already reflects.
 #[derive(Clone, Debug)]
 pub(crate) struct Published {
     pub(crate) version: u64,
     pub(crate) snapshot: Arc<Snapshot>,
     pub(crate) reach: Connectivity,
-    /// Why the node has stopped. None while it runs or leaves.
+    /// Why the node stopped. `None` while it is running or leaving.
     pub(crate) stopped: Option<StopReason>,
 }
 
 impl Published {
-    /// Returns whether the node has begun to learn of other members, and may still lack some.
+    /// Returns whether the node has started to discover members, but its list may be incomplete.
     pub(crate) fn is_syncing(&self) -> bool {
         match self.reach.not_ready {
             None => false,
             Some(NotReady::Syncing) => true,
-            // Members may contact the node before any of them has answered it.
+            // Peers can contact this node before it gets its first reply, so check the member list.
             Some(_) => self.snapshot.live() > 1,
         }
     }
 
-    /// Returns all that the node knows now.
+    /// Captures the node's complete current state.
     pub(crate) fn of(node: &Node, clock: &Clock, version: u64, prefer: &[String]) -> Self {
         let others = node.members().into_iter().map(|view| clock.member(view));
         let snapshot = Arc::new(Snapshot::new(clock.member(node.local()), others).prefer(prefer));
         Self { version, snapshot, reach: node.reach(), stopped: None }
     }
 
-    /// Returns whether the node runs, and has not begun to leave.
+    /// Returns whether the node is running and has not started to leave.
     pub(crate) fn is_member(&self) -> bool {
         self.snapshot.local().state.is_up()
     }
 
-    /// Takes the node out of its own view, as its peers do. So it owns no keys and leads no job any
-    /// more.
+    /// Marks this node as departed in its own view, matching what its peers will see, so that it is
+    /// no longer selected as a key owner or leader.
     pub(crate) fn withdraw(&mut self, state: MemberState, clock: &Clock) {
         if !self.is_member() {
             return;
@@ -55,10 +55,11 @@ impl Published {
         self.reach.not_ready = Some(NotReady::Stopped);
     }
 
-    /// Adds what the node knows now of these members, of the departed members, and of itself.
+    /// Refreshes the snapshot's entries for the `changed` members, departed members and this node.
     pub(crate) fn update(&mut self, node: &Node, clock: &Clock, mut changed: Vec<NodeName>) {
         for member in self.snapshot.departed().iter().filter(|member| !member.is_local) {
-            // No event reports that the node has forgotten a departed member, or its record.
+            // Check every departed member, because the node emits no event when it drops a departed
+            // member or its record.
             let view = node.member(&member.name);
             if view.is_none_or(|view| {
                 !view.state.is_up() && !Arc::ptr_eq(&view.record, &member.record)
@@ -67,7 +68,7 @@ impl Published {
             }
         }
         let is_member = self.is_member();
-        // It is copied only if somebody still has the last one.
+        // This clones the snapshot only if a reader still holds it.
         let snapshot = Arc::make_mut(&mut self.snapshot);
         if is_member {
             snapshot.set(clock.member(node.local()));

@@ -7,9 +7,10 @@
 //! Pass [`Cluster::running_instances`](crate::Cluster::running_instances) to the functions that
 //! assign keys. Otherwise keys would move with each suspicion, and differ between zones.
 //!
-//! [`owner`] and [`ranked`] assign keys by rendezvous hashing (Thaler and Ravishankar, *Using name-based mappings to
-//! increase hit rates*, 1998). All nodes that see the same candidates choose the same owner, in whatever order the
-//! candidates are. If a candidate is added or removed, only its own keys move.
+//! [`owner`] and [`ranked`] assign keys by rendezvous hashing (Thaler and Ravishankar, *Using
+//! name-based mappings to increase hit rates*, 1998). All nodes that see the same candidates choose
+//! the same owner, in whatever order the candidates are. If a candidate is added or removed, only
+//! its own keys move.
 //!
 //! A candidate's score for a key is FNV-1a (64 bits), followed by the SplitMix64 finalizer, over
 //! these bytes: its node name, a space and its id if it has one, a zero byte, and the key. The
@@ -93,15 +94,15 @@ impl<C: Candidate> Candidate for &C {
     }
 }
 
-/// Returns the best group of candidates that is not empty, in the given order.
+/// Returns the best non-empty group of candidates, preserving their order.
 ///
-/// 1. Candidates that take no requests are left out: those with weight 0, services that are not
+/// 1. Candidates that take no requests are excluded: those with weight 0, services that are not
 ///    running, and services at a loopback address of another host.
-/// 2. Candidates [in doubt](Instance::is_in_doubt) are left out. If that is more than half of
-///    them, the fault is more likely this node's, and all stay (Envoy's panic threshold). They also
-///    stay if one is down, because then they are the last view of an agent that is cut off.
-/// 3. Candidates are left out if a nearer one is not in doubt. In a last view, any nearer one
-///    counts.
+/// 2. Candidates [in doubt](Instance::is_in_doubt) are excluded, unless they are the majority: the
+///    fault is then more likely this node's (Envoy's panic threshold). They are also kept if any
+///    candidate is down, which means that the list is an isolated agent's last known view.
+/// 3. A candidate is excluded if a nearer candidate is not in doubt. In a last known view, any
+///    nearer candidate excludes it.
 pub fn best<'a, C: Candidate>(candidates: &'a [C], preference: &Preference) -> Vec<&'a C> {
     let mut group = Vec::with_capacity(candidates.len());
     let mut in_doubt = 0;
@@ -141,8 +142,8 @@ fn takes_requests(candidate: &impl Candidate) -> bool {
     service.status.accepts_requests() && !candidate.member().is_out_of_reach(service)
 }
 
-/// Returns the candidate whose process started first. All nodes that see the same candidates agree on it. To elect a
-/// leader, use `Cluster::lead` instead, which also handles partitions.
+/// Returns the candidate whose process started first. All nodes that see the same candidates agree
+/// on it. To elect a leader, use `Cluster::lead` instead, which also handles partitions.
 pub fn oldest<C: Candidate>(candidates: &[C]) -> Option<&C> {
     candidates.iter().min_by_key(|&one| (one.member().session, &one.member().name, one.id()))
 }
@@ -165,7 +166,7 @@ fn by_weight<C: Candidate>(candidates: &[C]) -> Option<&C> {
     at_weight(candidates, at)
 }
 
-/// Returns the candidate at position `at`, if each takes as many positions as its weight.
+/// Returns the candidate whose cumulative weight range contains `at`.
 fn at_weight<C: Candidate>(candidates: &[C], at: u64) -> Option<&C> {
     let mut end = 0;
     for one in candidates {
@@ -192,7 +193,8 @@ pub fn owner<C: Candidate>(candidates: &[C], key: impl AsRef<[u8]>) -> Option<&C
 /// use chisme::{Member, select};
 ///
 /// let members = ["n1@h", "n2@h", "n3@h"].map(|name| Member::started(name, 1));
-/// let names: Vec<_> = select::ranked(&members, "customer-4711").iter().map(|m| m.name.local()).collect();
+/// let names: Vec<_> =
+///     select::ranked(&members, "customer-4711").iter().map(|m| m.name.local()).collect();
 /// assert_eq!(names, ["n2", "n3", "n1"]);
 /// ```
 pub fn ranked<C: Candidate>(candidates: &[C], key: impl AsRef<[u8]>) -> Vec<&C> {
@@ -220,7 +222,7 @@ pub fn ranked_by_weight<C: Candidate>(candidates: &[C], key: impl AsRef<[u8]>) -
     able
 }
 
-/// The score for a key. The name decides between equal scores.
+/// Returns a candidate's sort key: its score for `key`, with the node name as a tie-breaker.
 fn rank<'a, C: Candidate>(candidate: &'a C, key: &[u8]) -> (u64, &'a NodeName) {
     let name = &candidate.member().name;
     (score(hash_seed(name, candidate.id()), key), name)
@@ -232,7 +234,7 @@ pub fn instance_seed(member: &NodeName, service: &Service) -> u64 {
     hash_seed(member, distinct_id(service))
 }
 
-/// Returns the id of a service, or nothing if it is the default.
+/// Returns the service id, or an empty string if the id is the default (the service name).
 fn distinct_id(service: &Service) -> &str {
     if service.id == service.name { "" } else { &service.id }
 }
@@ -252,7 +254,7 @@ pub fn score(hash_seed: u64, key: &[u8]) -> u64 {
     mix(fnv(hash_seed, key))
 }
 
-/// Continues an FNV-1a hash.
+/// Feeds `bytes` into an FNV-1a hash.
 fn fnv(mut hash: u64, bytes: &[u8]) -> u64 {
     const PRIME: u64 = 0x0000_0100_0000_01b3;
     for byte in bytes {
@@ -261,7 +263,8 @@ fn fnv(mut hash: u64, bytes: &[u8]) -> u64 {
     hash
 }
 
-/// The finalizer of SplitMix64: FNV mixes the last bytes only into the low bits.
+/// The SplitMix64 finalizer. Needed because FNV barely mixes the last input bytes into the high
+/// bits.
 const fn mix(hash: u64) -> u64 {
     let hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -328,14 +331,15 @@ mod tests {
     }
 
     #[test]
-    fn weights_divide_keys() {
+    fn keys_are_distributed_by_weight() {
         let all = [instance(0, 1), instance(1, 3), instance(2, 0)];
         let owners = (0..4_000_u32).map(|key| name(ranked_by_weight(&all, key.to_be_bytes())[0]));
         let heavy = owners.filter(|owner| *owner == "n1").count();
         assert!((2_850..3_150).contains(&heavy), "{heavy}");
     }
 
-    /// Test vectors. Nodes of different versions must agree, so they never change.
+    /// These test vectors must never change, because nodes of different versions must agree on
+    /// owners.
     #[test]
     fn owners_never_change_between_versions() {
         let all: Vec<Instance> = (0..5).map(|n| instance(n, 1 + n as u16 % 3)).collect();
@@ -354,9 +358,9 @@ mod tests {
         assert_eq!(format!("{score:016x}"), "56b10bacbf44bafd");
     }
 
-    /// Returns the best of instances that are described by their zone and state: `+` for alive,
-    /// `s` for suspect, `u` for unreachable, `?` for unverified, `d` for down and `0` for weight 0.
-    /// The caller is in zone `a`.
+    /// Runs `best` for a caller in zone `a`. Each word of `instances` is a zone letter followed by
+    /// a state: `+` for alive, `s` for suspect, `u` for unreachable, `?` for unverified, `d` for
+    /// down and `0` for weight 0.
     fn best_of(instances: &str, keys: &[&str]) -> String {
         let words: Vec<&str> = instances.split(' ').collect();
         let mut all = Vec::new();
@@ -385,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn instances_in_doubt_are_left_out_unless_they_are_more_than_half() {
+    fn instances_in_doubt_are_excluded_unless_they_are_the_majority() {
         for (all, expected) in [
             ("a+ bs c+", "a+ c+"),
             ("a+ bu", "a+"),
@@ -400,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn preference_narrows_to_the_nearest_instances_that_work() {
+    fn preference_selects_the_nearest_healthy_instances() {
         for (all, expected) in [
             ("a+ b+ c+", "a+"),
             ("as b+ c+", "b+ c+"),

@@ -16,11 +16,11 @@ use super::select::{self, Preference};
 pub struct Snapshot {
     members: Vec<Member>,
     departed: Vec<Member>,
-    /// The services of `members`.
+    /// The service instances of `members`, by service name.
     index: InstanceIndex,
-    /// This node. It is in one of the two lists, too.
+    /// This node, which also appears in `members` or `departed`.
     local: Member,
-    /// The keys of the node's [`Preference`].
+    /// The tag keys of the node's [`Preference`].
     prefer: Arc<[String]>,
 }
 
@@ -52,7 +52,7 @@ impl Snapshot {
         self
     }
 
-    /// Returns which members this node prefers, by its current tags.
+    /// Returns this node's preference for nearby members, based on its current tags.
     pub fn preference(&self) -> Preference {
         Preference::near(&self.local, Arc::clone(&self.prefer))
     }
@@ -83,8 +83,8 @@ impl Snapshot {
         }
     }
 
-    /// Lists down members among the [`members`](Self::members), with these records. Used by the
-    /// agent's catalog. They must not be among the members yet.
+    /// Adds down members and their services to [`members`](Self::members), for the agent's catalog.
+    /// The members must not already be in that list.
     #[doc(hidden)]
     pub fn keep_listed(&mut self, down: Vec<Member>) {
         for member in &down {
@@ -208,7 +208,7 @@ impl Snapshot {
     }
 }
 
-/// Clones instances that are sorted by member, and moves this node's instances to the front.
+/// Clones the instances, moving local ones to the front. The input must be sorted by member.
 fn local_first(mut instances: Vec<&Instance>) -> Vec<Instance> {
     if let Some(start) = instances.iter().position(|one| one.member.is_local) {
         let count = instances[start..].iter().take_while(|one| one.member.is_local).count();
@@ -217,7 +217,7 @@ fn local_first(mut instances: Vec<&Instance>) -> Vec<Instance> {
     instances.into_iter().cloned().collect()
 }
 
-/// Returns the place of a member in a list that is sorted by name, or the place where it belongs.
+/// Binary-searches a list sorted by name. Returns the member's index, or else its insertion point.
 fn find(members: &[Member], name: &NodeName) -> Result<usize, usize> {
     members.binary_search_by(|member| member.name.cmp(name))
 }
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn oldest_is_the_same_for_all() {
+    fn all_nodes_agree_on_the_oldest_member() {
         let all =
             [("a@h", 30), ("b@h", 10), ("c@h", 20)].map(|(name, at)| Member::started(name, at));
         for me in &all {
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn changed_snapshot_equals_a_new_one() {
+    fn incrementally_updated_snapshot_equals_a_rebuilt_one() {
         let mut all = ["a@h", "c@h", "b@h", "d@h"].map(|name| Member::started(name, 1));
         let mut changed = Snapshot::new(all[1].clone(), []);
         for step in 0..20 {

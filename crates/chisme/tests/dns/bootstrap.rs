@@ -1,4 +1,4 @@
-//! Nodes that find each other by DNS alone.
+//! Tests that nodes discover each other through DNS alone.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -58,7 +58,7 @@ async fn nodes_join_when_srv_record_appears() {
 }
 
 #[tokio::test]
-async fn a_and_aaaa_records_join_nodes() {
+async fn nodes_join_through_a_and_aaaa_records() {
     let server = NameServer::start().await;
     let a = node("a@h", "127.0.0.1:0", "127.0.0.1:1", &server).await;
     server.set("four.test.", [ip("127.0.0.1")]).await;
@@ -86,7 +86,7 @@ async fn failing_lookup_does_not_fail_start() {
 }
 
 #[tokio::test]
-async fn connect_takes_every_kind_of_seed() {
+async fn connect_accepts_every_seed_format() {
     let server = NameServer::start().await;
     let a = node("a@127.0.0.1", "127.0.0.1:0", "127.0.0.1:1", &server).await;
     server.set("x.test.", [ip("127.0.0.1")]).await;
@@ -119,7 +119,7 @@ async fn dead_addresses_do_not_hide_live_seed() {
     }
     let a = node("a@h", "127.0.0.1:0", "127.0.0.1:1", &server).await;
     let seeds = ["many.test", "more.test", &format!("127.0.0.1:{}", port(&a))];
-    // The first look-up is the only one.
+    // Delay further lookups past the deadline, so that the first lookup has to succeed.
     let mut cadence = SeedCadence::default();
     cadence.alone_min = 10 * DEADLINE;
     cadence.alone_max = 10 * DEADLINE;
@@ -136,7 +136,7 @@ async fn dead_addresses_do_not_hide_live_seed() {
 }
 
 #[tokio::test]
-async fn node_that_requires_seeds_is_first_only_if_dns_names_it() {
+async fn require_seeds_delays_bootstrap_until_dns_lists_the_node() {
     let server = NameServer::start().await;
     let seed = "_chisme._udp.pods.test";
     let strict = Cluster::builder("a@h")

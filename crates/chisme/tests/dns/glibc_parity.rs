@@ -1,6 +1,7 @@
-//! Compares look-ups with `getent ahosts`, for many forms of `/etc/resolv.conf` and `/etc/hosts`.
+//! Compares seed lookups with `getent ahosts`, for many variants of `/etc/resolv.conf` and
+//! `/etc/hosts`.
 //!
-//! The test runs itself again in its own network and mount namespaces, which needs root.
+//! The test re-executes itself in new network and mount namespaces, which requires root.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, TcpListener, TcpStream, ToSocketAddrs, UdpSocket};
@@ -9,10 +10,11 @@ use std::time::{Duration, Instant};
 
 use chisme::seed::{Resolver, ResolverSettings};
 
-/// Set in the namespaces, to the process id outside of them. Inside, each run has the same id.
+/// The environment variable that marks the re-executed test. It holds the outer PID as a unique run
+/// id, because the PID inside the namespace is always the same.
 const INSIDE: &str = "CHISME_TEST_INSIDE";
 
-/// The address of the seeds in DNS.
+/// The address that `seeds.corp.test` resolves to.
 const SEEDS: &str = "10.0.0.1";
 
 struct Case {
@@ -25,7 +27,7 @@ const fn case(host: &'static str, resolv_conf: &'static [u8]) -> Case {
     Case { host, resolv_conf, hosts: b"" }
 }
 
-/// The name servers of the cases:
+/// The test cases, which use these name servers:
 ///
 /// | address | answer for `seeds.corp.test` |
 /// |---|---|
@@ -79,7 +81,7 @@ const CASES: &[Case] = &[
           i.test j.test corp.test\n",
     ),
     Case { host: "seeds", resolv_conf: b"", hosts: b"# \xff\nnonsense\n10.0.0.1 seeds # \xff\n" },
-    // The host has this address.
+    // The hosts file lists only this host's own address, so DNS must still be queried.
     Case { host: "seeds.corp.test", resolv_conf: b"", hosts: b"10.9.0.1 seeds.corp.test\n" },
 ];
 
@@ -112,7 +114,7 @@ fn seeds_are_found_whenever_getent_finds_them() {
         .output()
         .expect("started");
     let stdout = String::from_utf8_lossy(&output.stdout);
-    // A name that matches no test also ends with success.
+    // Also check the test count, because a filter that matches no test exits successfully.
     assert!(output.status.success() && stdout.contains(" 1 passed"), "{stdout}");
 }
 
@@ -131,7 +133,8 @@ fn compare_all() {
     run("ip", &["link", "set", "link0", "up"]);
     run("ip", &["link", "set", "link1", "up"]);
     run("ip", &["addr", "add", "10.9.0.1/24", "dev", "link0"]);
-    // Both links have this address, but a name server only at the second one.
+    // Give both links the same address, so that only the scope id leads to the name server on
+    // link1.
     run("ip", &["addr", "add", "fe80::1/64", "dev", "link0", "nodad"]);
     run("ip", &["addr", "add", "fe80::1/64", "dev", "link1", "nodad"]);
     let record = format!("--host-record=seeds.corp.test,{SEEDS}");
@@ -178,7 +181,7 @@ fn run(program: &str, arguments: &[&str]) {
     assert!(status.success(), "{program} {arguments:?}");
 }
 
-/// Starts a name server and waits until it listens. It ends with the namespace.
+/// Starts dnsmasq and waits until it is listening. The server dies with the PID namespace.
 fn serve(ip: &str, options: &[&str]) -> Child {
     let server = Command::new("dnsmasq")
         .args(["--keep-in-foreground", "--conf-file=/dev/null", "--no-resolv", "--no-hosts"])
@@ -196,7 +199,7 @@ fn serve(ip: &str, options: &[&str]) -> Child {
     server
 }
 
-/// Starts a name server that passes queries on to 127.0.0.2 after 600 ms.
+/// Starts a UDP proxy that forwards queries to 127.0.0.2 after 600 ms.
 fn delay(ip: &str) {
     let addr = (ip, 53).to_socket_addrs().expect("an address").next().expect("one");
     let socket = UdpSocket::bind(addr).expect("bound");
@@ -211,14 +214,14 @@ fn delay(ip: &str) {
                 upstream.send_to(&query[..len], "127.0.0.2:53").expect("sent");
                 let mut answer = [0; 4096];
                 let len = upstream.recv(&mut answer).expect("an answer");
-                // The client may have closed its port.
+                // Ignore errors: the client may have closed its socket by now.
                 _ = socket.send_to(&answer[..len], client);
             });
         }
     });
 }
 
-/// Starts a name server that passes connections on to 127.0.0.2.
+/// Starts a TCP proxy that forwards connections to 127.0.0.2.
 fn pass_on_over_tcp(at: &str) {
     let listener = TcpListener::bind(at).expect("bound");
     std::thread::spawn(move || {
@@ -235,7 +238,7 @@ fn pass_on_over_tcp(at: &str) {
 }
 
 fn copy(mut from: TcpStream, mut to: TcpStream) {
-    // Either side may end the connection.
+    // Ignore the result, because either side may close the connection.
     std::thread::spawn(move || std::io::copy(&mut from, &mut to));
 }
 

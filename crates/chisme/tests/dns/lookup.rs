@@ -1,4 +1,4 @@
-//! The results and errors of a single look-up.
+//! Tests the results and errors of a single lookup.
 
 use std::net::SocketAddr;
 use std::sync::mpsc;
@@ -13,7 +13,8 @@ use tokio::time::Instant;
 use crate::DEADLINE;
 use crate::name_server::{Fault, NameServer, ip, srv};
 
-/// Stops the paused clock of a test until the result is dropped. Then no timeout expires, however late a server answers.
+/// Keeps tokio's paused clock from auto-advancing until the returned guard is dropped, so that a
+/// slow server cannot trigger a timeout.
 fn stop_clock() -> mpsc::Sender<()> {
     let (guard, dropped) = mpsc::channel();
     // tokio does not advance a paused clock while a blocking task runs.
@@ -80,13 +81,13 @@ async fn unresolved_srv_target_is_skipped() {
         server.fail("sick.test.", kind, Some(Fault::Code(ResponseCode::ServFail)));
     }
     assert_eq!(look_up(&resolver, "_x._udp.test").await.expect("found"), ["10.0.0.1:7000"]);
-    // The same holds if the answer for the SRV name itself is late.
+    // The good target must still be found if the SRV query itself needs a retry.
     server.fail("_x._udp.test.", RecordType::SRV, Some(Fault::SilenceOnce));
     assert_eq!(look_up(&resolver, "_x._udp.test").await.expect("found"), ["10.0.0.1:7000"]);
 }
 
 #[tokio::test]
-async fn silent_family_does_not_hide_other() {
+async fn timeout_for_one_family_still_returns_the_other() {
     let server = NameServer::start().await;
     let resolver = asking(server.addr());
     server.set("x.test.", ["10.0.0.1", "fd00::1"].map(ip)).await;
@@ -99,7 +100,7 @@ async fn silent_family_does_not_hide_other() {
 }
 
 #[tokio::test]
-async fn server_without_edns_is_asked_again() {
+async fn query_is_retried_without_edns() {
     let server = NameServer::start().await;
     let resolver = asking(server.addr());
     server.set("old.test.", [ip("10.0.0.1")]).await;
@@ -110,7 +111,7 @@ async fn server_without_edns_is_asked_again() {
 }
 
 #[tokio::test]
-async fn long_answer_comes_over_tcp() {
+async fn large_response_is_fetched_over_tcp() {
     let server = NameServer::start().await;
     let resolver = asking(server.addr());
     let many = (0..300).map(|n| ip(&format!("10.0.{}.{}", n / 200, n % 200)));
@@ -137,7 +138,8 @@ async fn errors_are_distinguished() {
         }
     }
     let error = async |seed| look_up(&resolver, seed).await.expect_err(seed);
-    // That is the answer of systemd-resolved for a name without a dot.
+    // REFUSED counts as NXDOMAIN only for single-label names, which systemd-resolved always
+    // refuses.
     assert_eq!(error("short").await, SeedError::NoSuchName);
     assert!(matches!(error("long.test").await, SeedError::ServerFailure(_)));
     assert_eq!(error("missing.test").await, SeedError::NoSuchName);
@@ -192,8 +194,8 @@ async fn contacts_stay_in_use_after_failures() {
     assert_eq!(resolve().await, (vec!["10.0.0.9:4747".to_owned()], SeedOutcome::Found(1)));
 }
 
-/// Starts a server that answers every query with invalid bytes: noise, the query itself, half a
-/// header.
+/// Starts a server that answers every query with garbage: noise, the echoed query, half a header
+/// and an empty datagram.
 async fn liar() -> SocketAddr {
     let socket = UdpSocket::bind("127.0.0.1:0").await.expect("bound");
     let addr = socket.local_addr().expect("bound");
@@ -234,7 +236,7 @@ async fn silent_first_server_causes_no_delay() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lookup_at_silent_server_ends_within_five_seconds() {
+async fn lookup_times_out_within_five_seconds() {
     let silent = UdpSocket::bind("127.0.0.1:0").await.expect("bound");
     let resolver = asking(silent.local_addr().expect("bound"));
     for seed in ["x.test", "_x._udp.test"] {
@@ -262,7 +264,7 @@ async fn node_name_covers_default_port_range() {
     assert_eq!(one[0].addr.to_string(), "10.0.0.1:80");
 }
 
-/// The server has no TCP port, and sets the truncation bit in each answer.
+/// Queries go through a UDP-only proxy that sets the truncation bit in every response.
 #[tokio::test]
 async fn truncated_answer_is_used_if_tcp_fails() {
     let server = NameServer::start().await;
@@ -283,7 +285,7 @@ async fn truncated_answer_is_used_if_tcp_fails() {
     assert_eq!(look_up(&resolver, "pods.test").await.expect("found"), ["10.0.0.1:4747"]);
 }
 
-/// This test needs `uname`.
+/// Unix only, because the test needs `uname`.
 #[cfg(unix)]
 mod unix {
     use chisme::seed::SeedError;

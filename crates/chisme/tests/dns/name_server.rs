@@ -1,5 +1,5 @@
-//! A DNS server in the test process, on loopback, over UDP and TCP. Its zone can change while it
-//! runs, and it can return errors on demand.
+//! An in-process DNS server on loopback, for UDP and TCP. Tests can change its zone at run time and
+//! inject errors.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -18,23 +18,23 @@ use hickory_server::store::in_memory::InMemoryZoneHandler;
 use hickory_server::zone_handler::{AxfrPolicy, Catalog, MessageResponseBuilder, ZoneType};
 use tokio::net::{TcpListener, UdpSocket};
 
-/// The zone of the server: all names end with it.
+/// The only zone that the server serves.
 const ZONE: &str = "test.";
 
-/// The TTL of all records and of negative answers: one day, so that a resolver that caches fails
-/// the tests.
+/// The TTL for records and negative answers. One day is long enough for any caching to fail the
+/// tests.
 const TTL: u32 = 86_400;
 
 /// How the server fails a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// It does not answer.
+    /// Drops every query.
     Silence,
-    /// It does not answer the first query, and answers later ones correctly.
+    /// Drops the first query, and answers later queries normally.
     SilenceOnce,
-    /// It answers with this error code.
+    /// Responds with this error code.
     Code(ResponseCode),
-    /// It rejects queries with EDNS, as old servers do, and answers others correctly.
+    /// Rejects EDNS queries like an old server, and answers plain queries normally.
     WithoutEdns,
 }
 
@@ -78,17 +78,16 @@ impl NameServer {
         this
     }
 
-    /// Returns the address of the server.
     pub(crate) fn addr(&self) -> SocketAddr {
         self.addr
     }
 
-    /// Returns the number of queries over TCP.
+    /// Returns the number of queries received over TCP.
     pub(crate) fn over_tcp(&self) -> usize {
         self.over_tcp.load(Ordering::Relaxed)
     }
 
-    /// Opens the sockets, on the same port as before if there was one.
+    /// Starts serving. After a `stop`, reuses the previous port.
     pub(crate) async fn serve(&mut self) {
         let (udp, tcp) = bind(self.addr).await;
         self.addr = udp.local_addr().expect("bound");
@@ -114,7 +113,7 @@ impl NameServer {
         }
     }
 
-    /// Replaces all records of `name` by `data`.
+    /// Replaces all records for `name` with `data`.
     pub(crate) async fn set(&self, name: &str, data: impl IntoIterator<Item = RData>) {
         let name: Name = name.parse().expect("a name");
         let mut sets: BTreeMap<RecordType, RecordSet> = BTreeMap::new();
@@ -132,8 +131,7 @@ impl NameServer {
         }
     }
 
-    /// Fails queries for these records with `fault` from now on. With none, the server answers them
-    /// again.
+    /// Injects `fault` into queries for this name and record type. `None` clears the fault.
     pub(crate) fn fail(&self, name: &str, kind: RecordType, fault: Option<Fault>) {
         let key = (name.parse::<Name>().expect("a name").to_lowercase(), kind);
         let mut faults = self.faults.lock().expect("not poisoned");
@@ -155,7 +153,7 @@ async fn bind(addr: SocketAddr) -> (UdpSocket, TcpListener) {
                 continue;
             }
         };
-        // The port that is free for UDP may be in use for TCP.
+        // A free UDP port may be in use for TCP, in which case the loop retries.
         match TcpListener::bind(udp.local_addr().expect("bound")).await {
             Ok(tcp) => return (udp, tcp),
             Err(error) => last = Some(error),

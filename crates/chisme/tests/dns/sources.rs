@@ -1,4 +1,4 @@
-//! Other seed sources, alone and together with sources that misbehave.
+//! Tests static, channel and file seed sources, and sources that misbehave.
 
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
@@ -75,14 +75,14 @@ async fn failing_source_does_not_affect_others() {
 }
 
 #[tokio::test]
-async fn contacts_of_source_are_limited() {
+async fn contacts_per_source_are_capped() {
     let seeds = Seeds::new(vec![Box::new(Boundless)]);
     assert_eq!(seeds.resolve_all(SystemTime::now).await.len(), chisme_proto::MAX_SEEDS);
     assert_eq!(seeds.status()[0].contacts.len(), chisme_proto::MAX_SEEDS);
 }
 
 #[tokio::test]
-async fn channel_gives_last_sent_contacts() {
+async fn channel_source_returns_the_latest_contacts() {
     let (sender, receiver) = watch::channel(Vec::new());
     let seeds = Seeds::new(vec![Box::new(ChannelSeeds(receiver))]);
     assert_eq!(seeds.resolve_all(SystemTime::now).await, []);
@@ -113,7 +113,7 @@ async fn file_is_reread_and_skips_bad_lines() {
 }
 
 #[tokio::test]
-async fn unusable_seed_file_is_named() {
+async fn seed_file_error_includes_the_path() {
     let dir = std::env::temp_dir();
     let resolver = Resolver::new(ResolverSettings::default());
     let long = dir.join(format!("chisme-long-{}", std::process::id()));

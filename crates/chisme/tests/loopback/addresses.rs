@@ -1,4 +1,4 @@
-//! The addresses that a node binds, advertises and reaches.
+//! Tests binding and advertising IPv4 and IPv6 addresses.
 
 use std::net::{SocketAddr, UdpSocket};
 
@@ -8,7 +8,7 @@ use chisme::{Event, StartError};
 use super::{SOON, join, node, node_at, not_joined, port, started, unused_addr};
 
 #[tokio::test]
-async fn nodes_of_ipv4_find_each_other() {
+async fn nodes_join_over_ipv4() {
     let (a, b) = (started("a@h").await, started("b@h").await);
     join(&b, &a).await;
     let seen = a.snapshot();
@@ -20,7 +20,7 @@ async fn nodes_of_ipv4_find_each_other() {
 }
 
 #[tokio::test]
-async fn nodes_of_ipv6_find_each_other() {
+async fn nodes_join_over_ipv6() {
     let a = node("a@h", "::1").start().await.expect("it starts");
     let b = node("b@h", "::1").start().await.expect("it starts");
     join(&b, &a).await;
@@ -105,7 +105,7 @@ async fn port_in_use_is_named_in_error() {
 }
 
 #[tokio::test]
-async fn second_address_of_family_is_rejected() {
+async fn second_bind_address_in_the_same_family_is_rejected() {
     let builder = node("a@h", "127.0.0.1").bind("127.0.0.2:0".parse().expect("an address"));
     let error = builder.start().await.expect_err("two of one family");
     assert!(matches!(error, StartError::TooManyAddresses(_)), "{error:?}");

@@ -1,4 +1,5 @@
-//! Processes that end or freeze while their hosts still run, and strangers that open connections.
+//! Tests the detection of crashed or frozen processes on live hosts, and the handling of
+//! unauthenticated TCP connections.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -17,7 +18,7 @@ async fn counter(cluster: &Cluster, wanted: &str) -> u64 {
     counters.iter().find(|(name, _)| name == wanted).expect("a counter").1
 }
 
-/// Waits until a node has opened so many lifelines.
+/// Waits until the node has opened at least `count` lifelines.
 async fn lifelines_opened(cluster: &Cluster, count: u64) {
     let opened = async {
         while counter(cluster, "lifelines_opened").await < count {
@@ -27,7 +28,7 @@ async fn lifelines_opened(cluster: &Cluster, count: u64) {
     tokio::time::timeout(SOON, opened).await.expect("it opens lifelines");
 }
 
-/// Waits until `name` is no longer up in the view of `cluster`, and returns its status then.
+/// Waits until `cluster` lists `name` as departed, and returns the member's state.
 async fn gone(cluster: &Cluster, name: &str) -> MemberState {
     let mut events = cluster.events();
     let gone = async {
@@ -53,27 +54,28 @@ async fn crash_is_noticed(on: [&str; 2], lifelines: bool) {
     drop(b);
     assert_eq!(gone(&a, "b@h").await, MemberState::Down);
     assert_eq!(counter(&a, "crashes_found").await, 1);
-    // The sockets still work after the error: another node can join.
+    // Join another node to check that the sockets survived the ICMP error.
     let c = started("c@h", on[1]).await;
     join(&c, &a).await;
 }
 
 #[tokio::test]
-async fn crash_is_noticed_over_ipv4() {
+async fn crash_is_detected_over_ipv4() {
     crash_is_noticed(["127.0.0.1", "127.0.0.1"], true).await;
 }
 
 #[tokio::test]
-async fn crash_is_noticed_over_ipv6() {
+async fn crash_is_detected_over_ipv6() {
     crash_is_noticed(["::1", "::1"], true).await;
 }
 
 #[tokio::test]
-async fn crash_is_noticed_without_lifelines() {
+async fn crash_is_detected_without_lifelines() {
     crash_is_noticed(["127.0.0.1", "127.0.0.1"], false).await;
 }
 
-/// Starts two nodes. The first gives a silent member 2 s, or `max_freeze` if its kernel answers.
+/// Starts a two-node cluster. The first node reports a silent member down after 2 s, or after
+/// `max_freeze` if the member's kernel still responds.
 async fn pair(on: &str, max_freeze: Duration) -> (Cluster, Cluster) {
     let a = node("a@h", on).down_after(Duration::from_secs(2)).max_freeze(max_freeze);
     let a = a.start().await.expect("it starts");
@@ -89,9 +91,10 @@ async fn blocked_member_looks_like_a_dead_host() {
     assert_eq!(gone(&a, "b@h").await, MemberState::Down);
 }
 
-/// No suspicion expires during the test, so only the lifelines can reveal the crash.
+/// Suspicions never time out in this test, so the nodes must detect the crash from the closed
+/// sockets.
 #[tokio::test]
-async fn crash_is_known_to_all_without_a_timeout() {
+async fn crash_is_detected_by_all_nodes_without_a_timeout() {
     let mut nodes = Vec::new();
     for n in 0..6 {
         let builder = node(&format!("n{n}@h"), "127.0.0.1");
@@ -110,9 +113,9 @@ async fn crash_is_known_to_all_without_a_timeout() {
     }
 }
 
-/// An ICMP error concerns one peer only. Peers that answer are not disturbed by those that do not.
+/// An ICMP error for one address must not affect traffic to healthy peers.
 #[tokio::test]
-async fn errors_of_closed_ports_disturb_no_member() {
+async fn icmp_errors_do_not_affect_healthy_members() {
     let begun = Instant::now();
     let (a, b) = (started("a@h", "127.0.0.1").await, started("b@h", "127.0.0.1").await);
     join(&b, &a).await;
@@ -145,7 +148,7 @@ fn expect_closed(node: &Cluster, first: &[u8]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn strangers_are_disconnected() {
+async fn unauthenticated_connections_are_closed() {
     let node = started("a@h", "127.0.0.1").await;
     for (first, rejected) in [
         (&b""[..], None),
@@ -160,7 +163,7 @@ async fn strangers_are_disconnected() {
     }
 }
 
-/// These tests need the ICMP probe of a host, or several loopback addresses.
+/// Linux only, because these tests need ICMP host probes or multiple loopback addresses.
 #[cfg(target_os = "linux")]
 mod linux {
     use std::io;
@@ -173,10 +176,10 @@ mod linux {
     use super::{counter, gone, lifelines_opened, pair, started};
     use crate::join;
 
-    /// The kernel of its host answers.
+    /// Checks that `max_freeze` applies instead of `down_after` while the member's kernel responds.
     async fn busy_member_has_more_time(on: &str) {
         let (a, b) = pair(on, Duration::from_secs(4)).await;
-        // A slow machine can only make this take longer.
+        // Assert only a lower bound on the time, so that a slow machine cannot fail the test.
         let silent = Instant::now();
         b.block(a.local_addrs().to_vec()).await.expect("it runs");
         assert_eq!(gone(&a, "b@h").await, MemberState::Down);
@@ -184,16 +187,17 @@ mod linux {
     }
 
     #[tokio::test]
-    async fn busy_member_has_more_time_over_ipv4() {
+    async fn max_freeze_applies_to_busy_member_over_ipv4() {
         busy_member_has_more_time("127.0.0.1").await;
     }
 
     #[tokio::test]
-    async fn busy_member_has_more_time_over_ipv6() {
+    async fn max_freeze_applies_to_busy_member_over_ipv6() {
         busy_member_has_more_time("::1").await;
     }
 
-    /// Connects from the address 127.0.0.`host`, so that the many ports are not missing for the nodes of other tests.
+    /// Connects from 127.0.0.`host`, to avoid exhausting the ports that other tests need on
+    /// 127.0.0.1.
     fn connect_from(host: u8, to: SocketAddr) -> io::Result<TcpStream> {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
         socket.bind(&SocketAddr::from(([127, 0, 0, host], 0)).into())?;
@@ -201,10 +205,10 @@ mod linux {
         Ok(socket.into())
     }
 
-    /// A stranger who opens 10,000 connections, and holds many of them, takes no place from members elsewhere, and
-    /// changes nothing. The unit tests of `lifeline` check the exact limits.
+    /// An unauthenticated client opens 10,000 connections and keeps many of them open. This must
+    /// not evict lifelines from other addresses. The `lifelines` unit tests check the exact limits.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn many_connections_change_nothing() {
+    async fn connection_flood_does_not_evict_lifelines() {
         let (a, b) = (started("a@h", "127.0.0.1").await, started("b@h", "127.0.0.1").await);
         join(&b, &a).await;
         lifelines_opened(&b, 1).await;

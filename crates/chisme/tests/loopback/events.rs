@@ -1,4 +1,4 @@
-//! The content and the order of the event stream.
+//! Tests the content and order of the event stream.
 
 use chisme::{Event, Events, MemberState};
 use tokio::time::timeout;
@@ -24,7 +24,7 @@ async fn stream_starts_with_snapshot_then_changes() {
     let Event::Up(up) = next(&mut early).await else { panic!("not an Up") };
     assert_eq!((up.name.as_str(), up.state, up.is_local), ("b@h", MemberState::Alive, false));
 
-    // A later reader finds the member in the snapshot and gets no Up for it.
+    // A late subscriber finds the member in its snapshot, and gets no `Up` event for it.
     let mut late = a.events();
     assert!(matches!(next(&mut late).await, Event::Snapshot(s) if s.live() == 2));
     b.leave().await;
@@ -59,7 +59,7 @@ async fn slow_reader_gets_lagged_then_snapshot() {
     next(&mut slow).await;
     let b = started("b@h").await;
     join(&b, &a).await;
-    // Each change of a tag is an event. The reader does not read meanwhile.
+    // Overflow the idle reader's queue, with one event per tag change.
     for n in 0..1_100 {
         a.merge_tags([("n", n.to_string())]).await.expect("a valid tag");
     }
@@ -98,7 +98,7 @@ async fn member_that_joins_before_the_first_read_gets_an_up() {
 }
 
 #[tokio::test]
-async fn stream_of_a_stopped_node_says_so() {
+async fn subscribing_to_a_stopped_node_yields_stopped() {
     let a = started("a@h").await;
     a.stop().await;
     let mut events = a.events();

@@ -1,4 +1,4 @@
-//! What a node tells its service about its own connection.
+//! Tests the health and readiness that a node reports.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,8 @@ use chisme::Cluster;
 
 use super::{SOON, join, node, started, until};
 
-/// Starts a node with the default suspicion timeout, which also decides how long an answer of a member counts.
+/// Starts a node with the default `down_after`, which also determines how soon the node considers
+/// itself isolated.
 async fn with_default_timeouts(name: &str) -> Cluster {
     node(name, "127.0.0.1").down_after(Duration::from_secs(4)).start().await.expect("it starts")
 }
@@ -14,8 +15,8 @@ async fn with_default_timeouts(name: &str) -> Cluster {
 #[tokio::test]
 async fn refused_or_stopped_node_is_never_ready() {
     let (a, b) = (started("a@h").await, started("b@h").await);
-    // Of two processes that start in the same millisecond, chance decides which one is newer. An older one is not refused,
-    // but told of the newer one.
+    // Sleep so that the impostor gets the newer session, since the order within a millisecond is
+    // random. An older session would be told about the newer one instead of being refused.
     tokio::time::sleep(Duration::from_millis(2)).await;
     let impostor = started("a@h").await;
     assert!(a.is_ready(), "a node without seeds is the first one");
@@ -40,10 +41,10 @@ async fn health_counts_members_and_remembers_contact() {
     let health = a.health();
     assert_eq!((health.alive, health.state), (2, chisme::NodeState::Joined));
     assert!(health.last_heard.is_some_and(|since| since <= before.elapsed()));
-    // The process of the other node ends. The node knows that, so it is not cut off.
+    // Crash the only peer. Node `a` knows that the process exited, so it must not report isolation.
     drop(b);
     until(&a, |a| a.snapshot().live() == 1).await;
-    // Longer than the silence after which a node that misses a member is cut off.
+    // Wait long enough that unexplained silence would count as isolation.
     tokio::time::sleep(Duration::from_secs(4)).await;
     let health = a.health();
     assert_eq!((health.alive, health.down, health.state), (1, 1, chisme::NodeState::Joined));

@@ -1,4 +1,5 @@
-//! A service whose runtime hangs or ends loses its job and its keys, while its node keeps voting.
+//! Tests that a service whose runtime hangs or shuts down loses its leadership and keys, while its
+//! node keeps voting.
 
 use std::time::Duration;
 
@@ -9,12 +10,12 @@ use tokio::time::{sleep, timeout};
 const QUORUM: Quorum = Quorum::new(3).lease(Duration::from_secs(1));
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Returns a runtime that runs only during `block_on`.
+/// Returns a runtime that makes progress only inside `block_on`.
 fn runtime() -> Runtime {
     Builder::new_current_thread().enable_all().build().expect("a runtime")
 }
 
-/// Starts two nodes, so that a majority of three needs both.
+/// Starts two nodes. Both votes are needed for a majority of three.
 async fn two_nodes() -> [Cluster; 2] {
     let builder =
         |name| Cluster::builder(name).cookie(testing::cookie()).bind(([127, 0, 0, 1], 0).into());
@@ -33,7 +34,7 @@ async fn until(condition: impl Fn() -> bool) {
 }
 
 #[test]
-fn job_of_a_hung_service_moves() {
+fn leadership_fails_over_when_the_runtime_hangs() {
     let (healthy, hung) = (runtime(), runtime());
     let [a, b] = healthy.block_on(two_nodes());
     let successor = healthy.block_on(a.candidacy("job", QUORUM)).expect("it is valid");
@@ -45,7 +46,7 @@ fn job_of_a_hung_service_moves() {
 }
 
 #[test]
-fn keys_of_a_service_whose_runtime_has_ended_move() {
+fn keys_fail_over_when_the_runtime_shuts_down() {
     let (healthy, ending) = (runtime(), runtime());
     let [a, b] = healthy.block_on(two_nodes());
     let carts = Service::new("carts", 1);

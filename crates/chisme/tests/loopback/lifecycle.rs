@@ -1,4 +1,4 @@
-//! Starting, joining, leaving, and being dropped.
+//! Tests starting, joining, leaving and dropping a node.
 
 use std::net::UdpSocket;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -12,7 +12,7 @@ use chisme::{
 use super::{SOON, cookie, impatient, join, node, node_at, not_joined, started};
 
 #[tokio::test]
-async fn wrong_settings_fail_before_start() {
+async fn start_rejects_invalid_settings() {
     let no_name = Cluster::builder("nobody").cookie(cookie()).start().await;
     assert!(matches!(no_name, Err(StartError::Name(_))));
     let no_cookie = Cluster::builder("a@h").start().await;
@@ -22,12 +22,13 @@ async fn wrong_settings_fail_before_start() {
     assert!(error.contains("\"not a seed\""), "{error}");
 }
 
-/// Otherwise a process that starts later could count as older.
+/// The session must be timestamped before the slow cookie stretching. Otherwise a process that
+/// starts later could appear older.
 #[tokio::test]
-async fn session_is_older_than_stretched_cookie() {
+async fn session_is_timestamped_before_cookie_stretching() {
     let stretched = Cookie::new("a cookie that takes a while").expect("valid");
     let start = node("a@h", "127.0.0.1").cookie(stretched).start();
-    // `join` polls the start first, and that waits for the cookie.
+    // `join!` polls `start` first, so the clock is read while `start` waits for cookie stretching.
     let (started, waiting) = tokio::join!(start, async { SystemTime::now() });
     let session = started.expect("it starts").snapshot().local().session;
     let waiting = waiting.duration_since(UNIX_EPOCH).expect("after 1970");
@@ -48,7 +49,7 @@ async fn connect_reports_result_of_each_contact() {
 }
 
 #[tokio::test]
-async fn another_cookie_meets_silence() {
+async fn wrong_cookie_gets_no_response() {
     let a = started("a@h").await;
     let other = Cookie::new("another cookie than theirs").expect("valid");
     let b = node("b@h", "127.0.0.1").cookie(other).start().await.expect("it starts");
@@ -89,7 +90,7 @@ async fn leaving_node_is_left_dropped_is_down() {
     let departed = snapshot.departed();
     let state = |name: &str| departed.iter().find(|m| m.name.as_str() == name).map(|m| m.state);
     assert_eq!((state("b@h"), state("c@h")), (Some(MemberState::Left), Some(MemberState::Down)));
-    // The socket of the dropped node is closed, so its port is free.
+    // Dropping the node must have released its port.
     UdpSocket::bind(port).expect("the socket was closed");
 }
 
@@ -105,12 +106,13 @@ async fn dropped_handle_closes_socket() {
     UdpSocket::bind(addr).expect("the drop has waited for the node");
 }
 
-/// Public report: a task that computed for long kept a whole runtime from its sockets (tokio#4941).
+/// Guards against tokio#4941, where one CPU-bound task starved a whole runtime of I/O.
 #[tokio::test]
 async fn blocked_runtime_does_not_stop_the_node() {
     let (a, b) = (started("a@h").await, started("b@h").await);
     join(&b, &a).await;
-    // Nothing awaits from here on, so only a node on another thread can detect the crash.
+    // The test blocks its runtime from here on, so the node can only detect the crash if it runs on
+    // another thread.
     drop(b);
     let end = Instant::now() + SOON;
     while a.snapshot().live() > 1 {
@@ -119,7 +121,7 @@ async fn blocked_runtime_does_not_stop_the_node() {
     }
 }
 
-/// Public report: the port was still in use after the end (s2n-quic#1885).
+/// Guards against the problem in s2n-quic#1885, where the port was still in use after shutdown.
 #[tokio::test]
 async fn port_is_free_when_leave_returns() {
     let first = started("a@h").await;
@@ -145,7 +147,7 @@ async fn port_is_free_after_a_drop_and_after_a_stop() {
 }
 
 #[tokio::test]
-async fn node_that_has_ended_owns_nothing() {
+async fn stopped_node_owns_no_keys() {
     for ending in [StopReason::Left, StopReason::Stopped] {
         let a = started("a@h").await;
         a.register(Service::new("shards", 1)).await.expect("it is free").keep();
@@ -195,7 +197,7 @@ async fn blocked_peers_go_down_and_recover() {
 }
 
 #[tokio::test]
-async fn new_cookie_loses_no_member() {
+async fn cookie_rotation_keeps_members_connected() {
     let (a, b) = (started("a@h").await, started("b@h").await);
     join(&b, &a).await;
     let new = Cookie::new("the cookie of next month").expect("valid");

@@ -1,4 +1,4 @@
-//! Nodes on real sockets of the loopback interface.
+//! Integration tests that run nodes on real loopback sockets.
 
 mod addresses;
 mod crashes;
@@ -19,11 +19,10 @@ use chisme::{Builder, Cluster, ConnectError, Cookie};
 
 use self::ports::unused_addr;
 
-/// The deadline of every wait. It only ends a test that hangs.
+/// The timeout for every wait. Deliberately generous, since it only guards against hangs.
 pub(crate) const SOON: Duration = Duration::from_secs(120);
 
-/// Returns a cookie of 64 hexadecimal digits. Such a cookie is used as the key itself, without
-/// stretching.
+/// Returns a cookie of 64 hex digits, which skips key stretching.
 pub(crate) fn cookie() -> Cookie {
     Cookie::new(&"5a".repeat(32)).expect("64 digits are a cookie")
 }
@@ -31,22 +30,24 @@ pub(crate) fn cookie() -> Cookie {
 /// A timeout that does not expire within a test.
 pub(crate) const NEVER: Duration = Duration::from_secs(300);
 
-/// Returns the builder of a node on an unused port of `ip`.
+/// Returns a builder for a node on an unused port of `ip`.
 pub(crate) fn node(name: &str, ip: &str) -> Builder {
     node_at(name, unused_addr(ip))
 }
 
-/// Returns the builder of a node that is bound to `addr`. Its suspicions do not expire, so a busy
-/// machine cannot make it report a running member down. It still detects a crash, because the
-/// member's host refuses Pings.
+/// Returns a builder for a node bound to `addr`.
+///
+/// Suspicions do not time out, so a busy machine cannot cause false downs. Crashes are still
+/// detected, because probes to a closed port are refused.
 pub(crate) fn node_at(name: &str, addr: SocketAddr) -> Builder {
     Cluster::builder(name).cookie(cookie()).bind(addr).down_after(NEVER)
 }
 
-/// Starts a node that reports a silent member down within a second. On a busy machine, that can be any member.
+/// Starts a node that reports a silent member down within a second. On a busy machine, it may also
+/// report healthy members down.
 pub(crate) async fn impatient(name: &str) -> Cluster {
     let time = Duration::from_millis(800);
-    // This host still answers for a silent member, so both settings matter.
+    // Shorten `max_freeze` too, because a silent member's kernel always responds on loopback.
     node(name, "127.0.0.1").down_after(time).max_freeze(time).start().await.expect("it starts")
 }
 
@@ -59,7 +60,7 @@ pub(crate) fn port(cluster: &Cluster) -> u16 {
     cluster.local_addrs()[0].port()
 }
 
-/// Connects to an address where no member is joined, and returns what it said.
+/// Connects to `to`, expecting the join to fail, and returns the first contact's result.
 pub(crate) async fn not_joined(from: &Cluster, to: &str) -> ContactResult {
     match from.connect(to).await {
         Err(ConnectError::NotJoined(report)) => report.contacts[0].result.clone(),
@@ -75,7 +76,7 @@ pub(crate) async fn join(from: &Cluster, to: &Cluster) {
     to.wait_for_members(2, SOON).await.expect("the other sees it");
 }
 
-/// Waits until `holds` returns true for `cluster`. It is called after each event.
+/// Waits until `holds` returns true, checking again after each event.
 pub(crate) async fn until(cluster: &Cluster, holds: impl Fn(&Cluster) -> bool) {
     let mut events = cluster.events();
     let seen = async {

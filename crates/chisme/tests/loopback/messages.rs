@@ -1,4 +1,4 @@
-//! Messages between real nodes.
+//! Tests publish and subscribe between real nodes.
 
 use chisme::{Cluster, Cookie, Messages, NodeState, PublishError, Received};
 use tokio::time::timeout;
@@ -9,7 +9,8 @@ async fn next_received(messages: &mut Messages) -> Received {
     timeout(SOON, messages.next()).await.expect("in time").expect("the node runs")
 }
 
-/// Returns the sender and the text of the next message. It skips `Missed`, which a join or a Down may cause at any time.
+/// Returns the next message's sender and text. Skips `Missed`, which a membership change can cause
+/// at any time.
 async fn next(messages: &mut Messages) -> (String, String) {
     loop {
         if let Received::Message(message) = next_received(messages).await {
@@ -25,7 +26,7 @@ async fn pair() -> (Cluster, Cluster) {
 }
 
 #[tokio::test]
-async fn readers_of_topic_get_messages_in_order() {
+async fn subscribers_receive_messages_in_order() {
     let (a, b) = pair().await;
     let mut here = a.subscribe("cache");
     let mut there = b.subscribe("cache");
@@ -81,7 +82,7 @@ async fn long_message_is_refused() {
 }
 
 #[tokio::test]
-async fn member_that_was_cut_off_catches_up() {
+async fn partitioned_member_catches_up() {
     let (a, b, c) = (impatient("a@h").await, impatient("b@h").await, impatient("c@h").await);
     join(&b, &a).await;
     c.connect(&a.local_addrs()[0].to_string()).await.expect("an address");

@@ -1,4 +1,4 @@
-//! A node beside the application's own code: its seed source, its TCP server and its executor.
+//! Tests that a node coexists with the application's own seed source, TCP server and executor.
 
 use std::io::ErrorKind;
 use std::net::TcpListener;
@@ -55,7 +55,7 @@ async fn peers_do_not_connect_to_another_server_on_the_gossip_port() {
     let a = node_at("a@h", addr).start().await.expect("it starts without the TCP port");
     let b = started("b@h").await;
     join(&b, &a).await;
-    // Both nodes choose their lifelines at the same point after a join.
+    // Use `c` as a control: once `b` has a lifeline to `c`, it would also have connected to `a`.
     let c = started("c@h").await;
     join(&c, &a).await;
     let has_lifeline = async {

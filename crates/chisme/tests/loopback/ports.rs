@@ -1,22 +1,22 @@
-//! Ports that no other test uses.
+//! Allocates ports that no other test uses.
 //!
-//! The kernel may give an ephemeral port to another test as soon as its node has ended. That port
-//! then refuses no probe, and the survivors do not detect the crash. An ephemeral UDP port may also
-//! be taken on TCP, which leaves its node without lifelines.
+//! Ephemeral ports are unsuitable. The kernel may hand a crashed node's port to another test, so
+//! probes are not refused and the crash goes undetected. An ephemeral UDP port may also be in use
+//! for TCP, which leaves the node without lifelines.
 
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// These ports lie below those of the end-to-end tests (from 12,000) and the ephemeral ports.
+/// The range lies below both the end-to-end tests' ports (12,000 and up) and the ephemeral ports.
 const FIRST_PORT: u32 = 10_000;
 const PORTS: u32 = 2_000;
 
-/// The distance between the first ports of processes with consecutive IDs. cargo-nextest runs each
-/// test in its own process.
+/// The offset between the starting ports of consecutive PIDs. It avoids collisions under
+/// cargo-nextest, which runs each test in its own process.
 const PROCESS_STRIDE: u32 = 37;
 
-/// Returns an address at `ip` whose port is free on UDP and TCP. Ports are used in turn, so this
-/// process does not return the same port again.
+/// Returns an address on `ip` whose port is free for both UDP and TCP. Never returns the same port
+/// twice in one process.
 pub(crate) fn unused_addr(ip: &str) -> SocketAddr {
     static TRIED: AtomicU32 = AtomicU32::new(0);
     let ip = ip.parse().expect("an IP address");

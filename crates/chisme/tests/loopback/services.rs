@@ -1,4 +1,4 @@
-//! Tags and services between real nodes.
+//! Tests that tags and services propagate between real nodes.
 
 use std::time::Duration;
 
@@ -64,7 +64,7 @@ async fn service_is_found_while_registered_and_running() {
 }
 
 #[tokio::test]
-async fn old_guard_keeps_newer_service() {
+async fn stale_guard_does_not_affect_a_newer_registration() {
     let a = started("a@h").await;
     let old = a.register(Service::new("billing", 8080)).await.expect("a service");
     a.deregister("billing").await.expect("it is registered");
@@ -72,8 +72,8 @@ async fn old_guard_keeps_newer_service() {
     let error = old.drain().await.expect_err("the service belongs to another guard");
     assert_eq!(error, ChangeError::Record(RecordError::NotRegistered("billing".to_owned())));
     drop(old);
-    // The node handles requests in order. When this one is done, it has also handled the one from
-    // the dropped guard.
+    // Use a tag change as a barrier. The node handles requests in order, so afterwards it has
+    // processed the dropped guard's request.
     a.merge_tags([("x", "y")]).await.expect("a tag");
     assert_eq!(a.record().services["billing"].port, 9090);
     assert_eq!(a.record().services["billing"].status, ServiceStatus::Running);
@@ -85,7 +85,7 @@ async fn old_guard_keeps_newer_service() {
 async fn cancelled_registration_leaves_no_service() {
     let a = started("a@h").await;
     for n in 0..100 {
-        // A timeout of zero drops the future after its first poll.
+        // Cancel the registration early with a zero timeout.
         let register = a.register(Service::new("billing", 8080 + n));
         let _ = timeout(Duration::ZERO, register).await;
     }
@@ -109,7 +109,7 @@ async fn leaving_member_removes_its_instances() {
 }
 
 #[tokio::test]
-async fn invalid_change_is_quoted_and_not_applied() {
+async fn invalid_change_is_rejected_with_details() {
     let a = started("a@h").await;
     let _kept = a.register(Service::new("billing", 8080)).await.expect("a service");
     let again = a.register(Service::new("billing", 8081)).await.expect_err("twice");

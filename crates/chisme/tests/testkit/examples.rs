@@ -1,4 +1,4 @@
-//! The shipped examples that need no sockets, on a network in memory. The tests read what they print.
+//! Runs the examples that need no sockets on the in-memory network, and checks their output.
 
 #[expect(dead_code, reason = "the tests do not call `main`")]
 #[path = "../../examples/billing.rs"]
@@ -27,7 +27,7 @@ use tokio::time::sleep;
 
 use crate::node;
 
-/// What one instance has printed.
+/// The captured output of one instance.
 #[derive(Clone, Default)]
 struct Output(Arc<Mutex<Vec<String>>>);
 
@@ -37,7 +37,7 @@ impl Output {
         Box::new(move |line| lines.lock().expect("no task panics").push(line))
     }
 
-    /// Returns the lines since the last call.
+    /// Returns the lines printed since the last call.
     fn take(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock().expect("no task panics"))
     }
@@ -64,7 +64,7 @@ where
     (network, outputs)
 }
 
-/// Returns an empty folder.
+/// Creates an empty temporary directory.
 fn folder(name: &str) -> PathBuf {
     let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
     _ = std::fs::remove_dir_all(&folder);
@@ -134,7 +134,7 @@ async fn singleton_moves_to_the_majority() {
     assert!(matches!(&last_lines[..], [line] if token(line) > Some(old_token)), "{last_lines:?}");
 }
 
-/// The command is a real process, so the time is not paused.
+/// Runs in real time, because the seed source spawns a real process.
 #[tokio::test]
 async fn custom_seed_source_finds_a_peer() {
     let network = Network::new(1);

@@ -1,4 +1,4 @@
-//! Which instances get requests while the network has faults.
+//! Tests instance selection under network faults.
 
 use chisme::testing::Network;
 use chisme::{Cluster, Service, select};
@@ -18,7 +18,7 @@ async fn start_all(network: &Network) -> Vec<Cluster> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn packet_loss_empties_no_answer_and_keeps_the_load_even() {
+async fn instances_stay_available_and_balanced_under_packet_loss() {
     for seed in seeds(5) {
         let network = Network::new(seed);
         let _servers = start_all(&network).await;
@@ -59,7 +59,8 @@ async fn unreachable_instance_gets_no_requests_and_keeps_its_keys() {
     assert_eq!(hosts(&nodes[1]), "abcde");
     assert_eq!(owners(&nodes[0]), before);
 
-    // With three of five in doubt, the fault is more likely the caller's.
+    // With three of five instances unreachable, the fault is probably the caller's, so all five are
+    // returned again.
     network.partition(&["a"], &["c", "d"]);
     sleep(secs(20)).await;
     assert_eq!(hosts(&nodes[0]), "abcde");

@@ -1,4 +1,4 @@
-//! Real nodes and real services on simulated hosts.
+//! Integration tests that run real nodes and services on simulated hosts.
 
 mod coordination;
 mod examples;
@@ -15,13 +15,13 @@ use chisme::{Builder, Cluster};
 
 const HOSTS: [&str; 5] = ["a", "b", "c", "d", "e"];
 
-/// Returns the builder of the node `web@NAME`, whose seeds are the first two hosts.
+/// Returns a builder for the node `web@NAME`, with hosts `a` and `b` as its seeds.
 fn node(name: &str, host: Host) -> Builder {
     let builder = Cluster::builder(&format!("web@{name}")).cookie(testing::cookie());
     builder.seed("a").seed("b").run_on(host)
 }
 
-/// Returns the hosts of the members that a node sees, such as `abc`.
+/// Returns the concatenated host names of the members that a node sees, such as `abc`.
 fn view(cluster: &Cluster) -> String {
     cluster.members().iter().map(|member| member.name.host()).collect()
 }

@@ -1,4 +1,4 @@
-//! What a service sees of members and their records, and of its own node after the end.
+//! Tests how a service observes members and their records, and what a stopped node reports.
 
 use chisme::testing::Network;
 use chisme::{
@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::{HOSTS, node};
 
-/// Returns the builder of a node that has its address in a tag, and a service.
+/// Returns a builder for a node with a `db` service and an `rpc` tag that holds its address.
 fn database(network: &Network, host: &str) -> Builder {
     let builder = node(host, network.host(host)).service(Service::new("db", 7_000));
     builder.tag("rpc", &format!("{host}:7000"))
@@ -34,7 +34,7 @@ async fn next(events: &mut Events) -> Event {
 }
 
 #[tokio::test(start_paused = true)]
-async fn up_down_and_left_have_the_tags_of_the_builder() {
+async fn up_down_and_left_events_carry_the_initial_tags() {
     let network = Network::new(1);
     let a = start(&network, "a").await;
     let mut events = a.events();
@@ -85,7 +85,7 @@ async fn waits_return_with_all_records_despite_loss() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn update_says_what_has_changed() {
+async fn updated_event_lists_the_changes() {
     let network = Network::new(1);
     let (a, b) = (start(&network, "a").await, start(&network, "b").await);
     sleep(secs(5)).await;
@@ -113,7 +113,7 @@ async fn member_watch_follows_the_member_list() {
     let changes = watch.next_changes().await.expect("it runs");
     assert!(matches!(&changes[..], [MemberChange::Changed(b)] if rpc(b) == Some("b:7001")));
 
-    // A reader that sleeps through a restart learns of both processes.
+    // A restart between two reads is reported as a removal followed by an addition.
     b.leave().await;
     let _b = start(&network, "b").await;
     sleep(secs(5)).await;
@@ -131,7 +131,7 @@ async fn member_watch_follows_the_member_list() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn ended_node_says_so_everywhere() {
+async fn stopped_node_reports_stopped_and_ends_its_watches() {
     let network = Network::new(1);
     let mut nodes = Vec::new();
     for host in ["a", "b", "c", "d"] {

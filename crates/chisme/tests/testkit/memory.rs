@@ -1,4 +1,4 @@
-//! The network in memory: each fault does what it says, and runs repeat.
+//! Tests that the in-memory network's faults work as documented, and that runs are reproducible.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -16,7 +16,7 @@ async fn formed(network: &Network) -> Vec<Cluster> {
         let builder = node(name, network.host(name)).service(Service::new("web", 80));
         nodes.push(builder.start().await.expect("it starts"));
     }
-    // Lifelines open after some seconds.
+    // Give the nodes time to open their lifelines.
     sleep(secs(10)).await;
     assert_eq!(views(&nodes), ["abcde"; 5]);
     nodes
@@ -26,7 +26,7 @@ fn views(nodes: &[Cluster]) -> Vec<String> {
     nodes.iter().map(view).collect()
 }
 
-/// Returns why the next member goes down, and after what time.
+/// Waits for the next `Down` event, and returns its reason and the time waited.
 async fn next_down(cluster: &Cluster) -> (DownReason, Duration) {
     let since = Instant::now();
     let mut events = cluster.events();
@@ -51,7 +51,7 @@ async fn partition_splits_the_cluster_until_it_heals() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_way_cut_leaves_the_other_direction_open() {
+async fn one_way_partition_leaves_the_other_direction_open() {
     let network = Network::new(2);
     let nodes = formed(&network).await;
     network.partition_oneway(&["e"], &["a", "b", "c", "d"]);
@@ -73,7 +73,7 @@ async fn loss_drops_packets_until_it_heals() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn killed_process_is_known_at_once_and_dead_host_after_seconds() {
+async fn killed_process_is_detected_immediately_and_dead_host_after_seconds() {
     let network = Network::new(4);
     let nodes = formed(&network).await;
     network.kill("e");
@@ -131,7 +131,8 @@ async fn fault_that_would_do_nothing_panics() {
     }
 }
 
-/// Returns all that several tasks on each node see and choose, under loss and a partition.
+/// Runs a cluster through packet loss and a partition, and returns a log of the instances that each
+/// watcher task saw and selected.
 fn history(seed: u64) -> Vec<String> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_time().start_paused(true).build().expect("a runtime");

@@ -1,6 +1,7 @@
-//! The example `quota` under turmoil. Clients call it during a fault, and then check its answers. Each run is repeated.
+//! Tests the `quota` example under turmoil. Clients send requests during a fault, and verify the
+//! results afterwards. Each simulation runs twice to check determinism.
 //!
-//! `QUOTA_SEEDS=100` sets the number of seeds for each fault. `.ci/nightly` runs that many.
+//! Set `QUOTA_SEEDS` to change the number of random seeds per fault. `.ci/nightly` uses 100.
 
 #[expect(dead_code, reason = "the tests do not call `main`")]
 #[path = "../../examples/quota.rs"]
@@ -34,7 +35,7 @@ const FAULT_ENDS: Duration = secs(20);
 const LOAD_ENDS: Duration = secs(24);
 const CHECK_BEGINS: Duration = secs(40);
 
-/// Each fault hits `a`, whose name sorts first.
+/// The fault to inject. Every fault affects host `a`, whose name sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     Split,
@@ -45,14 +46,14 @@ enum Fault {
     Leave,
 }
 
-/// What the clients have seen.
+/// The results observed by the clients.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Seen {
     confirmed: u64,
-    /// The increments that have failed. They may count or not.
+    /// The number of failed increments, which may or may not have been applied.
     failed: u64,
     counted: u64,
-    /// The limits whose last change was confirmed.
+    /// The expected limit for each key whose last update was confirmed.
     limits: BTreeMap<u32, u32>,
     stale: Vec<String>,
 }
@@ -60,9 +61,9 @@ struct Seen {
 #[derive(Debug, PartialEq, Eq)]
 struct Run {
     seen: Seen,
-    /// The instances that have billed, one after another.
+    /// The instances that ran the billing job, in order.
     billers: Vec<String>,
-    /// A hash of all datagrams and their times.
+    /// A hash of all datagrams and their timing, for the determinism check.
     traffic: u64,
 }
 
@@ -70,7 +71,7 @@ async fn call(host: &str, request: &str) -> anyhow::Result<String> {
     service::call((turmoil::lookup(host), PORT).into(), request).await
 }
 
-/// Increments keys and reads limits at random instances.
+/// Sends increments and limit reads to random instances.
 async fn count(seen: Rc<RefCell<Seen>>, mut rng: ChaCha8Rng) -> turmoil::Result {
     sleep(secs(3)).await;
     while turmoil::elapsed() < LOAD_ENDS {
@@ -85,7 +86,7 @@ async fn count(seen: Rc<RefCell<Seen>>, mut rng: ChaCha8Rng) -> turmoil::Result 
     Ok(())
 }
 
-/// Changes limits during the load. Then asks for all counts and limits.
+/// Changes limits while the load runs, then reads back all counts and limits.
 async fn change_and_check(seen: Rc<RefCell<Seen>>, mut rng: ChaCha8Rng) -> turmoil::Result {
     sleep(secs(3)).await;
     while turmoil::elapsed() < LOAD_ENDS {
@@ -163,7 +164,8 @@ fn begin(fault: Fault, sim: &mut Sim<'_>, leave: &Notify) {
         Fault::OneLink => sim.partition("a", "c"),
         Fault::Loss => sim.set_fail_rate(0.05),
         Fault::Crash => {
-            // A dead host closes no connections. turmoil would close them in an order that differs from run to run.
+            // Isolate the host first, because a dead host closes no connections. turmoil would
+            // close them, and in a nondeterministic order.
             HOSTS[1..].iter().chain(&CLIENTS).for_each(|other| sim.partition("a", *other));
             sim.crash("a");
         }
@@ -194,7 +196,8 @@ fn hash_datagrams(sim: &Sim<'_>, hasher: &mut DefaultHasher) {
     });
 }
 
-/// Checks that no confirmed increment is lost, that no cache stays stale, and that no instance takes the billing back.
+/// Checks that no confirmed increment is lost, no cache stays stale, and the billing job never
+/// moves back to a former leader.
 fn check(fault: Fault) {
     let seeds = std::env::var("QUOTA_SEEDS").map_or(1, |text| text.parse().expect("a number"));
     for seed in chisme_sim::seeds(seeds) {
@@ -205,7 +208,7 @@ fn check(fault: Fault) {
         let Seen { confirmed, failed, counted, .. } = first.seen;
         assert!(confirmed > 30 && failed > 0, "the fault does not hit the calls; {what}");
         assert!(counted <= confirmed + failed, "{what}");
-        // The counts of a crashed instance were only in its memory.
+        // Only a crash may lose confirmed increments, because counts are kept in memory.
         assert!(counted >= confirmed || fault == Fault::Crash, "{what}");
         assert!(first.seen.stale.is_empty(), "{what}");
         let is_a_hit = !matches!(fault, Fault::OneLink | Fault::Loss);
@@ -222,7 +225,7 @@ fn survives_a_split() {
 }
 
 #[test]
-fn survives_a_one_way_cut() {
+fn survives_a_one_way_partition() {
     check(Fault::OneWay);
 }
 

@@ -1,4 +1,4 @@
-//! Nodes inside turmoil obey its faults, and so does the HTTP example.
+//! Tests that turmoil's faults apply to nodes and to the HTTP example.
 
 #[expect(dead_code, reason = "the tests do not call `main`")]
 #[path = "../../examples/http_service.rs"]
@@ -51,7 +51,7 @@ fn nodes_obey_partitions_and_holds() {
     }
 }
 
-/// It would use real sockets, and ignore all faults.
+/// Without `run_on`, the node would use real sockets and bypass turmoil's faults.
 #[test]
 fn node_without_a_simulated_host_is_refused() {
     let mut sim = simulation().build();
@@ -65,7 +65,7 @@ fn node_without_a_simulated_host_is_refused() {
 }
 
 #[test]
-fn name_of_another_host_is_refused() {
+fn wrong_turmoil_host_name_is_refused() {
     let mut sim = simulation().build();
     sim.host("a", pending);
     sim.client("b", async {
@@ -80,7 +80,7 @@ fn name_of_another_host_is_refused() {
 }
 
 #[test]
-fn two_nodes_on_one_host_meet() {
+fn two_nodes_on_one_host_form_a_cluster() {
     let mut sim = simulation().build();
     sim.client("a", async {
         let [one, other] = ["x", "y"].map(|name| node(name, Host::turmoil("a", 1)).start());

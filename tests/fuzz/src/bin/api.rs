@@ -1,4 +1,4 @@
-//! A request to the HTTP API of an agent. libFuzzer also reports the panics that the agent survives.
+//! Fuzzes the agent's HTTP API. libFuzzer reports every panic, even if the agent would survive it.
 #![no_main]
 
 use std::sync::{LazyLock, Mutex};

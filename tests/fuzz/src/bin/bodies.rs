@@ -1,4 +1,4 @@
-//! A datagram of any kind from a member. The first byte is its kind.
+//! Fuzzes the bodies of authenticated datagrams. The first input byte selects the datagram kind.
 #![no_main]
 
 use chisme_fuzz::Member;

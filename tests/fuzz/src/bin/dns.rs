@@ -1,4 +1,4 @@
-//! A question to the DNS server of an agent.
+//! Fuzzes the agent's DNS server.
 #![no_main]
 
 use std::sync::LazyLock;

@@ -1,4 +1,5 @@
-//! Bytes from anywhere. Without the key, they get no answer and change nothing. Then a member sends them as sections.
+//! Fuzzes envelope parsing. The input is first delivered unauthenticated, which must have no
+//! effect, and then as the sections of an authenticated datagram.
 #![no_main]
 
 use chisme_fuzz::Member;

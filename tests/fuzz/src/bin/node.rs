@@ -1,4 +1,4 @@
-//! Members that send anything, in any order, while time passes.
+//! Fuzzes a node with arbitrary sequences of datagrams, commands and timeouts.
 #![no_main]
 
 use chisme_fuzz::{Member, Step};

@@ -1,4 +1,4 @@
-//! The file of a scenario.
+//! Fuzzes the scenario parser, and checks that valid scenarios round-trip.
 #![no_main]
 
 use chisme_sim::scenario::Scenario;

@@ -1,4 +1,4 @@
-//! The text of a seed.
+//! Fuzzes the seed parser, and checks that valid seeds round-trip.
 #![no_main]
 
 use chisme::seed::Seed;

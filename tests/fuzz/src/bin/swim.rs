@@ -1,4 +1,4 @@
-//! A foca packet from a member.
+//! Fuzzes foca packets from an authenticated member.
 #![no_main]
 
 use chisme_fuzz::Member;

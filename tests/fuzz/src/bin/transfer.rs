@@ -1,4 +1,4 @@
-//! A datagram with records and messages from a member.
+//! Fuzzes Transfer datagrams, which carry records and messages.
 #![no_main]
 
 use chisme_fuzz::Member;

@@ -16,15 +16,15 @@ defmodule ChismeCluster do
   use GenServer
   require Logger
 
-  # How often members without a connection are tried again.
+  # How often to retry connecting to members that are not connected.
   @connect_interval_ms 2_000
 
-  # The pause before an agent that has ended is restarted.
+  # The delay before restarting an agent that has exited.
   @restart_delay_ms 1_000
 
   @max_line_bytes 65_536
 
-  # The exit status for wrong arguments, which a restart cannot repair.
+  # The agent's exit status for invalid arguments, which a restart would not fix.
   @usage_error 2
 
   @doc "Starts the agent, and keeps this node connected to its members."
@@ -59,7 +59,7 @@ defmodule ChismeCluster do
     {:stop, :invalid_agent_settings, state}
   end
 
-  # The connections stay, because the other nodes are not affected.
+  # Restart the agent but keep the BEAM connections, because the other nodes are unaffected.
   def handle_info({_port, {:exit_status, status}}, state) do
     Logger.warning("the chisme agent has exited with status #{status}, restarting it")
     Process.send_after(self(), :start_agent, @restart_delay_ms)
@@ -71,7 +71,7 @@ defmodule ChismeCluster do
     {:noreply, state}
   end
 
-  # For example the last, incomplete line of an agent that was killed.
+  # Ignore other messages, such as a partial last line from a killed agent.
   def handle_info(_other, state), do: {:noreply, state}
 
   defp handle_event(%{"event" => "up", "peer" => peer}, members) do
@@ -79,8 +79,8 @@ defmodule ChismeCluster do
     MapSet.put(members, to_node(peer))
   end
 
-  # Only a silent host is disconnected. After any other `down` or `left`, the node may have merely
-  # lost its agent, and if it has ended, its host closes the connection.
+  # Disconnect only if the host is unresponsive. After any other `down` or `left`, the node may just
+  # have lost its agent. If the node did exit, its host closes the connection anyway.
   defp handle_event(%{"event" => event, "peer" => peer} = line, members)
        when event in ["down", "left"] do
     if line["down_cause"]["reason"] == "no_response", do: Node.disconnect(to_node(peer))
@@ -102,6 +102,6 @@ defmodule ChismeCluster do
     end
   end
 
-  # A connection attempt can take seconds.
+  # Connect in a separate process, because an attempt can block for seconds.
   defp connect(peer), do: spawn(Node, :connect, [peer])
 end

@@ -1,6 +1,6 @@
 //! A minimal client for the gRPC health checking protocol.
 //!
-//! <https://github.com/grpc/grpc/blob/master/doc/health-checking.md> defines it.
+//! See <https://github.com/grpc/grpc/blob/master/doc/health-checking.md>.
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
@@ -11,19 +11,20 @@ use tokio::task::JoinSet;
 
 use super::tcp::{Dialer, Failure};
 
-/// The maximum size of an answer in bytes.
+/// The maximum size of a response body.
 const MAX_ANSWER_BYTES: usize = 4096;
 
-/// Calls `grpc.health.v1.Health/Check`. A message travels as a flag, its length in four bytes, and its bytes.
+/// Calls `grpc.health.v1.Health/Check`. gRPC prefixes each message with a compression flag and a
+/// four-byte length.
 pub(super) async fn check(dialer: &Dialer, server: &str, service: &str) -> Result<(), Failure> {
     let stream = dialer.connect(server).await?;
     let io = TokioIo::new(stream);
     let (mut sender, connection) =
         hyper::client::conn::http2::handshake(TokioExecutor::new(), io).await?;
-    // The connection ends with the check, also after a timeout.
+    // Dropping the `JoinSet` closes the connection when the check finishes or times out.
     let mut task = JoinSet::new();
     task.spawn(connection);
-    // Field 1 is the name of the service. It is left out if it is empty.
+    // Encode the service name as protobuf field 1, which is omitted when empty.
     let message = match u8::try_from(service.len())? {
         0 => Vec::new(),
         len => [&[0x0a, len], service.as_bytes()].concat(),
@@ -40,7 +41,7 @@ pub(super) async fn check(dialer: &Dialer, server: &str, service: &str) -> Resul
     if status != "0" {
         return Err(format!("gRPC status {status}").into());
     }
-    // Field 1 of the answer is the state, and 1 stands for SERVING.
+    // Skip the message prefix. Field 1 of the response is the status, where 1 means SERVING.
     match answer.to_bytes().get(5..) {
         Some([0x08, 1]) => Ok(()),
         _ => Err("not serving".into()),
@@ -59,7 +60,7 @@ mod tests {
 
     use super::*;
 
-    /// Answers calls of the health protocol: `billing` is serving, and others are not.
+    /// A health endpoint that reports SERVING for `billing`, and NOT_SERVING for anything else.
     async fn answer_health(request: Request<Incoming>) -> Result<Response<BoxBody>, Infallible> {
         assert_eq!(request.uri().path(), "/grpc.health.v1.Health/Check");
         let message = request.into_body().collect().await.expect("a message").to_bytes();
@@ -75,7 +76,7 @@ mod tests {
     type BoxBody = http_body_util::combinators::BoxBody<Bytes, Infallible>;
 
     #[tokio::test]
-    async fn grpc_check_reads_the_state_of_a_service() {
+    async fn grpc_check_passes_only_when_serving() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("bound");
         let addr = listener.local_addr().expect("bound");
         tokio::spawn(async move {

@@ -1,4 +1,4 @@
-//! The request of an HTTP or HTTPS health check, and the redirects that it follows.
+//! HTTP and HTTPS health checks, including redirect handling.
 
 use bytes::Bytes;
 use data_encoding::BASE64;
@@ -25,8 +25,8 @@ const MAX_REDIRECTS: usize = 10;
 
 /// Runs an HTTP check. As in Consul, status 429 is a warning.
 ///
-/// Redirects to the same scheme, host and port are followed. Any other server must not get the
-/// check's credentials, and says nothing about this instance, so such a redirect is a warning.
+/// Only same-origin redirects are followed. A cross-origin redirect yields a warning, because
+/// another server must not receive the check's credentials and cannot vouch for this instance.
 pub(super) async fn check(
     dialer: &Dialer,
     uri: &Uri,
@@ -99,7 +99,7 @@ fn first_request(uri: &Uri, plan: &CheckPlan) -> Result<Request<Full<Bytes>>, Fa
     Ok(request)
 }
 
-/// Returns the path and query of a redirect, unless it leads to another server.
+/// Returns the path and query of the redirect target, or `None` if it is on another server.
 fn path_on_same_server(
     uri: &Uri,
     request: &Request<Full<Bytes>>,
@@ -108,7 +108,8 @@ fn path_on_same_server(
     let scheme = uri.scheme_str()?;
     let requested = Url::parse(&format!("{scheme}://{}{}", server(uri), request.uri())).ok()?;
     let target = requested.join(str::from_utf8(location.as_bytes()).ok()?).ok()?;
-    // A server builds its own URLs from the `Host` header, which the user may have set.
+    // Also accept the origin in the `Host` header, which the user may have overridden. Servers
+    // build their redirect URLs from that header.
     let host = request.headers().get(HOST)?.to_str().ok()?;
     let virtual_host = Url::parse(&format!("{scheme}://{host}")).ok();
     let is_virtual_host = virtual_host.is_some_and(|url| url.origin() == target.origin());
@@ -118,7 +119,7 @@ fn path_on_same_server(
     target[Position::BeforePath..Position::AfterQuery].parse().ok()
 }
 
-/// Turns a request into the one that follows its redirect (RFC 9110, section 15.4).
+/// Rewrites `request` to follow a redirect (RFC 9110, section 15.4).
 fn redirect(request: &mut Request<Full<Bytes>>, status: StatusCode, path: Uri) {
     *request.uri_mut() = path;
     if matches!(status, StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT) {
@@ -151,13 +152,14 @@ async fn send<S>(stream: S, mut request: Request<Full<Bytes>>) -> Result<Parts, 
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    // hyper omits the length of an empty body, and some servers answer that with status 411.
+    // Set `Content-Length: 0` explicitly. hyper omits the header for an empty body, which some
+    // servers reject with status 411.
     if !request.method().is_safe() && request.body().is_end_stream() {
         request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(0));
     }
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    // The connection ends with the check, also after a timeout.
+    // Dropping the `JoinSet` closes the connection when the check finishes or times out.
     let mut task = JoinSet::new();
     task.spawn(connection);
     Ok(sender.send_request(request).await?.into_parts().0)

@@ -1,8 +1,8 @@
-//! Finds out where a service runs, if the agent advertises an address that its host does not have.
+//! Detects where a service runs when the agent advertises a non-local address.
 //!
-//! Behind a NAT, services usually run beside the agent, and local clients get the host's own
-//! address. But an agent in a container may advertise the container's host, and speak for services
-//! that run there. In a container, only a connection attempt tells the two apart.
+//! Behind a NAT, services usually run on the agent's host, and local clients get the host's own
+//! address. However, an agent in a container may advertise the container's host and register
+//! services that run there. Only a connection attempt can distinguish the two cases.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -12,32 +12,34 @@ use tokio::time::{sleep, timeout};
 
 use super::tcp::Dialer;
 
-/// The pause between two tests doubles within this range, until the service answers beside the
-/// agent.
+/// Bounds of the exponential backoff between connection attempts.
 const MIN_TEST_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_TEST_INTERVAL: Duration = Duration::from_secs(4);
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Docker's proxy accepts each connection to a published port, and closes it within this time if
-/// the container refuses it.
+/// How long to wait for Docker's proxy to hang up. The proxy accepts every connection to a
+/// published port, and then closes it if the container refuses.
 const PROXY_CLOSE_TIME: Duration = Duration::from_millis(250);
 
-/// Returns the address that this node advertises, if its host does not have that address.
+/// Returns this node's advertised address if that address is not local, as behind a NAT.
 pub(crate) fn translated_address(local: &Member) -> Option<IpAddr> {
     let advertised = local.endpoints.iter().next()?.ip();
     (local.service_ips().next() != Some(advertised)).then_some(advertised)
 }
 
-/// Returns whether this process has a network of its own, without a network card. On a host with
-/// one, an advertised address belongs to a router, whose ports are not those of our services.
+/// Returns whether this process appears to be in a container, meaning that no network interface is
+/// backed by a device. Outside a container, a non-local advertised address belongs to a router,
+/// whose open ports say nothing about our services.
 pub(crate) fn is_in_container() -> bool {
     let Ok(interfaces) = std::fs::read_dir("/sys/class/net") else { return false };
     !interfaces.flatten().any(|interface| interface.path().join("device").exists())
 }
 
-/// Tests a port until it answers beside the agent. Calls `found` with the advertised address if the
-/// port answers only there, and with none if that was wrong.
+/// Polls `port` until it accepts connections on the agent's own address.
+///
+/// Calls `found` with the advertised address if the port is open only there, and later with `None`
+/// if the service turns out to be local after all.
 pub(crate) async fn locate(
     cluster: Cluster,
     dialer: Dialer,
@@ -76,7 +78,7 @@ async fn connect(dialer: &Dialer, addr: SocketAddr) -> Option<tokio::net::TcpStr
     timeout(CONNECT_TIMEOUT, dialer.connect(&addr.to_string())).await.ok()?.ok()
 }
 
-/// Returns whether a server accepts a connection, and keeps it open or greets its client.
+/// Returns whether a server accepts a connection, and then keeps it open or sends data.
 async fn is_served(dialer: &Dialer, addr: SocketAddr) -> bool {
     let Some(stream) = connect(dialer, addr).await else { return false };
     match timeout(PROXY_CLOSE_TIME, stream.peek(&mut [0])).await {

@@ -1,6 +1,8 @@
-//! Runs health checks. `schedule` repeats a check, and `probe` runs it once, with one module per network protocol.
+//! Runs health checks.
+//!
+//! `schedule` repeats a check, and `probe` runs it once, using one module per network protocol.
 //! `published` verifies that the service also listens on its published address, and `location`
-//! finds services that run on the host of the agent's container.
+//! detects services that run on the container's host.
 
 #[cfg(feature = "grpc")]
 mod grpc;

@@ -1,4 +1,4 @@
-//! Runs a health check once: by HTTP, TCP, gRPC or a shell command.
+//! Runs a single HTTP, TCP, gRPC or shell command health check.
 
 use std::error::Error;
 use std::io;
@@ -13,10 +13,10 @@ use crate::agent::desired::check::{CheckResult, Health};
 use crate::agent::shell::{self, ProcessGroup};
 use crate::api::health_check::{Check, CheckPlan};
 
-/// Runs a check once. With `port`, the service must also listen where it is published.
+/// Runs a check once. If `port` is given, also verifies the service's published addresses.
 ///
 /// # Errors
-/// Why the service does not work, or why the agent could not test it.
+/// Fails if the service is unhealthy, or if the agent could not run the check.
 pub(super) async fn run(
     plan: &CheckPlan,
     dialer: &Dialer,
@@ -27,7 +27,8 @@ pub(super) async fn run(
         let address = port.connect(dialer).await?;
         return Ok(CheckResult { address, ..CheckResult::new(Health::Passing, "") });
     }
-    // A failure or a timeout makes the next run verify the published addresses again.
+    // Take the cached verification, so that a failure or timeout discards it and the next run
+    // verifies the published addresses again.
     let verified = port.take_verified();
     let mut result = run_target(plan, dialer).await?;
     if result.health != Health::Critical {
@@ -58,7 +59,7 @@ async fn run_command(command: &str) -> Result<(), Failure> {
     if status.success() { Ok(()) } else { Err(status.to_string().into()) }
 }
 
-/// Returns the text of a failure for the operator.
+/// Formats a check failure for the operator.
 pub(super) fn reason(error: &(dyn Error + 'static)) -> String {
     match error.downcast_ref::<io::Error>() {
         Some(error) => system(error),
@@ -76,12 +77,12 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn command_that_is_given_up_is_killed_with_its_children() {
+    async fn cancelled_command_is_killed_with_its_children() {
         let dir = tempfile::tempdir().expect("made");
         let path = dir.path().join("pipe");
         let made = std::process::Command::new("mkfifo").arg(&path).status();
         assert!(made.expect("mkfifo starts").success());
-        // A child of the shell keeps the pipe open for as long as it lives.
+        // The shell's child holds the FIFO open, so EOF proves that the child has exited.
         let command = format!("sleep 100 >{} | cat", path.display());
         let mut pipe = tokio::select! {
             ended = run_command(&command) => panic!("{ended:?}"),

@@ -1,7 +1,7 @@
 //! Checks that a service listens on its published address.
 //!
-//! Many programs listen on loopback only, or on IPv4 only. They pass a health check at 127.0.0.1, although clients cannot reach
-//! them at the published address.
+//! Many programs listen on loopback only, or on IPv4 only. They pass a health check at 127.0.0.1,
+//! although clients cannot reach them at the published address.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -14,14 +14,14 @@ use super::tcp::{Dialer, Failure, is_resource_exhaustion};
 use crate::agent::desired::record::has_own_address;
 use crate::api::health_check::Check;
 
-/// The port of a service, at the addresses that this node publishes for it.
+/// Verifies that a service's port is open on the addresses that this node publishes.
 pub(crate) struct PublishedPort {
     cluster: Cluster,
     service: Service,
     verified: Option<Verified>,
 }
 
-/// A successful test of the published addresses.
+/// The cached result of successfully verifying the published addresses.
 pub(super) struct Verified {
     tested: Vec<IpAddr>,
     address: Option<IpAddr>,
@@ -36,10 +36,11 @@ impl PublishedPort {
         self.verified.take()
     }
 
-    /// Follows up on a check that has passed, and returns what [`connect`](Self::connect) does.
+    /// Verifies the published addresses after a loopback check of the service's port has passed.
+    /// Returns the same result as [`connect`](Self::connect).
     ///
-    /// A check of the service's own port on loopback says nothing about the published addresses.
-    /// They are tested once for as long as the check passes, to keep the service's log short.
+    /// The result is cached while the check keeps passing, so that the extra connections do not
+    /// clutter the service's log.
     pub(super) async fn confirm(
         &mut self,
         check: &Check,
@@ -58,8 +59,8 @@ impl PublishedPort {
         Ok(address)
     }
 
-    /// Connects to each published address. If only one family answers, returns the address that
-    /// restricts the service to that family.
+    /// Connects to each published address. If only one address family works, returns that family's
+    /// unspecified address, which restricts the service to the family.
     pub(super) async fn connect(&self, dialer: &Dialer) -> Result<Option<IpAddr>, Failure> {
         let instance = self.instance();
         let mut servers: Vec<String> = instance.addrs().map(|addr| addr.to_string()).collect();
@@ -86,8 +87,8 @@ impl PublishedPort {
         }
     }
 
-    /// Handles a service that answers at no published address. Listening on loopback is enough only
-    /// if the node itself is on loopback.
+    /// Tries loopback after all published addresses have failed. A loopback-only service passes
+    /// only if the node itself publishes nothing but loopback addresses.
     async fn try_loopback(
         &self,
         instance: &Instance,
@@ -112,14 +113,14 @@ impl PublishedPort {
             && let Some(advertised) = translated_address(&member)
             && published.address == advertised.to_string()
         {
-            // `location` has found the service there.
+            // Check the advertised address, because the `location` module found the service there.
             service.address.clone_from(&published.address);
         }
         Instance::new(member, service)
     }
 }
 
-/// Returns the port of a check that connects to loopback.
+/// Returns the check's target port, or `None` if the check does not connect to loopback.
 fn loopback_port(check: &Check) -> Option<u16> {
     let server = match check {
         Check::Http(uri) => http::server(uri),

@@ -12,25 +12,26 @@ use crate::agent::desired::check::{CheckResult, Health};
 use crate::agent::timeout::within;
 use crate::api::health_check::CheckPlan;
 
-/// The limits of [`CheckPlan::interval`].
+/// [`CheckPlan::interval`] is clamped to this range.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
-/// The maximum length of the output of a probe, in characters.
+/// Check output is truncated to this many characters.
 const MAX_OUTPUT_CHARS: usize = 256;
 
-/// How long a check keeps its result while the agent lacks the descriptors or processes to run it.
-/// A short flood of clients must not take services out, but nobody knows whether they still work.
+/// How long a check keeps its last result while the agent is out of file descriptors or other
+/// resources. A brief overload should not fail healthy services, but a stale result cannot be
+/// trusted forever.
 const MAX_UNCHECKED_TIME: Duration = Duration::from_secs(30);
 
-/// The timeout of a check without one of its own.
+/// The timeout for checks that do not set one.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Repeats a check for ever. Once `rise` runs in a row have succeeded or `fall` have failed, calls
-/// `changed` with each result that differs from the last one.
+/// Runs a check periodically, and calls `changed` whenever the result changes. Switching between
+/// passing and failing takes `rise` consecutive successes or `fall` consecutive failures.
 ///
-/// With `port`, the service must also listen where it is published.
+/// If `port` is given, also verifies the service's published addresses.
 pub(crate) async fn repeat(
     plan: CheckPlan,
     dialer: Dialer,
@@ -60,8 +61,8 @@ pub(crate) async fn repeat(
     }
 }
 
-/// Returns the result of one run. None if the check keeps its last result, because the agent has
-/// only recently run out of resources.
+/// Converts the outcome of a run into a check result. Returns `None`, keeping the previous result,
+/// if the agent has been out of resources for less than [`MAX_UNCHECKED_TIME`].
 fn result_of(
     outcome: Result<CheckResult, Failure>,
     unchecked_since: &mut Option<Instant>,
@@ -84,18 +85,18 @@ fn critical(reason: &str) -> CheckResult {
     CheckResult::new(Health::Critical, reason.chars().take(MAX_OUTPUT_CHARS).collect::<String>())
 }
 
-/// The latest results with the same outcome.
+/// Counts consecutive successes or failures.
 #[derive(Debug, Default)]
 struct Streak {
     works: Option<bool>,
     count: u32,
-    /// Whether the service works, as `rise` and `fall` define it.
+    /// The outcome of the last streak that reached its `rise` or `fall` threshold.
     known: Option<bool>,
 }
 
 impl Streak {
-    /// Adds a result, of which a warning counts as a success. Returns whether the result holds, as
-    /// `rise` and `fall` define it.
+    /// Records a result, and returns whether the `rise` and `fall` thresholds allow reporting it. A
+    /// warning counts as a success.
     fn add(&mut self, health: Health, plan: &CheckPlan) -> bool {
         let works = health != Health::Critical;
         self.count = if self.works == Some(works) { self.count.saturating_add(1) } else { 1 };
@@ -121,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn rise_and_fall_count_checks_in_a_row() {
+    fn rise_and_fall_count_consecutive_results() {
         let mut plan = CheckPlan::from(Check::Command("true".to_owned()));
         (plan.rise, plan.fall) = (2.try_into().expect("above 0"), 3.try_into().expect("above 0"));
         let mut streak = Streak::default();
@@ -145,7 +146,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn checks_begin_at_regular_times() {
+    async fn checks_are_paced_by_the_interval() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("bound");
         let server = listener.local_addr().expect("bound").to_string();
         let mut plan = CheckPlan::from(Check::Tcp(server));
@@ -164,7 +165,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn hanging_service_fails_after_its_own_timeout() {
+    async fn hanging_check_fails_after_the_configured_timeout() {
         let works = tempfile::NamedTempFile::new().expect("made").into_temp_path();
         let command = format!("test -e {} || sleep 30", works.display());
         let mut plan = CheckPlan::from(Check::Command(command));
@@ -173,7 +174,7 @@ mod tests {
         let watched =
             repeat(plan, dialer(), None, async |result| tell.send(result).expect("it is open"));
         let expected = async {
-            // On a busy machine, the first commands may not start in time.
+            // Wait for the first pass, because early runs may time out on a busy machine.
             while told.recv().await != Some(CheckResult::new(Health::Passing, "")) {}
             works.close().expect("removed");
             let failed = timeout(Duration::from_secs(60), told.recv()).await;

@@ -1,4 +1,5 @@
-//! Opens the TCP connection of a health check, and tells local errors of the agent from service failures.
+//! Opens TCP connections for health checks, and distinguishes local resource exhaustion from
+//! service failures.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -15,21 +16,20 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::agent::desired::change::MAX_CHECKS;
 use crate::listener::descriptors;
 
-/// The maximum number of DNS lookups that run at once. During an outage, each holds several sockets
-/// for seconds.
+/// The maximum number of concurrent DNS lookups. During a DNS outage, each lookup holds several
+/// sockets for seconds.
 const MAX_LOOKUPS: usize = 32;
 
 pub(super) type Failure = Box<dyn Error + Send + Sync>;
 
-/// Opens the connections of all health checks. Clones share its limits.
+/// Opens connections for all health checks. Clones share the concurrency limits.
 #[derive(Clone, Debug)]
 pub(crate) struct Dialer {
     resolver: Resolver,
     running_checks: Arc<Semaphore>,
     lookups: Arc<Semaphore>,
-    /// The addresses of each name whose last lookup has succeeded, for at most [`MAX_CHECKS`]
-    /// names. They are used only while all lookups are taken, so that names which get no answer do
-    /// not make the checks of other names fail.
+    /// Cached addresses for up to [`MAX_CHECKS`] host names whose latest lookup succeeded. Used
+    /// only when no lookup permit is free, so that hanging lookups do not fail unrelated checks.
     last_addresses: Arc<Mutex<BTreeMap<String, Vec<IpAddr>>>>,
 }
 
@@ -43,8 +43,8 @@ impl Dialer {
         }
     }
 
-    /// Waits until a check may run. With a low limit of open files, checks that hang must leave
-    /// descriptors for the clients and the state file.
+    /// Acquires a permit to run a check. This keeps hanging checks from using up the file
+    /// descriptors needed for clients and the state file.
     pub(super) async fn permit(&self) -> SemaphorePermit<'_> {
         self.running_checks.acquire().await.expect("the semaphore is never closed")
     }
@@ -55,7 +55,8 @@ impl Dialer {
         for addr in self.resolve(server).await? {
             match TcpStream::connect(addr).await {
                 Ok(stream) => return Ok(stream),
-                // If the agent cannot use one family, the error of the other one tells more.
+                // Keep the first error, unless it was a local one such as an unusable address
+                // family. A later error then says more about the service.
                 Err(error)
                     if failure.as_ref().is_none_or(|first| is_resource_exhaustion(first)) =>
                 {
@@ -78,7 +79,8 @@ impl Dialer {
     }
 
     async fn addresses(&self, host: &str) -> io::Result<Vec<IpAddr>> {
-        // These names must keep working while DNS is down, and other checks wait for it.
+        // Resolve local names without a permit, so that they keep working while other lookups hang
+        // during a DNS outage.
         let local = Resolver::local_addresses(host);
         if !local.is_empty() {
             return Ok(local);
@@ -92,7 +94,7 @@ impl Dialer {
                 self.lookups.acquire().await.expect("the semaphore is never closed")
             }
         };
-        // The check may time out, and drop this future.
+        // Evict the cached entry up front, because a timeout may cancel this future mid-lookup.
         self.last_addresses.lock().remove(host);
         let found = self.resolver.addresses(host).await.map_err(|error| explain(host, &error))?;
         let mut last_addresses = self.last_addresses.lock();
@@ -104,7 +106,8 @@ impl Dialer {
     }
 }
 
-/// The resolver does not tell whether it lacked a socket, so this tries to open one.
+/// Converts a lookup failure into an I/O error. The resolver does not report running out of
+/// sockets, so this detects that case by trying to open one.
 fn explain(host: &str, error: &SeedError) -> io::Error {
     match UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)) {
         Err(local) if is_resource_exhaustion(&local) => local,
@@ -112,7 +115,8 @@ fn explain(host: &str, error: &SeedError) -> io::Error {
     }
 }
 
-/// Returns whether the agent has no process, file, memory or port left. That says nothing of the service.
+/// Returns whether the error means that the agent ran out of processes, file descriptors, memory or
+/// ports. Such an error says nothing about the service's health.
 pub(super) fn is_resource_exhaustion(error: &(dyn Error + 'static)) -> bool {
     let mut cause = Some(error);
     while let Some(error) = cause {

@@ -1,4 +1,4 @@
-//! The TLS handshake of an HTTPS health check.
+//! The TLS handshake for HTTPS health checks.
 
 use std::sync::{Arc, LazyLock};
 
@@ -16,10 +16,11 @@ use tokio_rustls::rustls::{
 
 use super::tcp::Failure;
 
-/// Which certificates a check accepts.
+/// How a check verifies the server's certificate.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Verification {
-    /// Those that the system trusts, or the file that `SSL_CERT_FILE` names. They are read once.
+    /// Trust the system's root certificates, or those in `SSL_CERT_FILE`. The roots are loaded
+    /// once.
     SystemRoots,
     Skip,
 }
@@ -56,7 +57,7 @@ fn provider() -> CryptoProvider {
     ring::default_provider()
 }
 
-/// Accepts any server, for `tls_skip_verify`.
+/// A verifier that accepts any certificate, used for `tls_skip_verify`.
 #[derive(Debug)]
 struct AnyCertificate;
 

@@ -1,20 +1,20 @@
-//! Detects that a file has changed, and waits until its writer has finished.
+//! Detects file changes, and waits for writes to settle.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// If a file has not changed for this time, nobody is writing it any more.
+/// A file that has not changed for this long is assumed to be fully written.
 const FILE_SETTLE_TIME: Duration = Duration::from_millis(300);
 
-/// How often the age of a file is checked. A file that changes for longer is read as it is.
+/// How many times to wait for a file to settle before reading it anyway.
 const MAX_AGE_CHECKS: usize = 10;
 
-/// The versions of some files. None for a missing file.
+/// The version of each file in a list, or `None` where the file is missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FileVersions(Vec<Option<Version>>);
 
-/// The inode of a file, and when its content or its mode last changed.
+/// A file's inode and ctime, which reveal a replacement, a write or a mode change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Version {
     inode: u64,
@@ -35,13 +35,13 @@ impl Version {
     }
 }
 
-/// Waits until a file has not changed for a moment.
+/// Waits until the file has not been modified for [`FILE_SETTLE_TIME`], with bounded retries.
 pub(crate) async fn until_written(path: &Path) {
     for _ in 0..MAX_AGE_CHECKS {
         let Ok(modified) = path.metadata().and_then(|metadata| metadata.modified()) else {
             return;
         };
-        // A time in the future is no reason to wait.
+        // Don't wait if the modification time is in the future.
         let Ok(age) = modified.elapsed() else { return };
         let Some(rest) = FILE_SETTLE_TIME.checked_sub(age) else { return };
         tokio::time::sleep(rest).await;

@@ -1,9 +1,9 @@
-//! The rules for the cookie files of a running agent. `cookie_watcher` applies them.
+//! Rules for handling cookie file changes in a running agent. `cookie_watcher` applies them.
 //!
-//! The cookie files of a cluster do not change at the same moment: Kubernetes takes up to two
-//! minutes to update a mounted Secret. So an agent first only accepts a new cookie, and makes it
-//! the primary cookie once all members accept it. The cookie is not sent to other members, because
-//! the old one may have leaked.
+//! Cookie files do not change simultaneously across a cluster: Kubernetes takes up to two minutes
+//! to update a mounted Secret. An agent therefore only accepts a new cookie at first, and promotes
+//! it to primary once all members accept it. The new cookie is not sent to other members, because
+//! the old cookie may have leaked.
 //!
 //! | file | subject |
 //! |---|---|

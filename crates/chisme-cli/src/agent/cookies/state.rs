@@ -1,7 +1,7 @@
-//! Decides which cookies a running agent uses, from the present content of its cookie files.
+//! Decides which cookies a running agent uses, based on the current contents of its cookie files.
 //!
-//! Only the primary cookie outlives its file. Every other cookie is accepted exactly as long as a
-//! file has it, so a placeholder or a half-written cookie is gone once the file is repaired.
+//! Only the primary cookie outlives its file. Any other cookie is accepted only while a file
+//! contains it, so repairing a file drops a placeholder or half-written cookie.
 
 use chisme::Cookie;
 use chisme::keys::MAX_ACCEPTED_KEYS;
@@ -10,15 +10,16 @@ use chisme_terminal::UsageError;
 use crate::config::cookie::generate::weakness;
 use crate::config::cookie::read::LoadedCookie;
 
-/// The length of the shortest generated cookie, which is Erlang's. `consul keygen` prints 44 bytes.
+/// The minimum length of a tool-generated cookie. Erlang generates 20 bytes, and `consul keygen`
+/// 44.
 const MIN_GENERATED_BYTES: usize = 20;
 
-/// How many of the operator's cookies are remembered: those of two configurations.
+/// How many operator-chosen cookies to remember: enough for two full configurations.
 const MAX_CHOSEN: usize = 2 * (MAX_ACCEPTED_KEYS + 1);
 
-/// What the cookie files contain at one moment.
+/// The result of reading all cookie files once.
 pub(crate) struct Reading {
-    /// The content of the cookie file.
+    /// The content of the primary cookie file.
     pub(crate) primary: FileContent,
     /// The content of each `--accept-cookie-file`.
     pub(crate) accepted: Vec<FileContent>,
@@ -27,41 +28,41 @@ pub(crate) struct Reading {
 
 type FileContent = Result<LoadedCookie, UsageError>;
 
-/// Where the key comes from that the node seals with.
+/// The source of the key that the node uses for sending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NodeKey {
-    /// From [`CookieState::primary`].
+    /// The key is derived from [`CookieState::primary`].
     FromFile,
-    /// From a member's rotation, which the agent could not save.
+    /// The key came from a cluster-wide rotation, and the agent could not save its cookie.
     FromMember,
 }
 
-/// The cookies that an agent has taken from its files.
+/// The cookies that an agent has loaded from its files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CookieState {
-    /// The last cookie of the cookie file that the node has switched to.
+    /// The most recent cookie that the node adopted from the cookie file.
     pub(crate) primary: LoadedCookie,
-    /// A new cookie in the cookie file, which waits until all members accept it.
+    /// A new cookie from the cookie file, to be promoted once all members accept it.
     pub(crate) pending: Option<LoadedCookie>,
-    /// The cookies of `--accept-cookie-file`.
+    /// The cookies from `--accept-cookie-file`.
     pub(crate) accepted: Vec<LoadedCookie>,
-    /// What is wrong with the files, as text for the operator.
+    /// Operator-facing descriptions of problems with the files.
     pub(crate) problems: Vec<String>,
-    /// The cookies that the operator has chosen, by starting the agent or by naming a new file.
-    /// `--accept-cookie-file` may have them even if they are weak.
+    /// Cookies that the operator explicitly configured, at startup or by adding a file on reload.
+    /// These cookies are allowed in an `--accept-cookie-file` even if they are weak.
     chosen: Vec<Cookie>,
-    /// The last cookie that the node has refused to switch to.
+    /// The last cookie that the node refused to switch to because it had been revoked.
     revoked: Option<Cookie>,
 }
 
 impl CookieState {
-    /// Returns the state of an agent that starts with these cookies.
+    /// Creates the initial state from the cookies read at startup.
     pub(crate) fn new(primary: LoadedCookie, accepted: Vec<LoadedCookie>) -> Self {
         let chosen = accepted.iter().chain([&primary]).map(|found| found.cookie.clone()).collect();
         Self { primary, pending: None, accepted, problems: Vec::new(), chosen, revoked: None }
     }
 
-    /// Records that the operator has added the file of this cookie to the configuration.
+    /// Marks a cookie as explicitly configured, so that it is accepted even if it is weak.
     pub(crate) fn choose(&mut self, cookie: Cookie) {
         if self.chosen.len() == MAX_CHOSEN {
             self.chosen.remove(0);
@@ -69,7 +70,7 @@ impl CookieState {
         self.chosen.push(cookie);
     }
 
-    /// Returns the state after the files were read again. A bad file affects only its own cookie.
+    /// Returns the next state after the files are re-read. A bad file affects only its own cookie.
     pub(crate) fn after(&self, reading: Reading) -> Self {
         let mut next =
             Self { pending: None, accepted: Vec::new(), problems: Vec::new(), ..self.clone() };
@@ -87,8 +88,8 @@ impl CookieState {
         next
     }
 
-    /// Returns the state after the node has refused to switch, because a member has revoked the new
-    /// primary cookie. `kept` is the previous primary cookie.
+    /// Rolls back to the previous primary cookie, `kept`, after the node refused to switch to a
+    /// revoked cookie.
     pub(crate) fn refused(mut self, kept: LoadedCookie) -> Self {
         let revoked = std::mem::replace(&mut self.primary, kept);
         self.problems.insert(0, format!("keeping the current cookie: {}", was_revoked(&revoked)));
@@ -96,7 +97,7 @@ impl CookieState {
         self
     }
 
-    /// Returns the state after the pending cookie has become the primary cookie.
+    /// Promotes the pending cookie, if any, to primary.
     pub(crate) fn switched(mut self) -> Self {
         if let Some(pending) = self.pending.take() {
             self.primary = pending;
@@ -109,7 +110,7 @@ impl CookieState {
         self.pending.iter().chain(&self.accepted)
     }
 
-    /// Logs where the cookies came from, and which of them are weak.
+    /// Logs where each cookie came from, and warns about weak cookies.
     pub(crate) fn log_origins(&self) {
         tracing::info!("using the cookie from {}", self.primary.origin);
         for found in &self.accepted {
@@ -133,7 +134,8 @@ impl CookieState {
 
     fn check_accepted(&self, read: FileContent, node_key: NodeKey) -> Result<LoadedCookie, String> {
         let found = read.map_err(|problem| problem.to_string())?;
-        // A cluster that moves from a weak cookie to a generated one accepts both for a while.
+        // Skip the strength check for known cookies, because a cluster migrating away from a weak
+        // cookie has to keep accepting it for a while.
         let is_accepted = self.accepted.iter().any(|known| known.cookie == found.cookie);
         if is_accepted || self.chosen.contains(&found.cookie) {
             return Ok(found);
@@ -141,7 +143,7 @@ impl CookieState {
         self.check_strength(found, node_key)
     }
 
-    /// Rejects a cookie that is weaker than the one that the node seals with.
+    /// Rejects a cookie that is weaker than the one the node currently sends with.
     fn check_strength(
         &self,
         found: LoadedCookie,
@@ -160,8 +162,8 @@ impl CookieState {
     }
 }
 
-/// Returns whether the weak cookie `new` is no worse than `old`. The length is the only hint that
-/// another tool has generated `old`.
+/// Returns whether the weak cookie `new` is no worse than `old`. Length is the only available hint
+/// that a cookie was generated by another tool rather than being a placeholder.
 fn may_replace(old: &Cookie, new: &Cookie) -> bool {
     old.is_weak() && (is_short(old) || !is_short(new))
 }
@@ -183,7 +185,8 @@ mod tests {
 
     use super::*;
 
-    /// What a file can contain: three generated cookies, a placeholder, half a cookie, or nothing.
+    /// Returns sample file content: a generated cookie (0 to 2), a placeholder (3), a truncated
+    /// cookie (4), or a missing file.
     fn content(number: u8) -> FileContent {
         let text = match number {
             0..=2 => format!("{number:02}").repeat(32),
@@ -245,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn weak_cookie_does_not_replace_the_cookie_of_a_rotation() {
+    fn weak_cookie_does_not_replace_a_rotated_cookie() {
         let state = CookieState::new(cookie(3), Vec::new());
         assert_eq!(state.after(files(4, 0)).pending, Some(cookie(4)));
         let rotated = Reading { node_key: NodeKey::FromMember, ..files(4, 0) };
@@ -253,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn placeholder_does_not_replace_the_cookie_of_another_tool() {
+    fn placeholder_does_not_replace_an_externally_generated_cookie() {
         assert_eq!(CookieState::new(cookie(4), Vec::new()).after(files(3, 0)).pending, None);
     }
 }

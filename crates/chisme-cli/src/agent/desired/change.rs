@@ -1,4 +1,4 @@
-//! The changes that clients can ask for, and the reasons for refusing them.
+//! The changes that clients can request, and the reasons a change can be refused.
 
 use std::collections::BTreeMap;
 
@@ -7,47 +7,48 @@ use chisme::{RecordError, Service, ServiceStatus};
 use super::check::{CheckDefinition, Health};
 use crate::api::services::{Offer, TagChanges};
 
-/// The maximum number of health checks of one agent.
+/// The maximum number of health checks per agent.
 pub(crate) const MAX_CHECKS: usize = 1_024;
 
-/// The maximum number of programs that hold a lease on one service.
+/// The maximum number of programs that can hold a lease on the same service.
 pub(super) const MAX_LEASES: usize = 16;
 
-/// A change of the desired state.
+/// A change to the desired state.
 #[derive(Clone, Debug)]
 pub(crate) enum Change {
-    /// Applies what has changed in the configuration file since it was last applied. Whatever was
-    /// set at run time stays, unless the file changes the same entry.
+    /// Applies the differences from the previously applied configuration file. Runtime changes are
+    /// preserved, unless the file changes the same entry.
     Configure {
         tags: BTreeMap<String, String>,
-        /// By id.
+        /// The configured services, keyed by ID.
         services: BTreeMap<String, Offer>,
     },
     ReplaceTags(BTreeMap<String, String>),
     EditTags(TagChanges),
     /// Registers a service, replaces its registration, or renews its lease.
     ///
-    /// Only a renewal keeps the wanted status, so registering a service again ends a drain.
+    /// Only a renewal preserves the requested status, so re-registering a service ends a drain.
     Register {
         id: String,
         offer: Offer,
-        /// Tells apart the programs that hold a lease on the same service.
+        /// Distinguishes programs that hold a lease on the same service.
         owner: String,
     },
-    /// Registers a service together with checks that have an id, as the Consul API does.
+    /// Registers a service together with Consul-style checks, which each have an ID.
     RegisterWithChecks {
         service: Service,
         checks: Vec<NewCheck>,
         others: OtherChecks,
     },
-    /// Sets the wanted status. With an `owner`, only if no other program holds a lease.
+    /// Sets a service's requested status. If `owner` is given, it must be the only lease holder.
     SetStatus {
         id: String,
         status: ServiceStatus,
         lifetime: StatusLifetime,
         owner: Option<String>,
     },
-    /// Removes a service. With an `owner`, the service stays while other programs hold a lease.
+    /// Removes a service. If `owner` is given, releases only that owner's lease, and removes the
+    /// service once no leases remain.
     Deregister {
         id: String,
         owner: Option<String>,
@@ -78,38 +79,40 @@ pub(crate) enum Scope {
     Service(String),
 }
 
-/// A check with an id, and its health until the first result.
+/// A check to add, with the health to assume until its first result.
 #[derive(Clone, Debug)]
 pub(crate) struct NewCheck {
     pub(crate) definition: CheckDefinition,
     pub(crate) health: Health,
 }
 
-/// What becomes of the checks of a service that its new registration does not name.
+/// What to do with a service's existing checks that are absent from its new registration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OtherChecks {
-    /// As in Consul, that includes the checks of the configuration file.
+    /// Keep the checks, including any from the configuration file, as Consul does.
     Keep,
-    /// Maintenance mode stays.
+    /// Remove the checks, except for maintenance mode.
     Remove,
 }
 
-/// How long a wanted status lasts.
+/// How long a requested status stays in effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StatusLifetime {
     Permanent,
-    /// Until the agent restarts, if a check or a lease would then detect a stopped service.
+    /// The status is reset when the agent restarts. Treated as `Permanent` for a service with no
+    /// check or lease, because nothing would detect that such a service has stopped.
     UntilRestart,
 }
 
-/// Why a change was refused. Nothing has changed.
+/// The reason a change was refused. A refused change has no effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refusal {
     #[error(
         "{id} is already registered on this node, at port {port}: use --id to give the second instance another ID"
     )]
     Held { id: String, port: u16 },
-    /// If a program took the service over, the service would end with that program.
+    /// A lease cannot replace a permanent registration, because the service would then disappear
+    /// when the lease holder exits.
     #[error(
         "{0} is registered on this node without a lease, by the configuration file or a request: deregister it first"
     )]
@@ -120,7 +123,7 @@ pub(crate) enum Refusal {
         "{MAX_LEASES} programs already hold a lease on {0}: use --id to register another instance"
     )]
     TooManyLeases(String),
-    // Some clients register their service again when they read these words of Consul.
+    // Keep Consul's wording, because some clients match on it to re-register their service.
     #[error("CheckID {0:?} does not have associated TTL: this agent has no such check")]
     UnknownCheck(String),
     #[error("{0:?} is not a TTL check")]
@@ -137,7 +140,7 @@ pub(crate) enum Refusal {
 }
 
 impl Scope {
-    /// Returns the id of the check that stands for maintenance mode. The ids are Consul's.
+    /// Returns Consul's ID for the check that represents maintenance mode.
     pub(super) fn maintenance_id(&self) -> String {
         match self {
             Self::Node => "_node_maintenance".to_owned(),
@@ -145,8 +148,8 @@ impl Scope {
         }
     }
 
-    /// Returns the id for a lost check whose own id is unknown or taken. For the node, that is the
-    /// id of maintenance mode, so that ending the maintenance removes the check.
+    /// Returns the fallback ID for a lost check whose original ID is unknown or taken. The node
+    /// scope reuses the maintenance ID, so that ending maintenance removes the check.
     pub(super) fn lost_check_id(&self) -> String {
         match self {
             Self::Node => self.maintenance_id(),

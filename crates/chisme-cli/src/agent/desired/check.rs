@@ -16,11 +16,11 @@ const MIN_DEREGISTER_AFTER: Duration = Duration::from_secs(60);
 
 const TTL_EXPIRED: &str = "TTL expired";
 
-/// A health check as a client has defined it.
+/// A client-supplied health check definition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CheckDefinition {
-    /// The id in the Consul API, unique on this node. Empty for a check that is part of a
-    /// registration in the configuration file or in chisme's own API.
+    /// The check's ID in the Consul API, unique on this node. Empty for checks registered through
+    /// the configuration file or chisme's native API.
     pub(crate) id: String,
     pub(crate) name: String,
     pub(crate) notes: String,
@@ -30,27 +30,27 @@ pub(crate) struct CheckDefinition {
     pub(crate) deregister_after: Option<Duration>,
 }
 
-/// Where the results of a check come from.
+/// The source of a check's results.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum CheckKind {
-    /// The agent tests the service.
+    /// The agent actively probes the service.
     Probe(CheckPlan),
-    /// A client reports the result, at least once within this time.
+    /// A client reports the result, at least once per TTL.
     Ttl(#[serde(with = "duration")] Duration),
     /// Maintenance mode, which is critical until it is removed.
     Maintenance,
-    /// Stands for a check that the service or node has lost, for example with a damaged entry of
-    /// the state file. It is critical until it is removed.
+    /// A placeholder for a check that was lost, for example to state file corruption. The
+    /// placeholder is critical until it is removed.
     Lost,
 }
 
-/// What a check says about its service, from best to worst.
+/// The health that a check reports, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Health {
     Passing,
-    /// The check was added to a running service, which keeps running until the first result.
+    /// The check was added to a running service, and is presumed to pass until its first result.
     Presumed,
     /// The service works, but is overloaded or degraded.
     Warning,
@@ -63,13 +63,13 @@ pub(crate) enum Health {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CheckResult {
     pub(crate) health: Health,
-    /// Why the check does not pass.
+    /// The reason the check is not passing.
     pub(crate) output: String,
-    /// The address to publish, if the service does not listen on all addresses of its node.
+    /// The address to publish if the service listens on only some of its node's addresses.
     pub(crate) address: Option<IpAddr>,
 }
 
-/// Identifies a check within this process, so that a late result cannot reach its replacement.
+/// Identifies a check within this process, so that a late result from a replaced check is ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ProbeId(u64);
 
@@ -79,13 +79,13 @@ pub(crate) struct Check {
     pub(crate) definition: Arc<CheckDefinition>,
     #[serde(serialize_with = "serialize_result")]
     pub(crate) result: CheckResult,
-    /// The note of the last heartbeat. It often contains the time, so a new note is neither saved
-    /// nor published.
+    /// The note from the latest heartbeat. Notes often contain a timestamp, so a changed note alone
+    /// does not trigger a save or a broadcast.
     #[serde(skip)]
     note: String,
     #[serde(skip, default = "ProbeId::new")]
     pub(super) probe_id: ProbeId,
-    /// The revision in which the saved part of the check last changed.
+    /// The revision at which the check's persisted fields last changed.
     #[serde(skip)]
     pub(super) revision: Revision,
     #[serde(skip)]
@@ -101,7 +101,7 @@ impl CheckDefinition {
 }
 
 impl CheckKind {
-    /// Returns whether a result of one check also holds for the other.
+    /// Returns whether both checks test the same thing, so that a result can be carried over.
     pub(super) fn tests_the_same(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Probe(plan), Self::Probe(other)) => plan.sends_the_same(other),
@@ -112,7 +112,7 @@ impl CheckKind {
 }
 
 impl Health {
-    /// Returns whether the check keeps its service from getting requests.
+    /// Returns whether this health state stops the service from receiving requests.
     pub(super) const fn is_failing(self) -> bool {
         matches!(self, Self::Starting | Self::Critical)
     }
@@ -124,7 +124,7 @@ impl CheckResult {
     }
 }
 
-/// Saves a presumption as no result, because a restored service needs a real result.
+/// Serializes `Presumed` as `Starting`, so that a restored service has to pass a real check.
 fn serialize_result<S: Serializer>(result: &CheckResult, to: S) -> Result<S::Ok, S::Error> {
     match result.health {
         Health::Presumed => CheckResult::new(Health::Starting, "").serialize(to),
@@ -152,15 +152,15 @@ impl Check {
         }
     }
 
-    /// Returns a critical check of the kind [`CheckKind::Lost`].
+    /// Creates a critical [`CheckKind::Lost`] placeholder.
     pub(super) fn lost(id: String, reason: &str, step: Step) -> Self {
         let result = CheckResult::new(Health::Critical, reason);
         Self::new(CheckDefinition::new(id, CheckKind::Lost), result, step)
     }
 
-    /// Returns this check with a new definition that [tests the same](CheckKind::tests_the_same).
+    /// Returns a copy of this check with an [equivalent](CheckKind::tests_the_same) definition.
     ///
-    /// The result stays, because many clients repeat their registration from time to time.
+    /// The last result is preserved, because many clients re-register periodically.
     pub(super) fn redefined(&self, definition: CheckDefinition, step: Step) -> Self {
         let mut check = Self::new(definition, self.result.clone(), step);
         check.health_since = self.health_since;
@@ -183,9 +183,9 @@ impl Check {
         matches!(self.kind(), CheckKind::Probe(_) | CheckKind::Ttl(_))
     }
 
-    /// Takes a result, and restarts the TTL.
+    /// Records a result, and restarts the TTL.
     pub(super) fn report(&mut self, mut result: CheckResult, step: Step) {
-        // A service that has never worked is still starting.
+        // Until the check has passed once, treat a failure as the service still starting.
         if self.result.health == Health::Starting && result.health == Health::Critical {
             result.health = Health::Starting;
         }
@@ -199,8 +199,7 @@ impl Check {
         self.result = result;
     }
 
-    /// Takes the heartbeat of a TTL check. The note that came with a change of health is its
-    /// reason.
+    /// Records a TTL heartbeat. The first note after a health change is kept as the failure reason.
     pub(super) fn heartbeat(&mut self, health: Health, note: String, step: Step) {
         let has_reason = !self.result.output.is_empty() && !self.has_expired();
         let reason = match health {
@@ -212,14 +211,14 @@ impl Check {
         self.note = note;
     }
 
-    /// Makes a check that does not fail wait for a new result.
+    /// Marks a non-failing check as critical until its next result.
     pub(super) fn forget_result(&mut self) {
         if !self.result.health.is_failing() {
             self.result = CheckResult::new(Health::Critical, "no result since the agent restarted");
         }
     }
 
-    /// Returns the latest note or reason, for the Consul API.
+    /// Returns the latest heartbeat note, falling back to the failure reason.
     pub(crate) fn output(&self) -> &str {
         if self.note.is_empty() { &self.result.output } else { &self.note }
     }
@@ -228,7 +227,7 @@ impl Check {
         self.result.health == Health::Critical && self.result.output == TTL_EXPIRED
     }
 
-    /// Returns when the TTL expires. None if the check has no TTL, or if it has expired.
+    /// Returns when the TTL expires, or `None` if there is no TTL or it has already expired.
     pub(super) fn ttl_deadline(&self) -> Option<RunTime> {
         let CheckKind::Ttl(ttl) = self.kind() else { return None };
         if self.has_expired() {
@@ -246,7 +245,7 @@ impl Check {
         }
     }
 
-    /// Returns when the service is deregistered, if the check stays critical.
+    /// Returns when the service will be deregistered if the check stays critical.
     pub(super) fn deregistration_deadline(&self) -> Option<RunTime> {
         let after = self.definition.deregister_after?;
         if self.result.health != Health::Critical {

@@ -1,4 +1,4 @@
-//! What each change does to the desired state, and the limits that the result must keep.
+//! Applies each kind of change to the desired state, and enforces limits on the result.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,8 @@ use crate::api::health_check::CheckPlan;
 use crate::api::services::{Offer, TagChanges};
 
 impl DesiredState {
-    /// Makes a change, and returns the revision that confirms it. A refusal may leave it half made.
+    /// Applies a change, and returns the revision that must be saved to make it durable. On error,
+    /// the state may be partially modified.
     pub(super) fn edit(&mut self, change: Change, step: Step) -> Result<Revision, Refusal> {
         match change {
             Change::Configure { tags, services } => {
@@ -104,7 +105,7 @@ impl DesiredState {
         let id = definition.id.clone();
         let service = self.entry(&id);
         service.register(Registration::new(Source::Request, definition, plans, step), step);
-        // The request replaces the registration and the status that were lost.
+        // Drop the placeholder for lost state, because this registration supersedes what was lost.
         service.checks.remove(&Scope::Service(id).lost_check_id());
     }
 
@@ -150,7 +151,8 @@ impl DesiredState {
             return Err(Refusal::not_registered(id));
         }
         service.set_status(status, lifetime);
-        // This is how an operator accepts the loss of a check.
+        // An operator who sets the status to running acknowledges any lost checks, so remove their
+        // placeholders.
         if owner.is_none() && status == ServiceStatus::Running {
             service.checks.retain(|_, check| *check.kind() != CheckKind::Lost);
         }
@@ -172,7 +174,8 @@ impl DesiredState {
         Ok(())
     }
 
-    /// `new_probes` applies to a probe that replaces a passing check, but tests something else.
+    /// Adds or replaces a check. `new_probes` decides whether a probe that replaces a different,
+    /// passing check is presumed healthy.
     fn put_check(&mut self, scope: &Scope, new: NewCheck, new_probes: NewProbes, step: Step) {
         let NewCheck { definition, mut health } = new;
         let id = definition.id.clone();
@@ -200,8 +203,8 @@ impl DesiredState {
         self.checks_mut(scope).insert(id, check);
     }
 
-    /// Another service has taken the id of a check, which Consul allows. The service that had the
-    /// check must not pass for ever without it.
+    /// Adds a critical placeholder to a service whose check ID was reused elsewhere, which Consul
+    /// allows. Otherwise the service would stay healthy forever without being checked.
     fn note_moved_check(&mut self, from: &Scope, id: &str, step: Step) {
         if *from == Scope::Node {
             return;
@@ -222,14 +225,14 @@ impl DesiredState {
         let check = self.checks_mut(&scope).get_mut(&id).expect("the check is in its scope");
         match check.kind() {
             CheckKind::Ttl(_) => check.heartbeat(health, note, step),
-            // This error makes the client register the check again.
+            // Report a lost check as unknown, which prompts the client to re-register it.
             CheckKind::Lost => return Err(Refusal::UnknownCheck(id)),
             CheckKind::Probe(_) | CheckKind::Maintenance => return Err(Refusal::NoTtl(id)),
         }
         Ok(check.revision)
     }
 
-    /// Returns the entry of a service, and adds an empty one if there is none.
+    /// Returns a service's entry, inserting an empty one if needed.
     fn entry(&mut self, id: &str) -> &mut LocalService {
         Arc::make_mut(self.services.entry(id.to_owned()).or_default())
     }
@@ -264,14 +267,15 @@ impl DesiredState {
         Some((scope, check))
     }
 
-    /// Checks the number of checks, and the record without the details that can be left out.
+    /// Enforces the limit on checks and validates the record. Failure reasons and detected
+    /// addresses are not counted, because they are dropped if they do not fit.
     pub(super) fn check_limits(&self) -> Result<(), Refusal> {
         if self.count_checks() > MAX_CHECKS {
             return Err(Refusal::TooManyChecks);
         }
         let mut record = Record::default().with_tags((&self.tags).into());
         for service in self.services.values() {
-            // Any registration may become the active one.
+            // Budget for the largest registration, because any of them may become active.
             let mut largest = Record::default();
             for registration in &service.registrations {
                 let alone = Record::default().with_service(registration.definition.clone());
@@ -287,14 +291,14 @@ impl DesiredState {
         Ok(record.check()?)
     }
 
-    /// Counts the probes and TTLs. An operator can start maintenance even at the limit.
+    /// Counts probe and TTL checks. Maintenance mode is exempt, so that it works even at the limit.
     fn count_checks(&self) -> usize {
         let of_services = self.services.values().flat_map(|service| service.all_checks());
         self.node_checks.values().chain(of_services).filter(|check| check.is_monitoring()).count()
     }
 }
 
-/// Returns the check that stands for maintenance mode, with Consul's name.
+/// Builds the check that represents maintenance mode, named as in Consul.
 fn maintenance(scope: &Scope, reason: String) -> NewCheck {
     let name = match scope {
         Scope::Node => "Node Maintenance Mode",

@@ -1,19 +1,19 @@
 //! The desired state of the agent's node: its tags, services and health checks, as a state machine.
 //!
-//! This module uses no file, socket or clock. The configuration file and both HTTP APIs parse
-//! their input into a [`Change`](change::Change). The record and the state file are computed from
-//! the state, and the record is never read back. `registry` owns the value and does the I/O.
+//! This module performs no I/O and reads no clock. Input from the configuration file and both HTTP
+//! APIs is parsed into a [`Change`](change::Change). The record and the state file are derived from
+//! the state, and the record is never read back. `registry` owns the state and performs the I/O.
 //!
 //! | file | subject |
 //! |---|---|
-//! | `state` | the value, its inputs and its next deadline |
-//! | `change` | what clients can ask for, and why they may be refused |
+//! | `state` | the state machine, its inputs and its next deadline |
+//! | `change` | client requests, and the reasons for refusing them |
 //! | `edit` | what each change does |
 //! | `service` | one service and the programs that have registered it |
 //! | `check` | one health check and its last result |
 //! | `step` | the time and the revision of an input |
 //! | `record` | the status of each service, and the record to publish |
-//! | `saved` | the format of the state file, and what replaces damaged entries |
+//! | `saved` | the state file format, and recovery from corruption |
 
 pub(crate) mod change;
 pub(crate) mod check;

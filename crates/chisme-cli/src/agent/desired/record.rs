@@ -7,24 +7,26 @@ use chisme::{MAX_RECORD_BYTES, Record, Service, ServiceStatus};
 use super::check::{Check, CheckKind, Health};
 use super::state::DesiredState;
 
-/// The key in the metadata of a service that holds the reason why its checks do not pass.
+/// The service metadata key under which a check's failure reason is published.
 pub(crate) const FAILURE_KEY: &str = "check";
 
-/// The maximum length of that reason, in characters. It travels to all members.
+/// The maximum length of a failure reason, which is gossiped to all members.
 const MAX_REASON_CHARS: usize = 120;
 
-/// The bytes that encode the lengths of a metadata key, a reason and the longer map, at most.
+/// An upper bound on the length-prefix overhead of adding a reason: the prefixes of the key and the
+/// value, plus growth of the map's prefix.
 const LENGTH_BYTES: usize = 6;
 
 impl DesiredState {
-    /// Returns the worst result of the checks in a service's registration, whatever its status.
+    /// Returns the worst health among the checks in a service's active registration, regardless of
+    /// the service's status.
     pub(crate) fn health_of(&self, id: &str) -> Option<Health> {
         let active = self.services.get(id)?.active()?;
         Some(worst(active.checks.iter())?.result.health)
     }
 
-    /// Returns the record that the node publishes. It has the reasons of failures, and the
-    /// addresses that probes have found, as far as they fit.
+    /// Builds the record that the node publishes. Failure reasons and addresses detected by probes
+    /// are included as space allows.
     pub(crate) fn record(&self) -> Record {
         let mut record = Record::default().with_tags((&self.tags).into());
         let mut addresses = Vec::new();
@@ -51,8 +53,8 @@ impl DesiredState {
     }
 }
 
-/// A service is running if it is wanted to run, none of its checks fails, and there is no
-/// maintenance. `worst` is the worst of its checks and those of the node.
+/// Derives a service's published status from its requested status and its worst check. `worst`
+/// covers both service and node checks, including maintenance mode.
 fn status(wanted: ServiceStatus, worst: Option<&Check>) -> ServiceStatus {
     if !wanted.accepts_requests() {
         return wanted;
@@ -73,7 +75,7 @@ fn worst<'a>(checks: impl Iterator<Item = &'a Check>) -> Option<&'a Check> {
     checks.max_by_key(|check| (*check.kind() == CheckKind::Maintenance, check.result.health))
 }
 
-/// Returns what other members learn about a check that does not pass.
+/// Returns the failure reason to publish for a check that is not passing.
 fn reason(check: &Check) -> Option<String> {
     let output = &check.result.output;
     let reason = match (check.id(), output.as_str()) {
@@ -87,7 +89,8 @@ fn reason(check: &Check) -> Option<String> {
     Some(reason.chars().take(MAX_REASON_CHARS).collect())
 }
 
-/// Adds what fits. Addresses come first, because clients depend on them.
+/// Adds as many addresses and failure reasons as fit in the record. Addresses take priority,
+/// because clients need them to connect.
 fn add_details(
     record: &mut Record,
     addresses: Vec<(&String, IpAddr)>,
@@ -113,7 +116,7 @@ fn add_details(
     }
 }
 
-/// Returns whether a service names its host, instead of using the addresses of its node.
+/// Returns whether a service has an explicit address, rather than using its node's addresses.
 pub(crate) fn has_own_address(service: &Service) -> bool {
     let address = &service.address;
     !address.is_empty() && !address.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())

@@ -1,11 +1,10 @@
-//! The format of the state file, in which a damaged entry costs only itself.
+//! The state file format, which confines corruption to the affected entries.
 //!
-//! Each entry is one line: a checksum, a space and JSON. An entry is the tags, a check of the node,
-//! or a service with all its checks. The file begins and ends with an index of the entries, which
-//! tells what a damaged or missing line was. Blank lines separate the entries, so that a damaged
-//! line break cannot merge two of them.
+//! Each entry is one line: a checksum, a space and JSON. An entry holds the tags, a node check, or
+//! a service with all its checks. An index at both ends of the file identifies corrupt or missing
+//! entries. Entries are separated by blank lines, so that one corrupt newline cannot merge them.
 //!
-//! Loading fails closed: a check or a drain that was lost is replaced by a critical check.
+//! Loading fails closed: a lost check or drain is replaced by a critical check.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
@@ -22,11 +21,11 @@ use super::step::Step;
 
 const LOST_OUTPUT: &str = "lost with a damaged entry of the agent's state file";
 
-/// A state file after reading.
+/// The result of loading a state file.
 #[derive(Debug, Default)]
 pub(crate) struct Loaded {
     pub(crate) state: DesiredState,
-    /// What was damaged, in words for the operator.
+    /// Operator-facing descriptions of the entries that could not be restored.
     pub(crate) lost: Vec<String>,
 }
 
@@ -39,17 +38,17 @@ enum Entry {
     Service { id: String, service: Arc<LocalService> },
 }
 
-/// The entries of a file.
+/// Lists the entries that the file should contain.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Index {
     has_tags: bool,
     node_checks: BTreeSet<String>,
-    /// For each service, the ids of the critical checks that replace its entry if that is lost.
+    /// Maps each service ID to the IDs of the placeholder checks to create if its entry is lost.
     services: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl DesiredState {
-    /// Returns the content of the state file. None if there is nothing to save.
+    /// Serializes the state for the state file, or returns `None` if there is nothing to save.
     pub(crate) fn to_file(&self) -> Option<Vec<u8>> {
         let index = self.index();
         if index == Index::default() {
@@ -76,7 +75,7 @@ impl DesiredState {
         Some(file.into_bytes())
     }
 
-    /// Reads the entries of a state file that are intact.
+    /// Parses a state file, recovering all intact entries.
     pub(crate) fn from_file(file: &[u8]) -> Loaded {
         let mut state = Self::default();
         let mut index = None;
@@ -92,7 +91,8 @@ impl DesiredState {
             }
         }
         let Some(index) = index else {
-            // The node may have been in maintenance mode.
+            // Without an index we cannot tell what was lost. Fail all services, because the node
+            // may have been in maintenance mode.
             state.add_lost_check(&Scope::Node, Scope::Node.lost_check_id());
             return Loaded { state, lost: vec!["an unknown number of entries".to_owned()] };
         };
@@ -100,7 +100,8 @@ impl DesiredState {
         Loaded { state, lost }
     }
 
-    /// Makes each check wait for a new result, because it may have failed since the file was saved.
+    /// Invalidates all passing results, because the checks may have failed since the file was
+    /// saved.
     pub(crate) fn forget_results(&mut self) {
         self.node_checks.values_mut().for_each(Check::forget_result);
         for service in self.services.values_mut() {
@@ -108,7 +109,8 @@ impl DesiredState {
         }
     }
 
-    /// Describes the checks of the kind [`CheckKind::Lost`], and how to remove them.
+    /// Returns operator messages that describe the [`CheckKind::Lost`] placeholders and how to
+    /// clear them.
     pub(crate) fn lost_checks(&self) -> Vec<String> {
         let mut problems = Vec::new();
         for (id, check) in &self.node_checks {
@@ -150,7 +152,8 @@ impl DesiredState {
         }
     }
 
-    /// Adds critical checks for the entries that only the index has. Returns their names.
+    /// Adds critical placeholder checks for indexed entries that failed to load. Returns a
+    /// description of each missing entry.
     fn replace_missing(&mut self, index: Index) -> Vec<String> {
         let mut lost = Vec::new();
         if index.has_tags && self.tags.is_empty() && self.configured_tags.is_empty() {
@@ -181,8 +184,8 @@ impl DesiredState {
     }
 }
 
-/// Returns whether the configuration file or a lease renewal would undo what was set at run time,
-/// if the entry of this service were lost.
+/// Returns whether the service has a runtime change, such as a drain, that the configuration file
+/// or a lease renewal would undo if the service's entry were lost.
 fn has_runtime_override(service: &LocalService) -> bool {
     let is_from_file = service.active().is_some_and(|active| active.source == Source::File);
     if service.configured.is_some() && !is_from_file {
@@ -199,7 +202,7 @@ fn parse_line(line: &[u8]) -> Option<Entry> {
     serde_json::from_str(json).ok()
 }
 
-/// Returns the FNV-1a hash, which changes with any single byte.
+/// Returns the FNV-1a hash in hex. This hash detects any single-byte change.
 fn checksum(json: &str) -> String {
     let mut hasher = FnvHasher::default();
     hasher.write(json.as_bytes());

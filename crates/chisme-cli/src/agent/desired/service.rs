@@ -1,8 +1,9 @@
-//! One service of the node: who has registered it, with which status, lease and checks.
+//! A local service, with its registrations, status, leases and checks.
 //!
 //! Several programs may hold a lease on the same service and port, such as two versions during an
-//! upgrade. Each has its own registration and checks. The newest registration that has started is
-//! published, so a version that never becomes healthy neither hides nor removes the other version.
+//! upgrade. Each program has its own registration and checks. The newest registration that has
+//! finished starting is published, so a version that never becomes healthy does not displace the
+//! old version.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,28 +18,28 @@ use crate::api::health_check::CheckPlan;
 use crate::api::services::{Offer, as_offer};
 use crate::api::{as_text, duration};
 
-/// Checks by id.
+/// Health checks, keyed by ID.
 pub(super) type Checks = BTreeMap<String, Check>;
 
 /// Everything that the agent knows about one service id.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct LocalService {
-    /// The definition in the configuration file when that was last applied. It stays after a
-    /// deregistration, so that a reload does not bring the service back.
+    /// The definition from the last applied configuration file. Kept after deregistration, so that
+    /// a reload does not bring the service back.
     pub(super) configured: Option<Offer>,
-    /// Oldest first. There are several only if each has a lease, and none after a deregistration.
+    /// The current registrations, oldest first. Only leased registrations can coexist.
     pub(super) registrations: Vec<Registration>,
-    /// The checks with an id, including maintenance mode. They outlast a new registration.
+    /// Consul-style checks with an ID, including maintenance mode. These survive re-registration.
     pub(super) checks: Checks,
 }
 
-/// A service as the configuration file or one program has registered it.
+/// One registration of a service, made by the configuration file or a client.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Registration {
     pub(super) source: Source,
     #[serde(with = "as_offer")]
     pub(super) definition: Service,
-    /// The wanted status. It begins as the status of the definition.
+    /// The requested status, initially taken from `definition`.
     #[serde(with = "as_text")]
     pub(super) status: ServiceStatus,
     #[serde(skip)]
@@ -56,7 +57,7 @@ pub(super) struct Registration {
 pub(super) enum Source {
     File,
     Request,
-    /// A request that its owner must repeat within the `ttl`.
+    /// A registration that expires unless its owner renews it within `ttl`.
     Lease {
         owner: String,
         #[serde(with = "duration")]
@@ -66,17 +67,19 @@ pub(super) enum Source {
     },
 }
 
-/// How a new probe of a running service counts until its first result.
+/// The health to assume for a probe added to a running service, until the probe's first result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NewProbes {
-    /// A reload on all hosts at once must not take all instances out.
+    /// Assume that the probe passes, so that a cluster-wide reload does not take every instance out
+    /// of service.
     Presumed,
-    /// The service may have died while the agent was stopped.
+    /// Require a real result, for example because the service may have died while the agent was
+    /// stopped.
     Starting,
 }
 
 impl LocalService {
-    /// Returns the registration that is published. None if the service is not registered.
+    /// Returns the registration to publish, or `None` if the service is not registered.
     pub(super) fn active(&self) -> Option<&Registration> {
         let started = self.registrations.iter().rfind(|registration| registration.has_started());
         started.or(self.registrations.last())
@@ -96,17 +99,17 @@ impl LocalService {
         probes.chain(self.checks.values_mut())
     }
 
-    /// Applies the definition of the configuration file, which differs from the last one.
+    /// Applies a new or changed definition from the configuration file.
     pub(super) fn configure(&mut self, id: &str, offer: Offer, new_probes: NewProbes, step: Step) {
         let mut new = Registration::new(Source::File, offer.service(id), offer.plans(), step);
         if let Some(old) = self.active() {
             new.inherit_results(old, new_probes, step);
             let status_before = match &self.configured {
                 Some(configured) => configured.status,
-                // The service moves into the file.
+                // The service is new to the file, so compare with its runtime registration.
                 None => old.definition.status,
             };
-            // A drain stays, unless the file changes the status itself.
+            // Preserve a runtime status such as a drain, unless the file changes the status.
             if offer.status == status_before {
                 new.status = old.status;
                 new.status_until_restart = old.status_until_restart;
@@ -116,7 +119,8 @@ impl LocalService {
         self.configured = Some(offer);
     }
 
-    /// The configuration file no longer has the service. It stays if a client has taken it over.
+    /// Handles the service's removal from the configuration file. The service stays registered if a
+    /// client has since re-registered it.
     pub(super) fn unconfigure(&mut self) {
         self.configured = None;
         if self.active().is_none_or(|active| active.source == Source::File) {
@@ -124,7 +128,7 @@ impl LocalService {
         }
     }
 
-    /// Replaces all registrations by one without a lease.
+    /// Replaces all registrations with a single permanent registration.
     pub(super) fn register(&mut self, mut new: Registration, step: Step) {
         if let Some(old) = self.active() {
             new.inherit_results(old, NewProbes::Presumed, step);
@@ -132,14 +136,16 @@ impl LocalService {
         self.registrations = vec![new];
     }
 
-    /// Adds a registration with a lease, or renews it. Returns the revision in which it was made.
+    /// Adds or renews a leased registration. Returns the revision at which the registration was
+    /// created, which a plain renewal does not change.
     pub(super) fn lease(&mut self, mut new: Registration, step: Step) -> Result<Revision, Refusal> {
         let id = new.definition.id.clone();
         if let Some(active) = self.active() {
             if active.owner().is_none() {
                 return Err(Refusal::Permanent(id));
             }
-            // These are two instances, of which only one could be published.
+            // Refuse a second instance at a different address or port, because only one instance
+            // per ID can be published.
             if place(&active.definition) != place(&new.definition) {
                 return Err(Refusal::Held { id, port: active.definition.port });
             }
@@ -161,7 +167,7 @@ impl LocalService {
         Ok(step.revision)
     }
 
-    /// Returns whether this program holds a lease, and no other program does.
+    /// Returns whether `owner` is the only lease holder.
     pub(super) fn has_only_owner(&self, owner: &str) -> bool {
         matches!(&self.registrations[..], [only] if only.owner() == Some(owner))
     }
@@ -179,7 +185,7 @@ impl LocalService {
         }
     }
 
-    /// Ends the lease of a program. Returns whether it had one.
+    /// Releases `owner`'s lease. Returns false if `owner` holds no lease.
     pub(super) fn release(&mut self, owner: &str) -> bool {
         let own = self.registrations.iter().position(|one| one.owner() == Some(owner));
         let Some(index) = own else { return false };
@@ -195,7 +201,7 @@ impl LocalService {
         self.checks.clear();
     }
 
-    /// Returns when [`expire`](Self::expire) has something to do.
+    /// Returns when [`expire`](Self::expire) must next be called.
     pub(super) fn next_deadline(&self) -> Option<RunTime> {
         let leases = self.registrations.iter().filter_map(Registration::lease_deadline);
         let ttls = self.checks.values().filter_map(Check::ttl_deadline);
@@ -206,7 +212,7 @@ impl LocalService {
         self.checks.values().filter_map(Check::deregistration_deadline).min()
     }
 
-    /// Ends the leases and TTLs that have expired, and the service if it has been critical too
+    /// Expires overdue leases and TTLs, and deregisters the service if it has been critical for too
     /// long.
     pub(super) fn expire(&mut self, id: &str, step: Step) {
         if self.deregistration_deadline().is_some_and(|deadline| deadline <= step.now) {
@@ -226,7 +232,7 @@ impl LocalService {
 }
 
 impl Registration {
-    /// Returns a registration whose probes have not passed yet.
+    /// Creates a registration with all probes in the `Starting` state.
     pub(super) fn new(
         source: Source,
         definition: Service,
@@ -293,7 +299,7 @@ impl Registration {
         self.definition == new.definition && self.ttl() == new.ttl() && same_probes
     }
 
-    /// Takes over what the checks of the replaced registration have found.
+    /// Carries over check results from the registration being replaced.
     fn inherit_results(&mut self, old: &Self, new_probes: NewProbes, step: Step) {
         if place(&self.definition) != place(&old.definition) {
             return;
@@ -312,7 +318,7 @@ impl Registration {
     }
 }
 
-/// Returns the address and the port of a service. A check result holds only for that place.
+/// Returns a service's address and port. Check results are valid only while both stay the same.
 pub(crate) fn place(service: &Service) -> (String, u16) {
     (service.address.clone(), service.port)
 }

@@ -1,4 +1,4 @@
-//! The desired state: applies changes, probe results and timeouts, and names its next deadline.
+//! The desired state machine, driven by changes, probe results and timeouts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,15 +11,15 @@ use super::service::{Checks, LocalService};
 use super::step::{Revision, RunTime, Step};
 use crate::api::health_check::CheckPlan;
 
-/// The tags, services and health checks of the agent's node. Clones share the services.
+/// The local node's tags, services and health checks. Services are copy-on-write between clones.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DesiredState {
     pub(super) tags: BTreeMap<String, String>,
-    /// The tags of the configuration file when that was last applied.
+    /// The tags from the last applied configuration file.
     pub(super) configured_tags: BTreeMap<String, String>,
     /// The checks that apply to all services, including the node's maintenance mode.
     pub(super) node_checks: Checks,
-    /// By id.
+    /// The services, keyed by ID.
     pub(super) services: BTreeMap<String, Arc<LocalService>>,
     pub(super) phase: Phase,
     revision: Revision,
@@ -31,16 +31,16 @@ pub(super) enum Phase {
     #[default]
     Loading,
     Running,
-    /// Clients are refused. They cannot renew their leases and TTLs, so none expires.
+    /// Changes are refused. Leases and TTLs stop expiring, because clients cannot renew them.
     Leaving,
 }
 
-/// The result of a change that was not refused.
+/// The result of a successful change.
 #[derive(Debug)]
 pub(crate) struct Applied {
     pub(crate) state: DesiredState,
-    /// The change survives a restart once this revision is saved. For a heartbeat that changes
-    /// nothing, it is the revision in which its lease or check last changed.
+    /// The revision that must be saved for the change to survive a restart. For a no-op heartbeat,
+    /// this is the revision at which the lease or check last changed.
     pub(crate) revision: Revision,
 }
 
@@ -49,12 +49,13 @@ pub(crate) struct Applied {
 pub(crate) struct Probe<'a> {
     pub(crate) id: ProbeId,
     pub(crate) plan: &'a CheckPlan,
-    /// None for a check of the node.
+    /// The service being checked, or `None` for a node check.
     pub(crate) service: Option<&'a Service>,
 }
 
 impl DesiredState {
-    /// Returns the number of this version. It grows when the record or the state file may change.
+    /// Returns the current revision, which increases whenever the record or the state file may have
+    /// changed.
     pub(crate) const fn revision(&self) -> Revision {
         self.revision
     }
@@ -63,7 +64,7 @@ impl DesiredState {
         &self.tags
     }
 
-    /// Returns the checks that have an id, each with its service unless it applies to the node.
+    /// Returns the checks that have an ID, each paired with its service (`None` for node checks).
     pub(crate) fn checks(&self) -> Vec<(Option<&Service>, &Check)> {
         let mut checks: Vec<_> = self.node_checks.values().map(|check| (None, check)).collect();
         for service in self.services.values() {
@@ -80,7 +81,8 @@ impl DesiredState {
             probes.extend(Probe::of(check, None));
         }
         for service in self.services.values() {
-            // All registrations of a service have the same address and port.
+            // Use the active definition for every check, because all registrations of a service
+            // share the same address and port.
             let Some(active) = service.active() else { continue };
             for check in service.all_checks() {
                 probes.extend(Probe::of(check, Some(&active.definition)));
@@ -98,17 +100,17 @@ impl DesiredState {
         of_node.chain(self.services.values().filter_map(|service| service.next_deadline())).min()
     }
 
-    /// The node has started, and publishes the record.
+    /// Marks the node as started and publishing its record.
     pub(crate) const fn start(&mut self) {
         self.phase = Phase::Running;
     }
 
-    /// The agent begins to leave its cluster.
+    /// Marks the node as leaving, after which changes are refused.
     pub(crate) const fn leave(&mut self) {
         self.phase = Phase::Leaving;
     }
 
-    /// Returns the state after a change.
+    /// Applies a change to a copy of the state, and returns the copy.
     pub(crate) fn apply(&self, change: Change, now: RunTime) -> Result<Applied, Refusal> {
         if self.phase == Phase::Leaving {
             return Err(Refusal::Leaving);
@@ -116,7 +118,8 @@ impl DesiredState {
         let step = self.step(now);
         let mut state = self.clone();
         let revision = state.edit(change, step)?;
-        // A heartbeat that changes nothing returns an earlier revision.
+        // Skip the revision bump and the limit check for a no-op heartbeat, for which `edit`
+        // returns an earlier revision.
         if revision == step.revision {
             state.finish(step);
             state.check_limits()?;
@@ -124,7 +127,7 @@ impl DesiredState {
         Ok(Applied { state, revision })
     }
 
-    /// Takes the result of a probe. The result is dropped if its check has been replaced.
+    /// Records a probe result. The result is ignored if its check has been replaced.
     pub(crate) fn report(&mut self, probe: ProbeId, result: CheckResult, now: RunTime) {
         let step = self.step(now);
         let Some((subject, check)) = self.probe_mut(probe) else { return };
@@ -168,13 +171,13 @@ impl DesiredState {
         Step { now, revision: self.revision.next() }
     }
 
-    /// Completes an input that has changed the state.
+    /// Prunes empty services and advances the revision after a state change.
     fn finish(&mut self, step: Step) {
         self.services.retain(|_, service| !service.is_empty());
         self.revision = step.revision;
     }
 
-    /// Returns the check of a probe, and what the log calls its subject.
+    /// Looks up a check by probe ID. Also returns a label for its service or node, for logging.
     fn probe_mut(&mut self, probe: ProbeId) -> Option<(String, &mut Check)> {
         for check in self.node_checks.values_mut() {
             if check.probe_id == probe {

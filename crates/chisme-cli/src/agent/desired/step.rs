@@ -1,23 +1,23 @@
-//! The time and the revision at which the desired state handles an input.
+//! Time and revision types for inputs to the desired state.
 
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
-/// How long the agent has run, without the time in which it was frozen.
+/// The agent's uptime, excluding any time it spent frozen.
 ///
-/// The default is the start of the agent, so the leases and TTLs of a loaded state begin anew.
+/// Defaults to zero, so leases and TTLs loaded from the state file restart in full.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RunTime(Duration);
 
-/// Numbers the versions of the desired state. The default is the version that was loaded.
+/// A version number of the desired state. The state loaded at startup has revision zero.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Revision(u64);
 
-/// One input to the desired state.
+/// The context in which one input is applied to the desired state.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Step {
     pub(super) now: RunTime,
-    /// The revision that the state gets if the input changes it.
+    /// The revision to assign if the input changes the state.
     pub(super) revision: Revision,
 }
 

@@ -1,5 +1,5 @@
-//! What the property test in `registry` leaves out: overlapping versions, limits, and damaged
-//! files.
+//! Tests for cases that the property test in `registry` does not cover: overlapping service
+//! versions, limits and corrupt state files.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,7 +28,7 @@ impl Host {
         host
     }
 
-    /// Restarts with this state file, and with a configuration file that has the service `file`.
+    /// Simulates a restart from the state file `saved`, with a configured service named `file`.
     fn restarted(saved: &[u8]) -> (Self, Vec<String>) {
         let loaded = DesiredState::from_file(saved);
         let mut host = Self { state: loaded.state, now: RunTime::default() };
@@ -57,7 +57,7 @@ impl Host {
         self.apply(Change::SetStatus { id: id.to_owned(), status, lifetime, owner: None });
     }
 
-    /// Gives this result to each probe with this target.
+    /// Reports `health` for every probe whose target is `target`.
     fn report(&mut self, target: &str, health: Health) {
         for probe in self.state.clone().probes() {
             if probe.plan.target.to_string() == target {
@@ -146,7 +146,7 @@ fn service_runs_only_while_none_of_its_checks_fails() {
 }
 
 #[test]
-fn results_do_not_move_to_another_port() {
+fn changing_the_port_discards_check_results() {
     let mut host = Host::new();
     let at = |port: u16| json!({ "port": port, "check": { "target": "port" } });
     host.register("web", "", at(80)).expect("accepted");
@@ -190,7 +190,7 @@ fn with_check(id: &str, port: u16, check: NewCheck) -> Change {
 }
 
 #[test]
-fn service_fails_if_another_one_takes_the_id_of_its_check() {
+fn service_fails_if_another_service_reuses_its_check_id() {
     let mut host = Host::new();
     host.apply(with_check("a", 80, ttl_check("health", Health::Passing)));
     host.apply(with_check("b", 81, ttl_check("health", Health::Passing)));
@@ -200,7 +200,7 @@ fn service_fails_if_another_one_takes_the_id_of_its_check() {
 }
 
 #[test]
-fn consul_registration_keeps_the_checks_of_the_file() {
+fn consul_registration_keeps_configured_checks() {
     let mut host = Host::new();
     let web = offer(json!({ "port": 80, "check": { "target": "port" } }));
     host.apply(Change::Configure {
@@ -212,7 +212,7 @@ fn consul_registration_keeps_the_checks_of_the_file() {
 }
 
 #[test]
-fn changed_consul_check_keeps_its_service_running_unless_that_has_moved() {
+fn changed_consul_check_keeps_service_running_unless_the_port_changes() {
     let mut host = Host::new();
     for (port, target, status) in
         [(80, 1, "web failing"), (80, 2, "web running"), (81, 3, "web failing")]
@@ -266,7 +266,8 @@ fn longest_duration_survives_a_restart() {
 }
 
 impl Host {
-    /// Has a tag, a passing check of the node, and services in each kind of state.
+    /// Creates a host with a tag, a passing node check, and a draining, a running and a paused
+    /// service.
     fn with_everything() -> Self {
         let mut host = Self::new();
         let services = [("file".to_owned(), offer(json!({ "port": 1 })))].into();
@@ -282,7 +283,7 @@ impl Host {
     }
 }
 
-/// Changes the first line that contains `text`.
+/// Corrupts the first line that contains `text`.
 fn damage(file: &[u8], text: &str) -> Vec<u8> {
     let file = str::from_utf8(file).expect("text");
     assert!(file.contains(text), "{file}");
@@ -290,7 +291,7 @@ fn damage(file: &[u8], text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn any_damaged_byte_costs_at_most_one_entry_and_starts_nothing() {
+fn corrupt_byte_loses_at_most_one_entry_and_fails_closed() {
     let host = Host::with_everything();
     let file = host.file();
     for position in 0..file.len() {
@@ -313,7 +314,7 @@ fn any_damaged_byte_costs_at_most_one_entry_and_starts_nothing() {
 }
 
 #[test]
-fn truncated_file_loses_only_its_end_and_starts_nothing() {
+fn truncated_file_loses_only_its_tail_and_fails_closed() {
     let file = Host::with_everything().file();
     let first_line = file.iter().position(|byte| *byte == b'\n').expect("a line");
     for length in 0..file.len() {

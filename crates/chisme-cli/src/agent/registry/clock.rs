@@ -1,7 +1,7 @@
-//! The clock of leases and TTLs, which stands still while the agent is frozen.
+//! The clock for leases and TTLs, which pauses while the agent is frozen.
 //!
-//! A frozen or overloaded agent cannot read a heartbeat, and that must not count against the
-//! service. So the clock advances in steps, and a freeze of any length uses up only one step.
+//! A frozen or overloaded agent cannot read heartbeats, and that must not count against a service.
+//! The clock therefore advances in steps, and a freeze of any length consumes only one step.
 
 use std::time::Duration;
 
@@ -9,17 +9,17 @@ use tokio::time::{Instant, sleep};
 
 use crate::agent::desired::step::RunTime;
 
-/// A step is this fraction of the time to the next deadline.
+/// The time to the next deadline is divided by this number to get the step size.
 const STEPS: u32 = 10;
 
-/// Limits the wake-ups shortly before a deadline.
+/// The minimum step size, which avoids a burst of wake-ups just before a deadline.
 const MIN_STEP: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(super) struct RunClock {
     now: RunTime,
     read_at: Instant,
-    /// The most that the clock advances between two readings.
+    /// The maximum amount by which the clock advances between two readings.
     step: Duration,
 }
 
@@ -35,7 +35,7 @@ impl RunClock {
         self.now
     }
 
-    /// Waits for one step towards the deadline, or for ever if there is none. Cancel safe.
+    /// Sleeps for one step towards the deadline, or forever if there is no deadline. Cancel safe.
     pub(super) async fn step_towards(&mut self, deadline: Option<RunTime>) {
         let Some(deadline) = deadline else { return std::future::pending().await };
         let remaining = deadline - self.now();

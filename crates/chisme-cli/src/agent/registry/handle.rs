@@ -18,12 +18,12 @@ use crate::agent::desired::change::Change;
 use crate::agent::desired::state::DesiredState;
 use crate::agent::desired::step::Revision;
 
-/// The maximum number of requests that wait for the task. Further clients wait in their handlers.
+/// The capacity of the request channel. Request handlers wait when the channel is full.
 const MAX_QUEUED_REQUESTS: usize = 64;
 
 const TASK_RUNS: &str = "the task outlives its handles";
 
-/// The tags, services and health checks of the agent's node. Clones share them.
+/// A cloneable handle to the local node's tags, services and health checks.
 #[derive(Clone)]
 pub(crate) struct Registry {
     requests: mpsc::Sender<Request>,
@@ -32,11 +32,11 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    /// Starts the task that owns `state` on the current runtime, and the thread that saves it at
-    /// `path`. The node must have started with the full record of `state`.
+    /// Spawns the task that owns `state` on the current runtime, and the thread that saves the
+    /// state to `path`. The node must already have been started with `state.record()`.
     ///
     /// # Errors
-    /// If the system cannot start a thread.
+    /// Fails if the thread cannot be spawned.
     pub(crate) fn start(
         cluster: Cluster,
         mut state: DesiredState,
@@ -61,19 +61,20 @@ impl Registry {
         Ok(registry)
     }
 
-    /// Returns the present state.
+    /// Returns the current state.
     pub(crate) fn state(&self) -> Arc<DesiredState> {
         Arc::clone(&self.state.borrow())
     }
 
-    /// Applies a change, and waits until it would survive a restart of the agent.
+    /// Applies a change, and waits until it has been saved to the state file.
     ///
     /// If the future is dropped, the change is either applied completely or not at all.
     pub(crate) async fn apply(&self, change: Change) -> Result<(), RegistryError> {
         let is_removal = matches!(change, Change::Deregister { .. } | Change::RemoveCheck(_));
         match self.submit(change).await {
             Ok(revision) => Ok(self.store.saved(revision).await?),
-            // A client that repeats a removal takes "not found" for its confirmation.
+            // A client retrying a removal treats "not found" as success, so make sure that the
+            // earlier removal is saved before replying.
             Err(RegistryError::Refused(refusal)) if is_removal && refusal.is_not_found() => {
                 self.store.saved(self.state().revision()).await?;
                 Err(refusal.into())
@@ -104,12 +105,12 @@ impl Registry {
         }
     }
 
-    /// Keeps the state file at `path` from now on, and writes it again if it is missing.
+    /// Sets the state file's path, and rewrites the file if it is missing.
     pub(crate) fn keep_saved_at(&self, path: PathBuf) {
         self.store.keep_at(path);
     }
 
-    /// Returns what is wrong at this moment, as text for the operator.
+    /// Returns operator-facing descriptions of lost checks and save failures.
     pub(crate) fn problems(&self) -> Vec<String> {
         let mut problems = self.state().lost_checks();
         if let Some(error) = self.store.error() {

@@ -1,4 +1,5 @@
-//! Keeps one task running for each service whose location is in question, and has their results.
+//! Runs a detection task for each service that may be on the container's host, and collects the
+//! results.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,7 +13,7 @@ use crate::agent::checks::tcp::Dialer;
 use crate::agent::desired::change::MAX_CHECKS;
 use crate::agent::desired::record::has_own_address;
 
-/// The id and the port of a service.
+/// A service's ID and port.
 type Key = (String, u16);
 
 pub(super) struct Locations {
@@ -24,9 +25,9 @@ pub(super) struct Locations {
 }
 
 struct Location {
-    /// The advertised address, if the service answers only there.
+    /// The node's advertised address, if the service is reachable only there.
     address: Option<IpAddr>,
-    /// Dropping it ends the tests.
+    /// The detection task, which is aborted on drop.
     task: JoinSet<()>,
 }
 
@@ -36,7 +37,7 @@ impl Locations {
         Self { cluster, dialer, services: BTreeMap::new(), sender, reports }
     }
 
-    /// Starts the tests of the new services in a record, and stops those of the removed ones.
+    /// Starts detection for services added to the record, and stops it for removed services.
     pub(super) fn follow(&mut self, record: impl FnOnce() -> Record) {
         let mut old = std::mem::take(&mut self.services);
         if translated_address(self.cluster.snapshot().local()).is_none() || !is_in_container() {
@@ -49,7 +50,8 @@ impl Locations {
             let key = (service.id.clone(), service.port);
             let mut location = old.remove(&key);
             if !service.status.accepts_requests() {
-                // The service was found beside the agent, but may have moved since.
+                // Restart detection if it has finished, because an unavailable service may have
+                // moved out of the container.
                 location.take_if(|location| location.task.try_join_next().is_some());
             }
             let location = location.unwrap_or_else(|| self.start(key.clone()));
@@ -65,7 +67,7 @@ impl Locations {
         }
     }
 
-    /// Adds the addresses that were found to a record, as far as they fit.
+    /// Adds the detected addresses to a record, as space allows.
     pub(super) fn add_to(&self, mut record: Record) -> Record {
         let mut room = MAX_RECORD_BYTES.saturating_sub(record.encoded_len());
         for ((id, port), location) in &self.services {

@@ -3,11 +3,12 @@
 //! | file | subject |
 //! |---|---|
 //! | `restore` | loads the state file and applies the configuration file, before the node starts |
-//! | `handle` | the [`Registry`](handle::Registry), through which the APIs change and read the state |
+//! | `handle` | [`Registry`](handle::Registry), through which the APIs read and change the state |
 //! | `task` | the task that owns the state, and is the only writer of its record |
 //! | `probes` | keeps one task running for each probe |
 //! | `store` | the thread that writes the state file |
-//! | `clock` | a clock that stands still while the agent is frozen |
+//! | `locations` | detects services that run on the container's host |
+//! | `clock` | a clock that pauses while the agent is frozen |
 
 mod clock;
 pub(crate) mod handle;

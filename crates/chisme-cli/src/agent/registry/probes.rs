@@ -1,4 +1,4 @@
-//! Keeps one task running for each probe of the desired state.
+//! Runs one task for each probe in the desired state.
 
 use std::collections::BTreeMap;
 
@@ -25,9 +25,9 @@ pub(super) struct Probes {
 }
 
 struct Running {
-    /// The address and port of the service, which the probe verifies.
+    /// The service's address and port. The probe is restarted if either changes.
     place: Option<(String, u16)>,
-    /// Dropping it ends the probe.
+    /// The probe task, which is aborted on drop.
     _task: JoinSet<()>,
 }
 
@@ -37,7 +37,7 @@ impl Probes {
         Self { cluster, dialer, running: BTreeMap::new(), sender, reports }
     }
 
-    /// Starts the probes that are new, and stops those that are no longer wanted.
+    /// Starts new probes, and stops any that are no longer in `wanted`.
     pub(super) fn run(&mut self, wanted: Vec<Probe<'_>>) {
         let mut old = std::mem::take(&mut self.running);
         for probe in wanted {
@@ -49,8 +49,7 @@ impl Probes {
         }
     }
 
-    /// Waits for a result that differs from the probe's last one, and returns all that have
-    /// arrived. Cancel safe.
+    /// Waits until a probe's result changes, and returns all queued reports. Cancel safe.
     pub(super) async fn reports(&mut self) -> Vec<Report> {
         let mut reports = Vec::new();
         self.reports.recv_many(&mut reports, MAX_CHECKS).await;

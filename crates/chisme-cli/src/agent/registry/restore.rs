@@ -1,7 +1,7 @@
 //! Restores the desired state before the node starts: loads the state file, and then applies the
 //! configuration file as a reload does.
 //!
-//! The state file is in the runtime directory, which a restart of the host normally clears.
+//! The state file lives in the runtime directory, which is normally cleared on reboot.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
@@ -18,21 +18,22 @@ use crate::agent::desired::step::RunTime;
 use crate::config::settings::Settings;
 use crate::process::home_dir::tilde;
 
-/// Reading stops here. The limits of checks, leases and the record keep a state file smaller.
+/// The maximum number of bytes to read. The limits on checks, leases and record size keep a valid
+/// state file below this size.
 const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;
 
-/// The desired state with which an agent starts.
+/// The agent's initial desired state.
 #[derive(Debug)]
 pub(crate) struct Restored {
     pub(crate) state: DesiredState,
-    /// What could not be restored, in words for the operator.
+    /// Operator-facing descriptions of anything that could not be restored.
     pub(crate) notices: Vec<String>,
 }
 
-/// Returns the change that applies the tags and services of the configuration file.
+/// Builds the change that applies the configuration file's tags and services.
 ///
 /// # Errors
-/// If even an agent without other services would refuse the change.
+/// Fails if the change is refused even when applied to an empty state.
 pub(crate) fn configuration(settings: &Settings) -> Result<Change, UsageError> {
     let file = &settings.sources.file;
     let change = Change::Configure { tags: file.tags.clone(), services: settings.services.clone() };
@@ -47,7 +48,7 @@ pub(crate) fn configuration(settings: &Settings) -> Result<Change, UsageError> {
 /// Loads the state file at `path`, and applies the [`configuration`].
 ///
 /// # Errors
-/// If the file exists but cannot be read. An agent that started anyway would overwrite it.
+/// Fails if the file exists but cannot be read, because starting anyway would overwrite it.
 pub(crate) fn restore(path: &Path, configuration: Change) -> anyhow::Result<Restored> {
     let Loaded { mut state, lost } = match read(path) {
         Ok(file) => DesiredState::from_file(&file),

@@ -1,11 +1,11 @@
-//! Writes the state file on a thread of its own, so that a slow disk delays only the requests that
-//! wait for their confirmation.
+//! Writes the state file on a dedicated thread, so that a slow disk delays only the requests that
+//! wait for a save.
 //!
-//! Each write replaces the whole file with the latest state. A change that a client waits for is
-//! written at once. Other changes, such as probe results, are collected while they keep coming.
+//! Each write replaces the whole file with the latest state. Changes that a client is waiting for
+//! are written promptly. Other changes, such as probe results, are batched.
 //!
-//! While writes fail, an empty file beside the state file marks it as outdated. That needs no
-//! space.
+//! While writes are failing, a marker file flags the state file as outdated. The marker is empty,
+//! so that it can be created on a full disk.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -22,27 +22,28 @@ use crate::agent::desired::state::DesiredState;
 use crate::agent::desired::step::Revision;
 use crate::agent::timeout::within;
 
-/// The pause after a write doubles within these limits while changes keep coming or writes fail.
-/// A single check result is thus saved at once, and a thousand cause only a few writes.
+/// Bounds of the delay between writes, which doubles while changes keep arriving or writes fail. A
+/// single check result is saved immediately, while a burst causes only a few writes.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 
-/// Group commit, as with PostgreSQL's `commit_delay`: if several clients have waited for a write,
-/// the next write waits this long for each of them, so that more clients share it.
+/// Group commit, like PostgreSQL's `commit_delay`. After a write that served several clients, the
+/// next write is delayed by this much per client, so that more clients can share it.
 const COMMIT_DELAY_PER_CLIENT: Duration = Duration::from_millis(10);
 const MAX_COMMIT_DELAY: Duration = Duration::from_millis(500);
 
-/// How long a client waits for the disk. `chisme run` can still renew its lease afterwards.
+/// How long a client waits for a save. Short enough for `chisme run` to still renew its lease in
+/// time.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A handle to the thread that writes the state file. The thread ends with the last handle.
+/// A handle to the thread that writes the state file. Dropping the last handle stops the thread.
 #[derive(Clone, Debug)]
 pub(super) struct Store {
     wanted: watch::Sender<Wanted>,
     progress: watch::Receiver<Progress>,
 }
 
-/// Why a change is not in the state file yet.
+/// The reason a change has not been saved yet.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum SaveError {
     #[error("cannot write {}: {reason}", path.display())]
@@ -55,7 +56,7 @@ pub(crate) enum SaveError {
 struct Wanted {
     state: Arc<DesiredState>,
     path: PathBuf,
-    /// How often somebody has asked for a write without a pause.
+    /// The number of flushes requested so far. Incrementing it triggers a write.
     flushes: u64,
     /// Whether the next write is the last one.
     is_closed: bool,
@@ -66,12 +67,12 @@ struct Progress {
     saved: Revision,
     /// The value of [`Wanted::flushes`] when the last write began.
     flushes: u64,
-    /// Why the last write has failed.
+    /// The error from the last write, if it failed.
     error: Option<SaveError>,
 }
 
 impl Store {
-    /// Starts the thread, which first saves `state`.
+    /// Spawns the writer thread, which begins by saving `state`.
     pub(super) fn start(path: PathBuf, state: Arc<DesiredState>) -> io::Result<Self> {
         let (wanted, changes) =
             watch::channel(Wanted { state, path, flushes: 0, is_closed: false });
@@ -82,37 +83,38 @@ impl Store {
         Ok(Self { wanted, progress })
     }
 
-    /// Saves a new revision of the state soon.
+    /// Schedules a new revision of the state to be saved.
     pub(super) fn save(&self, state: Arc<DesiredState>) {
         self.wanted.send_modify(|wanted| wanted.state = state);
     }
 
-    /// Keeps the file at `path` from now on, and writes it again if it is missing or damaged.
+    /// Sets the state file's path, and rewrites the file if it is missing or corrupt.
     pub(super) fn keep_at(&self, path: PathBuf) {
         self.wanted.send_modify(|wanted| wanted.path = path);
     }
 
-    /// Waits until the file has this revision, which must have been passed to [`save`](Self::save).
+    /// Waits until `revision` is on disk. The revision must have been passed to
+    /// [`save`](Self::save).
     ///
     /// # Errors
-    /// [`SaveError`] if a write fails or takes too long. The thread keeps trying.
+    /// Fails if the write fails or times out. The thread keeps retrying in the background.
     pub(super) async fn saved(&self, revision: Revision) -> Result<(), SaveError> {
         if self.progress.borrow().saved >= revision {
             return Ok(());
         }
         let flushed = self.flush().await;
-        // An earlier write may have included the revision.
+        // Ignore a failed flush if an earlier write already saved the revision.
         if self.progress.borrow().saved >= revision { Ok(()) } else { flushed }
     }
 
-    /// Writes the file for the last time, so that this process cannot overwrite what its successor
-    /// saves. The errors are those of [`saved`](Self::saved).
+    /// Performs a final write and stops the thread, so that this process cannot overwrite the next
+    /// agent's state. Fails in the same cases as [`saved`](Self::saved).
     pub(super) async fn close(&self) -> Result<(), SaveError> {
         self.wanted.send_modify(|wanted| wanted.is_closed = true);
         self.flush().await
     }
 
-    /// Brings the file up to date now.
+    /// Requests a write and waits for its result.
     async fn flush(&self) -> Result<(), SaveError> {
         let mut number = 0;
         self.wanted.send_modify(|wanted| {
@@ -120,13 +122,13 @@ impl Store {
             number = wanted.flushes;
         });
         let mut progress = self.progress.clone();
-        // The wait also ends when the thread has made its last write.
+        // Ignore a closed channel, which means that the thread exited after its final write.
         let written = async { _ = progress.wait_for(|progress| progress.flushes >= number).await };
         within(SAVE_TIMEOUT, written).await.ok_or(SaveError::Timeout)?;
         self.error().map_or(Ok(()), Err)
     }
 
-    /// Returns the error of the last write, if that has failed.
+    /// Returns the error from the last write, if it failed.
     pub(super) fn error(&self) -> Option<SaveError> {
         self.progress.borrow().error.clone()
     }
@@ -160,7 +162,8 @@ async fn keep_saved(mut wanted: watch::Receiver<Wanted>, progress: watch::Sender
         let has_failed = result.is_err();
         update_marker(&written.path, &result);
         if !has_failed && written.path != last_path {
-            // An agent that later starts in the old directory must not find an outdated file.
+            // Remove the old file, so that an agent started in that directory cannot load stale
+            // state.
             _ = fs::remove_file(&last_path);
             last_path.clone_from(&written.path);
         }
@@ -173,7 +176,7 @@ async fn keep_saved(mut wanted: watch::Receiver<Wanted>, progress: watch::Sender
             sleep(COMMIT_DELAY_PER_CLIENT.saturating_mul(clients).min(MAX_COMMIT_DELAY)).await;
         }
 
-        // Sleeps for the pause, unless a client asks for a write.
+        // Wait before the next write, but wake up early if a client requests a flush.
         let mut flushes = wanted.clone();
         let flush = flushes.wait_for(|wanted| wanted.flushes > written.flushes);
         let is_flush = timeout(pause, flush).await.is_ok();
@@ -192,7 +195,8 @@ async fn keep_saved(mut wanted: watch::Receiver<Wanted>, progress: watch::Sender
     }
 }
 
-/// Gives the file this content, or removes it. Writes nothing if the file is up to date.
+/// Atomically replaces the file, or removes it if `content` is `None`. Skips the write if the file
+/// is already up to date.
 fn update_file(path: &Path, content: Option<Vec<u8>>) -> io::Result<()> {
     let Some(content) = content else {
         return match fs::remove_file(path) {
@@ -207,7 +211,7 @@ fn update_file(path: &Path, content: Option<Vec<u8>>) -> io::Result<()> {
     let unfinished = path.with_extension("new");
     let written = write_durably(&unfinished, &content).and_then(|()| fs::rename(&unfinished, path));
     if written.is_err() {
-        // Frees the space on a full disk.
+        // Remove the temporary file to free its space, in case the disk is full.
         _ = fs::remove_file(&unfinished);
     }
     written
@@ -220,7 +224,7 @@ pub(super) fn outdated_marker(path: &Path) -> PathBuf {
 
 fn update_marker(path: &Path, written: &io::Result<()>) {
     let marker = outdated_marker(path);
-    // The marker may be there or gone already, and a read-only disk allows neither.
+    // Ignore errors: the marker may already be in the right state, or the disk may be read-only.
     match written {
         Ok(()) => _ = fs::remove_file(marker),
         Err(_) => _ = File::create_new(marker),
@@ -232,7 +236,7 @@ fn write_durably(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut file =
         File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
     file.write_all(content)?;
-    // Without this, a power loss can leave an empty file, which would count as damaged.
+    // Sync before the rename. Otherwise a power loss could leave an empty state file.
     file.sync_data()
 }
 
@@ -243,7 +247,7 @@ mod tests {
     use crate::agent::desired::step::RunTime;
 
     #[tokio::test]
-    async fn closed_store_leaves_the_file_to_the_next_agent() {
+    async fn closed_store_does_not_overwrite_the_file() {
         let dir = tempfile::tempdir().expect("made");
         let path = dir.path().join("state.saved");
         let change = Change::ReplaceTags([("zone".to_owned(), "a".to_owned())].into());

@@ -16,13 +16,13 @@ use crate::agent::desired::state::{Applied, DesiredState};
 use crate::agent::desired::step::{Revision, RunTime};
 use crate::process::panics::{self, Panicked};
 
-/// Why a change was not confirmed.
+/// An error from applying or saving a change.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RegistryError {
-    /// Nothing has changed.
+    /// The change was refused, and the state is unchanged.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// Nothing has changed.
+    /// Applying the change panicked, and the state is unchanged.
     #[error(transparent)]
     Panicked(#[from] Panicked),
     #[error(
@@ -32,14 +32,14 @@ pub(crate) enum RegistryError {
 }
 
 pub(super) enum Request {
-    /// The answer is the revision that must be saved to confirm the change.
+    /// Applies a change, and replies with the revision that must be saved to make it durable.
     Apply(Box<Change>, oneshot::Sender<Result<Revision, RegistryError>>),
     Leave(oneshot::Sender<()>),
 }
 
 pub(super) struct Task {
     pub(super) cluster: Cluster,
-    /// Handles read the state from here.
+    /// Publishes the current state to the `Registry` handles.
     pub(super) state: watch::Sender<Arc<DesiredState>>,
     pub(super) requests: mpsc::Receiver<Request>,
     pub(super) probes: Probes,
@@ -70,7 +70,7 @@ impl Task {
                     }).await;
                 }
                 () = self.locations.changed() => {
-                    // This fails only if the node has stopped.
+                    // Ignore the error, which only occurs if the node has stopped.
                     _ = self.replace_record(&self.current()).await;
                 }
                 () = self.clock.step_towards(deadline) => self.update(DesiredState::expire).await,
@@ -83,7 +83,7 @@ impl Task {
     }
 
     async fn handle(&mut self, request: Request) {
-        // The client may be gone. Its change is completed all the same.
+        // Ignore send errors: a change still takes effect if its client has disconnected.
         match request {
             Request::Apply(change, answer) => _ = answer.send(self.apply(*change).await),
             Request::Leave(answer) => {
@@ -105,11 +105,11 @@ impl Task {
         Ok(revision)
     }
 
-    /// Handles an input that cannot be refused.
+    /// Applies an infallible input, such as a probe result or a timeout.
     async fn update(&mut self, input: impl FnOnce(&mut DesiredState, RunTime)) {
         let mut state = DesiredState::clone(&self.current());
         input(&mut state, self.clock.now());
-        // If the node has stopped, the state still counts for the next start.
+        // Commit even if the node has stopped, so that the state is saved for the next start.
         if let Err(ChangeError::Record(error)) = self.publish(&state).await {
             tracing::error!("cannot publish the status of the services: {error}");
         }
@@ -135,7 +135,8 @@ impl Task {
             self.locations.follow(|| state.record());
             self.store.save(Arc::clone(&state));
         }
-        // This comes last, because a reader may wait until the store has saved this revision.
+        // Expose the state only after handing it to the store, because a reader may immediately
+        // wait for this revision to be saved.
         self.state.send_replace(state);
     }
 }

@@ -1,5 +1,5 @@
-//! A property test: the desired state and its real state file against a model, under random
-//! changes, check results, timeouts, reloads, restarts and failing writes.
+//! A property test that compares the desired state, backed by a real state file, with a model. It
+//! applies random changes, check results, timeouts, reloads, restarts and write failures.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -23,12 +23,12 @@ use crate::agent::desired::step::{Revision, RunTime};
 use crate::api::health_check::{Check, CheckPlan};
 use crate::api::services::Offer;
 
-/// The time of each lease and TTL in seconds.
+/// The duration of every lease and TTL, in seconds.
 const TTL: u64 = 10;
 
 type Id = &'static str;
 
-/// Stands for the node where a service id is expected.
+/// A sentinel service ID that refers to the node itself.
 const NODE: Id = "";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ struct File {
     services: BTreeMap<Id, Definition>,
 }
 
-/// What a client asks for.
+/// A client request or configuration reload.
 #[derive(Clone, Debug)]
 enum Request {
     SetZone(Option<u8>),
@@ -69,7 +69,7 @@ enum Action {
     ProbeResult(Id, Health),
     Wait(u64),
     Leave,
-    /// Kills the agent, and starts it with another configuration file or with the same one.
+    /// Kills and restarts the agent, optionally with a new configuration file.
     Restart(Option<File>),
     FillDisk,
     RepairDisk,
@@ -98,7 +98,7 @@ struct ModelService {
 enum Source {
     File,
     Request,
-    /// With the seconds until it expires.
+    /// A lease, with its remaining time in seconds.
     Lease(u64),
 }
 
@@ -124,7 +124,7 @@ impl Model {
         }
     }
 
-    /// Returns None if the request is refused.
+    /// Applies a request to the model. Returns `None` if the request should be refused.
     fn request(&mut self, request: &Request) -> Option<()> {
         if self.is_leaving {
             return None;
@@ -234,7 +234,7 @@ impl Model {
         }
     }
 
-    /// The state file was outdated, so no check counts as passing.
+    /// Models loading an outdated state file, which makes all passing checks critical.
     fn forget_results(&mut self) {
         let probes = self.services.values_mut().filter_map(|service| service.probe.as_mut());
         for health in probes.chain(self.ttls.values_mut().map(|(health, _)| health)) {
@@ -254,7 +254,7 @@ impl Model {
             if let Source::Lease(left) = &mut service.source {
                 *left = TTL;
             }
-            // Only a real result lets a restored service run.
+            // Presumed health does not survive a restart, so the probe has to pass again.
             if service.probe == Some(Health::Presumed) {
                 service.probe = Some(Health::Starting);
             }
@@ -271,13 +271,14 @@ struct Agent {
 }
 
 impl Agent {
-    /// Starts in a directory of its own, because the store of a killed agent may still write.
+    /// Starts an agent in a fresh directory, because the previous agent's store may still be
+    /// writing.
     fn start(previous: Option<&Self>, file: &File, disk: Disk) -> Self {
-        // Thousands of writes are much faster in memory.
+        // Prefer tmpfs, because the test performs thousands of writes.
         let dir = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).expect("a directory");
         let path = dir.path().join("state.saved");
         if let Some(previous) = previous {
-            // Either file may be missing.
+            // Ignore errors, because either file may be missing.
             _ = fs::copy(previous.path(), &path);
             _ = fs::copy(outdated_marker(&previous.path()), outdated_marker(&path));
         }
@@ -337,7 +338,8 @@ enum Disk {
 }
 
 impl Disk {
-    /// A directory in place of the unfinished file fails each write, also for root.
+    /// Simulates a full disk by creating a directory at the temporary file's path. Unlike
+    /// permissions, this also makes writes fail for root.
     fn simulate(self, dir: &TempDir) {
         let blocker = dir.path().join("state.new");
         match self {
@@ -351,7 +353,7 @@ impl Disk {
 struct Run {
     agent: Agent,
     model: Model,
-    /// The model when the state was last saved.
+    /// The model as of the last successful save.
     saved: Model,
     file: File,
     disk: Disk,
@@ -391,7 +393,7 @@ impl Run {
             Action::FillDisk => self.disk = Disk::Full,
             Action::RepairDisk => self.disk = Disk::Working,
         }
-        // A write that has begun must end before the disk changes, or its outcome would be random.
+        // Let any in-flight write finish before changing the disk, to keep the test deterministic.
         self.note_saved().await;
         self.disk.simulate(&self.agent.dir);
         let is_saved = self.note_saved().await;
@@ -420,7 +422,8 @@ impl Run {
         if !self.agent.is_saved(applied.revision).await {
             return;
         }
-        // A confirmed request survives a restart, even if other changes are not saved.
+        // The request was confirmed, so it must survive a restart. If the latest state is unsaved,
+        // the request must be a renewal or heartbeat that the saved state already reflects.
         if self.note_saved().await {
             return;
         }

@@ -9,7 +9,7 @@ use chisme_terminal::{complain, out};
 use crate::api::members::ContactRow;
 use crate::client::connection::Client;
 
-/// `chisme connect`
+/// Runs `chisme connect`.
 pub(crate) async fn connect(agent: &Client, peer: &Seed) -> anyhow::Result<ExitCode> {
     let answer = agent.connect(peer).await?;
     if !answer.connected {
@@ -26,8 +26,7 @@ pub(crate) async fn connect(agent: &Client, peer: &Seed) -> anyhow::Result<ExitC
     Ok(if answer.connected { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Returns the reason for each address that led to no member. Addresses with the same reason share
-/// a line.
+/// Formats the failed connection attempts. Addresses that failed for the same reason share a line.
 fn reasons(contacts: &[ContactRow]) -> Vec<String> {
     let mut reasons: Vec<(&str, Vec<SocketAddr>)> = Vec::new();
     for contact in contacts {

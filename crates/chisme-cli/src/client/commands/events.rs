@@ -12,7 +12,7 @@ use crate::client::colours;
 use crate::client::connection::Client;
 use crate::client::exit_status::AGENT_STOPPED;
 
-/// `chisme events`
+/// Runs `chisme events`.
 pub(crate) async fn events(agent: &Client, json: bool) -> anyhow::Result<ExitCode> {
     let mut events = agent.events().await?;
     let follow = async {
@@ -32,7 +32,7 @@ pub(crate) async fn events(agent: &Client, json: bool) -> anyhow::Result<ExitCod
     }
 }
 
-/// Returns an event as a line for people.
+/// Formats an event as a human-readable line.
 fn event_text(event: &EventLine, has_colours: bool) -> String {
     let at = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_nanos(event.t));
     let mut line = format!("{at} {}", colours::event(&event.event, has_colours));

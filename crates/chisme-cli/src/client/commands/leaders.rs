@@ -8,7 +8,7 @@ use chisme_terminal::{Table, complain, out, stdout_has_colours};
 use crate::client::connection::Client;
 use crate::client::tables::or_dash;
 
-/// `chisme leaders`
+/// Runs `chisme leaders`.
 pub(crate) async fn list(agent: &Client, json: bool) -> anyhow::Result<ExitCode> {
     let jobs = agent.jobs().await?;
     if json {

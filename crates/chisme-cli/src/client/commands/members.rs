@@ -8,7 +8,7 @@ use chisme_terminal::{complain, out, stdout_has_colours};
 use crate::client::connection::Client;
 use crate::client::tables::member_table;
 
-/// `chisme members`
+/// Runs `chisme members`.
 pub(crate) async fn members(agent: &Client, json: bool) -> anyhow::Result<ExitCode> {
     let members = agent.members().await?;
     if json {
@@ -22,7 +22,7 @@ pub(crate) async fn members(agent: &Client, json: bool) -> anyhow::Result<ExitCo
     Ok(ExitCode::SUCCESS)
 }
 
-/// `chisme nodes`
+/// Runs `chisme nodes`.
 pub(crate) async fn nodes(agent: &Client) -> anyhow::Result<ExitCode> {
     let names = agent.nodes().await?;
     out(&names.iter().map(|name| format!("{name}\n")).collect::<String>())?;

@@ -15,10 +15,10 @@ use crate::client::exit_status::changed;
 use crate::config::flags::SubscribeArgs;
 use crate::config::secret_variables;
 
-/// How long `subscribe` waits before it looks again for an agent that has stopped.
+/// The delay between attempts to reconnect to the agent.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// `chisme publish`
+/// Runs `chisme publish`.
 pub(crate) async fn publish(
     agent: &Client,
     topic: &str,
@@ -30,7 +30,7 @@ pub(crate) async fn publish(
     changed(agent.publish(topic, &message).await)
 }
 
-/// `chisme subscribe`
+/// Runs `chisme subscribe`.
 pub(crate) async fn subscribe(agent: &Client, args: &SubscribeArgs) -> anyhow::Result<ExitCode> {
     tokio::select! {
         ended = follow(agent, args) => ended,
@@ -38,10 +38,11 @@ pub(crate) async fn subscribe(agent: &Client, args: &SubscribeArgs) -> anyhow::R
     }
 }
 
-/// Follows the messages until an error occurs. After a restart of the agent, or if a slow command has cost the connection, goes on
-/// after the last message.
+/// Streams messages until an error occurs. If the connection drops, because the agent restarted or
+/// the `--exec` command was too slow, reconnects and resumes after the last message.
 async fn follow(agent: &Client, args: &SubscribeArgs) -> anyhow::Result<ExitCode> {
-    // The command may keep old values from an earlier run. So its first event is `missed`.
+    // With `--exec`, resume from an invalid ID to force an initial `missed` event, because the
+    // command may have stale data from an earlier run.
     let known = args.exec.as_ref().map(|_| "start".to_owned());
     let mut messages = agent.messages(&args.topic, known).await?;
     loop {
@@ -81,7 +82,8 @@ fn print(line: &MessageLine) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs a command with the message on its standard input, and waits for its end. So messages keep their order.
+/// Runs `command` with the message on stdin. Waits for the command to exit, so that messages are
+/// handled in order.
 async fn run(command: &str, topic: &str, line: &MessageLine) -> anyhow::Result<()> {
     let mut shell = tokio::process::Command::new("sh");
     secret_variables::remove_secrets(shell.as_std_mut());
@@ -90,7 +92,7 @@ async fn run(command: &str, topic: &str, line: &MessageLine) -> anyhow::Result<(
     shell.env("CHISME_FROM", line.from.as_deref().unwrap_or_default());
     let mut shell = shell.spawn().context("cannot start a shell")?;
     if let Some(mut stdin) = shell.stdin.take() {
-        // The command may end without reading.
+        // Ignore write errors, because the command may exit without reading its input.
         _ = stdin.write_all(line.data.as_deref().unwrap_or_default().as_bytes()).await;
     }
     let status = shell.wait().await?;

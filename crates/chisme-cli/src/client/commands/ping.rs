@@ -8,7 +8,7 @@ use chisme_terminal::{complain, out};
 
 use crate::client::connection::Client;
 
-/// `chisme ping`
+/// Runs `chisme ping`.
 pub(crate) async fn ping(agent: &Client, name: &NodeName) -> anyhow::Result<ExitCode> {
     let answer = agent.ping(name).await?;
     match answer.rtt_ns {

@@ -36,23 +36,25 @@ use crate::process::supervisor::{
     this_program,
 };
 
-/// How long the program still gets requests after the service drains, besides the TTL of DNS. Traefik applies a change at most
-/// every 2 s: with 0.5 s it loses requests in a rolling restart, and with 4 s none.
+/// How long the program keeps serving after a drain starts, on top of the DNS TTL. Traefik applies
+/// changes at most every 2 s. In a rolling restart, it lost requests with a 0.5 s drain, but not
+/// with 4 s.
 const DEFAULT_DRAIN: Duration = Duration::from_secs(5);
 
-/// A process that signals a whole group may send the signal to this one again. Those within this time count as one.
+/// The minimum drain time, which absorbs the duplicate signal that arrives when a sender signals
+/// both this process and its process group.
 const REPEATED_SIGNAL_WINDOW: Duration = Duration::from_millis(50);
 
-/// After this time, the same signal comes from a user who does not want to wait.
+/// Repeating the signal after this delay skips the rest of the drain.
 const SECOND_SIGNAL_DELAY: Duration = Duration::from_millis(500);
 
-/// The variable in which a leader's program gets its term, the fencing token.
+/// The environment variable that passes the term number, the fencing token, to a leader's program.
 const TERM_VARIABLE: &str = "CHISME_LEADER_TERM";
 
-/// The maximum number of signals that wait.
+/// The capacity of the signal queue.
 const MAX_SIGNALS: usize = 16;
 
-/// `chisme run`
+/// Runs `chisme run`.
 pub(crate) async fn run(args: &RunArgs, target: &Target) -> anyhow::Result<ExitCode> {
     let offer = offer(args)?;
     let registration = offer.as_ref().map(|(id, offer)| Registration::new(id, offer, target));
@@ -79,7 +81,7 @@ pub(crate) async fn run(args: &RunArgs, target: &Target) -> anyhow::Result<ExitC
     Ok(ExitCode::from(status))
 }
 
-/// Returns the id of the service and its offer, if there is one.
+/// Builds the service ID and registration request, or returns `None` without `--service`.
 fn offer(args: &RunArgs) -> anyhow::Result<Option<(String, Offer)>> {
     let Some((name, port)) = &args.service else {
         if !args.check.plans().is_empty() {
@@ -103,18 +105,18 @@ fn offer(args: &RunArgs) -> anyhow::Result<Option<(String, Offer)>> {
 struct Runner<'a> {
     args: &'a RunArgs,
     registration: Option<Registration<'a>>,
-    /// Whether a signal has asked the program to end.
+    /// Whether a termination signal has been received.
     is_stopping: &'a Cell<bool>,
     signals: mpsc::Receiver<Signal>,
-    /// If the supervisor is killed, this process ends the program.
+    /// Lets this process terminate the program if the supervisor is killed.
     orphans: Orphans,
 }
 
-/// How the term of a leader has ended.
+/// How a leadership term ended.
 enum Outcome {
-    /// With this exit status of the program.
+    /// The program exited with this status.
     Finished(u8),
-    /// For this reason.
+    /// Leadership was lost for this reason.
     Deposed(String),
 }
 
@@ -124,9 +126,9 @@ impl Runner<'_> {
         let (supervisor, group) =
             start_supervisor(this_program()?, Program::Service, &self.args.command)?;
         let status = tokio::select! {
-            // As process 1 of a container, this also collects orphans.
+            // When running as PID 1 in a container, this also reaps orphaned processes.
             status = in_background(move || wait_for(supervisor)) => status,
-            // The program of a service may take as long as it likes to end.
+            // Unlike a leader, a plain service has effectively no stop timeout.
             () = self.attend(supervisor, MAX_WAIT_TIMEOUT) => 1,
         };
         self.deregister().await;
@@ -136,12 +138,14 @@ impl Runner<'_> {
         Ok(status)
     }
 
-    /// Runs the program whenever this node leads, until it ends by itself or by a signal.
+    /// Runs the program whenever this node is the leader, until the program exits or a termination
+    /// signal arrives.
     async fn run_as_leader(&mut self, candidacy: &mut Candidacy<'_>) -> anyhow::Result<u8> {
-        // Ctrl-Z would stop the renewals, but not the program.
+        // Ignore Ctrl-Z, which would suspend lease renewal while the program keeps running.
         signal_hook::flag::register(Signal::TSTP.as_raw(), Arc::default())?;
         let has_terminal = stdin().is_terminal();
-        // Unlike `signals`, this remembers a signal that came during a term.
+        // Listen for shutdown separately, because `run_term` consumes `self.signals`. A shutdown
+        // signal received during a term must also prevent the next term.
         let mut shutdown = pin!(shutdown_signal());
         loop {
             let term = tokio::select! {
@@ -149,7 +153,7 @@ impl Runner<'_> {
                 () = &mut shutdown => return Ok(0),
                 Some(signal) = self.signals.recv() => match signal {
                     Signal::QUIT => return Ok(0),
-                    // Without a terminal, it asks the program to reload.
+                    // Exit on a terminal hang-up. Without a terminal, SIGHUP only means "reload".
                     Signal::HUP if has_terminal => return Ok(0),
                     _ => continue,
                 },
@@ -169,7 +173,7 @@ impl Runner<'_> {
         }
     }
 
-    /// Runs the program for one term. None of its processes remains afterwards.
+    /// Runs the program for one term, and kills any of its remaining processes before returning.
     async fn run_term(
         &mut self,
         candidacy: &mut Candidacy<'_>,
@@ -194,7 +198,8 @@ impl Runner<'_> {
             }
             why = candidacy.deposed(&mut term, |deadline| deadlines.extend(deadline)) => {
                 deadlines.end_term();
-                // The supervisor kills the program in time, unless the supervisor itself hangs.
+                // The supervisor should stop the program by the deadline. If the supervisor hangs,
+                // kill it.
                 if timeout(term.deadline.time_to_stop(), &mut exit).await.is_err() {
                     os::kill_supervisor(supervisor);
                     exit.await;
@@ -206,7 +211,8 @@ impl Runner<'_> {
         Ok(outcome)
     }
 
-    /// Keeps the service registered, and passes signals on. Returns `stop_timeout` after the program was asked to end.
+    /// Keeps the service registered and forwards signals, draining the service before termination.
+    /// Completes once `stop_timeout` has elapsed since the termination signal was forwarded.
     async fn attend(&mut self, supervisor: Pid, stop_timeout: Duration) {
         let registration = self.registration.as_ref();
         let keep = async {
@@ -225,7 +231,7 @@ impl Runner<'_> {
                 let drain = if has_drained { drain } else { Duration::ZERO };
                 wait_for_drain(drain, signal, signals, supervisor).await;
             }
-            // The program may have ended meanwhile.
+            // Ignore errors, because the program may have already exited.
             _ = kill_process(supervisor, signal);
             let end = Instant::now() + stop_timeout.min(MAX_WAIT_TIMEOUT);
             while let Ok(signal) = timeout_at(end, pass_on_until_end(signals, supervisor)).await {
@@ -245,7 +251,8 @@ impl Runner<'_> {
     }
 }
 
-/// Starts the program below a supervisor, which ends it if this process is killed. Returns the supervisor and its process group.
+/// Starts the program under a supervisor, which terminates the program if this process is killed.
+/// Returns the supervisor's PID and process group ID.
 fn start_supervisor(
     mut supervisor: Command,
     kind: Program,
@@ -256,7 +263,8 @@ fn start_supervisor(
     supervisor.arg("--").args(program);
     let shares_group = kind.shares_terminal(Some(getpid()));
     if !shares_group {
-        // A signal to the group of this process must neither kill the supervisor, nor reach the program before the drain.
+        // Use a separate process group, so that a signal sent to our group neither kills the
+        // supervisor nor reaches the program before the drain.
         supervisor.process_group(0);
     }
     let supervisor = supervisor.spawn().context("cannot start a process")?;
@@ -264,19 +272,21 @@ fn start_supervisor(
     Ok((id, if shares_group { getpid() } else { id }))
 }
 
-/// Passes signals on to the program, until one asks it to end. Returns that one.
+/// Forwards signals to the program until a termination signal arrives, and returns that signal
+/// without forwarding it.
 async fn pass_on_until_end(signals: &mut mpsc::Receiver<Signal>, supervisor: Pid) -> Signal {
     while let Some(signal) = signals.recv().await {
         if TERMINATING_SIGNALS.contains(&signal) {
             return signal;
         }
-        // The program may have ended meanwhile.
+        // Ignore errors, because the program may have already exited.
         _ = kill_process(supervisor, signal);
     }
     std::future::pending().await
 }
 
-/// Waits until the drain time is over, or the user repeats `signal`. Passes other signals on meanwhile.
+/// Waits until the drain time has elapsed or the user repeats `signal`. Other signals are
+/// forwarded.
 async fn wait_for_drain(
     drain: Duration,
     signal: Signal,
@@ -294,14 +304,14 @@ async fn wait_for_drain(
     }
 }
 
-/// Returns the signals that the program does not get by itself.
+/// Returns a channel of the signals that must be forwarded to the program.
 fn listen(kind: Program) -> anyhow::Result<mpsc::Receiver<Signal>> {
     let (sender, signals) = mpsc::channel(MAX_SIGNALS);
     let mut received = SignalsInfo::<WithOrigin>::new(forwarded())?;
     let has_terminal = kind.shares_terminal(Some(getpid()));
     std::thread::spawn(move || {
         for origin in received.forever() {
-            // The terminal sends Ctrl-C to the program as well, if that is in the foreground.
+            // Skip terminal signals such as Ctrl-C, which a foreground program receives directly.
             if has_terminal && os::is_from_terminal(&origin) {
                 continue;
             }

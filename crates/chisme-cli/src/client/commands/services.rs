@@ -1,4 +1,4 @@
-//! `chisme services` and `chisme instances`: lists the services of all members, and registers those of the agent's node.
+//! `chisme services` and `chisme instances`: list the cluster's services, and register local ones.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::dns;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// `chisme services`
+/// Runs `chisme services`.
 pub(crate) async fn list(agent: &Client, json: bool) -> anyhow::Result<ExitCode> {
     let instances = agent.services().await?;
     print(&instances, json)?;
@@ -30,7 +30,7 @@ pub(crate) async fn list(agent: &Client, json: bool) -> anyhow::Result<ExitCode>
     Ok(ExitCode::SUCCESS)
 }
 
-/// `chisme services register`
+/// Runs `chisme services register`.
 pub(crate) async fn register(args: &RegisterArgs, target: &Target) -> anyhow::Result<ExitCode> {
     let service = args.instance.service(&args.name, args.port)?;
     let service = service.status(args.status).weight(args.weight);
@@ -55,14 +55,15 @@ pub(crate) async fn register(args: &RegisterArgs, target: &Target) -> anyhow::Re
     Ok(registered)
 }
 
-/// `chisme instances`: the exit status is 1 if there is none.
+/// Runs `chisme instances`. Exits with status 1 if there are no instances.
 pub(crate) async fn instances(agent: &Client, name: &str, json: bool) -> anyhow::Result<ExitCode> {
     let instances = agent.instances(name).await?;
     print(&instances, json)?;
     Ok(if instances.is_empty() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-/// `chisme instances --watch`: prints the instances again whenever they change. Fails when the agent stops.
+/// `chisme instances --watch`: prints the instances again whenever they change. Fails when the
+/// agent stops.
 pub(crate) async fn watch_instances(
     agent: &Client,
     name: &str,
@@ -82,12 +83,12 @@ async fn follow(agent: &Client, name: &str, json: bool) -> anyhow::Result<()> {
         let mut instances = loop {
             match agent.instances(name).await {
                 Err(ClientError::NoAgent { .. }) => bail!(AGENT_STOPPED),
-                // The agent does not know its cluster yet.
+                // Retry until the agent has learned the cluster's services.
                 Err(ClientError::Refused(_)) => tokio::time::sleep(RETRY_INTERVAL).await,
                 instances => break instances?,
             }
         };
-        // The agent returns them in random order. Sort them, so that only real changes are printed.
+        // Sort the instances, so that the agent's random ordering is not mistaken for a change.
         instances.sort_by_key(|instance| {
             let member = &instance.member;
             (!member.is_local, member.name.clone(), instance.service.id.clone())

@@ -11,7 +11,7 @@ use chisme_terminal::out;
 use crate::api::status::{KeyRow, SeedRow, StatusReport, UNENCRYPTED_HINT, WRONG_KEY_HINT};
 use crate::client::connection::Client;
 
-/// `chisme status`
+/// Runs `chisme status`.
 pub(crate) async fn status(agent: &Client, json: bool) -> anyhow::Result<ExitCode> {
     let report = agent.status().await?;
     if json {
@@ -22,7 +22,7 @@ pub(crate) async fn status(agent: &Client, json: bool) -> anyhow::Result<ExitCod
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the report with a topic at the start of each line.
+/// Formats the report as labelled lines.
 fn text(report: &StatusReport, socket: &Path) -> String {
     let mut lines: Vec<(&str, String)> = Vec::new();
     let name = format!("{} (pid {}, session {})", report.name, report.pid, report.session);
@@ -109,7 +109,7 @@ fn seed_text(seed: &SeedRow, report: &StatusReport) -> String {
     text
 }
 
-/// Returns whether the agent itself listens at an address.
+/// Returns whether `addr` is one of the agent's own addresses.
 fn leads_back(addr: SocketAddr, report: &StatusReport) -> bool {
     if report.bound.contains(&addr) || report.advertised.contains(&addr) {
         return true;
@@ -126,7 +126,7 @@ fn counter(report: &StatusReport, name: &str) -> u64 {
     report.counters.get(name).copied().unwrap_or(0)
 }
 
-/// Describes a key of the agent: the origin of its cookie, its use, and when it last opened a datagram.
+/// Formats a key's origin, its role, and when it last authenticated a datagram.
 fn describe_key(key: &KeyRow) -> String {
     let KeyRow { key: id, cookie, .. } = key;
     let what = match (key.seals, key.encrypts) {
@@ -153,7 +153,7 @@ mod tests {
     use crate::api::status::Notice;
 
     #[test]
-    fn status_names_likely_reason_of_rejection() {
+    fn status_shows_likely_cause_of_rejections() {
         let mut report = StatusReport {
             name: "n1@a".to_owned(),
             cluster: "default".to_owned(),

@@ -9,7 +9,7 @@ use crate::client::connection::Client;
 use crate::client::exit_status::changed;
 use crate::config::flags::values::unique;
 
-/// `chisme tags set`
+/// Runs `chisme tags set`.
 pub(crate) async fn set(
     agent: &Client,
     tags: Vec<(String, String)>,
@@ -39,7 +39,7 @@ pub(crate) async fn unset(agent: &Client, keys: &[String]) -> anyhow::Result<Exi
     changed(agent.change_tags(&changes).await)
 }
 
-/// `chisme tags list`
+/// Runs `chisme tags list`.
 pub(crate) async fn list(agent: &Client, json: bool) -> anyhow::Result<ExitCode> {
     let tags = agent.tags().await?;
     if json {

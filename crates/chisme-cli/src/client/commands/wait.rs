@@ -9,10 +9,9 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::client::connection::{MAX_WAIT_TIMEOUT, find_agent};
 use crate::config::flags::{Target, WaitArgs};
 
-/// How often the agent is asked.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// `chisme wait`: exit status 1 if the time is up.
+/// Runs `chisme wait`. Exits with status 1 on timeout.
 pub(crate) async fn wait(args: &WaitArgs, target: &Target) -> anyhow::Result<ExitCode> {
     let end = Instant::now() + args.timeout.min(MAX_WAIT_TIMEOUT);
     let mut problem = "the agent is not responding".to_owned();
@@ -20,7 +19,7 @@ pub(crate) async fn wait(args: &WaitArgs, target: &Target) -> anyhow::Result<Exi
         match timeout_at(end, missing(args, target)).await {
             Ok(Ok(missing)) if missing.is_empty() => return Ok(ExitCode::SUCCESS),
             Ok(Ok(missing)) => problem = missing.join("; "),
-            // The agent may start later than this command.
+            // Keep polling after an error, because the agent may not have started yet.
             Ok(Err(error)) => problem = format!("{error:#}"),
             Err(_) => {}
         }
@@ -35,7 +34,7 @@ pub(crate) async fn wait(args: &WaitArgs, target: &Target) -> anyhow::Result<Exi
     }
 }
 
-/// Returns what the cluster still lacks, as text.
+/// Returns a description of each condition that is not met yet.
 async fn missing(args: &WaitArgs, target: &Target) -> anyhow::Result<Vec<String>> {
     let agent = find_agent(target)?;
     let mut missing = Vec::new();
@@ -44,7 +43,8 @@ async fn missing(args: &WaitArgs, target: &Target) -> anyhow::Result<Vec<String>
     if up < args.members {
         missing.push(format!("{up} of {} members are up", args.members));
     }
-    // The members of an agent that is not ready may be the wrong cluster, or only a part of it.
+    // Also require readiness, because an unready agent may see the wrong cluster or only part of
+    // it.
     if up > 1
         && let Some(why) = agent.status().await?.not_ready
     {

@@ -19,33 +19,33 @@ use crate::client::exit_status::AGENT_STOPPED;
 use crate::client::tables::{age, member_table, service_table};
 use crate::process::interrupt::interrupted;
 
-/// How often the ages are updated.
+/// How often to redraw when no events arrive, which keeps the displayed ages current.
 const REDRAW_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The maximum number of events that are kept for the screen.
+/// The maximum number of events kept for display.
 const MAX_EVENTS: usize = 100;
 
-/// The height that is used if the terminal does not report its own.
+/// The number of rows to assume if the terminal does not report its size.
 const DEFAULT_HEIGHT: usize = 24;
 
-/// Switches to the other page of the terminal, so that what was there returns at the end.
+/// Switches to the alternate screen, so that the terminal's contents can be restored on exit.
 const ENTER_ALTERNATE_SCREEN: &str = "\x1b[?1049h";
-/// Returns to the first page.
+/// Switches back to the main screen.
 const LEAVE_ALTERNATE_SCREEN: &str = "\x1b[?1049l";
 
-/// Clears the terminal, moves the cursor to the upper left corner, and stops wrapping lines.
+/// Clears the screen, moves the cursor to the top left, and disables line wrapping.
 const BEGIN_FRAME: &str = "\x1b[2J\x1b[H\x1b[?7l";
-/// Wraps lines again.
+/// Re-enables line wrapping.
 const END_FRAME: &str = "\x1b[?7h";
 
-/// The answers of the agent that the screen shows.
+/// The data fetched from the agent for one redraw.
 struct Frame {
     status: StatusReport,
     members: Vec<Member>,
     services: Vec<Instance>,
 }
 
-/// `chisme watch`
+/// Runs `chisme watch`.
 pub(crate) async fn watch(agent: &Client) -> anyhow::Result<ExitCode> {
     if !stdout_is_live() {
         return Err(UsageError::new(
@@ -65,13 +65,13 @@ pub(crate) async fn watch(agent: &Client) -> anyhow::Result<ExitCode> {
     ended
 }
 
-/// The keyboard of the terminal, which sends each key at once and does not show it. Drop it to restore the settings.
+/// A guard that disables the terminal's line buffering and echo, and restores them on drop.
 struct Keyboard {
     before: Termios,
 }
 
 impl Keyboard {
-    /// Returns none if stdin is no terminal.
+    /// Returns `None` if stdin is not a terminal.
     fn open() -> Option<Self> {
         let before = tcgetattr(stdin()).ok()?;
         let mut settings = before.clone();
@@ -83,7 +83,7 @@ impl Keyboard {
 
 impl Drop for Keyboard {
     fn drop(&mut self) {
-        // The terminal may be closed.
+        // Ignore errors, because the terminal may have been closed.
         _ = tcsetattr(stdin(), OptionalActions::Now, &self.before);
     }
 }
@@ -91,11 +91,11 @@ impl Drop for Keyboard {
 /// Waits until the user presses `q`.
 async fn q_pressed() {
     let (sender, pressed) = oneshot::channel();
-    // Not a blocking thread of the runtime: the runtime would wait for it when the command ends.
+    // Avoid `spawn_blocking`, because runtime shutdown would wait for the blocked task.
     std::thread::spawn(move || {
         for key in stdin().lock().bytes().map_while(Result::ok) {
             if key == b'q' {
-                // The command may have ended already.
+                // Ignore the error, because the command may have already finished.
                 _ = sender.send(());
                 return;
             }
@@ -106,7 +106,7 @@ async fn q_pressed() {
     }
 }
 
-/// Draws the screen again and again until the agent stops.
+/// Keeps redrawing the screen until the agent stops.
 async fn show(agent: &Client) -> anyhow::Result<ExitCode> {
     let mut events = agent.events_after(MAX_EVENTS).await?;
     let mut latest = VecDeque::new();
@@ -134,7 +134,7 @@ async fn show(agent: &Client) -> anyhow::Result<ExitCode> {
 async fn fetch(agent: &Client) -> Result<Frame, ClientError> {
     let (status, mut members, services) =
         tokio::try_join!(agent.status(), agent.members(), agent.services())?;
-    // Those that need attention come first, in case that there is no room for all.
+    // List suspect and down members first, in case the table is truncated.
     members.sort_by_key(|member| match member.state {
         MemberState::Suspect | MemberState::Down => 0,
         MemberState::Alive => 1,
@@ -143,7 +143,8 @@ async fn fetch(agent: &Client) -> Result<Frame, ClientError> {
     Ok(Frame { status, members, services })
 }
 
-/// Returns the lines of the screen. Members get up to half of it, services up to a quarter, and events the rest.
+/// Lays out the screen. Members get up to half the height, services up to a quarter, and events the
+/// rest.
 fn lines(
     frame: &Frame,
     latest: &VecDeque<EventLine>,
@@ -186,7 +187,7 @@ fn lines(
     lines
 }
 
-/// Adds the first lines of a table, and the number of rows for which there is no room.
+/// Appends a table, truncated to `most` lines with a count of the omitted rows.
 fn add_table(lines: &mut Vec<String>, table: &str, most: usize) {
     let rows: Vec<&str> = table.lines().collect();
     if rows.len() <= most {
@@ -203,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_table_leaves_room_for_others() {
+    fn long_table_is_truncated() {
         let mut lines = Vec::new();
         add_table(&mut lines, "NAME\na\nb\nc", 4);
         assert_eq!(lines, ["NAME", "a", "b", "c"]);

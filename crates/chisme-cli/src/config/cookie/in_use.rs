@@ -11,19 +11,19 @@ use super::save::CookieFile;
 use super::sources::CookieSources;
 use crate::config::flags::AgentArgs;
 
-/// The cookies of an agent.
+/// The cookies loaded at startup.
 #[derive(Clone, Debug)]
 pub(crate) struct Cookies {
-    /// The cookie that seals and opens datagrams.
+    /// The cookie used for both sending and receiving.
     pub(crate) primary: LoadedCookie,
-    /// The cookies that only open datagrams.
+    /// Additional cookies that are accepted but not used for sending.
     pub(crate) accepted: Vec<LoadedCookie>,
-    /// Where a new cookie is saved. All copies of this share it.
+    /// The file to which a rotated cookie is saved, shared between clones.
     pub(crate) file: Arc<Mutex<CookieFile>>,
 }
 
 impl Cookies {
-    /// Reads the cookies from the places that the settings name.
+    /// Reads the cookies from their configured sources.
     pub(crate) fn read(sources: &CookieSources, args: &AgentArgs) -> Result<Self, UsageError> {
         let primary = sources.find()?;
         let mut accepted = Vec::new();
@@ -34,7 +34,8 @@ impl Cookies {
         Ok(Self { primary, accepted, file: Arc::new(Mutex::new(file)) })
     }
 
-    /// Returns a warning for each weak cookie. An accepted cookie lets a node in just as the primary one does.
+    /// Returns a warning for each weak cookie. Accepted cookies are included, because they also
+    /// allow a node to join.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let all = [&self.primary].into_iter().chain(&self.accepted);
         all.filter_map(weakness).collect()

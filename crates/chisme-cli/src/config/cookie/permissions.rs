@@ -8,14 +8,14 @@ use chisme_terminal::UsageError;
 
 use crate::process::home_dir::tilde;
 
-/// The permission bits of all users except the owner.
+/// The permission bits for group and others.
 const GROUP_AND_WORLD_BITS: u32 = 0o077;
 
-/// Those of users who are neither the owner nor in the group of the file.
+/// The permission bits for others.
 const WORLD_BITS: u32 = 0o007;
 
-/// Returns an error if anybody except the owner can read or change a file, and the user of this process could change that.
-/// The error starts with `what`.
+/// Fails if users other than the owner can access the file. Read access is tolerated if the current
+/// user cannot change the file's mode. `what` names the file in messages.
 pub(crate) fn check_private(
     what: &str,
     path: &Path,
@@ -31,7 +31,7 @@ pub(crate) fn check_private(
         .is_ok_and(|system| system.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY));
     let may_others_write = mode & 0o022 != 0 && !is_read_only;
     if (!is_ours || is_read_only) && !may_others_write {
-        // The secrets of Kubernetes and Docker are such files.
+        // Tolerate a mode that we cannot fix, as with secrets mounted by Kubernetes or Docker.
         if mode & WORLD_BITS != 0 {
             tracing::warn!("{what} is readable by every user on this host (mode {mode:04o})");
         }

@@ -18,9 +18,9 @@ const MAX_COOKIE_FILE_BYTES: u64 = 1024 + 2;
 /// A cookie and its origin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LoadedCookie {
-    /// The cookie.
     pub(crate) cookie: Cookie,
-    /// The origin for messages: "--cookie" or "cookie file ~/.chisme.cookie".
+    /// The cookie's source as shown in messages, such as "--cookie" or "cookie file
+    /// ~/.chisme.cookie".
     pub(crate) origin: String,
 }
 
@@ -30,8 +30,8 @@ pub(crate) fn from_file(path: &Path) -> Result<LoadedCookie, UsageError> {
     checked(&read_file(&name, path)?.0, name)
 }
 
-/// Returns how messages name a cookie file. A name without a file may be the cookie itself, given to the wrong flag, and
-/// must not get into a log.
+/// Describes a cookie file for messages. A value that does not look like a path is hidden, because
+/// it may be the cookie itself, passed to the wrong flag.
 pub(super) fn name_of(path: &Path) -> String {
     if path.exists() || is_in_folder(path) {
         return format!("cookie file {}", path.display());
@@ -39,7 +39,8 @@ pub(super) fn name_of(path: &Path) -> String {
     "cookie file (name hidden because it may be a cookie)".to_owned()
 }
 
-/// Returns whether a path names a folder that may exist: `/etc/x` and `folder/x`, but not `/x` or `x`.
+/// Returns whether `path` has a plausible parent directory. True for `/etc/x`, and for `folder/x`
+/// if `folder` exists, but false for `/x` and `x`.
 pub(crate) fn is_in_folder(path: &Path) -> bool {
     let Some(folder) = path.parent() else { return false };
     if folder.parent().is_none() {
@@ -48,8 +49,8 @@ pub(crate) fn is_in_folder(path: &Path) -> bool {
     path.is_absolute() || folder.exists()
 }
 
-/// Reads a new cookie from a file, or from the standard input if the path is `-`. Returns its text, too, which other agents
-/// get.
+/// Reads a new cookie from a file, or from stdin if the path is `-`. Also returns the raw text, for
+/// sending to the agent.
 pub(crate) fn new_from(path: &Path) -> Result<(LoadedCookie, CookieText), UsageError> {
     if path != Path::new("-") {
         let name = name_of(path);
@@ -63,11 +64,11 @@ pub(crate) fn new_from(path: &Path) -> Result<(LoadedCookie, CookieText), UsageE
 
 /// Reads the text of a cookie file. Errors start with `what`.
 pub(super) fn read_file(what: &str, path: &Path) -> Result<CookieText, UsageError> {
-    // Opening a named pipe would block. With this flag it opens at once and is rejected below.
+    // Use `O_NONBLOCK`, so that a named pipe is rejected below instead of blocking the open.
     let no_wait = OFlags::NONBLOCK.bits().cast_signed();
     let file = OpenOptions::new().read(true).custom_flags(no_wait).open(path);
     let file = file.map_err(|error| UsageError::new(format!("{what}: {}", system(&error))))?;
-    // Check the opened file, not the path, which may lead to another file by now.
+    // Check the open file rather than the path, which may point to a different file by now.
     let metadata =
         file.metadata().map_err(|error| UsageError::new(format!("{what}: {}", system(&error))))?;
     if !metadata.is_file() {
@@ -77,7 +78,7 @@ pub(super) fn read_file(what: &str, path: &Path) -> Result<CookieText, UsageErro
     read_text(what, file)
 }
 
-/// Reads the text of a cookie up to the limit. Errors start with `what`.
+/// Reads cookie text, stopping just past the size limit. Errors start with `what`.
 pub(super) fn read_text(what: &str, source: impl Read) -> Result<CookieText, UsageError> {
     let mut text = CookieText(String::with_capacity(2 * MAX_COOKIE_FILE_BYTES as usize));
     let read = source.take(MAX_COOKIE_FILE_BYTES + 1).read_to_string(&mut text.0);
@@ -85,7 +86,7 @@ pub(super) fn read_text(what: &str, source: impl Read) -> Result<CookieText, Usa
         std::io::ErrorKind::InvalidData => UsageError::new(format!("{what} is not text (UTF-8)")),
         _ => UsageError::new(format!("{what}: {}", system(&error))),
     })?;
-    // Some editors start a file with a byte-order mark. White space at the end of a cookie does not count.
+    // Strip the byte-order mark that some editors add. `Cookie::new` trims trailing whitespace.
     if text.0.starts_with('\u{feff}') {
         text.0.drain(..'\u{feff}'.len_utf8());
     }

@@ -1,4 +1,5 @@
-//! Saves a rotated cookie: replaces the cookie file atomically, unless another cluster uses that file.
+//! Saves a rotated cookie: replaces the cookie file atomically, unless another cluster uses that
+//! file.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
@@ -15,13 +16,14 @@ use crate::config::flags::AgentArgs;
 use crate::process::home_dir::tilde;
 use crate::runtime_dir::directory::RuntimeDir;
 
-/// Replaces a cookie file at once, so that a reader finds the old cookie or the new one. `known` is
-/// the cookie that the agent expects in the file.
+/// Atomically replaces a cookie file. `known` is the cookie that the agent expects the file to
+/// contain.
 fn replace(path: &Path, cookie: &Cookie, known: Option<&Cookie>) -> std::io::Result<()> {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(format!(".{}", std::process::id()));
     let new = path.with_file_name(name);
-    // A process with this id may have died here. Nobody else may have made the file.
+    // Remove any leftover from a crashed process with the same PID. `create_new` then ensures that
+    // we don't write to a file created by someone else.
     _ = std::fs::remove_file(&new);
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
     let written = write_new(path, &mut file, cookie).and_then(|()| {
@@ -34,8 +36,8 @@ fn replace(path: &Path, cookie: &Cookie, known: Option<&Cookie>) -> std::io::Res
     written
 }
 
-/// Fails if the file has a generated cookie that the agent does not use yet. The operator may be
-/// replacing a leaked cookie, and the thief may have ordered this change.
+/// Fails if the file contains a strong cookie that the agent is not using yet. The operator may be
+/// replacing a leaked cookie, and an attacker's rotation must not overwrite the replacement.
 fn expect_no_other_cookie(
     path: &Path,
     new: &Cookie,
@@ -57,28 +59,28 @@ fn write_new(path: &Path, file: &mut File, cookie: &Cookie) -> std::io::Result<(
     file.sync_all()
 }
 
-/// Gives a new file the owner and the mode of the one that it replaces, if this process may do that.
+/// Copies the old file's owner and mode to the new file, if permitted.
 fn keep_owner(old: &Path, new: &File) -> std::io::Result<()> {
     let old = std::fs::metadata(old)?;
     let own = new.metadata()?;
     let has_same_owner = old.uid() == own.uid() && old.gid() == own.gid();
     if !has_same_owner && fchown(new, Some(old.uid()), Some(old.gid())).is_err() {
-        // With the mode of the old file, other users could perhaps read this one.
+        // Keep mode 0600. With a different owner or group, the old mode could expose the cookie.
         return Ok(());
     }
     new.set_permissions(old.permissions())
 }
 
-/// The file for a new cookie.
+/// The file to which a rotated cookie is saved.
 #[derive(Debug, Default)]
 pub(crate) struct CookieFile {
-    /// Its path, if the agent can write it.
+    /// The file's path, or `None` if the agent cannot replace the file.
     pub(crate) path: Option<PathBuf>,
-    /// The file from which the cookie comes, even if the agent cannot write it.
+    /// The file that the cookie was read from, even if it is not writable.
     pub(crate) used: Option<PathBuf>,
-    /// The cookie that the agent last saved there, or took from there as its primary cookie.
+    /// The cookie that the agent last saved to the file, or loaded from it as the primary cookie.
     pub(crate) cookie: Option<Cookie>,
-    /// The runtime directory that the user has named.
+    /// The `--runtime-dir` setting.
     runtime_dir: Option<PathBuf>,
     cluster: ClusterName,
 }
@@ -94,16 +96,17 @@ impl CookieFile {
         }
     }
 
-    /// Finds the file again, because a reload or a changed link may lead to another one.
+    /// Resolves the path again, because a reload or a changed symlink may select a different file.
     pub(crate) fn locate(&mut self, sources: &CookieSources) {
         self.path = sources.writable_file();
         self.used = sources.used_file();
     }
 
-    /// Returns why the file must stay as it is, if it must: another cluster would lose its cookie.
+    /// Returns an error message if an agent in another cluster also uses this file. Overwriting the
+    /// file would destroy that cluster's cookie.
     pub(crate) fn other_use(&self) -> Option<String> {
         let path = self.path.as_ref()?;
-        // Other agents may use the default directory.
+        // Also search the default runtime directory, which other agents may be using.
         for dir in [self.runtime_dir.as_deref(), None] {
             let Ok(dir) = RuntimeDir::find(dir) else { continue };
             if let Some(other) = dir.other_user_of(path, self.cluster.as_str()) {
@@ -121,7 +124,8 @@ impl CookieFile {
     /// Replaces the cookie in the file.
     ///
     /// # Errors
-    /// Why the file still has the old one.
+    /// Fails if the file is not writable, is shared with another cluster, or holds a different new
+    /// cookie.
     pub(crate) fn save(&mut self, cookie: &Cookie) -> Result<(), String> {
         if let Some(why) = self.other_use() {
             return Err(why);

@@ -8,7 +8,7 @@ use super::read::{LoadedCookie, checked, name_of, read_file};
 use crate::api::cookie_text::CookieText;
 use crate::process::home_dir::{home, no_home, tilde};
 
-/// The places where a cookie may be, in order of priority.
+/// The configured cookie sources, in order of precedence.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CookieSources {
     /// A cookie given as text: its origin, such as "--cookie", and the text.
@@ -18,11 +18,11 @@ pub(crate) struct CookieSources {
 }
 
 impl CookieSources {
-    /// Returns the cookie from the first place that has one. Reads the files again at each call.
+    /// Loads the cookie from the first available source. Files are re-read on every call.
     ///
     /// # Errors
-    /// If there is no cookie, or the first one found is empty, too long or readable by others. In
-    /// that case later places are not tried.
+    /// Fails if there is no cookie, or if the first one found is empty, too long or readable by
+    /// others. There is no fallback to later sources.
     pub(crate) fn find(&self) -> Result<LoadedCookie, UsageError> {
         if let Some((origin, text)) = &self.text {
             return checked(&text.0, origin.clone());
@@ -53,10 +53,10 @@ impl CookieSources {
 }
 
 impl CookieSources {
-    /// Returns the file in which a new cookie can be saved: the one from which it comes, if this process may replace it.
+    /// Returns the cookie file in use, if this process may replace it with a rotated cookie.
     pub(crate) fn writable_file(&self) -> Option<PathBuf> {
         if self.file.is_none() && !default_files().first()?.exists() {
-            // The cookie comes from ~/.erlang.cookie, which other programs use, too.
+            // Don't overwrite the fallback ~/.erlang.cookie, which other programs also use.
             return None;
         }
         let path = self.used_file()?;
@@ -64,9 +64,9 @@ impl CookieSources {
         Some(path)
     }
 
-    /// Returns the file from which the cookie comes, if it comes from one.
+    /// Returns the canonical path of the cookie file in use, if any.
     pub(crate) fn used_file(&self) -> Option<PathBuf> {
-        // It may be a link, and its target is what has to change.
+        // Resolve symlinks, so that saving a cookie replaces the target rather than the link.
         self.named_file()?.canonicalize().ok()
     }
 

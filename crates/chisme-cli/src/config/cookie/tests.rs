@@ -17,7 +17,7 @@ fn cookie_file(dir: &Path, content: &str, mode: u32) -> PathBuf {
 }
 
 #[test]
-fn byte_order_mark_is_no_part_of_a_cookie() {
+fn byte_order_mark_is_stripped() {
     let text = read_text("cookie", "\u{feff}of a bakery\n".as_bytes());
     assert!(text.is_ok_and(|text| text.0 == "of a bakery\n"));
 }
@@ -61,7 +61,7 @@ fn empty_cookie_is_rejected() {
 }
 
 #[test]
-fn cookie_text_precedes_file() {
+fn cookie_text_takes_precedence_over_file() {
     let text = Some(("--cookie".to_owned(), CookieText("from the flag".to_owned())));
     let file = Some(("--cookie-file".to_owned(), PathBuf::from("/nonexistent")));
     let found = CookieSources { text, file }.find().expect("found");
@@ -70,7 +70,7 @@ fn cookie_text_precedes_file() {
 }
 
 #[test]
-fn new_cookie_file_is_private_and_kept() {
+fn generated_cookie_file_is_private_and_not_overwritten() {
     let dir = tempfile::tempdir().expect("made");
     let path = generate(Some(dir.path().join("new"))).expect("made");
     assert_eq!(path.metadata().expect("there").mode() & 0o777, 0o400);

@@ -19,13 +19,15 @@ use crate::config::node_name;
 use crate::config::seed_setting::SeedList;
 use crate::logging;
 
-/// All settings of an agent: `chisme agent` and `chisme check` take them.
+/// The agent's settings, shared by `chisme agent` and `chisme check`.
 ///
-/// To add a setting, add a field, and read it as `settings.args.NAME` where the agent needs it. Its flag `--max-members`,
-/// its environment variable `CHISME_MAX_MEMBERS`, its key `max_members` in the configuration file, its entry in the reference and
-/// its line of `chisme check` follow from the field. If SIGHUP can change it in a running agent, add its key to
-/// [`RELOADABLE_SETTINGS`], and the change to `agent/reload.rs`. Mark a secret with `hide_env_values`: then `chisme check`
-/// hides it, and child processes do not inherit its variable.
+/// To add a setting, add a field and read it as `settings.args.NAME`. The flag (`--max-members`),
+/// environment variable (`CHISME_MAX_MEMBERS`), configuration key (`max_members`), reference entry
+/// and `chisme check` output are all derived from the field.
+///
+/// To make a setting reloadable, add its key to [`RELOADABLE_SETTINGS`] and apply it in
+/// `agent/reload.rs`. Mark secrets with `hide_env_values`, so that `chisme check` hides them and
+/// child processes do not inherit them.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct AgentArgs {
     // Name
@@ -224,11 +226,11 @@ pub(crate) struct AgentArgs {
     pub(crate) test_protocol: Option<VersionRange>,
 }
 
-/// The settings that SIGHUP changes in a running agent. All others need a restart.
+/// The settings that SIGHUP reloads. Changing any other setting requires a restart.
 pub(crate) const RELOADABLE_SETTINGS: [&str; 5] =
     ["cookie", "cookie_file", "accept_cookie_file", "encrypt", "connect"];
 
-/// Returns the definition of each setting: its key, its type and its documentation.
+/// Returns the clap definition of each agent setting.
 pub(crate) fn settings() -> Vec<Arg> {
     let command = AgentArgs::augment_args(clap::Command::new("agent"));
     command.get_arguments().cloned().collect()

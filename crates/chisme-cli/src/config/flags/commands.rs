@@ -71,7 +71,7 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// Selects one of the agents on this host. These flags may stand before a command or after it.
+/// Selects one of the agents on this host. These flags can appear before or after the subcommand.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Agent selection")]
 pub(crate) struct Target {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chisme::keys::KeyId;
 use clap::Subcommand;
 
-/// `chisme keys`
+/// The subcommands of `chisme keys`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeysCommand {
     /// Rotate the cookie across the cluster: add a new key, switch to it, then revoke all other

@@ -8,11 +8,12 @@ use clap::{Arg, ArgMatches, CommandFactory};
 
 use super::commands::Cli;
 
-/// Parses the words of a command line, and the environment variables of flags that are not among them.
+/// Parses the command-line arguments, falling back to environment variables for absent flags.
 pub(crate) fn parse(words: &[OsString]) -> Result<ArgMatches, clap::Error> {
     let mut words = words.to_vec();
     if words.get(1).is_some_and(|word| word == "help") {
-        // `chisme help members` means `chisme members --help`. clap would add a command `help` to each group of commands.
+        // Rewrite `chisme help members` as `chisme members --help`. clap's own `help` subcommand is
+        // disabled, because it would appear in every command group.
         words.remove(1);
         words.push("--help".into());
     }
@@ -24,7 +25,7 @@ pub(crate) fn parse(words: &[OsString]) -> Result<ArgMatches, clap::Error> {
     })
 }
 
-/// Returns what users of similar programs probably mean by a wrong command or flag.
+/// Suggests a fix for an unknown command or flag that users may know from similar tools.
 fn tip(error: &clap::Error, words: &[OsString]) -> Option<String> {
     if let Some(ContextValue::String(command)) = error.get(ContextKind::InvalidSubcommand) {
         return match command.as_str() {
@@ -42,7 +43,7 @@ fn tip(error: &clap::Error, words: &[OsString]) -> Option<String> {
     let Some(ContextValue::String(flag)) = error.get(ContextKind::InvalidArg) else { return None };
     for word in words {
         let word = word.to_string_lossy();
-        // Flags of Erlang have one dash. clap reads `-sname` as `-s` and more.
+        // Look for an Erlang-style single-dash flag such as `-sname`, which clap reports as `-s`.
         let Some(name) = word.strip_prefix('-') else { continue };
         let is_word = name.len() > 1 && name.starts_with(|first: char| first.is_ascii_alphabetic());
         if is_word && word.starts_with(flag.as_str()) {
@@ -61,11 +62,12 @@ pub(crate) fn definition() -> clap::Command {
     })
 }
 
-/// Gives a flag its environment variable. An empty variable counts as not set.
+/// Binds a flag to its environment variable. An empty variable is treated as unset, except as
+/// described in [`is_set`].
 fn with_variable(flag: Arg) -> Arg {
     let variable = variable(flag.get_id().as_str());
     if env::var_os(&variable).is_some() && !is_set(&variable) {
-        // Clap would take the empty text as the value.
+        // Leave the flag unbound, because clap would use the empty string as its value.
         return flag;
     }
     flag.env(variable)
@@ -81,8 +83,8 @@ pub(crate) fn flag(key: &str) -> String {
     format!("--{}", key.replace('_', "-"))
 }
 
-/// Returns whether an environment variable has a value. An empty cookie is one: it is an error, and not a reason to look for
-/// the cookie elsewhere.
+/// Returns whether an environment variable is set and non-empty. An empty `CHISME_COOKIE` counts as
+/// set, so that it causes an error instead of a fallback to another cookie.
 pub(crate) fn is_set(variable: &str) -> bool {
     match env::var_os(variable) {
         Some(value) if value.is_empty() => variable == "CHISME_COOKIE",
@@ -97,11 +99,11 @@ pub(crate) fn is_typed(key: &str, words: &[OsString]) -> bool {
     words.iter().any(|word| *word == *flag || word.to_string_lossy().starts_with(&with_value))
 }
 
-/// Returns the key of the flag whose value is wrong. If the error has another reason, returns none.
+/// Returns the key of the flag with an invalid value, or `None` for any other kind of error.
 pub(crate) fn wrong_key(error: &clap::Error) -> Option<String> {
     error.get(ContextKind::InvalidValue)?;
     let ContextValue::String(flag) = error.get(ContextKind::InvalidArg)? else { return None };
-    // It looks like `--max-members <N>`.
+    // clap formats the flag as `--max-members <N>`, so extract the bare name.
     let name = flag.split(' ').next()?.strip_prefix("--")?;
     Some(name.replace('-', "_"))
 }
@@ -133,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn node_may_stand_before_command_or_after_it() {
+    fn node_flag_is_accepted_before_or_after_the_subcommand() {
         for words in [
             ["chisme", "--node", "n1", "services", "drain", "web"],
             ["chisme", "services", "--node", "n1", "drain", "web"],

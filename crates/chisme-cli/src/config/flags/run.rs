@@ -9,7 +9,7 @@ use clap::builder::RangedU64ValueParser;
 use super::services::{CheckArgs, InstanceArgs};
 use super::values;
 
-/// `chisme run`
+/// The arguments of `chisme run`.
 #[derive(Args, Debug)]
 pub(crate) struct RunArgs {
     /// Service name to register, and the port that the program listens on.
@@ -48,7 +48,7 @@ pub(crate) struct RunArgs {
     pub(crate) check: CheckArgs,
 }
 
-/// `chisme wait`
+/// The arguments of `chisme wait`.
 #[derive(Args, Debug)]
 pub(crate) struct WaitArgs {
     /// Minimum number of members that must be up, including this node.

@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use super::values;
 use crate::api::health_check::{Check, CheckPlan};
 
-/// `chisme services`
+/// The subcommands of `chisme services`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServicesCommand {
     /// Register a service on this node, or replace its registration.
@@ -49,7 +49,7 @@ pub(crate) enum ServicesCommand {
     },
 }
 
-/// `chisme services register`
+/// The arguments of `chisme services register`.
 #[derive(Args, Debug)]
 pub(crate) struct RegisterArgs {
     /// Service name: letters, digits, _ - . / and #.
@@ -75,7 +75,7 @@ pub(crate) struct RegisterArgs {
     pub(crate) check: CheckArgs,
 }
 
-/// What describes an instance, besides its name and port.
+/// The flags that describe a service instance, apart from its name and port.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct InstanceArgs {
     /// Instance ID, to distinguish instances on the same node. [default: the service name]
@@ -96,7 +96,7 @@ pub(crate) struct InstanceArgs {
 }
 
 impl InstanceArgs {
-    /// Returns the running service that these flags describe.
+    /// Builds the service that these flags describe, with the status `running`.
     pub(crate) fn service(&self, name: &str, port: u16) -> Result<Service, UsageError> {
         let mut service = Service::new(name, port)
             .id(self.id.as_deref().unwrap_or(name))
@@ -137,7 +137,7 @@ pub(crate) struct CheckArgs {
 }
 
 impl CheckArgs {
-    /// Returns the checks that the user wants.
+    /// Builds a health check for each `--check` flag.
     pub(crate) fn plans(&self) -> Vec<CheckPlan> {
         let mut plans = Vec::new();
         for target in &self.check {

@@ -4,7 +4,7 @@ use clap::Subcommand;
 
 use super::values;
 
-/// `chisme tags`
+/// The subcommands of `chisme tags`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TagsCommand {
     /// Add or update tags on this node. Other tags are kept unless --replace is given.

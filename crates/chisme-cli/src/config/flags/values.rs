@@ -19,7 +19,7 @@ pub(super) fn address(text: &str) -> Result<SocketAddr, String> {
     })
 }
 
-/// Parses the address of a server, which has a port.
+/// Parses a server address, rejecting port 0.
 pub(super) fn server(text: &str) -> Result<SocketAddr, String> {
     let server = address(text)?;
     if server.port() == 0 {
@@ -33,7 +33,7 @@ pub(super) fn network(text: &str) -> Result<IpNet, String> {
     network.map_err(|_| "expected a network, such as 10.0.0.0/8 or fd00::/8".to_owned())
 }
 
-/// Parses a peer to connect to: a seed, except for `none`.
+/// Parses a peer to connect to. Accepts the seed syntax, except for `none`.
 pub(super) fn peer(text: &str) -> Result<Seed, String> {
     if text == "none" {
         return Err("\"none\" disables seeding and is not a peer".to_owned());
@@ -52,7 +52,7 @@ pub(super) fn down_after(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// The range depends on `--down-after`, so `Settings::load` checks it.
+/// Parses `--max-freeze`. `Settings::load` checks the range, which depends on `--down-after`.
 pub(super) fn max_freeze(text: &str) -> Result<Duration, String> {
     parse_duration(text).map_err(|_| "expected a duration, such as 30s".to_owned())
 }
@@ -63,16 +63,16 @@ pub(super) fn lease(text: &str) -> Result<Duration, String> {
     Ok(lease.ok_or("expected a duration from 1s to 60s")?.length())
 }
 
-/// The longest time for which clients may keep an answer of the DNS server.
+/// The maximum value of `--dns-ttl`.
 const MAX_DNS_TTL: Duration = Duration::from_secs(24 * 3600);
 
-/// Parses the domain of the DNS server.
+/// Parses `--dns-domain`.
 pub(super) fn domain(text: &str) -> Result<Domain, String> {
     let domain = Domain::parse(text);
     domain.ok_or_else(|| "expected a domain, such as chisme.internal or consul".to_owned())
 }
 
-/// Parses a duration of whole seconds.
+/// Parses `--dns-ttl`, which must be a whole number of seconds.
 pub(super) fn dns_ttl(text: &str) -> Result<Duration, String> {
     match parse_duration(text) {
         Ok(time) if time.subsec_nanos() == 0 && time <= MAX_DNS_TTL => Ok(time),
@@ -80,7 +80,7 @@ pub(super) fn dns_ttl(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Parses how long members are remembered.
+/// Parses `--forget-after`, which must be at least a minute.
 pub(super) fn retention(text: &str) -> Result<Duration, String> {
     match duration(text)? {
         time if time < Duration::from_secs(60) => Err("expected at least 1m".to_owned()),
@@ -104,7 +104,7 @@ pub(super) fn versions(text: &str) -> Result<VersionRange, String> {
     }
 }
 
-/// Checks the name of a service.
+/// Validates a service name.
 pub(super) fn service_name(text: &str) -> Result<String, RecordError> {
     Record::default().with_service(Service::new(text, 0)).check()?;
     Ok(text.to_owned())
@@ -115,7 +115,7 @@ pub(super) fn service_id(text: &str) -> Result<String, RecordError> {
     Ok(text.to_owned())
 }
 
-/// Parses the name of a service and its port, as in `billing:9002`.
+/// Parses a service name and port, such as `billing:9002`.
 pub(super) fn service_and_port(text: &str) -> Result<(String, u16), String> {
     let Some((name, port)) = text.split_once(':') else {
         return Err("expected a name and a port, as in billing:9002".to_owned());
@@ -127,7 +127,7 @@ pub(super) fn service_and_port(text: &str) -> Result<(String, u16), String> {
     }
 }
 
-/// Parses a tag or an entry of metadata.
+/// Parses a `KEY=VALUE` tag or metadata entry.
 pub(super) fn pair(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
@@ -135,7 +135,7 @@ pub(super) fn pair(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// Returns a map with these pairs, each of which the user has given as `KEY=VALUE`.
+/// Collects `KEY=VALUE` pairs into a map, rejecting duplicate keys.
 pub(crate) fn unique(pairs: Vec<(String, String)>) -> Result<BTreeMap<String, String>, UsageError> {
     let mut map = BTreeMap::new();
     for (key, value) in pairs {
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_are_one_or_a_range() {
+    fn parses_single_version_or_range() {
         assert_eq!(versions("2"), Ok(VersionRange { min: 2, max: 2 }));
         assert_eq!(versions("2-3"), Ok(VersionRange { min: 2, max: 3 }));
         for wrong in ["3-2", "x", "300", ""] {

@@ -29,38 +29,38 @@ use super::seed_setting::SeedSetting;
 use crate::api::services::Offer;
 use crate::process::home_dir::tilde;
 
-/// The seed of an agent without `--connect` and `CLUSTER_DNS_NAME`, as in Malla's guide.
+/// The seed used when neither `--connect` nor `CLUSTER_DNS_NAME` is set, as in Malla's guide.
 const DEFAULT_SEED: &str = "malla.local";
 
-/// The maximum number of additional accepted cookies, the same as for a key ring.
+/// The maximum number of `--accept-cookie-file` entries, which is the key ring's limit.
 const MAX_ACCEPTED_COOKIES: usize = chisme_proto::MAX_ACCEPTED_KEYS;
 
-/// The settings of an agent.
+/// An agent's merged and validated settings.
 pub(crate) struct Settings {
-    /// Each setting by itself, as the user has set it, or its default.
+    /// The individual settings, with defaults applied.
     pub(crate) args: AgentArgs,
-    /// Where they come from.
+    /// Where each setting came from.
     pub(crate) sources: Sources,
-    /// The texts of all settings, for `chisme check`.
+    /// The raw setting values, which `chisme check` prints and a reload compares.
     matches: ArgMatches,
 
-    // These values depend on several settings, or on this host
+    // The remaining fields are derived from several settings, or from the host.
     pub(crate) name: NodeName,
     pub(crate) cookie: CookieSources,
     pub(crate) bind: Vec<SocketAddr>,
-    /// Without the addresses of host names, until the agent has resolved them.
+    /// The advertised addresses. Host name entries are missing until the agent resolves them.
     pub(crate) advertise: Vec<SocketAddr>,
-    /// The seeds. Empty if the user wants none.
+    /// The seeds. Empty for `--connect none`.
     pub(crate) seeds: Vec<SeedSetting>,
-    /// The services of the configuration file, by id.
+    /// The services defined in the configuration file, keyed by ID.
     pub(crate) services: BTreeMap<String, Offer>,
 }
 
 impl Settings {
-    /// Reads and checks the settings that belong to a command line: `chisme agent` or `chisme check` with its flags.
+    /// Loads and validates the settings for a `chisme agent` or `chisme check` command line.
     ///
     /// # Errors
-    /// The first invalid setting, with its origin and what is allowed.
+    /// Fails on the first invalid setting, reporting its origin and the allowed values.
     pub(crate) fn load(words: &[OsString]) -> Result<Self, UsageError> {
         let mut sources = Sources::new(words);
         let (args, _) = parse(words, &sources)?;
@@ -108,7 +108,7 @@ impl Settings {
         })
     }
 
-    /// Returns the text of a setting. None if it has no value, not even a default.
+    /// Returns a setting's raw value, or `None` if it is unset and has no default.
     pub(crate) fn text(&self, key: &str) -> Option<String> {
         let mut texts = Vec::new();
         for value in self.matches.get_raw(key)? {
@@ -117,14 +117,14 @@ impl Settings {
         Some(texts.join(" "))
     }
 
-    /// Returns the files that SIGHUP reads again.
+    /// Returns the cookie and configuration files, which are reloaded on SIGHUP.
     pub(crate) fn files(&self) -> Vec<PathBuf> {
         let mut files = self.cookie_files();
         files.extend(self.args.config.clone());
         files
     }
 
-    /// Returns the files with cookies, by the paths that name them. Those may be links.
+    /// Returns the cookie file paths as configured, without resolving symlinks.
     pub(crate) fn cookie_files(&self) -> Vec<PathBuf> {
         let mut files = self.args.accept_cookie_file.clone();
         files.extend(self.cookie.named_file());
@@ -144,7 +144,7 @@ impl Settings {
     }
 }
 
-/// Parses the words of a command line. An error names the origin of the wrong value.
+/// Parses a command line. An error reports where the invalid value came from.
 fn parse(words: &[OsString], sources: &Sources) -> Result<(AgentArgs, ArgMatches), UsageError> {
     let matches = flags::parse(words).map_err(|error| sources.wrong_value(&error))?;
     let (_, matches) = matches.subcommand().expect("`chisme agent` or `chisme check`");
@@ -192,7 +192,7 @@ fn cookie_sources(args: &AgentArgs, sources: &Sources) -> Result<CookieSources, 
         )));
     }
     if is_text_in_config {
-        // A flag or a variable counts more than a key of the configuration file.
+        // A flag or environment variable takes precedence over the configuration file.
         return Ok(CookieSources { text: None, file });
     }
     Ok(CookieSources { text, file: None })

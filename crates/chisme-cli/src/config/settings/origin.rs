@@ -17,7 +17,7 @@ use crate::process::home_dir::tilde;
 /// The environment variable that names the default seed.
 const CLUSTER_DNS_NAME: &str = "CLUSTER_DNS_NAME";
 
-/// The places where settings are, besides the environment variables of this process.
+/// The sources of settings, other than the process environment.
 pub(crate) struct Sources {
     /// The command line.
     pub(crate) words: Vec<OsString>,
@@ -32,19 +32,20 @@ pub(crate) enum Origin {
     Flag(String),
     /// An environment variable.
     Variable(String),
-    /// A key of the configuration file.
+    /// A key in the configuration file.
     File(String, PathBuf),
-    /// The user has not set the value, so the default counts.
+    /// The built-in default.
     Default,
 }
 
 impl Sources {
-    /// Returns the sources without a configuration file.
+    /// Creates the sources from a command line, with no configuration file yet.
     pub(crate) fn new(words: &[OsString]) -> Self {
         Self { words: words.to_vec(), file: ConfigFile::default() }
     }
 
-    /// Describes a wrong value in one line, which starts with its origin. clap always names the flag.
+    /// Turns a clap error into a one-line message that starts with the value's origin. clap itself
+    /// blames the flag even if the value came from the environment or the file.
     pub(crate) fn wrong_value(&self, error: &clap::Error) -> UsageError {
         let Some(key) = flags::wrong_key(error) else { return UsageError::new(error.to_string()) };
         let value = match error.get(ContextKind::InvalidValue) {
@@ -65,8 +66,8 @@ impl Sources {
         UsageError::new(format!("{}: {value:?}: {reason}", self.origin(&key)))
     }
 
-    /// Returns the command line with the keys of the configuration file. A key counts like a flag that the user has not
-    /// typed, unless its environment variable is set.
+    /// Returns the command line with the configuration file's settings appended as flags. Skips
+    /// settings that a flag or environment variable overrides.
     pub(super) fn all_words(&self) -> Vec<OsString> {
         let mut words = self.words.clone();
         for (key, values) in &self.file.settings {
@@ -105,7 +106,7 @@ impl Sources {
 }
 
 impl Origin {
-    /// Returns the rank of the origin. The value with the highest rank counts.
+    /// Returns this origin's precedence. The highest rank wins.
     pub(super) const fn rank(&self) -> u8 {
         match self {
             Self::Flag(_) => 3,

@@ -50,7 +50,8 @@ fn offer(table: &ServiceTable) -> Offer {
         weight: table.weight,
         metadata: table.metadata.clone(),
         ttl: None,
-        // Moving a check from one key to the other is no change of the service.
+        // Merge `check` into `checks`, so that moving a check between the two keys does not count
+        // as a change to the service.
         check: None,
         checks: table.check.iter().chain(&table.checks).cloned().collect(),
     }

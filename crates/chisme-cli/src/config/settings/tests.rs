@@ -1,5 +1,5 @@
-//! These tests set no environment variables, because all tests share the process. The tests in `tests/` check them with the
-//! real binary.
+//! Tests for merging and validating settings. Unit tests share one process, so environment
+//! variables are tested in `tests/` instead, with the real binary.
 
 use std::io::Write;
 
@@ -44,7 +44,7 @@ fn name_alone_gives_defaults() {
 }
 
 #[test]
-fn flag_replaces_value_of_file() {
+fn flag_overrides_config_file() {
     let file = config(
         "sname = 'f@a'\ncluster = 'from-file'\nconnect = ['a.x', 'b.x']\nlifelines = false\nmax_members = 7\n",
     );
@@ -117,13 +117,13 @@ fn invalid_setting_is_quoted_with_origin() {
 }
 
 #[test]
-fn one_node_has_one_name() {
+fn sname_conflicts_with_name() {
     let error = refused(&["--sname", "n@a", "--name", "n@a.b"]);
     assert!(error.contains("--sname \"n@a\" and --name \"n@a.b\""), "{error}");
 }
 
 #[test]
-fn cookie_flag_precedes_cookie_files() {
+fn cookie_flag_overrides_cookie_files() {
     let file = config("cookie = 'from the config file'\n");
     let path = file.to_str().expect("text");
     let with = |more: &[&str]| {
@@ -140,7 +140,7 @@ fn cookie_flag_precedes_cookie_files() {
 }
 
 #[test]
-fn settings_that_need_a_restart_are_named() {
+fn settings_that_need_a_restart_are_reported() {
     let before = valid(&["--sname", "n@a", "--connect", "a.x"]);
     let after = valid(&["--sname", "n@a", "--connect", "b.x", "--max-members", "7"]);
     assert_eq!(before.restart_needed(&after), ["max_members"]);

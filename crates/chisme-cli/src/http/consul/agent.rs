@@ -1,4 +1,5 @@
-//! The handlers of `/v1/agent` and `/v1/status`: list and change the services and checks registered on this agent.
+//! Handlers for `/v1/agent` and `/v1/status`, which list and change the services and checks
+//! registered on this agent.
 
 use std::collections::BTreeMap;
 
@@ -23,16 +24,17 @@ use crate::http::handler_state::HandlerState;
 use crate::http::json_body::JsonBody;
 use crate::http::json_list::list;
 
-/// Clients choose features and expected status codes by this number.
+/// The Consul version to report. Clients use it to decide which features and status codes to
+/// expect.
 const CONSUL_VERSION: &str = "1.22.0";
 
-/// The query of `/v1/agent/members`.
+/// The query parameters for `/v1/agent/members`.
 #[derive(Deserialize)]
 pub(crate) struct Pool {
     wan: Option<String>,
 }
 
-/// The query of the maintenance of a service or a node.
+/// The query parameters for the service and node maintenance endpoints.
 #[derive(Deserialize)]
 pub(crate) struct Maintenance {
     #[serde(default)]
@@ -41,7 +43,7 @@ pub(crate) struct Maintenance {
     reason: String,
 }
 
-/// The query of `pass`, `warn` and `fail`.
+/// The query parameters for `/v1/agent/check/{pass,warn,fail}`.
 #[derive(Deserialize)]
 pub(crate) struct Note {
     #[serde(default)]
@@ -69,7 +71,8 @@ pub(crate) async fn itself(State(shared): State<HandlerState>) -> Json<AgentSelf
     })
 }
 
-/// Clients ask for the leader to learn whether Consul can answer. Here each agent that is ready answers for itself.
+/// Handles `/v1/status/leader`, which clients use to check that Consul is available. Any agent that
+/// is ready reports itself as the leader.
 pub(crate) async fn leader(State(shared): State<HandlerState>) -> Json<String> {
     Json(leader_address(&shared.agent))
 }
@@ -90,7 +93,7 @@ pub(crate) async fn members(
     _: ConsulQuery,
 ) -> Response {
     let snapshot = shared.agent.cluster.snapshot();
-    // There is no pool that spans datacenters.
+    // chisme has no WAN pool, so `?wan` returns an empty list.
     let is_wan = pool.wan.is_some_and(|wan| !matches!(wan.as_str(), "0" | "false"));
     let count = if is_wan { 0 } else { snapshot.members().len() + snapshot.departed().len() };
     let cluster_name = shared.agent.cluster_name.clone();
@@ -237,7 +240,7 @@ async fn set_maintenance(shared: &HandlerState, scope: Scope, query: Maintenance
     apply(shared, change).await
 }
 
-/// As in Consul, a success has no body.
+/// Applies a change to the registry. As in Consul, a successful response has no body.
 async fn apply(shared: &HandlerState, change: Change) -> Response {
     shared.agent.registry.apply(change).await.into_response()
 }

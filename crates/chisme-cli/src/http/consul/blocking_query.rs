@@ -1,8 +1,9 @@
 //! Consul's blocking queries: a request waits until its response would change.
 //!
-//! Each response has an index. A request that carries this index blocks until the response differs. Consul's index counts
-//! writes. Here the low bits are a hash of the response, so the agent keeps no per-client state. The high bits are the time,
-//! because some clients ignore a response whose index has not increased.
+//! Each response has an index. A request that carries this index blocks until the response differs.
+//! Consul's index counts writes. Here the low bits are a hash of the response, so the agent keeps
+//! no per-client state. The high bits are the time, because some clients ignore a response whose
+//! index has not increased.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -16,24 +17,25 @@ use super::parameters::ConsulQuery;
 use crate::agent::catalog::Unavailable;
 use crate::agent::state::AgentState;
 
-/// The pause between two looks at the view. Many members may change at the same time.
+/// Debounces changes, because many members may change at once.
 const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// An index has 53 bits, because JavaScript rounds greater numbers.
+/// The number of low index bits that hold the hash. The whole index is limited to 53 bits, because
+/// JavaScript rounds larger integers.
 const HASH_BITS: u32 = 22;
 const MAX_TIME: u64 = (1 << (53 - HASH_BITS)) - 1;
 
-/// The time of an index counts seconds from 2025.
+/// The epoch for the timestamp in an index: 1 January 2025.
 const EPOCH: Duration = Duration::from_secs(1_735_689_600);
 
-/// Returns the low bits of the index of an answer.
+/// Hashes a response into the low bits of an index.
 pub(super) fn index_of(answer: &impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     answer.hash(&mut hasher);
     hasher.finish() % (1 << HASH_BITS)
 }
 
-/// Returns the index that the client has if the answer is the same, and otherwise a greater one.
+/// Returns the client's `known` index if the response is unchanged, and a greater index otherwise.
 fn next_index(known: Option<u64>, hash: u64) -> u64 {
     if let Some(known) = known
         && known % (1 << HASH_BITS) == hash
@@ -45,8 +47,11 @@ fn next_index(known: Option<u64>, hash: u64) -> u64 {
     (now.max(after_known).min(MAX_TIME) << HASH_BITS) + hash
 }
 
-/// Returns the present view, and the index of the answer that it leads to. If the client has this answer, waits for another
-/// one, as long as the client wants. `index` returns [`index_of`] the answer for a view. `service` is the one that the answer is about.
+/// Waits until the response differs from the one that the client has, or until `query.wait`
+/// elapses. Returns the current index and snapshot.
+///
+/// `index` hashes the response for a snapshot, using [`index_of`]. `service` names the queried
+/// service, if any.
 pub(super) async fn wait_for_change(
     agent: &AgentState,
     query: &ConsulQuery,
@@ -55,7 +60,8 @@ pub(super) async fn wait_for_change(
 ) -> Result<(u64, Arc<Snapshot>), Unavailable> {
     let mut deadline = Instant::now() + query.wait;
     loop {
-        // Subscribe before reading the snapshot, so that no change is missed. The first event is only the present view.
+        // Subscribe before reading the snapshot, so that no change is missed. Skip the first event,
+        // which is only the initial snapshot.
         let mut events = agent.cluster.events();
         events.next().await;
         let listing = agent.catalog.listing()?;
@@ -63,7 +69,7 @@ pub(super) async fn wait_for_change(
             listing.check_known(name)?;
         }
         let snapshot = match service {
-            // The usual case needs no selection here.
+            // Fast path: a complete listing can answer any query.
             _ if listing.is_complete => listing.snapshot,
             Some(name) if !query.select(&listing.snapshot, Some(name)).is_empty() => {
                 listing.with_service(name)?
@@ -74,7 +80,7 @@ pub(super) async fn wait_for_change(
         if query.known != Some(present) || Instant::now() >= deadline {
             return Ok((present, snapshot));
         }
-        // A thousand waiting requests must not keep a thousand old views in memory.
+        // Release the snapshot, so that waiting requests do not keep old snapshots in memory.
         drop(snapshot);
         match timeout_at(deadline, next_relevant(&mut events, service)).await {
             Ok(None | Some(Event::Stopped(_))) => deadline = Instant::now(),
@@ -84,7 +90,7 @@ pub(super) async fn wait_for_change(
     }
 }
 
-/// Waits for an event that may change an answer about `service`, or about all services.
+/// Waits for an event that may affect `service`, or for any event if `service` is `None`.
 async fn next_relevant(events: &mut Events, service: Option<&str>) -> Option<Event> {
     loop {
         let event = events.next().await?;
@@ -96,7 +102,7 @@ async fn next_relevant(events: &mut Events, service: Option<&str>) -> Option<Eve
 
 fn is_relevant(event: &Event, service: &str) -> bool {
     let Event::Updated(member, changes) = event else { return true };
-    // An update of this node may also change the checks that clients have registered here.
+    // Local updates are always relevant, because they may reflect a change to a registered check.
     member.is_local || changes.iter().any(|change| may_affect(change, service))
 }
 
@@ -105,7 +111,7 @@ fn may_affect(change: &Change, service: &str) -> bool {
     old.iter().chain(new).any(|changed| changed.has_name(service))
 }
 
-/// Adds the headers that clients of Consul read.
+/// Adds the index and the other headers that Consul clients expect.
 pub(super) fn with_index(index: u64, answer: impl IntoResponse) -> Response {
     let headers = [
         ("x-consul-index", index.to_string()),
@@ -122,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_changes_of_other_services_let_a_query_sleep() {
+    fn blocking_query_ignores_only_changes_to_other_services() {
         let web = Record::default().with_service(Service::new("Web", 80).id("1"));
         let renamed = Record::default().with_service(Service::new("db", 80).id("1"));
         for (other, expected) in [

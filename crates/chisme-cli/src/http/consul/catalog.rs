@@ -1,4 +1,4 @@
-//! The handlers of `/v1/catalog`.
+//! Handlers for `/v1/catalog`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -88,7 +88,7 @@ pub(crate) async fn nodes(State(shared): State<HandlerState>, query: ConsulQuery
     Ok(with_index(index, rows))
 }
 
-/// A member with its services. The answer is `null` if there is no such member.
+/// Returns a member with its services, or `null` if there is no such member.
 pub(crate) async fn node(
     State(shared): State<HandlerState>,
     Path(name): Path<String>,

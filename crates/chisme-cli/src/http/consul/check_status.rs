@@ -4,16 +4,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent::desired::check::Health;
 
-/// From best to worst.
+/// A Consul check status, ordered from best to worst.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[serde(rename_all = "lowercase")]
 pub(super) enum CheckStatus {
     Passing,
-    /// The instance stays in DNS, and is left out of `?passing`.
+    /// The instance stays in DNS, but is excluded from `?passing` results.
     Warning,
-    /// A new check starts here, as in Consul.
+    /// The initial status of a new check, as in Consul.
     #[default]
     Critical,
 }

@@ -1,7 +1,7 @@
 //! Parses Consul service and check definitions, and translates them to chisme's.
 //!
-//! Consul ignores the case of field names, and clients rely on that. An unsupported field is rejected if it would change the
-//! meaning of a check.
+//! Consul ignores the case of field names, and clients rely on that. An unsupported field is
+//! rejected if it would change the meaning of a check.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,18 +18,18 @@ use crate::api::duration;
 use crate::api::health_check::{Check, CheckPlan};
 use crate::api::http_request::{Body, Headers, HttpMethod};
 
-/// Fields of a service that only Consul has travel in the metadata, under keys with this prefix.
+/// The prefix of the metadata keys that store Consul-only service fields.
 pub(super) const EXTRA_PREFIX: &str = "consul.";
 pub(super) const TAGGED_ADDRESSES_KEY: &str = "consul.TaggedAddresses";
 pub(super) const TAG_OVERRIDE_KEY: &str = "consul.EnableTagOverride";
 
-/// The address of a service that is published at the IPv4 address of its node.
+/// A placeholder service address that stands for the node's IPv4 address.
 pub(super) const ANY_IPV4: &str = "0.0.0.0";
 
-/// Consul's timeout of a check without one of its own.
+/// Consul's default check timeout.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The maximum length of the id and the name of a check, and of its notes and output, in characters.
+/// The maximum length of a check's ID or name. `MAX_TEXT_CHARS` limits its notes and output.
 const MAX_ID_CHARS: usize = 256;
 const MAX_TEXT_CHARS: usize = 1_024;
 
@@ -107,7 +107,8 @@ pub(super) fn parse<T: DeserializeOwned>(body: Value) -> Result<T, String> {
     serde_json::from_value(normalize(body)).map_err(|error| format!("invalid request: {error}"))
 }
 
-/// Writes all field names in lower case without underscores, and drops the fields with Go's zero values.
+/// Lowercases field names, strips their underscores, and drops null, false and empty fields, which
+/// Go clients send for unset values.
 fn normalize(value: Value) -> Value {
     let fields = match value {
         Value::Array(items) => return items.into_iter().map(normalize).collect(),
@@ -121,7 +122,7 @@ fn normalize(value: Value) -> Value {
         if is_zero && name != "sidecarservice" {
             continue;
         }
-        // The keys of these belong to the user.
+        // Leave these maps untouched, because their keys are user data rather than field names.
         let is_user_map = matches!(name.as_str(), "meta" | "taggedaddresses" | "header");
         normalized.insert(name, if is_user_map { value } else { normalize(value) });
     }
@@ -133,14 +134,14 @@ pub(super) fn shorten(text: &str) -> String {
 }
 
 impl ServiceDefinition {
-    /// Returns the service and its checks.
+    /// Converts the definition to a chisme service and its checks.
     pub(super) fn translate(self) -> Result<(Service, Vec<NewCheck>), String> {
         let uses_connect = self.connect.is_some_and(|connect| connect != json!({}));
         if uses_connect || !self.kind.is_empty() {
             return Err("Connect, proxies and gateways are not supported".to_owned());
         }
         let id = if self.id.is_empty() { &self.name } else { &self.id };
-        // Consul gives a service without an address one address of its node, which is the IPv4 address.
+        // As in Consul, a service without an address uses only its node's IPv4 address.
         let address = if self.address.is_empty() { ANY_IPV4 } else { &self.address };
         let weight = self.weights.passing.unwrap_or(1);
         let mut service =
@@ -157,7 +158,7 @@ impl ServiceDefinition {
 
         let mut definitions: Vec<CheckDefinition> =
             self.check.into_iter().chain(self.checks).collect();
-        // Some clients always send a check, with nothing in it.
+        // Drop blank checks, which some clients send even if no check is configured.
         definitions.retain(|definition| !definition.is_blank());
         let is_single = definitions.len() == 1;
         let mut checks: Vec<NewCheck> = Vec::new();
@@ -170,7 +171,7 @@ impl ServiceDefinition {
                 definition.name = format!("Service '{}' check", service.name);
             }
             let (_, check) = definition.translate()?;
-            // One of the two checks would be lost.
+            // Reject duplicate IDs, because one check would replace the other.
             if checks.iter().any(|other| other.definition.id == check.definition.id) {
                 return Err(format!("two checks have the ID {:?}", check.definition.id));
             }
@@ -190,7 +191,7 @@ fn tagged_addresses(addresses: BTreeMap<String, Value>) -> String {
 }
 
 impl CheckDefinition {
-    /// The fields that select a kind of check which the agent lacks, or that change the request of a check.
+    /// Fields that select an unsupported check type or option.
     const UNSUPPORTED: [&str; 10] = [
         "dockercontainerid",
         "aliasnode",
@@ -205,7 +206,7 @@ impl CheckDefinition {
     ];
     const SCRIPT: [&str; 3] = ["args", "scriptargs", "script"];
 
-    /// Returns the check, and what it applies to.
+    /// Converts the definition to a chisme check, along with the node or service it applies to.
     pub(super) fn translate(self) -> Result<(Scope, NewCheck), String> {
         let kind = self.kind()?;
         let id = if self.id.is_empty() { &self.name } else { &self.id };
@@ -262,10 +263,10 @@ impl CheckDefinition {
         let interval =
             time("Interval", self.interval.as_ref())?.ok_or("a check needs an Interval")?;
         let timeout = time("Timeout", self.timeout.as_ref())?.unwrap_or(DEFAULT_TIMEOUT);
-        // Consul's interval is the time between two starts. Ours includes the timeout.
+        // Consul's interval is the time between two check starts, but ours includes the timeout.
         plan.interval = (interval + timeout.min(interval)).min(duration::MAX);
         plan.timeout = Some(timeout);
-        // Consul ignores these in other checks, and some clients always send them.
+        // Like Consul, ignore the HTTP options in other check types. Some clients always send them.
         if matches!(plan.target, Check::Http(_)) {
             plan.method.clone_from(&self.method);
             plan.headers.clone_from(&self.header);
@@ -290,14 +291,14 @@ impl CheckDefinition {
                 "a check needs TTL, TCP, GRPC, or HTTP with an http or https URL".to_owned()
             );
         };
-        // Go takes a missing host for this host.
+        // Like Go, treat a missing host as localhost.
         text.replacen("://:", "://localhost:", 1)
             .parse::<Check>()
             .map_err(|error| error.to_string())
     }
 }
 
-/// Reads a duration as Go writes it: text such as `1m30s`, or nanoseconds. Zero counts as missing.
+/// Parses a Go duration: a string such as `1m30s`, or a number of nanoseconds. Zero means unset.
 fn time(field: &str, value: Option<&Value>) -> Result<Option<Duration>, String> {
     let Some(value) = value else { return Ok(None) };
     let parsed = match value {
@@ -337,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_agent_cannot_honour_is_refused() {
+    fn invalid_or_unsupported_definitions_are_rejected() {
         for (check, why) in [
             (json!({"Args": ["/bin/true"], "Interval": "1s"}), "script checks"),
             (json!({"HTTP": "exec:true", "Interval": "1s"}), "http or https URL"),

@@ -1,7 +1,7 @@
-//! The handlers of `/v1/health`.
+//! Handlers for `/v1/health`.
 //!
-//! Each member has a `serfHealth` check, and each instance has one check that reflects its status. Checks registered by a client
-//! are listed individually only by the agent that holds them.
+//! Each member has a `serfHealth` check, and each instance has one check that reflects its status.
+//! Checks registered by a client are listed individually only by the agent that holds them.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ use crate::http::service_entries::Exclusion;
 
 type Answer = Result<Response, catalog::Unavailable>;
 
-/// Which checks a request asks for.
+/// A filter for the checks to return.
 #[derive(Clone, Default)]
 struct Selection {
     service: Option<String>,
@@ -33,7 +33,7 @@ struct Selection {
     status: Option<CheckStatus>,
 }
 
-/// The position of a check in a snapshot, or among the registered checks.
+/// A lightweight reference to a check, which is expanded to a row while the response is streamed.
 enum CheckKey {
     Member(usize),
     Instance(Instance, Option<Exclusion>),
@@ -106,7 +106,7 @@ pub(crate) async fn node(
     Path(name): Path<String>,
     query: ConsulQuery,
 ) -> Answer {
-    // The member's own name, `name@host`, works too.
+    // Also accept chisme's `name@host` form, by converting it to the Consul node name.
     let name =
         if name.contains('@') { name.parse().map_or(name, |name| host_name(&name)) } else { name };
     answer(&shared, query, Selection { node: Some(name), ..Selection::default() }).await
@@ -114,7 +114,8 @@ pub(crate) async fn node(
 
 async fn answer(shared: &HandlerState, query: ConsulQuery, selection: Selection) -> Answer {
     let name = selection.service.as_deref();
-    // Traefik waits here for any change of an instance, so the index covers more than the checks.
+    // Hash the instances as well as the checks, because Traefik blocks on this endpoint to learn of
+    // any instance change.
     let changed = wait_for_change(&shared.agent, &query, name, |snapshot| {
         let members: Vec<&str> = snapshot.members().iter().map(|one| one.name.as_str()).collect();
         index_of(&(query.select(snapshot, name), members, CheckRow::registered(&shared.agent)))
@@ -147,7 +148,7 @@ fn check_keys(
     }
     let mut entries = query.select(snapshot, service);
     if service.is_none() && query.near(snapshot).is_none() {
-        // Consul lists checks by node.
+        // Sort by node, as Consul does.
         entries.sort_by_key(|entry| (&entry.instance.member.name, &entry.instance.service.id));
     }
     for entry in entries {
@@ -162,7 +163,8 @@ fn check_keys(
     keys
 }
 
-/// Returns the checks of an instance and of its member. Together they are as bad as the status of the instance.
+/// Returns the checks of an instance and its member. Adds a synthetic check unless the registered
+/// checks already explain the instance's status.
 fn checks_of(
     instance: &Instance,
     exclusion: Option<Exclusion>,

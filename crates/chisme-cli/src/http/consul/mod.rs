@@ -1,12 +1,12 @@
-//! The subset of Consul's HTTP API that service discovery clients use, mapped onto the agent's registry and catalog.
+//! The subset of Consul's HTTP API that service discovery clients use, mapped onto the agent's
+//! registry and catalog.
 //!
-//! | file | subject |
-//! |---|---|
-//! | `agent`, `catalog`, `health` | the handlers of `/v1/agent` and `/v1/status`, `/v1/catalog`, and `/v1/health` |
-//! | `definition`, `parameters`, `rows` | the request bodies, the query strings, and the responses |
-//! | `check_status` | Consul's three check states |
-//! | `blocking_query` | requests that wait for a change |
-//! | `unsupported` | the error response for the rest of the API |
+//! - `agent`: handlers for `/v1/agent` and `/v1/status`
+//! - `catalog`, `health`: handlers for `/v1/catalog` and `/v1/health`
+//! - `definition`, `parameters`, `rows`: request bodies, query strings and responses
+//! - `check_status`: Consul's three check states
+//! - `blocking_query`: requests that wait for a change
+//! - `unsupported`: the error response for the rest of the API
 
 pub(super) mod agent;
 mod blocking_query;

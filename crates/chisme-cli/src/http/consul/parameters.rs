@@ -16,14 +16,15 @@ use crate::http::errors::problem;
 use crate::http::handler_state::HandlerState;
 use crate::http::service_entries::{self, Entry};
 
-/// How long a request waits for a change at most. Clients of Consul ask for minutes and accept an earlier answer, and the API
-/// gives each answer up after 25 s.
+/// The maximum wait of a blocking query, which must stay below the API's 25 s response timeout.
+/// Consul clients ask for minutes, but accept an earlier response.
 const MAX_WAIT: Duration = Duration::from_secs(20);
 
-/// The maximum number of `tag` and `node-meta` parameters together. Each is compared with each instance.
+/// The maximum total number of `tag` and `node-meta` parameters. This bounds CPU time, since every
+/// filter is checked against every instance.
 const MAX_FILTERS: usize = 32;
 
-/// The tags by which `near` sorts if the agent has no `--prefer`.
+/// The tags that `near` sorts by when `--prefer` is not set.
 const DEFAULT_NEAR_KEYS: [&str; 3] = ["node", "zone", "region"];
 
 /// The query parameters of a Consul request.
@@ -51,7 +52,7 @@ pub(crate) struct ConsulQuery {
 }
 
 impl ConsulQuery {
-    /// Reads the parameters. `cluster` is the name of the cluster, which clients take for the name of a datacenter.
+    /// Parses the parameters. `cluster` is the cluster name, which serves as the datacenter name.
     fn parse(parameters: Vec<(String, String)>, cluster: &str) -> Result<Self, String> {
         let mut query = Self {
             known: None,
@@ -64,7 +65,7 @@ impl ConsulQuery {
         for (key, value) in parameters {
             match key.as_str() {
                 "passing" => query.only_passing = parse_switch(&value)?,
-                // As in Consul, these count as missing if they are empty.
+                // As in Consul, any other parameter is ignored if its value is empty.
                 _ if value.is_empty() => {}
                 "index" => query.known = Some(parse_index(&value)?),
                 "wait" => query.wait = parse_wait(&value)?,
@@ -86,8 +87,8 @@ impl ConsulQuery {
                 "ns" | "partition" if value != "default" => {
                     return Err(format!("{key} is not supported"));
                 }
-                // The others choose among the servers of Consul, or how old an answer may be. This agent always answers with
-                // its present view.
+                // Ignore the rest, such as Consul's consistency and caching options. The agent
+                // always answers from its current snapshot.
                 _ => {}
             }
         }
@@ -99,7 +100,7 @@ impl ConsulQuery {
         Ok(query)
     }
 
-    /// Returns what the client asks for: entries of one service, or of all.
+    /// Returns the entries that match this query, for the service `name` or for all services.
     pub(super) fn select<'a>(&self, snapshot: &'a Snapshot, name: Option<&str>) -> Vec<Entry<'a>> {
         let preference = snapshot.preference();
         let mut entries = Vec::new();
@@ -117,7 +118,7 @@ impl ConsulQuery {
         entries
     }
 
-    /// Returns the order that `near` asks for. As in Consul, an unknown node leaves it unchanged.
+    /// Returns the sort order for `near`. As in Consul, an unknown node disables sorting.
     pub(super) fn near(&self, snapshot: &Snapshot) -> Option<Preference> {
         let origin = match self.near.as_deref()? {
             "_agent" => snapshot.local(),
@@ -150,14 +151,14 @@ fn parse_index(text: &str) -> Result<u64, String> {
 
 fn parse_wait(text: &str) -> Result<Duration, String> {
     match parse_duration(text) {
-        // Consul takes 0 for its default, too.
+        // As in Consul, zero means the default.
         Ok(Duration::ZERO) => Ok(MAX_WAIT),
         Ok(wait) => Ok(wait.min(MAX_WAIT)),
         Err(_) => Err(format!("invalid wait {text:?}: expected a duration such as 10s or 5m")),
     }
 }
 
-/// Reads a parameter that is also on without a value.
+/// Parses a boolean parameter, treating an empty value as true.
 fn parse_switch(text: &str) -> Result<bool, String> {
     match text.to_ascii_lowercase().as_str() {
         "" | "1" | "true" => Ok(true),
@@ -210,9 +211,9 @@ mod tests {
         ConsulQuery::parse(parameters, "blue")
     }
 
-    /// These are the requests of Consul's library for Go.
+    /// Uses the query strings that Consul's Go client sends.
     #[test]
-    fn parameters_of_consul_clients_are_understood() {
+    fn consul_client_parameters_are_parsed() {
         let query = parse(
             "dc=blue&index=7&node-meta=zone%3Aeu-1&passing=1&stale=&tag=a&tag=b%3Dc&wait=1500ms",
         );

@@ -1,11 +1,12 @@
-//! Consul's JSON responses, limited to the fields that service discovery clients read. The field names are Consul's.
+//! Consul's JSON responses, limited to the fields that service discovery clients read. The field
+//! names are Consul's.
 //!
 //! | Consul | here |
 //! |---|---|
 //! | datacenter | cluster |
 //! | node, with its metadata | member, with its tags |
 //! | service, with its metadata | service, with its metadata and version |
-//! | check: passing, warning, or critical | status of a service: running, warning, or any other |
+//! | check status: passing, warning, critical | service status: running, warning, any other |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -160,7 +161,7 @@ pub(super) struct CatalogRow {
     service_weights: Weights,
 }
 
-/// Returns the first address of a member, IPv4 first.
+/// Returns a member's first address, preferring IPv4, or an empty string if it has none.
 fn address(member: &Member) -> String {
     match member.service_ips().next() {
         Some(ip) => ip.to_string(),
@@ -229,7 +230,8 @@ impl ServiceRow {
     }
 }
 
-/// Returns the metadata of a service with its version, and without the reason of a failure, which its check has.
+/// Returns a service's metadata plus its version. Omits internal keys, and the failure reason,
+/// which appears in the check output instead.
 fn metadata(service: &Service) -> BTreeMap<String, String> {
     let mut metadata = service.metadata.to_map();
     metadata.retain(|key, _| !key.starts_with(EXTRA_PREFIX));
@@ -243,7 +245,8 @@ fn metadata(service: &Service) -> BTreeMap<String, String> {
 }
 
 impl CheckRow {
-    /// Returns the check `serfHealth`. A member that is down passes only while this agent is cut off, and serves its last view.
+    /// Returns a member's `serfHealth` check. A down member passes only while this agent is
+    /// isolated and serving the last known state.
     pub(super) fn of_member(member: &Member) -> Self {
         let mut services = member.record.services.values();
         let is_served = services.any(|service| service.status.accepts_requests());
@@ -262,8 +265,9 @@ impl CheckRow {
         }
     }
 
-    /// Returns a check with the status of an instance. It is critical if the instance is excluded,
-    /// because proxies such as Traefik filter the whole list by its checks.
+    /// Returns a synthetic check that mirrors an instance's status. An excluded instance is
+    /// critical, because proxies such as Traefik fetch all instances and filter them by check
+    /// status.
     pub(super) fn of_instance(instance: &Instance, exclusion: Option<Exclusion>) -> Self {
         let service = &instance.service;
         let status = match service.status {
@@ -307,7 +311,7 @@ impl CheckRow {
         rows.into()
     }
 
-    /// Returns whether it is a check of this service, or of the whole node.
+    /// Returns whether this check belongs to the given service or to the whole node.
     pub(super) fn applies_to(&self, service_id: &str) -> bool {
         self.service_id.is_empty() || self.service_id == service_id
     }

@@ -1,6 +1,7 @@
-//! Recognizes unsupported parts of the Consul API. They get status 501, because clients treat 404 as an empty result.
+//! Recognizes unsupported parts of the Consul API. They get status 501, because clients treat 404
+//! as an empty result.
 
-/// The first segments of Consul's paths, and what a user can do instead.
+/// Consul API groups (the path segment after `/v1/`), each with the hint for its error message.
 const GROUPS: [(&[&str], &str); 5] = [
     (&["kv", "txn"], "chisme has no key-value store"),
     (&["session"], "chisme has no sessions or locks"),
@@ -26,7 +27,7 @@ const GROUPS: [(&[&str], &str); 5] = [
     ),
 ];
 
-/// Returns the error for a path that no handler has, if it belongs to Consul.
+/// Returns the error message for an unrouted path, or `None` if it is not a Consul API path.
 pub(in crate::http) fn explain(path: &str) -> Option<String> {
     let group = path.strip_prefix("/v1/")?.split('/').next()?;
     let (_, why) = GROUPS.iter().find(|(groups, _)| groups.contains(&group))?;

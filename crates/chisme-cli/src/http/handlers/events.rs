@@ -16,8 +16,8 @@ pub(super) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Stream membership events.
 ///
-/// Server-sent events: a snapshot, then each change. A client that reconnects with `Last-Event-ID` receives the events it
-/// missed, or a new snapshot if the agent no longer has them.
+/// Server-sent events: a snapshot, then each change. A client that reconnects with `Last-Event-ID`
+/// receives the events it missed, or a new snapshot if the agent no longer has them.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/events",
     params(

@@ -17,7 +17,8 @@ use crate::http::json_body::JsonBody;
 #[cfg(test)]
 use crate::http::openapi::responses::{Forbidden, Invalid, Malformed, Unavailable};
 
-/// The request for a new key. Its buffer is wiped, and no error quotes it, because it may contain a cookie.
+/// Extracts the body of an add-key request. The body may contain a cookie, so its buffer is
+/// zeroized and never quoted in errors.
 pub(crate) struct Secret(NewKey);
 
 impl<S: Send + Sync> FromRequest<S> for Secret {
@@ -66,7 +67,8 @@ pub(crate) async fn add_key(State(shared): State<HandlerState>, Secret(new): Sec
             Err(error) => return invalid(error),
         },
         None => {
-            // This agent is the one that has to save it.
+            // This agent must save the generated cookie, so check that it can overwrite its cookie
+            // file.
             let file = shared.agent.cookie_file.lock();
             if let Some(why) = file.other_use() {
                 return invalid(format!("{why}: use a separate file for each cluster"));

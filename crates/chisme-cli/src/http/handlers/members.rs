@@ -144,7 +144,7 @@ pub(crate) async fn leave(
     Extension(connection): Extension<Connection>,
 ) -> Json<()> {
     tracing::info!("leaving the cluster: requested from {}", connection.source);
-    // The agent leaves even if the client is gone before.
+    // Spawn a task, so that the leave completes even if the client disconnects.
     _ = tokio::spawn(async move { shared.agent.leave().await }).await;
     Json(())
 }

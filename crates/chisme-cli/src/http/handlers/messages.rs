@@ -1,4 +1,4 @@
-//! Publishes messages, and streams those of a topic as server-sent events.
+//! Publishes messages, and streams a topic's messages as server-sent events.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -22,9 +22,9 @@ use crate::http::openapi::responses::{Done, Forbidden, Invalid, Malformed, Unava
 
 /// Subscribe to a topic.
 ///
-/// Server-sent events: each message of the topic, and `missed` where messages may be missing. A client that reconnects with
-/// `Last-Event-ID` receives the messages it missed, or a `missed` event. Events that carry only an ID are sent at the start
-/// and as keep-alives.
+/// Server-sent events: each message of the topic, and `missed` where messages may be missing. A
+/// client that reconnects with `Last-Event-ID` receives the messages it missed, or a `missed`
+/// event. Events that carry only an ID are sent at the start and as keep-alives.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/messages/{name}",
     params(
@@ -53,7 +53,8 @@ pub(crate) async fn messages(
             let event = Event::default().id(id).event(line.event.as_str()).json_data(&line);
             event.expect("a line is valid JSON")
         } else {
-            // An id without a message, at once and in silence. So a client can go on there after it has lost its connection.
+            // Send a bare ID at the start and when idle, so that the client has a position to
+            // resume from after a disconnect.
             Event::default().id(reader.position())
         };
         Some((Ok::<_, Infallible>(event), (reader, KEEP_ALIVE_INTERVAL)))
@@ -63,8 +64,8 @@ pub(crate) async fn messages(
 
 /// Publish a message to all members.
 ///
-/// The request returns once two members have the message, or after a second once one has it. An error message states whether
-/// the message may have been delivered.
+/// The request returns once two members have the message, or after a second once one has it. An
+/// error message states whether the message may have been delivered.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/messages/{name}",
     params(("name" = String, Path, description = "The topic. It may contain slashes.")),

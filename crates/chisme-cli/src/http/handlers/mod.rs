@@ -1,4 +1,4 @@
-//! The handlers of the agent's own API, by subject. `router` maps paths to them.
+//! Handlers for the agent's native API, grouped by subject. `router` maps paths to them.
 
 pub(super) mod events;
 pub(super) mod keys;

@@ -1,4 +1,4 @@
-//! Lists the services of the cluster, and registers, drains and deregisters those of this node.
+//! Lists the cluster's services, and registers, drains and deregisters local services.
 
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
@@ -18,7 +18,7 @@ use crate::http::openapi::responses::{
     Done, Forbidden, Held, Invalid, Malformed, NotFound, NotSaved, Unavailable,
 };
 
-/// The maximum length of the owner of a lease in bytes. The agent saves each owner for its next start.
+/// The maximum length of a lease's owner string, which the agent stores in its state file.
 pub(super) const MAX_OWNER_BYTES: usize = 256;
 
 /// List the service instances of all members in any status, including those of down members.
@@ -53,7 +53,7 @@ pub(crate) async fn instances(
         Err(unavailable) => return unavailable.into_response(),
     };
     let mut instances = snapshot.instances(&name);
-    // The same order as `Cluster::instances`, which would take another snapshot.
+    // Reproduce the order of `Cluster::instances`. Calling it would use a different snapshot.
     instances.shuffle(&mut rand::rng());
     instances.sort_by_key(|one| !one.member.is_local);
     list(&shared.agent.cluster, snapshot, instances, |_, instance| Some(instance))

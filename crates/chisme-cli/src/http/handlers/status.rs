@@ -84,7 +84,8 @@ pub(crate) async fn health(State(shared): State<HandlerState>) -> Json<Health> {
 ))]
 pub(crate) async fn status(State(shared): State<HandlerState>) -> Result<Response, Panicked> {
     let access = shared.access;
-    // In a task, because a reader that waits for its turn must not hold the lock. The task ends with the request.
+    // Take the lock in a separate task, so that it is not held while this request waits for its
+    // turn on the worker. The `JoinSet` aborts the task if the request is dropped.
     let mut task = JoinSet::new();
     task.spawn(panics::isolate_async(async move {
         let _reporting = shared.reporting.lock().await;
@@ -95,7 +96,7 @@ pub(crate) async fn status(State(shared): State<HandlerState>) -> Result<Respons
     if let Ok(report) = &mut report
         && access != Access::Owner
     {
-        // A key ID is enough to guess a weak cookie offline.
+        // Hide key IDs from network clients, since they allow brute-forcing a weak cookie offline.
         report.keys.clear();
     }
     Ok(or_stopped(report))

@@ -1,7 +1,8 @@
-//! Generates `openapi.json` from the handlers and their types, and checks the committed file. Only tests compile this.
+//! Generates `openapi.json` from the handlers and their types, and checks the committed file. Only
+//! tests compile this.
 //!
-//! After an API change, `CHISME_REWRITE=1 cargo test -p chisme-cli --lib openapi` regenerates the file. The doc comments of
-//! handlers and fields become its descriptions.
+//! After an API change, `CHISME_REWRITE=1 cargo test -p chisme-cli --lib openapi` regenerates the
+//! file. The doc comments of handlers and fields become its descriptions.
 
 pub(super) mod responses;
 
@@ -72,8 +73,8 @@ use crate::api::problem::Problem;
 )]
 struct Api;
 
-/// Returns the description without tags and operation ids. utoipa takes these from the names of modules and functions,
-/// so a rename would change the clients that users generate.
+/// Returns the OpenAPI document without tags and operation IDs. utoipa derives them from module and
+/// function names, so a rename would break users' generated clients.
 fn description() -> utoipa::openapi::OpenApi {
     let mut description = Api::openapi();
     for path in description.paths.paths.values_mut() {

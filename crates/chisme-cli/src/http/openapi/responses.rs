@@ -9,7 +9,8 @@ use utoipa::openapi::{Content, ObjectBuilder, RefOr, Response, ResponseBuilder, 
 
 use crate::api::problem::Problem;
 
-/// A change has succeeded. The body is `null`, for which utoipa derives no schema.
+/// The response to a successful change. Implemented by hand, because utoipa cannot derive a schema
+/// for a `null` body.
 pub(crate) struct Done;
 
 impl IntoResponses for Done {

@@ -17,20 +17,20 @@ use socket2::SockRef;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// The maximum number of events that are discarded at once: the default length of the kernel's queue.
+/// The maximum number of events to drain in one pass: the default size of the inotify queue.
 const MAX_EVENTS: usize = 16_384;
 
-/// Reports when entries of directories are created, written, renamed or removed.
+/// Watches directories for entries that are created, written, renamed or removed.
 pub(crate) struct DirWatch(AsyncFd<OwnedFd>);
 
 impl DirWatch {
-    /// Fails if the user has reached `fs.inotify.max_user_instances`.
+    /// Creates an inotify instance. Fails if the user has reached `fs.inotify.max_user_instances`.
     pub(crate) fn new() -> io::Result<Self> {
         let fd = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC)?;
         Ok(Self(register(fd)?))
     }
 
-    /// Watches a directory until it is removed. Adding it again changes nothing.
+    /// Watches a directory until it is removed. Adding the same directory again has no effect.
     pub(crate) fn add(&self, dir: &Path) -> io::Result<()> {
         let entries =
             WatchFlags::CREATE | WatchFlags::CLOSE_WRITE | WatchFlags::DELETE | WatchFlags::MOVE;
@@ -39,8 +39,8 @@ impl DirWatch {
         Ok(())
     }
 
-    /// Waits for an event, and discards those that have arrived. Ignores entries for which
-    /// `is_relevant` returns false, unless they are deleted. Cancel safe.
+    /// Waits for a change, and drains the event queue. Ignores entries that `is_relevant` rejects,
+    /// unless they are deleted. Cancel safe.
     pub(crate) async fn changed(&self, is_relevant: fn(&str) -> bool) {
         while let Ok(mut ready) = self.0.readable().await {
             let mut buffer = [MaybeUninit::uninit(); 4_096];
@@ -51,7 +51,8 @@ impl DirWatch {
                     ready.clear_ready();
                     break;
                 };
-                // Events about the directory itself, and an overflow of the queue, have no name.
+                // Always count events without a name, which report a queue overflow or a change to
+                // the directory itself.
                 let name = event.file_name().map(|name| name.to_string_lossy());
                 has_changed |= name.is_none_or(|name| is_relevant(&name));
                 has_changed |= event.events().contains(inotify::ReadFlags::DELETE);
@@ -63,37 +64,38 @@ impl DirWatch {
     }
 }
 
-/// Sends `signal` to this process when its parent exits, also after an `exec`. The parent may have exited before the call.
+/// Arranges for this process to receive `signal` when its parent exits, even after an `exec`. The
+/// caller must check whether the parent has already exited.
 pub(crate) fn signal_on_parent_exit(signal: Signal) -> io::Result<()> {
     Ok(set_parent_process_death_signal(Some(signal))?)
 }
 
-/// Makes the program of a supervisor the leader of a process group, as a shell or systemd would.
+/// Starts the supervised program in its own process group, as a shell or systemd would.
 pub(crate) fn set_program_group(program: &mut Command) {
     program.process_group(0);
 }
 
-/// Kills the supervisor of a leader. The kernel then kills its program.
+/// Kills a leader's supervisor. The parent-death signal then kills the supervised program.
 pub(crate) fn kill_supervisor(supervisor: Pid) {
     _ = kill_process(supervisor, Signal::KILL);
 }
 
-/// Returns whether the terminal has sent a signal, as for Ctrl-C. Such a signal has no sending process.
+/// Returns whether a signal came from the terminal, like Ctrl-C. Such signals have no sender PID.
 pub(crate) fn is_from_terminal(signal: &Origin) -> bool {
     signal.process.is_none()
 }
 
-/// Returns whether `sender` has sent a signal.
+/// Returns whether the signal was sent by `sender`.
 pub(crate) fn may_be_from(signal: &Origin, sender: Option<Pid>) -> bool {
     signal.process.and_then(|process| Pid::from_raw(process.pid)) == sender
 }
 
-/// Makes this process the parent of all descendants that lose theirs.
+/// Makes this process a subreaper, so that its orphaned descendants are reparented to it.
 pub(crate) fn adopt_orphans() -> io::Result<()> {
     Ok(set_child_subreaper(Some(getpid()))?)
 }
 
-/// Returns the children of this process, which include the adopted orphans of any process group.
+/// Returns this process's children, including adopted orphans, regardless of process group.
 pub(crate) fn orphans(_groups: &[Pid]) -> Vec<Pid> {
     let mut children = Vec::new();
     for task in fs::read_dir("/proc/self/task").into_iter().flatten().flatten() {
@@ -104,23 +106,23 @@ pub(crate) fn orphans(_groups: &[Pid]) -> Vec<Pid> {
     children
 }
 
-/// Returns the process group of this process. None if the group belongs to another PID namespace, which rustix's `getpgrp`
-/// does not allow for.
+/// Returns this process's group ID, or `None` if the group belongs to another PID namespace. Reads
+/// `/proc`, because rustix's `getpgrp` does not handle that case.
 pub(crate) fn process_group() -> Option<Pid> {
     id_in_stat(2)
 }
 
-/// Waits until the session leader of this process has exited.
+/// Waits for this process's session leader to exit.
 ///
 /// # Errors
-/// At once, if the leader does not exist or cannot be watched.
+/// Fails immediately if the leader does not exist or cannot be watched.
 pub(crate) async fn session_leader_exit() -> io::Result<()> {
     let leader = id_in_stat(3).ok_or(io::ErrorKind::NotFound)?;
     let pidfd = register(pidfd_open(leader, PidfdFlags::empty())?)?;
     pidfd.readable().await.map(drop)
 }
 
-/// Returns whether this process ignores SIGHUP, as `nohup` arranges it.
+/// Returns whether this process ignores SIGHUP, as it does under `nohup`.
 pub(crate) fn ignores_hangup() -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -128,32 +130,33 @@ pub(crate) fn ignores_hangup() -> bool {
     ignored >> (Signal::HUP.as_raw() - 1) & 1 == 1
 }
 
-/// Returns a path that starts this program again, even if an upgrade has replaced its file.
+/// Returns a path for re-executing this program, even if an upgrade has replaced the binary.
 pub(crate) fn own_executable() -> io::Result<PathBuf> {
     let path = std::env::current_exe()?;
     Ok(if path.exists() { path } else { "/proc/self/exe".into() })
 }
 
-/// Prevents core dumps, which would contain the cookie. Other processes of the same user cannot read the memory either.
+/// Disables core dumps, which would contain the cookie. Also prevents the user's other processes
+/// from reading this process's memory.
 pub(crate) fn disable_core_dumps() {
     set_dumpable_behavior(DumpableBehavior::NotDumpable).expect("Linux accepts this value");
 }
 
 /// Limits the unsent bytes that the kernel buffers for each connection of a listener.
 pub(crate) fn limit_unsent_bytes(listener: &SockRef<'_>, bytes: u32) {
-    // Some sandboxes lack this option. Then the kernel only buffers more.
+    // Ignore errors: some sandboxes lack this option, and the kernel then just buffers more.
     _ = listener.set_tcp_notsent_lowat(bytes);
 }
 
-/// Returns one line for each Unix socket of any user, which ends with its path.
+/// Returns the kernel's table of all users' Unix sockets, one per line, with the path last.
 pub(crate) fn unix_socket_table() -> String {
     String::from_utf8_lossy(&fs::read("/proc/net/unix").unwrap_or_default()).into_owned()
 }
 
-/// Returns a process id from `/proc/self/stat`. `field` counts from the one after the program name.
+/// Reads a PID from `/proc/self/stat`. Field 0 is the first field after the program name.
 fn id_in_stat(field: usize) -> Option<Pid> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
-    // The name of the program stands in brackets, and may contain anything.
+    // Split at the last `)`, because the parenthesized program name can contain any character.
     let (_, after_name) = stat.rsplit_once(')')?;
     let id = after_name.split_whitespace().nth(field)?;
     Pid::from_raw(id.parse().ok()?)

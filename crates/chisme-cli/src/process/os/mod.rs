@@ -1,7 +1,8 @@
-//! Everything that differs between Linux and other Unix systems. No other module of this crate tests the target.
+//! Everything that differs between Linux and other Unix systems. No other module in this crate has
+//! OS-specific `cfg`s.
 //!
-//! `linux` and `portable` have the same items. `--cfg chisme_portable` selects `portable` on Linux, so that tests can run the
-//! code that macOS uses.
+//! `linux` and `portable` have the same items. `--cfg chisme_portable` selects `portable` on Linux,
+//! so that tests can run the code that macOS uses.
 
 #[cfg(not(unix))]
 compile_error!(

@@ -1,5 +1,4 @@
-//! POSIX-only process control, for macOS. Where Linux has a notification, this module or its caller
-//! polls.
+//! POSIX-only process control, for macOS. Polling replaces the notifications that Linux provides.
 
 use std::io::{self, ErrorKind};
 use std::os::unix::process::CommandExt;
@@ -16,10 +15,10 @@ use rustix::process::{
 use signal_hook::low_level::siginfo::Origin;
 use socket2::SockRef;
 
-/// How often a process checks whether its parent still runs.
+/// How often to check whether the parent process is still running.
 const PARENT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Not available: the agent polls its directories.
+/// Unsupported on this platform, so the agent polls its directories instead.
 pub(crate) enum DirWatch {}
 
 impl DirWatch {
@@ -36,7 +35,8 @@ impl DirWatch {
     }
 }
 
-/// Sends `signal` to this process when its parent exits, until an `exec`. The parent may have exited before the call.
+/// Arranges for this process to receive `signal` when its parent exits. Does not survive an `exec`.
+/// The caller must check whether the parent has already exited.
 pub(crate) fn signal_on_parent_exit(signal: Signal) -> io::Result<()> {
     let parent = getppid();
     thread::Builder::new().name("parent".to_owned()).spawn(move || {
@@ -48,10 +48,11 @@ pub(crate) fn signal_on_parent_exit(signal: Signal) -> io::Result<()> {
     Ok(())
 }
 
-/// Leaves the program in the process group of its supervisor, where [`orphans`] finds it if the supervisor is killed.
+/// Leaves the program in its supervisor's process group, so that [`orphans`] can find it if the
+/// supervisor is killed.
 pub(crate) fn set_program_group(_program: &mut Command) {}
 
-/// Kills the supervisor of a leader with its process group, and its program, which may have started a group of its own.
+/// Kills the process group of a leader's supervisor, and the program's group if it has its own.
 pub(crate) fn kill_supervisor(supervisor: Pid) {
     for process in processes() {
         if process.parent == supervisor {
@@ -61,25 +62,26 @@ pub(crate) fn kill_supervisor(supervisor: Pid) {
     _ = kill_process_group(supervisor, Signal::KILL);
 }
 
-/// Returns whether the terminal may have sent a signal. macOS names the terminal emulator as the sender of Ctrl-C, so
-/// `kill -INT` looks the same.
+/// Returns whether a signal may have come from the terminal. macOS reports the terminal emulator as
+/// the sender of Ctrl-C, which makes it indistinguishable from `kill -INT`.
 pub(crate) fn is_from_terminal(signal: &Origin) -> bool {
     [Signal::INT.as_raw(), Signal::QUIT.as_raw()].contains(&signal.signal)
 }
 
-/// Not available: macOS keeps one sender for all pending signals of a process.
+/// Always returns true, because macOS records only one sender for all pending signals.
 pub(crate) fn may_be_from(_signal: &Origin, _sender: Option<Pid>) -> bool {
     true
 }
 
-/// Not available: process 1 adopts all orphans.
+/// Does nothing: without subreapers, orphans are always reparented to PID 1.
 pub(crate) fn adopt_orphans() -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the running processes in `groups` that have lost their parent, apart from this process.
+/// Returns the running orphans in `groups`, excluding this process.
 ///
-/// A group may also contain the other commands of a shell pipeline, but those have a parent.
+/// Other commands in the same shell pipeline may share a group, but are skipped because they still
+/// have a parent.
 pub(crate) fn orphans(groups: &[Pid]) -> Vec<Pid> {
     let mut orphans = Vec::new();
     for process in processes() {
@@ -95,19 +97,20 @@ pub(crate) fn process_group() -> Option<Pid> {
     Some(getpgrp())
 }
 
-/// Not available: the agent polls its terminal.
+/// Unsupported on this platform, so the agent polls its terminal instead.
 pub(crate) async fn session_leader_exit() -> io::Result<()> {
     Err(ErrorKind::Unsupported.into())
 }
 
-/// Returns whether this process ignores SIGHUP, as `nohup` arranges it.
+/// Returns whether this process ignores SIGHUP, as it does under `nohup`.
 pub(crate) fn ignores_hangup() -> bool {
-    // A child inherits an ignored signal, and then survives it. Calling `sigaction` would need unsafe code.
+    // Ignored signals are inherited, so test whether a child survives SIGHUP. This avoids an unsafe
+    // call to `sigaction`.
     let child = Command::new("/bin/sh").args(["-c", "kill -HUP $$"]).env_clear().output();
     child.is_ok_and(|child| child.status.success())
 }
 
-/// Returns a path that starts this program again. After an upgrade, it starts the new version.
+/// Returns a path for re-executing this program. After an upgrade, it points to the new version.
 pub(crate) fn own_executable() -> io::Result<PathBuf> {
     std::env::current_exe()
 }
@@ -118,10 +121,10 @@ pub(crate) fn disable_core_dumps() {
     setrlimit(Resource::Core, none).expect("a process may lower its limits");
 }
 
-/// Not available: the kernel buffers up to its default for a client that does not read.
+/// Does nothing on this platform, so the kernel's default buffer size applies.
 pub(crate) fn limit_unsent_bytes(_listener: &SockRef<'_>, _bytes: u32) {}
 
-/// Not available: an error message cannot point to the agent of another user.
+/// Returns an empty table on this platform, so errors cannot hint at another user's agent.
 pub(crate) fn unix_socket_table() -> String {
     String::new()
 }
@@ -132,7 +135,7 @@ struct Process {
     group: Pid,
 }
 
-/// Returns the processes of this host, apart from zombies.
+/// Lists all processes on this host, except zombies.
 fn processes() -> Vec<Process> {
     match run_ps() {
         Ok(table) => table.lines().filter_map(parse_row).collect(),
@@ -146,10 +149,10 @@ fn processes() -> Vec<Process> {
 fn run_ps() -> io::Result<String> {
     let mut ps = Command::new("/bin/ps");
     ps.args(["-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid=", "-o", "state="]);
-    // A group of its own keeps Ctrl-C away from `ps`.
+    // Run `ps` in its own process group, so that Ctrl-C does not kill it.
     let mut ps = ps.process_group(0).stdout(Stdio::piped()).spawn()?;
     let table = io::read_to_string(ps.stdout.take().expect("it is piped"));
-    // The thread that waits for the supervisor may have reaped `ps` already.
+    // Ignore errors, since the thread that waits for the supervisor may already have reaped `ps`.
     _ = ps.wait();
     table
 }

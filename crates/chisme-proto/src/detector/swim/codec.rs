@@ -1,4 +1,4 @@
-//! foca's packets in bincode. protocol.md has the layout, under "Sections".
+//! Encodes foca's packets with bincode. See "Sections" in protocol.md for the layout.
 
 use bincode::{BorrowDecode, Encode};
 use bytes::{Buf, BufMut};
@@ -8,19 +8,20 @@ use crate::MemberState;
 use crate::types::{Incarnation, LAST_INCARNATION, ShortId, Status};
 use crate::wire::{MAX_SWIM_PACKET, Malformed, codec, decode_prefix, encode};
 
-/// What a packet says. foca does not report suspicions and refutations, so the member table reads them here.
+/// A parsed foca packet. foca has no notifications for suspicions and refutations, so the node
+/// reads them from the packet to update the member table.
 #[derive(Debug)]
 pub(crate) struct Contents {
     pub(crate) author: ShortId,
     pub(crate) incarnation: Incarnation,
-    /// The member that has answered a Ping, and the number of that Ping.
+    /// For a direct or forwarded Ack, the member that answered and the probe number.
     pub(crate) ack: Option<(ShortId, ProbeNumber)>,
-    /// The suspicions and refutations that are piggybacked.
+    /// Piggybacked suspicions and refutations.
     pub(crate) statuses: Vec<(ShortId, Status)>,
 }
 
 impl Contents {
-    /// Reads a whole packet. Anything left over makes it malformed.
+    /// Parses a whole packet, rejecting trailing bytes.
     pub(crate) fn read(mut packet: &[u8]) -> Result<Self, Malformed> {
         if packet.len() > MAX_SWIM_PACKET {
             return Err(Malformed);
@@ -48,7 +49,7 @@ impl Contents {
     }
 }
 
-/// Returns the number of a Ping. Returns none for any other packet.
+/// Returns the probe number if `packet` is a Ping.
 pub(super) fn ping_number(packet: &[u8]) -> Option<ProbeNumber> {
     match Codec.decode_header(packet).ok()?.message {
         Message::Ping(number) => Some(number),
@@ -56,8 +57,8 @@ pub(super) fn ping_number(packet: &[u8]) -> Option<ProbeNumber> {
     }
 }
 
-/// Reads and writes the part of SWIM that members use. It has no Down, and none of the messages with which foca joins: the
-/// handshake, the broadcast and anti-entropy say who is a member.
+/// Encodes the subset of SWIM that chisme uses. Down updates and foca's join messages are omitted,
+/// because membership is handled by the handshake, broadcast and anti-entropy.
 pub(super) struct Codec;
 
 #[derive(Encode, BorrowDecode)]
@@ -69,7 +70,7 @@ struct WireHeader {
     dst: ShortId,
 }
 
-/// In the order of [`SwimMessage`](crate::SwimMessage).
+/// The variant order must match [`SwimMessage`](crate::SwimMessage).
 #[derive(Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 enum WireMessage {
@@ -160,12 +161,13 @@ impl foca::Codec<ShortId> for Codec {
     }
 }
 
-/// Rejects an incarnation that no member reaches, because it takes a new session before.
+/// Rejects incarnations above [`LAST_INCARNATION`]. A member starts a new session rather than
+/// exceed it.
 const fn checked(incarnation: Incarnation) -> Result<Incarnation, Malformed> {
     if incarnation <= LAST_INCARNATION { Ok(incarnation) } else { Err(Malformed) }
 }
 
-/// Writes the whole value, or nothing.
+/// Encodes `value` into `out`. Writes nothing if it does not fit.
 fn put(value: &impl codec::Encode, mut out: impl BufMut) -> Result<(), Malformed> {
     let mut bytes = Vec::with_capacity(32);
     encode(value, &mut bytes);

@@ -1,4 +1,5 @@
-//! Property tests of foca's packets: no input panics, and foca reads every packet that [`Contents`] accepts.
+//! Property tests for foca's packets: no input causes a panic, and foca can parse every packet that
+//! [`Contents`] accepts.
 
 use foca::Member;
 use proptest::collection::vec;
@@ -15,10 +16,10 @@ const AUTHOR: [u8; 8] = [1; 8];
 const RECEIVER: [u8; 8] = [2; 8];
 const GOSSIP: u8 = 6;
 
-/// The byte that a short id repeats, an incarnation, and 1 for a suspect.
+/// A short id's fill byte, an incarnation, and a state (0 for alive, 1 for suspect).
 type WireStatus = (u8, u16, u8);
 
-/// Writes a packet from [`AUTHOR`] to [`RECEIVER`], as protocol.md describes it.
+/// Builds a packet from [`AUTHOR`] to [`RECEIVER`] by hand, following protocol.md.
 fn packet(message: u8, incarnation: u16, statuses: &[WireStatus]) -> Vec<u8> {
     let mut bytes = vec![message];
     if (2..GOSSIP).contains(&message) {
@@ -45,7 +46,7 @@ fn a_packet() -> impl Strategy<Value = Vec<u8>> {
         .prop_map(|(message, incarnation, statuses)| packet(message, incarnation, &statuses))
 }
 
-/// Hands foca a packet, unless the node would drop it.
+/// Feeds `packet` to foca and asserts that it succeeds. Skips packets that the node would drop.
 fn read_if_accepted(packet: &[u8]) {
     let receiver = ShortId::from_bytes(RECEIVER);
     let Ok(contents) = Contents::read(packet) else { return };
@@ -63,7 +64,7 @@ fn read_if_accepted(packet: &[u8]) {
 
 proptest! {
     #[test]
-    fn valid_packets_are_read(packet in a_packet()) {
+    fn valid_packets_parse(packet in a_packet()) {
         assert_eq!(Contents::read(&packet).expect("well formed").author.to_bytes(), AUTHOR);
         assert!(Contents::read(&packet[..packet.len() - 1]).is_err(), "one byte is missing");
         assert!(Contents::read(&[&packet[..], &[0]].concat()).is_err(), "one byte too many");
@@ -82,7 +83,7 @@ proptest! {
 }
 
 #[test]
-fn packet_beyond_the_protocol_is_malformed() {
+fn packet_outside_protocol_limits_is_malformed() {
     assert!(Contents::read(&packet(GOSSIP, 0, &[(3, 0, 1); 34])).is_ok(), "360 bytes");
     for (problem, packet) in [
         ("an unknown message", packet(GOSSIP + 1, 0, &[])),

@@ -1,4 +1,4 @@
-//! Golden vectors of foca's packets. Real instances of foca write them, in a conversation.
+//! Golden vectors for foca's packets, produced by real foca instances talking to each other.
 
 use foca::{Member, State};
 
@@ -15,7 +15,8 @@ fn id(n: u64) -> ShortId {
     ShortId::new(NameHash::of(&name(&format!("n{n}@host"))), session)
 }
 
-/// Returns the foca of member `n` that knows one other member, and the timer of its first probe.
+/// Creates a foca instance for member `n` that knows member `known`. Also returns its first probe
+/// timer.
 fn foca_of(n: u64, known: u64) -> (Instance, FocaTimer) {
     let mut instance = Instance::new(id(n), &Detector::default(), [7; 32]);
     let (timer, _) = introduce(&mut instance, known).timers.remove(0);
@@ -26,7 +27,7 @@ fn introduce(instance: &mut Instance, n: u64) -> Effects {
     instance.apply(Member::alive(id(n)), Gossip::No)
 }
 
-/// Checks that foca has written one packet, and that it equals the fixture. Returns the packet and what it says.
+/// Asserts that foca sent exactly one packet, matching the fixture. Returns it raw and parsed.
 #[track_caller]
 fn check_packet(name: &str, message: SwimMessage, effects: &Effects) -> (Box<[u8]>, Contents) {
     let [(_, packet)] = &effects.packets[..] else { panic!("{name}: {effects:?}") };
@@ -35,7 +36,7 @@ fn check_packet(name: &str, message: SwimMessage, effects: &Effects) -> (Box<[u8
     (packet.clone(), Contents::read(packet).expect("well formed"))
 }
 
-/// Removes the spaces between the fields of the vectors.
+/// Strips the spaces that separate fields in the fixture.
 fn without_spaces(fixture: &str) -> String {
     let mut text = String::new();
     for line in fixture.lines() {
@@ -59,7 +60,7 @@ fn direct_and_indirect_probe() {
     let (_, contents) = check_packet("ack", SwimMessage::Ack, &target.handle_data(&ping));
     assert_eq!(contents.ack, Some((id(2), 1)));
 
-    // The Ack is lost.
+    // Pretend that the Ack was lost, so that the prober falls back to an indirect probe.
     _ = introduce(&mut prober, 3);
     let (ask_relays, _) = probe.timers.remove(0);
     let (packet, _) =
@@ -96,7 +97,7 @@ fn suspicion_and_refutation() {
     assert_eq!(contents.statuses, [(id(2), Status::new(MemberState::Alive, 252))]);
 }
 
-/// Gossip about a suspicion must end, or the cluster never rests again.
+/// A suspicion must stop being gossiped eventually, or the cluster would never become idle again.
 #[test]
 fn gossip_ends_after_eight_packets() {
     let (mut accuser, _) = foca_of(1, 2);

@@ -11,12 +11,12 @@ pub(crate) use super::instance::Crossing;
 pub(crate) type FocaTimer = super::instance::FocaTimer;
 
 impl Swim {
-    /// Takes what has crossed the boundary to foca since the last call.
+    /// Drains the recorded interactions with foca.
     pub(crate) fn take_crossings(&mut self) -> Vec<Crossing> {
         std::mem::take(&mut self.foca.crossings)
     }
 
-    /// Returns the members that foca holds alive or suspect.
+    /// Returns the members that foca considers alive or suspect.
     pub(crate) fn members(&self) -> Vec<(ShortId, Status)> {
         let mut members = Vec::new();
         for member in self.foca.members() {
@@ -34,7 +34,7 @@ impl Swim {
         self.group_bits
     }
 
-    /// Keeps the crossings that no test has taken yet, when a new foca replaces this one.
+    /// Moves the recorded interactions to `new`, so that tests still see them after foca restarts.
     pub(super) fn pass_crossings_to(&mut self, mut new: Self) -> Self {
         new.foca.crossings.splice(..0, self.take_crossings());
         new

@@ -1,4 +1,4 @@
-//! One instance of foca. Every call into foca is in this file, so that a test can record them all.
+//! Wraps a foca instance. All calls into foca go through this file, so that tests can record them.
 
 use std::num::{NonZeroU8, NonZeroUsize};
 use std::time::Duration;
@@ -18,10 +18,10 @@ const MAX_TRANSMISSIONS: NonZeroU8 = NonZeroU8::new(8).expect("not zero");
 pub(super) type FocaTimer = foca::Timer<ShortId>;
 
 impl foca::Identity for ShortId {
-    /// Each process is a member of its own. The member table decides which process holds a name.
+    /// foca treats each process as a separate member. The member table resolves name conflicts.
     type Addr = Self;
 
-    /// foca renews an identity that is declared down, and no packet has a Down.
+    /// Renewal is not needed: foca only renews after receiving a Down, which packets never carry.
     fn renew(&self) -> Option<Self> {
         None
     }
@@ -36,30 +36,30 @@ impl foca::Identity for ShortId {
     }
 }
 
-/// Whether foca gossips a status that it is given.
+/// Whether foca should gossip a status that is applied to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Gossip {
     Yes,
     No,
 }
 
-/// What foca has asked for in one call.
+/// The output of one call into foca.
 #[derive(Debug, Default)]
 #[must_use]
 pub(super) struct Effects {
     pub(super) packets: Vec<(ShortId, Box<[u8]>)>,
     pub(super) timers: Vec<(FocaTimer, Duration)>,
-    /// The members that are new to foca.
+    /// Members that foca reported as newly up.
     pub(super) joined: Vec<ShortId>,
-    /// Whether foca has reported an error that is a defect of this crate.
+    /// Whether foca returned an error that indicates a bug in this crate.
     pub(super) has_failed: bool,
 }
 
-/// Something that has crossed the boundary to foca.
+/// An interaction with foca, recorded for tests.
 #[cfg(test)]
 #[derive(Clone, Debug)]
 pub(crate) enum Crossing {
-    /// A new foca has started. It knows nothing of the timers of the last one.
+    /// A new foca instance started, invalidating the previous instance's timers.
     Started,
     Wrote(Box<[u8]>),
     Read(Box<[u8]>),
@@ -120,7 +120,7 @@ impl Instance {
         self.foca.num_members()
     }
 
-    /// Returns the number of statuses that wait to be gossiped.
+    /// Returns the number of status updates waiting to be gossiped.
     pub(super) fn backlog(&self) -> usize {
         self.foca.updates_backlog()
     }
@@ -137,7 +137,8 @@ impl Instance {
         #[cfg(test)]
         self.record(&effects);
         match result {
-            // A faulty member may ask this node to relay a Ping to itself.
+            // `IndirectForOurselves` is not a local bug: a faulty member can trigger it by naming
+            // this node as both relay and target.
             Ok(()) | Err(foca::Error::IndirectForOurselves) => {}
             Err(error) => {
                 effects.has_failed = true;
@@ -182,13 +183,14 @@ fn config(settings: &Detector) -> foca::Config {
         num_indirect_probes: relays.unwrap_or(NonZeroUsize::MIN),
         max_transmissions: MAX_TRANSMISSIONS,
         suspect_to_down_after: settings.suspicion_timeout,
-        // A member may return at any moment, so `Swim` holds this timer back.
+        // `Swim` decides when to deliver this timer, because a member may return at any time.
         remove_down_after: Some(Duration::ZERO),
         max_packet_size: NonZeroUsize::new(MAX_SWIM_PACKET).unwrap_or(NonZeroUsize::MIN),
         notify_down_members: false,
         periodic_announce: None,
         periodic_announce_to_down_members: None,
-        // It would wake an idle node. `Swim` calls `gossip` while statuses wait.
+        // Periodic gossip would wake an idle node, so `Swim` calls `gossip` only while updates are
+        // pending.
         periodic_gossip: None,
     }
 }

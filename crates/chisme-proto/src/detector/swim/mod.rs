@@ -1,16 +1,17 @@
-//! foca runs SWIM within the group of this node. No other module uses foca.
+//! Runs SWIM within this node's group, using foca. No other module depends on foca.
 //!
-//! foca decides between *alive and suspect*: it probes directly and indirectly, suspects, gossips and refutes. Its packets
-//! are sent unchanged. The member table decides between *up and down*, and updates foca through `apply_many`.
+//! foca decides between *alive and suspect*: it probes directly and indirectly, suspects, gossips
+//! and refutes. Its packets are sent unchanged. The member table decides between *up and down*, and
+//! updates foca through `apply_many`.
 //!
-//! foca receives exactly the timers that it scheduled. Some are delivered late, as its documentation allows:
+//! foca receives exactly the timers that it scheduled. Some are delivered late, as its
+//! documentation allows:
 //!
-//! | timer | delivered |
-//! |---|---|
-//! | `ProbeRandomMember` | in time if the last Ping has no answer, and otherwise at foca's next turn |
-//! | `SendIndirectProbe` | in time if the Ping has no answer, and otherwise before the next probe |
-//! | `ChangeSuspectToDown` | when the verifier has decided, so that it changes nothing: to foca, a Down is final |
-//! | `RemoveDown` | when the member is back, or after a minute |
+//! - `ProbeRandomMember`: on time if the last Ping is unanswered, otherwise on foca's next turn.
+//! - `SendIndirectProbe`: on time if the Ping is unanswered, otherwise just before the next probe.
+//! - `ChangeSuspectToDown`: once the suspicion is resolved, which makes the timer a no-op. foca
+//!   must not declare the member down itself, because it treats Down as final.
+//! - `RemoveDown`: when the member returns, or after a minute.
 
 mod codec;
 #[cfg(test)]
@@ -35,43 +36,44 @@ use instance::{Effects, FocaTimer, Gossip, Instance};
 
 pub(crate) use codec::Contents;
 
-/// A larger group splits, because foca scans all its members for each status.
+/// Larger groups are split, because foca scans all its members on every status update.
 const MAX_GROUP_SIZE: usize = 256;
 
-/// Two groups merge if together they have at most so many members.
+/// Two groups merge when their combined size drops to this many members.
 const MERGED_GROUP_SIZE: usize = 192;
 
-/// How soon foca gossips a new status. It then gossips once in each probe period.
+/// The delay before foca first gossips a new status. Later rounds run once per probe period.
 const FIRST_GOSSIP_DELAY: Duration = Duration::from_millis(100);
 
-/// How long foca remembers a member that is not up, so that old gossip does not bring it back.
+/// How long foca remembers a removed member, so that stale gossip cannot resurrect it.
 const DOWN_MEMORY: Duration = Duration::from_secs(60);
 
-/// The limit of timers that are held back, and of statuses that wait to be gossiped. Beyond it, a new foca starts.
+/// foca is restarted if its deferred timers or its gossip backlog exceed this limit.
 const MAX_BACKLOG: usize = 1_024;
 
-/// The result of foca's last probe, and its next probe.
+/// The outcome of foca's previous probe, and the Ping that starts its next probe.
 #[derive(Debug, Default)]
 pub(crate) struct ProbeCycle {
-    /// The member that has not answered. foca suspects it in this incarnation.
+    /// The member that failed the previous probe, and the incarnation that foca now suspects.
     pub(crate) failed: Option<(Id, Incarnation)>,
     pub(crate) ping: Option<Ping>,
 }
 
 pub(crate) struct Swim {
     foca: Instance,
-    /// The group of this node: the members whose name hashes begin with so many bits of its own.
+    /// The number of leading name hash bits that a member must share with this node to be in its
+    /// group.
     group_bits: u32,
-    /// `ProbeRandomMember`, and when it is due.
+    /// The pending `ProbeRandomMember` timer and its deadline.
     probe_timer: Option<(FocaTimer, Instant)>,
-    /// `SendIndirectProbe`.
+    /// The pending `SendIndirectProbe` timer.
     relay_timer: Option<FocaTimer>,
-    /// `ChangeSuspectToDown` and `RemoveDown`, each with the moment at which foca asked for it.
+    /// Deferred `ChangeSuspectToDown` and `RemoveDown` timers, with the time each was scheduled.
     held: Vec<(FocaTimer, Instant)>,
 }
 
 impl Swim {
-    /// Returns a foca that knows nobody but this node.
+    /// Creates an instance that knows no other members.
     pub(crate) fn new(settings: &Detector, local: &LocalMember, seed: [u8; 32]) -> Self {
         Self {
             foca: Instance::new(local.short_id(), settings, seed),
@@ -90,7 +92,7 @@ impl Swim {
         ]
     }
 
-    /// Replaces foca by one that knows the group, and has nothing to gossip.
+    /// Rebuilds the foca instance from the member table, discarding its timers and gossip backlog.
     pub(crate) fn restart(&mut self, cx: &mut Context<'_>) {
         let new = Self::new(&cx.config.detector, cx.local, cx.rng.random());
         #[cfg(test)]
@@ -107,7 +109,7 @@ impl Swim {
         }
     }
 
-    /// Tells foca of a change of the member table.
+    /// Applies a member table change to foca.
     pub(crate) fn on_change(
         &mut self,
         change: &StatusChange,
@@ -120,7 +122,7 @@ impl Swim {
                 self.remove(change.previous, cx);
             }
             if change.status.is_up() {
-                // Who is up travels by the broadcast.
+                // Joins and returns are spread by the broadcast, so foca need not gossip them.
                 let is_gossiped = spread == Spread::Yes && !change.changes_who_is_up;
                 self.apply(
                     id,
@@ -137,14 +139,16 @@ impl Swim {
         self.enforce_limits(cx);
     }
 
-    /// Others hold this node suspect or down. foca takes the next incarnation, and gossips it.
+    /// Refutes a report that this node is suspect or down, by making foca increment its incarnation
+    /// and gossip it.
     pub(crate) fn refute(&mut self, accused: Incarnation, cx: &mut Context<'_>) {
         let suspicion = Member::new(cx.local.short_id(), accused, State::Suspect);
         let effects = self.foca.apply(suspicion, Gossip::No);
         self.carry_out(effects, cx);
     }
 
-    /// Hands foca the packet of a member that is up. Returns foca's packets to that member, which go back the same way.
+    /// Passes a packet from an up member to foca. Returns the replies to that member, which the
+    /// caller sends back along the route that the packet arrived on.
     pub(crate) fn receive(
         &mut self,
         id: ShortId,
@@ -152,7 +156,8 @@ impl Swim {
         cx: &mut Context<'_>,
     ) -> Vec<Box<[u8]>> {
         let Some(author) = cx.members.named(id) else { return Vec::new() };
-        // The author has a larger group, because it has seen the cluster grow or shrink in another order.
+        // Groups can be asymmetric, because each node sees joins and departures in a different
+        // order. If the sender is outside this node's group, add it just for this packet.
         let is_guest = !is_in_group(id, self.group_bits, cx);
         if is_guest {
             self.apply(id, author.status, Gossip::No, cx);
@@ -160,7 +165,8 @@ impl Swim {
         let mut effects = self.foca.handle_data(packet);
         let replies = effects.packets.extract_if(.., |(to, _)| *to == id);
         let replies = replies.map(|(_, packet)| packet).collect();
-        // foca takes everybody of whom it hears for a member. The member table has told it of all real ones.
+        // foca adds every id that a packet mentions. It already knows all real group members from
+        // the member table, so remove any that it just added.
         let strangers = std::mem::take(&mut effects.joined);
         self.carry_out(effects, cx);
         for stranger in strangers {
@@ -173,7 +179,7 @@ impl Swim {
         replies
     }
 
-    /// Ends foca's last probe and begins its next one, if that is due.
+    /// Concludes foca's current probe and starts the next, if the probe timer is due.
     pub(crate) fn probe(&mut self, cx: &mut Context<'_>) -> ProbeCycle {
         self.deliver_settled_timers(cx);
         let now = cx.now;
@@ -183,7 +189,7 @@ impl Swim {
         self.probe_indirectly(cx);
         let mut effects = self.foca.handle_timer(timer);
         let mut cycle = ProbeCycle::default();
-        // The verifier sends the Ping, because it retransmits it.
+        // Extract the Ping instead of sending it, because the verifier handles its retransmission.
         effects.packets.retain(|(to, packet)| {
             let Some(number) = codec::ping_number(packet) else { return true };
             let Some(member) = cx.members.named(*to) else { return true };
@@ -200,12 +206,12 @@ impl Swim {
         cycle
     }
 
-    /// foca's Ping has an answer, so this node need not wake up for relays.
+    /// Cancels the indirect probe timer once foca's Ping is answered, to avoid a needless wakeup.
     pub(crate) fn ping_answered(cx: &mut Context<'_>) {
         cx.timers.clear(Timer::Relays);
     }
 
-    /// The time for a direct answer is over. foca asks relays, unless it has one.
+    /// Delivers the indirect probe timer. foca probes through relays unless it already has an Ack.
     pub(crate) fn probe_indirectly(&mut self, cx: &mut Context<'_>) {
         if let Some(timer) = self.relay_timer.take() {
             let effects = self.foca.handle_timer(timer);
@@ -213,7 +219,7 @@ impl Swim {
         }
     }
 
-    /// foca sends the statuses that wait to a few random members.
+    /// Gossips pending status updates to a few random members.
     pub(crate) fn gossip(&mut self, cx: &mut Context<'_>) {
         if self.foca.backlog() == 0 || self.foca.member_count() == 0 {
             return;
@@ -225,7 +231,7 @@ impl Swim {
 
     /// Tells foca that a member is alive or suspect.
     fn apply(&mut self, id: ShortId, status: Status, gossip: Gossip, cx: &mut Context<'_>) {
-        // foca ignores a member that it remembers as down.
+        // Make foca forget any earlier Down first, or it would ignore this update.
         self.deliver_held(cx, |_, timer, _| *timer == FocaTimer::RemoveDown(id));
         let state =
             if status.state == MemberState::Suspect { State::Suspect } else { State::Alive };
@@ -233,13 +239,14 @@ impl Swim {
         self.carry_out(effects, cx);
     }
 
-    /// Tells foca that a process is not up, or not in the group.
+    /// Removes a process from foca's group by marking it down, without gossiping the change.
     fn remove(&mut self, id: ShortId, cx: &mut Context<'_>) {
         let effects = self.foca.apply(Member::down(id), Gossip::No);
         self.carry_out(effects, cx);
     }
 
-    /// Delivers the ends of the suspicions that are over, and the removals of members that have been down for [`DOWN_MEMORY`].
+    /// Delivers the deferred timers for resolved suspicions, and for members that have been down
+    /// for [`DOWN_MEMORY`].
     fn deliver_settled_timers(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
         self.deliver_held(cx, |foca, timer, requested| match timer {
@@ -267,7 +274,7 @@ impl Swim {
         }
     }
 
-    /// Sends foca's packets, and keeps its timers.
+    /// Sends the packets that foca produced, and stores the timers that it scheduled.
     fn carry_out(&mut self, effects: Effects, cx: &mut Context<'_>) {
         cx.counters.swim_errors += u64::from(effects.has_failed);
         for (to, packet) in effects.packets {
@@ -275,7 +282,8 @@ impl Swim {
             cx.send_now(member.id(), DetectorMessage::Swim(packet).into(), Transmission::Plain);
         }
         for (timer, after) in effects.timers {
-            // The first two replace only a timer that foca has made void, when its last member went down.
+            // Overwriting `probe_timer` or `relay_timer` is safe. An old timer is still pending
+            // only if foca invalidated it when its last member went down.
             match timer {
                 FocaTimer::ProbeRandomMember(_) => self.probe_timer = Some((timer, cx.now + after)),
                 FocaTimer::SendIndirectProbe { .. } => {
@@ -310,7 +318,7 @@ impl Swim {
     }
 }
 
-/// Returns whether the name hash of a process begins with so many bits of this node's name hash.
+/// Returns whether `id` and this node share the first `group_bits` bits of their name hashes.
 fn is_in_group(id: ShortId, group_bits: u32, cx: &Context<'_>) -> bool {
     let difference = id.hash_prefix() ^ cx.local.short_id().hash_prefix();
     difference.leading_zeros() >= group_bits

@@ -1,10 +1,10 @@
-//! The host probe: distinguishes a frozen process from a dead host by the ICMP reply of the host's kernel.
+//! Host probes, which use ICMP replies to tell a frozen process from a dead host.
 //!
-//! A process may freeze for seconds: it collects garbage, its host swaps, or other processes starve it. The kernel still answers a
-//! datagram to a closed port. A dead host answers nothing.
+//! A process can freeze for seconds because of garbage collection, swapping or CPU starvation. Its
+//! kernel still answers a datagram sent to a closed port, whereas a dead host stays silent.
 //!
-//! Linux sends six ICMP errors to one address at once, and then one a second (`icmp_ratelimit`). So
-//! a node probes often until the host answers, and rarely afterwards.
+//! Linux limits ICMP errors to one per second per destination, with a burst of six
+//! (`icmp_ratelimit`). A node therefore probes often until the host answers, and rarely afterwards.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -16,22 +16,23 @@ use crate::limit::OncePer;
 use crate::membership::Entry;
 use crate::{Detector, DownReason, Output, ProbeId, Usage};
 
-/// The time in which a Linux kernel earns one more ICMP error for an address.
+/// The refill interval of Linux's per-destination ICMP rate limit.
 const ICMP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The pause after an answer. It exceeds [`ICMP_INTERVAL`], because lost answers count as well.
+/// The delay before probing a host again after it answers. Longer than [`ICMP_INTERVAL`], because
+/// lost replies also count against the rate limit.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(1_500);
 
-/// How long the host of a frozen process may leave a recheck unanswered.
+/// How long a recheck may go unanswered before a frozen member's host is considered silent.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The limit of hosts that are probed in one interval.
+/// The maximum number of hosts probed per interval.
 const MAX_PROBED_HOSTS: usize = 256;
 
 #[derive(Debug)]
 pub(super) struct HostProbes {
     probed: OncePer<IpAddr>,
-    /// The last answer of each host, kept at least while it is fresh.
+    /// Each host's latest answer. Expired entries are pruned lazily.
     answers: BTreeMap<IpAddr, HostAnswer>,
 }
 
@@ -50,7 +51,7 @@ impl HostProbes {
         ]
     }
 
-    /// Probes the host of a suspect if that is due. The answer counts for all suspects on the host.
+    /// Probes a suspect's host if a probe is due. The answer applies to all suspects on that host.
     pub(super) fn probe(
         &mut self,
         verification: &Verification,
@@ -73,20 +74,21 @@ impl HostProbes {
         if self.answers.len() == MAX_PROBED_HOSTS {
             self.answers.pop_first();
         }
-        // All nodes on this node's host share one ICMP budget.
+        // Scale the intervals by the number of local nodes, since they share one ICMP rate limit.
         let nodes = u32::try_from(1 + cx.members.up_on_this_host()).unwrap_or(u32::MAX);
         let fresh_until = at + ICMP_INTERVAL * nodes;
         let recheck = at + RECHECK_INTERVAL * nodes;
         self.answers.insert(host, HostAnswer { at, fresh_until, recheck });
     }
 
-    /// Returns the last answer of a suspect's host, if the host may be unable to answer again yet.
+    /// Returns the cached answer from a suspect's host, if it is so recent that the ICMP rate limit
+    /// could suppress another.
     pub(super) fn fresh_answer(&self, suspect: &Entry, cx: &Context<'_>) -> Option<HostAnswer> {
         let answer = self.answers.get(&host_of(suspect, cx)?)?;
         (cx.run_time() < answer.fresh_until).then_some(*answer)
     }
 
-    /// Returns what the past answers and the silence of a suspect's host show by now.
+    /// Derives evidence about a suspect from its host's cached answer or continued silence.
     pub(super) fn evidence(
         &self,
         verification: &Verification,
@@ -100,8 +102,8 @@ impl HostProbes {
             let deadline = verification.host_answer?.recheck + SILENCE_TIMEOUT;
             return (deadline <= cx.run_time()).then_some(Evidence::HostFellSilent);
         }
-        // A fresh answer is reused. Otherwise a series of short pauses would exhaust the kernel's
-        // budget (`repeated_pauses_do_not_exhaust_the_kernels_answers`).
+        // Reuse a recent answer, or a series of short pauses would exhaust the host's ICMP rate
+        // limit (`repeated_pauses_do_not_exhaust_host_probes`).
         if !needs_answer(verification, cx) {
             return None;
         }
@@ -110,12 +112,12 @@ impl HostProbes {
     }
 }
 
-/// Returns whether an answer of the host would make a difference.
+/// Returns whether an answer from the host could affect the verification.
 fn needs_answer(verification: &Verification, cx: &Context<'_>) -> bool {
     match &verification.state {
         State::Suspecting(host) => *host == Host::Silent,
         State::Frozen => verification.host_answer.is_none_or(|last| last.recheck <= cx.run_time()),
-        // A member that is alive mostly answers the first probe.
+        // A live member usually answers the first probe, so wait for a retransmission.
         State::Confirming(cause) => {
             cause.reason == DownReason::NoResponse && verification.probes.sent > 1
         }
@@ -123,12 +125,14 @@ fn needs_answer(verification: &Verification, cx: &Context<'_>) -> bool {
     }
 }
 
-/// Returns the host of a member. Returns none if the member is behind a NAT, which would answer for a dead host.
+/// Returns a member's IP address, or `None` if the member is behind a NAT, which would keep
+/// answering after the host died.
 pub(super) fn host_of(member: &Entry, cx: &Context<'_>) -> Option<IpAddr> {
     address_of(member, cx).map(|address| address.ip())
 }
 
-/// Returns whether another process has the address of a member. Then the host answers, but the member is not frozen.
+/// Returns whether another process has taken over the member's address, in which case an answer
+/// from the host does not mean that the member is frozen.
 pub(super) fn is_replaced(member: &Entry, cx: &Context<'_>) -> bool {
     let Some(address) = address_of(member, cx) else { return false };
     if cx.local.endpoints.contains(address) {

@@ -1,4 +1,5 @@
-//! Warns when a member is too distant for the configured `down_after`. It changes no deadline.
+//! Warns when a member's latency is too high for the configured `down_after`. The check is
+//! advisory, and does not affect any deadline.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,19 +10,21 @@ use crate::membership::RunTime;
 use crate::types::{Id, Index, ProbeToken};
 use crate::{Detector, Event};
 
-/// `down_after` should span so many round trips, so that an answer meets the probe timeout.
+/// The number of round trips that `down_after` must span for answers to beat the probe timeout.
 const ROUND_TRIPS_PER_DETECTION: u32 = 8;
 
-/// How many consecutive answers must be slow. Packet loss and pauses delay only some answers.
+/// The number of consecutive slow answers that triggers a warning. Requiring several filters out
+/// packet loss and pauses.
 const SLOW_ANSWERS: u8 = 6;
 
 #[derive(Debug, Default)]
 pub(super) struct LatencyCheck {
-    /// One probe is timed at a time. Its answer may come after the verifier has given up.
+    /// The probe being timed. Tracked here because its answer may arrive after the verifier has
+    /// given up.
     timed: Option<TimedProbe>,
-    /// The members whose last answer was slow.
+    /// The current run of slow answers from each member.
     streaks: BTreeMap<Index, Streak>,
-    /// The longest `down_after` suggested so far. Only a longer one is reported again.
+    /// The longest `down_after` suggested so far, used to suppress repeated warnings.
     suggested: Duration,
 }
 
@@ -39,7 +42,7 @@ struct Streak {
 }
 
 impl LatencyCheck {
-    /// Starts timing the first copy of a probe, unless an earlier probe may still be answered.
+    /// Starts timing a probe's first transmission, unless an earlier probe is still being timed.
     pub(super) fn probe_sent(&mut self, to: Id, token: ProbeToken, now: RunTime) {
         if self.timed.is_none_or(|earlier| now - earlier.sent > MAX_ROUND_TRIP) {
             self.timed = Some(TimedProbe { to, token, sent: now });
@@ -52,7 +55,8 @@ impl LatencyCheck {
         }
     }
 
-    /// Records how long a member took to answer, counted from the first copy of the request.
+    /// Records a member's response time, measured from the first transmission. Warns after
+    /// [`SLOW_ANSWERS`] slow answers in a row.
     pub(super) fn check(&mut self, id: Id, delay: Duration, cx: &mut Context<'_>) {
         if delay * ROUND_TRIPS_PER_DETECTION <= cx.config.detector.down_after() {
             return self.forget(id.index);

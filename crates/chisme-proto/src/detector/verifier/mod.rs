@@ -1,18 +1,17 @@
-//! The verifier decides when a member is down, and when it is back.
+//! The verifier decides when a member is down, and when it has recovered.
 //!
-//! Each member in doubt has one [`Verification`]. [`Evidence`] and deadlines move it from state to state, and an answer ends it.
+//! Each member being checked has one [`Verification`], a state machine driven by [`Evidence`] and
+//! deadlines. An answer from the member ends the verification.
 //!
-//! | file | subject |
-//! |---|---|
-//! | `state` | the states, their transitions and their deadlines: the whole decision |
-//! | `probing` | how often a member is probed in each state |
-//! | `retransmission` | the copies of one probe, and the choice of relays |
-//! | `ping` | the retransmission of foca's Ping |
-//! | `host_probe` | whether the host of a suspect is up |
-//! | `rtt` | round-trip times |
-//! | `latency` | the warning about a member that is too distant for the settings |
+//! - `state`: the states, transitions and deadlines, which make up all of the decision logic.
+//! - `probing`: how often a member is probed in each state.
+//! - `retransmission`: probe retransmission and relay selection.
+//! - `ping`: retransmission of foca's Ping.
+//! - `host_probe`: whether a suspect's host is up.
+//! - `rtt`: round-trip time estimates.
+//! - `latency`: the warning for latencies too high for the settings.
 //!
-//! This file keeps the verifications and their timer.
+//! This file stores the verifications and drives their timer.
 
 mod host_probe;
 mod latency;
@@ -39,48 +38,49 @@ use state::{Next, Pace, State, Verification};
 
 pub(crate) use state::{Evidence, Lifeline};
 
-/// While this node probes so many members, it starts no further probes of its own accord.
+/// Routine probes and recovery checks are skipped while this many verifications are active.
 const MAX_ACTIVE: usize = 256;
 
-/// For each so many members that it probes, it probes them less often. That bounds the rate of probes.
+/// The number of active verifications that raises the `load` factor by one. Probe intervals scale
+/// with that factor, which bounds the total probe rate.
 const ACTIVE_PER_LOAD: usize = 32;
 
-/// How many further members are probed when a probe has failed, because many hosts may have died together. Without them,
-/// `crash-most` takes 18 s instead of 8 s.
+/// The number of extra members to probe after a failed probe, since hosts often fail together.
+/// Without these probes, detection in `crash-most` takes 18 s instead of 8 s.
 const PROBES_PER_FAILURE: usize = 2;
 
-/// How many members that have never answered are probed at once, to make room in the member table.
+/// The number of unverified members to probe at once when making room in the member table.
 const UNVERIFIED_BATCH: usize = 64;
 
-/// The way on which an answer came.
+/// The route by which an answer arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Route {
     Direct,
     Relay(Id),
 }
 
-/// An answer that this node has waited for.
+/// An answer that matched an outstanding probe.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Answer {
-    /// The time since the first copy of the probe, if this is the first answer and came directly.
+    /// The time since the probe's first transmission. `None` for relayed and duplicate answers.
     pub(crate) delay: Option<Duration>,
 }
 
 #[derive(Debug)]
 pub(crate) struct Verifier {
     verifications: BTreeMap<Index, Verification>,
-    /// When each verification is due.
+    /// The verifications, ordered by their next wakeup time.
     due: BTreeSet<(RunTime, Index)>,
-    /// The number of verifications that are not Waiting.
+    /// The number of verifications in any state other than `Waiting`.
     active: usize,
     ping: Option<OpenPing>,
     round_trips: RoundTrips,
     pub(crate) member_rtts: MemberRoundTrips,
     latency: LatencyCheck,
     host_probes: HostProbes,
-    /// The last relay through which an answer came.
+    /// The relay that most recently delivered an answer.
     last_relay: Option<Id>,
-    /// The last member that was probed out of turn.
+    /// The ring position at which `probe_out_of_turn` resumes.
     last_extra_probe: Option<NameHash>,
 }
 
@@ -100,13 +100,13 @@ impl Verifier {
         }
     }
 
-    /// `places` is the size of the member table.
+    /// Reports resource usage. `places` is the capacity of the member table.
     pub(crate) fn usage(&self, places: usize) -> [Usage; 3] {
         let [probed, answered] = self.host_probes.usage();
         [Usage::new("verifications", self.verifications.len(), places), probed, answered]
     }
 
-    /// Handles evidence about a member.
+    /// Feeds evidence into a member's verification, starting one if needed.
     pub(crate) fn handle(&mut self, id: Id, evidence: Evidence, cx: &mut Context<'_>) {
         let Some(member) = cx.members.exactly(&id) else { return };
         let applies = match evidence {
@@ -126,7 +126,8 @@ impl Verifier {
         self.set_timer(cx);
     }
 
-    /// The member table has changed. A refutation ends the verification, and so does any change of who is up.
+    /// Handles a member table change. A suspicion starts a verification, which ends when the member
+    /// refutes it, goes down or comes up.
     pub(crate) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
         let index = change.id.index;
         let to_exceed = self.verifications.get(&index).and_then(|known| known.to_exceed);
@@ -142,7 +143,7 @@ impl Verifier {
         self.set_timer(cx);
     }
 
-    /// A member has answered a probe. Returns none if the answer belongs to no verification.
+    /// Handles a probe ack. Returns `None` if it does not match an ongoing verification.
     pub(crate) fn handle_ack(
         &mut self,
         id: Id,
@@ -165,20 +166,24 @@ impl Verifier {
                 cx.act(alive);
             }
             Some(accused) if ack.incarnation > accused => {
-                // The member may have been away, so the delay says nothing of this node.
+                // Discard the delay: the member may have been paused or unreachable, which should
+                // not count against local health.
                 answer.delay = None;
                 cx.act(alive);
                 refuted(&verification, cx);
             }
-            // This answers a probe from before the accusation.
+            // The ack predates the suspicion and does not refute it, so keep verifying.
             Some(_) => self.insert(verification),
         }
         self.set_timer(cx);
         Some(answer)
     }
 
-    /// A member has answered an Echo. That ends a verification without an accusation, because the member may
-    /// still send its answers on a broken path (`subnet-path-breaks`).
+    /// Ends a member's verification when it answers an Echo, unless it has a suspicion or Down to
+    /// refute.
+    ///
+    /// The Echo stands in for the probe ack, which the member may still be sending over a broken
+    /// path (`subnet-path-breaks`).
     pub(crate) fn path_found(&mut self, id: &Id, cx: &mut Context<'_>) {
         if self.verifications.get(&id.index).is_some_and(|known| known.to_exceed.is_none()) {
             self.remove(id.index);
@@ -186,7 +191,7 @@ impl Verifier {
         }
     }
 
-    /// The host of a member has refused a probe, because no process listens there.
+    /// Handles an ICMP "port unreachable" reply to a probe.
     pub(crate) fn probe_refused(&mut self, probe: ProbeId, cx: &mut Context<'_>) {
         cx.counters.pings_refused += 1;
         let Some(verification) = self.verifications.get(&probe.index) else { return };
@@ -195,14 +200,15 @@ impl Verifier {
         }
         let id = verification.id;
         if let State::Disconnected(_) = verification.state {
-            // A firewall may refuse for a distant member, whose answers through relays take as long.
+            // Use the refusal as a latency sample. It may come from the firewall of a live but
+            // distant member, whose relayed answers need at least as long to arrive.
             let delay = cx.run_time() - verification.probes.first_sent;
             self.member_rtts.note_delay(&id, delay, self.round_trips.shortest);
         }
         self.handle(id, Evidence::ProbeRefused, cx);
     }
 
-    /// A host has answered. Returns the members there that are frozen.
+    /// Handles the answer to a host probe. Returns the members on that host that are now frozen.
     pub(crate) fn host_answered(&mut self, probe: ProbeId, cx: &mut Context<'_>) -> Vec<Id> {
         let members = cx.members;
         let host = members.at(probe.index).and_then(|member| host_probe::host_of(member, cx));
@@ -224,8 +230,8 @@ impl Verifier {
         frozen
     }
 
-    /// Probes the successor of this node on the ring, and the next members while they are suspect. So each suspicion has a node that
-    /// ends it, even if its accuser dies.
+    /// Probes this node's ring successors, up to and including the first that is not suspect. This
+    /// ensures that some node resolves every suspicion, even if the accuser dies.
     pub(crate) fn probe_successor(&mut self, cx: &mut Context<'_>) {
         let members = cx.members;
         for next in members.up_after(cx.local.hash) {
@@ -236,13 +242,14 @@ impl Verifier {
         }
     }
 
-    /// The member table has no room for further members that have never answered. Each one that answers makes room.
+    /// Probes members that have never answered. Called when the member table reaches its limit for
+    /// unverified members, since each answer frees a slot.
     pub(crate) fn probe_unverified(&mut self, cx: &mut Context<'_>) {
         let count = UNVERIFIED_BATCH.saturating_sub(self.active);
         self.probe_out_of_turn(count, |member| member.is_alive() && !member.has_answered, cx);
     }
 
-    /// Sends the probes that are due, and ends the states whose deadline has come.
+    /// Sends due probes and handles expired deadlines.
     pub(crate) fn timeout(&mut self, cx: &mut Context<'_>) {
         self.retransmit_ping(cx);
         let now = cx.run_time();
@@ -266,27 +273,27 @@ impl Verifier {
         self.set_timer(cx);
     }
 
-    /// Starts all states again, because the members have not answered this node for a reason of its own.
+    /// Resets every verification's deadline. Used when the missing answers are this node's fault.
     pub(crate) fn restart(&mut self, cx: &Context<'_>) {
         for verification in self.verifications.values_mut() {
             verification.since = cx.run_time();
         }
     }
 
-    /// Concludes nothing for a while, and then starts all states again.
+    /// Resets every verification's deadline, and defers the next timeout by one `ask_period`.
     pub(crate) fn postpone(&mut self, cx: &mut Context<'_>) {
         self.restart(cx);
         cx.timers.set(Timer::Verifier, cx.now + cx.config.detector.ask_period);
     }
 
-    /// The member table has forgotten a member.
+    /// Drops all state for a member that was removed from the member table.
     pub(crate) fn forget(&mut self, index: Index) {
         self.member_rtts.forget(index);
         self.latency.forget(index);
         self.remove(index);
     }
 
-    /// Makes a transition, and carries out what follows from it.
+    /// Applies `evidence` to the state machine, and performs the transition's side effects.
     fn advance(
         &mut self,
         verification: &mut Verification,
@@ -340,13 +347,14 @@ impl Verifier {
         }
     }
 
-    /// A member has not answered a probe. Others may have failed with it.
+    /// Marks a member suspect after a failed probe, and probes a few more in case they failed too.
     fn suspect(&mut self, verification: &mut Verification, member: &Entry, cx: &mut Context<'_>) {
         let incarnation = member.status.incarnation.max(verification.to_exceed.unwrap_or(0));
         verification.to_exceed = Some(incarnation);
         cx.act(Action::Apply(member.id(), Status::new(MemberState::Suspect, incarnation)));
         cx.counters.probes_failed += 1;
-        // A node that reads late sees all its probes fail. Further ones would triple its traffic (`starved-readers`).
+        // Skip the extra probes if this node is slow to read its socket. All of its probes fail in
+        // that case, so extra probes would triple its traffic (`starved-readers`).
         if cx.local.health.lateness() < cx.config.detector.probe_timeout {
             self.probe_out_of_turn(
                 PROBES_PER_FAILURE,
@@ -356,7 +364,8 @@ impl Verifier {
         }
     }
 
-    /// Probes the next members on the ring. Each node begins behind itself, so that together they soon probe all.
+    /// Probes the next `count` members on the ring that match `is_wanted`. Each node starts from
+    /// its own position, so the cluster quickly covers the whole ring.
     fn probe_out_of_turn(
         &mut self,
         count: usize,
@@ -378,7 +387,7 @@ impl Verifier {
         }
     }
 
-    /// Records when a probe was answered, and which relay has worked.
+    /// Records when a probe was answered, and through which relay, if any.
     fn note_answer(
         &mut self,
         probes: &mut Retransmission,
@@ -397,25 +406,28 @@ impl Verifier {
         answer
     }
 
-    /// Learns from an answer how far away a member is.
+    /// Updates the round-trip time estimates from an answer.
     fn measure_round_trip(&mut self, id: Id, probes: &Retransmission, answer: Answer) {
         let Some(delay) = answer.delay else { return };
         self.member_rtts.note_delay(&id, delay, self.round_trips.shortest);
-        // If there were several copies, the answered one is unknown (Karn's rule).
+        // Sample only probes that were sent once, because the answer to a retransmitted probe is
+        // ambiguous (Karn's rule).
         if probes.sent == 1 {
             self.round_trips.measured(delay);
             self.member_rtts.measured(&id, delay);
             return;
         }
-        // If the timeout is below the round trip, every probe has several copies. Without this
-        // sample, a round trip of 300 ms would triple the idle traffic for good.
+        // If the timeout is below the real RTT, every probe is retransmitted and the estimate never
+        // recovers, so fall back to the shortest recent delay. Otherwise an RTT of 300 ms would
+        // permanently triple the idle traffic.
         let fastest = self.member_rtts.shortest_recent_delay();
         if fastest > self.round_trips.timeout() {
             self.round_trips.measured(fastest);
         }
     }
 
-    /// Returns the time in which a member usually answers. It may be further away than most.
+    /// Returns how long to allow for a member's answer: the retransmission timeout, or longer if
+    /// its last answer was slow.
     fn answer_time(&self, id: &Id, cx: &Context<'_>) -> Duration {
         let own = self.member_rtts.last_delay(id) * 2;
         self.round_trips.timeout().max(own.min(cx.config.detector.probe_timeout))
@@ -431,19 +443,19 @@ impl Verifier {
         verification.deadline(pace, cx)
     }
 
-    /// Returns by which factor this node slows down, because it probes many members.
+    /// Returns the factor by which probing slows down while many verifications are active.
     fn load(&self) -> u32 {
         u32::try_from(1 + self.active / ACTIVE_PER_LOAD).unwrap_or(u32::MAX)
     }
 
-    /// Sets when a verification is due: at its next probe or at its deadline.
+    /// Schedules a verification's wakeup for its next probe or its deadline, whichever is earlier.
     fn schedule(&self, verification: &mut Verification, cx: &Context<'_>) {
         let next_probe = cx.run_time() + self.probe_interval(verification, cx);
         let deadline = self.deadline(verification, cx);
         verification.probes.due = deadline.map_or(next_probe, |deadline| deadline.min(next_probe));
     }
 
-    /// Keeps a verification, unless it is Idle.
+    /// Stores a verification, or drops it if it is `Idle`.
     fn insert(&mut self, verification: Verification) {
         if verification.state == State::Idle {
             return;
@@ -473,8 +485,8 @@ impl Verifier {
     }
 }
 
-/// A member has refuted an accusation. If that came from another member, that one may hold it down, and be unable to reach it
-/// (`member_that_a_firewall_lets_pass_reports_no_down`).
+/// Broadcasts a refutation if the accusation came from another node. The accuser may consider the
+/// member down and be unable to reach it (`member_allowed_through_a_firewall_reports_no_down`).
 fn refuted(verification: &Verification, cx: &mut Context<'_>) {
     if matches!(verification.state, State::Probing | State::Confirming(_) | State::Contested) {
         cx.act(Action::Broadcast(verification.id));

@@ -1,7 +1,8 @@
-//! Retransmits foca's Ping, also through relays, until the Ack comes. foca itself sends each Ping once.
+//! Retransmits foca's Ping, directly and through relays, until it is acknowledged. foca itself
+//! sends each Ping only once.
 //!
-//! Without the copies, `steady-loss` has 10,000 false suspicions in a run at 30 % loss, instead of fewer than 100. Without the
-//! relays, `bridge` has four times as many.
+//! Without retransmission, a `steady-loss` run at 30% loss has 10,000 false suspicions instead of
+//! fewer than 100. Without relays, false suspicions in `bridge` quadruple.
 
 use super::retransmission::Retransmission;
 use super::state::{Evidence, State};
@@ -10,7 +11,7 @@ use crate::context::{Context, Ping, Transmission};
 use crate::types::Id;
 use crate::wire::DetectorMessage;
 
-/// A Ping of foca that has no answer yet.
+/// A foca Ping that has not been acknowledged yet.
 #[derive(Debug)]
 pub(super) struct OpenPing {
     to: Id,
@@ -24,7 +25,7 @@ impl Verifier {
         self.ping.is_some()
     }
 
-    /// foca has begun a probe, or none.
+    /// Sends foca's new Ping, if any, and stops retransmitting the previous Ping.
     pub(crate) fn start_ping(&mut self, ping: Option<Ping>, cx: &mut Context<'_>) {
         self.ping = ping.map(|Ping { to, number, packet }| OpenPing {
             to,
@@ -36,7 +37,8 @@ impl Verifier {
         self.set_timer(cx);
     }
 
-    /// foca has no answer to its Ping, and the member is suspect. Its verification continues the copies of the Ping.
+    /// Handles a Ping that foca has given up on. The member's verification inherits the Ping's
+    /// retransmission state.
     pub(crate) fn ping_failed(&mut self, id: Id, cx: &mut Context<'_>) {
         if let Some(ping) = self.ping.take_if(|ping| ping.to == id)
             && let Some(mut verification) = self.remove(id.index)
@@ -50,7 +52,7 @@ impl Verifier {
         self.handle(id, Evidence::PingFailed, cx);
     }
 
-    /// foca has read an Ack. Returns none if the Ack does not answer the open Ping.
+    /// Handles an Ack received by foca. Returns `None` if it does not match the outstanding Ping.
     pub(crate) fn handle_ping_ack(
         &mut self,
         id: Id,
@@ -68,7 +70,8 @@ impl Verifier {
         Some(answer)
     }
 
-    /// foca has read an Ack that came after its probe had failed. Returns none if this node does not suspect the member.
+    /// Handles an Ack that arrived after its probe timed out. Returns `None` if this node does not
+    /// suspect the member.
     pub(crate) fn handle_late_ping_ack(
         &mut self,
         id: Id,
@@ -84,7 +87,7 @@ impl Verifier {
         Some(answer)
     }
 
-    /// Sends the next copy of the open Ping, if it is due.
+    /// Sends the outstanding Ping if a transmission is due.
     pub(super) fn retransmit_ping(&mut self, cx: &mut Context<'_>) {
         let Some(OpenPing { to, message, copies, .. }) = &mut self.ping else { return };
         if copies.due > cx.run_time() {

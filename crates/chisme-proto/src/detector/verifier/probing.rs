@@ -1,4 +1,4 @@
-//! How the verifier probes a member in each state: how often, and when also through relays.
+//! The verifier's probing policy: how often to probe in each state, and when to use relays.
 
 use std::time::Duration;
 
@@ -9,31 +9,36 @@ use crate::context::{Context, Transmission};
 use crate::membership::Entry;
 use crate::wire::{DetectorMessage, Probe};
 
-/// A kernel may close a lifeline a moment before it refuses datagrams. So the first probes follow each other closely.
+/// The interval between the first few probes after a lifeline closes. It is short because the
+/// kernel may close the TCP connection just before it starts refusing datagrams.
 const QUICK_PROBE_INTERVAL: Duration = Duration::from_millis(5);
 const QUICK_PROBES: u32 = 3;
 
-/// The probe interval for a frozen process, and for a suspect that has long been silent. Like the
-/// length of a freeze, it does not depend on `down_after`.
+/// The probe interval for frozen members and long-silent suspects. Like `max_freeze`, it is
+/// independent of `down_after`.
 const SLOW_PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How many probes confirm a report in each answer time.
+/// The number of probes sent per `answer_time` while confirming a Down report.
 const CONFIRMING_PROBES: u32 = 3;
 
 /// Every fourth probe of a suspect also goes through relays.
 const PROBES_PER_RELAYED_PROBE: u32 = 4;
 
-/// How many relays are asked just before a suspicion ends, because a single one may reach the member. Without them, `one-link` has
-/// 1,700 Downs in each run. The number shrinks if this node probes many members.
+/// The number of relays to try just before a suspicion expires, in case only one of them can reach
+/// the member. Reduced while many verifications are active.
+///
+/// Without this final attempt, each `one-link` run has 1,700 Downs.
 const LAST_CALL_RELAYS: usize = 32;
 
-/// A waiting node probes once in each suspicion timeout, and more rarely for each so many members, because a slow process could
-/// not answer them all. Without that, `slow-thousand` has 9,500 Downs.
+/// In the `Waiting` state, the probe interval grows by one suspicion timeout for every 64 members,
+/// so that the cluster does not overwhelm a slow suspect. Without this scaling, `slow-thousand` has
+/// 9,500 Downs.
 const WAITING_MEMBERS_PER_TIMEOUT: usize = 64;
 const MAX_WAITING_TIMEOUTS: usize = 4;
 
 impl Verifier {
-    /// Sends the next probe of a verification.
+    /// Sends a verification's next probe, along with any relayed probes and host probe that are
+    /// due.
     pub(super) fn send_probe(
         &mut self,
         verification: &mut Verification,
@@ -82,7 +87,8 @@ impl Verifier {
         }
     }
 
-    /// A suspect is probed often at the start and the end of its suspicion, and rarely in between.
+    /// Returns a suspect's probe interval: short at the start and end of the suspicion, and long in
+    /// between.
     fn suspect_interval(&self, verification: &Verification, cx: &Context<'_>) -> Duration {
         let settings = &cx.config.detector;
         let now = cx.run_time();
@@ -95,7 +101,8 @@ impl Verifier {
         if !is_frozen {
             interval *= self.load();
         } else if verification.host_answer.is_some_and(|last| last.recheck + interval <= now) {
-            // The host is overdue. Retry often, so that packet loss is not taken for silence.
+            // The host's answer is overdue. Retry faster, so that packet loss is not mistaken for a
+            // dead host.
             interval /= 4;
         }
         let Some(deadline) = self.deadline(verification, cx) else { return interval };
@@ -110,11 +117,12 @@ impl Verifier {
         usual
     }
 
-    /// Returns whether the member is about to be declared down for want of an answer.
+    /// Returns whether the member is about to be declared down unless it answers.
     fn is_last_call(&self, verification: &Verification, cx: &Context<'_>) -> bool {
         match verification.state {
             State::Suspecting(_) | State::Frozen => {}
-            // After a real exit, the other lifeline holders answer the first round of relays with requests of their own.
+            // Keep the first round of relays small. If the process really exited, relay requests
+            // from the other lifeline holders confirm the exit before a second round.
             State::Refused(_) => return verification.since < cx.run_time(),
             _ => return false,
         }
@@ -123,7 +131,8 @@ impl Verifier {
     }
 }
 
-/// Returns how the next probe is sent. A watched one takes a socket of its own, so only those are watched whose refusal counts.
+/// Returns how to send the next probe. Watching for an ICMP refusal needs a dedicated socket, so
+/// probes are watched only in states where a refusal matters.
 fn transmission(verification: &Verification, target: &Entry) -> Transmission {
     match &verification.state {
         State::Probing if verification.probes.sent == 0 && verification.to_exceed.is_none() => {
@@ -144,7 +153,7 @@ fn transmission(verification: &Verification, target: &Entry) -> Transmission {
     }
 }
 
-/// Returns whether the probe that was sent last also goes through relays.
+/// Returns whether the probe that was just sent should also go through relays.
 fn uses_relays(verification: &Verification, cx: &Context<'_>) -> bool {
     let probes = &verification.probes;
     match verification.state {

@@ -1,4 +1,4 @@
-//! Retransmits one probe: directly, and through different relays each time.
+//! Retransmits a probe, both directly and through a rotating set of relays.
 
 use rand::RngExt;
 
@@ -8,19 +8,20 @@ use crate::membership::{Entry, RunTime};
 use crate::types::{Id, NameHash, ProbeToken};
 use crate::wire::{Body, DetectorMessage, Relay};
 
-/// The second copy, and every fourth one after it, also searches for another address of the member.
+/// The number of transmissions between searches for another path to the member. The first search
+/// accompanies the second transmission.
 const COPIES_PER_PATH_SEARCH: u32 = 4;
 
-/// The copies of one probe.
+/// The retransmission state of one probe.
 #[derive(Debug)]
 pub(super) struct Retransmission {
     pub(super) token: ProbeToken,
     pub(super) first_sent: RunTime,
     pub(super) sent: u32,
-    /// When the next copy is due.
+    /// When the next transmission is due.
     pub(super) due: RunTime,
     pub(super) last_answer: Option<RunTime>,
-    /// The next relays precede this name hash. None until relays are asked.
+    /// The ring position at which relay selection resumes. `None` until relays are first used.
     last_relay: Option<NameHash>,
 }
 
@@ -31,16 +32,17 @@ impl Retransmission {
         Self { token, first_sent: now, sent: 0, due: now, last_answer: None, last_relay: None }
     }
 
-    /// Returns how to send a copy whose refusal would be evidence.
+    /// Returns a transmission mode that watches for an ICMP refusal, if a refusal can be trusted.
     pub(super) fn watched(&self, target: &Entry) -> Transmission {
-        // A NAT refuses what belongs to no flow, and that says nothing of the member.
+        // Ignore refusals from an unadvertised address. It may be a NAT, which refuses unknown
+        // flows even when the member is alive.
         if target.path() != target.named_path() {
             return Transmission::Plain;
         }
         Transmission::Watched(ProbeId { index: target.id().index, token: self.token })
     }
 
-    /// Sends a copy directly.
+    /// Sends the probe directly to its target.
     pub(super) fn send(
         &mut self,
         to: Id,
@@ -62,18 +64,20 @@ impl Retransmission {
         }
     }
 
-    /// Returns whether the last copy also goes through relays: every second one after the probe timeout.
+    /// Returns whether to relay the latest transmission as well. True for every other transmission
+    /// once the probe timeout has passed.
     pub(super) fn is_overdue(&self, cx: &Context<'_>) -> bool {
         cx.run_time() - self.first_sent >= cx.config.detector.probe_timeout
             && self.sent.is_multiple_of(2)
     }
 
-    /// Sends a copy through the next `count` members before the target on the ring. So the first relays are the members that keep
-    /// lifelines to the target, and after some rounds every member has tried.
+    /// Sends the probe through the next `count` relays, walking the ring backwards from the target.
+    /// The target's lifeline holders come first, and every member is eventually tried.
     ///
-    /// The relay that has `worked` last and the member that this node heard last get a copy, too, because they may be the only
-    /// ones that this node reaches. Without the first, `bridge` has six times the false suspicions. Without the second,
-    /// `one-link` has Downs in a quarter of its runs.
+    /// Two more relays are added, because they may be the only members that this node can reach:
+    ///
+    /// - The last relay that `worked`. Without it, `bridge` has six times as many false suspicions.
+    /// - The member most recently heard from. Without it, a quarter of `one-link` runs have Downs.
     pub(super) fn send_through_relays(
         &mut self,
         target: &Entry,
@@ -88,7 +92,7 @@ impl Retransmission {
             if relays.len() == count {
                 break;
             }
-            // The ring ends with the relay at which the last round has stopped.
+            // The iteration includes the previous round's last relay, so skip it.
             if can_relay(relay, target) && Some(relay.hash()) != self.last_relay {
                 relays.push(relay);
             }

@@ -6,22 +6,21 @@ use std::time::Duration;
 use crate::types::{Id, Index};
 use crate::{Detector, Session};
 
-/// How many recent answers show how distant the cluster's members can be.
+/// The number of recent answers used to estimate the range of latencies in the cluster.
 const RECENT_DELAYS: usize = 16;
 
-/// The smoothed round trip to the members that were probed, and how much it varies.
+/// The smoothed round-trip time and its variation, across all probed members.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RoundTrips {
-    /// None before the first measurement.
+    /// `None` until the first sample.
     smoothed: Option<Duration>,
     variation: Duration,
-    /// The bounds of the timeout.
+    /// The lower bound of the retransmission timeout. `longest` is the upper bound.
     pub(super) shortest: Duration,
     longest: Duration,
 }
 
 impl RoundTrips {
-    /// Returns an estimate without measurements.
     pub(crate) fn new(settings: &Detector) -> Self {
         Self {
             smoothed: None,
@@ -37,19 +36,18 @@ impl RoundTrips {
             self.variation = sample / 2;
             return;
         };
-        // §2.3: beta is 1/4.
+        // Update RTTVAR with beta = 1/4 (RFC 6298, §2.3).
         self.variation = self.variation - self.variation / 4 + smoothed.abs_diff(sample) / 4;
         self.smoothed = Some(smooth(smoothed, sample));
     }
 
-    /// Returns how long to wait for an answer before the probe is repeated: four variations above
-    /// the mean.
+    /// Returns the retransmission timeout: `SRTT + 4 * RTTVAR`, clamped to the configured bounds.
     pub(crate) fn timeout(&self) -> Duration {
         let Some(smoothed) = self.smoothed else { return self.longest / 4 };
         (smoothed + self.variation * 4).max(self.shortest).min(self.longest)
     }
 
-    /// Returns how long to wait after so many copies of a probe. The wait doubles, up to a quarter
+    /// Returns the delay before the next retransmission. Backs off exponentially, up to a quarter
     /// of the probe timeout.
     pub(crate) fn wait_after(&self, copies_sent: u32) -> Duration {
         let first = self.timeout();
@@ -61,22 +59,23 @@ impl RoundTrips {
     }
 }
 
-/// RFC 6298, §2.3: alpha is 1/8.
+/// Folds `sample` into a smoothed RTT, with alpha = 1/8 (RFC 6298, §2.3).
 fn smooth(known: Duration, sample: Duration) -> Duration {
     const HALF: Duration = Duration::from_nanos(4);
     (known * 7 + sample + HALF) / 8
 }
 
-/// The round trip to each member that was measured, smoothed as [`RoundTrips`] are.
+/// Per-member round-trip times, smoothed in the same way as [`RoundTrips`].
 #[derive(Debug, Default)]
 pub(crate) struct MemberRoundTrips {
     measured: BTreeMap<Index, (Session, Duration)>,
-    /// How long the last probe of each member waited for its first response. Unlike a round trip, that is known after
-    /// retransmissions, too: a member that is further away than the others always gets a second copy.
+    /// The time from first transmission to first response for each member's latest probe. Unlike an
+    /// RTT sample, this is also available for distant members, whose probes are always
+    /// retransmitted.
     delays: BTreeMap<Index, Duration>,
-    /// The latest delays of any members, newest first.
+    /// The most recent response delays across all members, newest first.
     recent: [Duration; RECENT_DELAYS],
-    /// The last measured member, until it is taken.
+    /// The most recently measured member. Cleared by `take_last`.
     last: Option<Id>,
 }
 
@@ -90,7 +89,7 @@ impl MemberRoundTrips {
     pub(super) fn note_delay(&mut self, member: &Id, delay: Duration, shortest_timeout: Duration) {
         self.recent.rotate_right(1);
         self.recent[0] = delay;
-        // A delay within the shortest timeout changes no deadline, so most members need no entry.
+        // Store only delays long enough to affect a deadline, so that most members need no entry.
         if delay * 2 > shortest_timeout {
             self.delays.insert(member.index, delay);
         } else {
@@ -110,7 +109,8 @@ impl MemberRoundTrips {
         self.recent.into_iter().max().unwrap_or_default()
     }
 
-    /// Takes the member that was measured since the last call.
+    /// Returns the most recently measured member and its RTT, if there is a new sample since the
+    /// last call.
     pub(crate) fn take_last(&mut self) -> Option<(Id, Duration)> {
         let member = self.last.take()?;
         Some((member, self.of(&member)?))

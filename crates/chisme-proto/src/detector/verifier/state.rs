@@ -1,7 +1,8 @@
-//! The states of a verification. [`State::next`] has all transitions, and [`Verification::deadline`] all times.
+//! The verification state machine. [`State::next`] defines every transition, and
+//! [`Verification::deadline`] every timeout.
 //!
-//! Other modules only supply evidence: `host_probe`, for example, decides when a host has fallen
-//! silent. protocol.md has the same table, under "Failure detection".
+//! Other modules only supply evidence. For example, `host_probe` decides when a host has gone
+//! silent. The transitions are also listed under "Failure detection" in protocol.md.
 
 use std::time::Duration;
 
@@ -11,45 +12,47 @@ use crate::membership::RunTime;
 use crate::types::{Id, Incarnation};
 use crate::{DownCause, DownReason};
 
-/// An answer through a relay takes at most so many answer times.
+/// How long to wait for a relayed answer, as a multiple of the direct answer time.
 const RELAYED_ANSWER_TIMES: u32 = 3;
 
-/// A report that comes as a surprise is checked for so many answer times. With one, a quarter of the runs of `short-split-loss`
-/// have a false Down.
+/// How long to verify an unexpected Down report, as a multiple of the answer time. With a value of
+/// 1, a quarter of `short-split-loss` runs have a false Down.
 const UNEXPECTED_REPORT_ANSWER_TIMES: u32 = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// Nothing is in doubt. No verification is kept in this state.
+    /// There is nothing to verify. Verifications in this state are not stored.
     Idle,
-    /// Another member suspects it. This node probes it rarely, in case it has missed the refutation.
+    /// Another node suspects the member. This node probes it occasionally, in case the refutation
+    /// gets lost.
     Waiting,
-    /// This node probes it.
+    /// This node is probing the member.
     Probing,
-    /// The lifeline to it has ended, or could not be opened.
+    /// The lifeline to the member closed, or could not be opened.
     Disconnected(Lifeline),
-    /// Its lifeline has ended, and its host refuses probes.
+    /// The member has no open lifeline, and its host refuses probes.
     Refused(Lifeline),
-    /// It has not answered a probe of this node.
+    /// The member failed to answer this node's probe.
     Suspecting(Host),
-    /// It is suspect, and its host answers.
+    /// The member is suspect, but its host still answers.
     Frozen,
-    /// Another member reports it down.
+    /// Another node reported the member down, and this node is checking the report.
     Confirming(DownCause),
-    /// Another member reports no response, but its host answers this node.
+    /// Another node reported the member unresponsive, but its host answers this node.
     Contested,
-    /// It is down, and shows a sign of life.
+    /// The member is down, but has shown a sign of life.
     Returning,
 }
 
-/// Whether a lifeline had been open before it ended.
+/// Whether a failed lifeline was ever established.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lifeline {
     Closed,
     NeverOpen,
 }
 
-/// What the host of a suspect does with probes. A frozen process keeps its port, so its host refuses none.
+/// How a suspect's host responds to probes. A frozen process keeps its port open, so a refusal
+/// rules out a freeze.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Host {
     Silent,
@@ -58,29 +61,30 @@ pub(super) enum Host {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Evidence {
-    /// It is the member's turn on the ring, or a probe of another member has failed.
+    /// The member was selected for a probe, either as the ring successor or out of turn.
     Due,
-    /// The member table has a new suspicion.
+    /// The member was marked suspect in the member table.
     Suspected,
-    /// foca's Ping has no answer.
+    /// foca's Ping went unanswered.
     PingFailed,
     LifelineEnded(Lifeline),
-    /// The host says that no process listens on the member's port.
+    /// The host reported that nothing is listening on the member's port.
     ProbeRefused,
-    /// Another member cannot reach it either, and asks this node to relay a probe.
+    /// Another node cannot reach the member either, and asked this node to relay a probe.
     RelayRequested,
     HostAnswered,
-    /// The host has stopped answering, for longer than its kernel's rate limit explains.
+    /// The host has been silent for longer than ICMP rate limiting can explain.
     HostFellSilent,
-    /// Another member has its address by now, so its host answers for that one.
+    /// Another process now has the member's address, so host answers no longer indicate a freeze.
     AddressTaken,
-    /// The page of another member has it down in this incarnation. That may be as old as a partition.
+    /// An anti-entropy page lists the member as down at this incarnation. The entry may be left
+    /// over from a partition.
     StaleReport(Incarnation),
-    /// Another member has just detected or confirmed that it is down in this incarnation.
+    /// Another node has just detected or confirmed that the member is down at this incarnation.
     Reported(Incarnation, DownCause),
-    /// A member that is down has sent a datagram, or is up on a page.
+    /// A down member sent a datagram, or an anti-entropy page lists it as up.
     SignOfLife,
-    /// The deadline of the state has come.
+    /// The current state's deadline expired.
     Timeout,
 }
 
@@ -88,53 +92,55 @@ pub(crate) enum Evidence {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Next {
     Stay,
-    /// The state goes on, and the next probe is due at once.
+    /// Stay in the current state, but probe immediately.
     ProbeNow,
     Enter(State),
-    /// This node has detected the failure.
+    /// The member is down, and this node detected the failure itself.
     Detected(DownReason),
-    /// This node has confirmed the report of another member.
+    /// The member is down, as another node reported.
     Confirmed(DownCause),
 }
 
-/// A member that is in doubt. An answer ends the verification, if it has an incarnation above `to_exceed`.
+/// An ongoing check of one member's liveness. An ack ends it, provided that the ack's incarnation
+/// is above `to_exceed`.
 #[derive(Debug)]
 pub(super) struct Verification {
     pub(super) id: Id,
     pub(super) state: State,
-    /// Since when the member is in doubt.
+    /// When the verification started.
     pub(super) started: RunTime,
-    /// Since when it is in this state. Frozen continues the time of Suspecting.
+    /// When the current state was entered. Not reset between `Suspecting` and `Frozen`.
     pub(super) since: RunTime,
-    /// The incarnation in which the member is suspect or down. The probes tell it so.
+    /// The incarnation at which the member is suspect or down. Probes carry it, so that the member
+    /// can refute.
     pub(super) to_exceed: Option<Incarnation>,
     pub(super) host_answer: Option<HostAnswer>,
     pub(super) probes: Retransmission,
 }
 
-/// The last answer of a suspect's host.
+/// The latest answer from a suspect's host.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HostAnswer {
     pub(super) at: RunTime,
-    /// Until when the answer also counts for new suspicions.
+    /// Until this time, new suspicions reuse the answer instead of probing the host.
     pub(super) fresh_until: RunTime,
-    /// When the host of a frozen member is probed again.
+    /// When to probe a frozen member's host again.
     pub(super) recheck: RunTime,
 }
 
 /// The measurements on which deadlines depend.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
-    /// The time in which this member usually answers.
+    /// How long to allow for an answer from this member.
     pub(super) answer_time: Duration,
-    /// The same for the most distant member that this node has recently probed.
+    /// How long to allow for an answer from the slowest recently probed member.
     pub(super) slowest_answer_time: Duration,
-    /// 1, or more if this node probes many members.
+    /// The slowdown factor: normally 1, and higher while many verifications are active.
     pub(super) load: u32,
 }
 
 impl State {
-    /// All transitions.
+    /// Returns the transition that `evidence` triggers in this state.
     pub(super) fn next(&self, evidence: Evidence, cx: &Context<'_>) -> Next {
         use DownReason::{NoResponse, ProcessExited};
         use Evidence::{
@@ -147,14 +153,14 @@ impl State {
         };
 
         let state = match (self, evidence) {
-            // A member falls silent.
+            // Transitions for a member that stops answering.
             (Idle, Suspected) => Waiting,
             (Idle | Waiting, Due | StaleReport(_)) => Probing,
             (Idle | Waiting | Probing, PingFailed)
             | (Probing | Disconnected(_) | Contested, Timeout) => Suspecting(Host::Silent),
             (Suspecting(Host::Silent), Timeout) => return Next::Detected(NoResponse),
 
-            // A process exits.
+            // Transitions for a process exit.
             (Idle | Waiting | Probing, LifelineEnded(lifeline)) => Disconnected(lifeline),
             (Suspecting(_) | Frozen, LifelineEnded(Lifeline::Closed)) => {
                 Disconnected(Lifeline::Closed)
@@ -163,25 +169,27 @@ impl State {
             (Probing | Suspecting(_) | Frozen, ProbeRefused) if !cx.config.lifelines => {
                 Refused(Lifeline::NeverOpen)
             }
-            // With the second witness, a killed process is down after 0.01 s instead of 0.1 s (`port-unreachable`).
+            // Treat a relay request as independent confirmation. This cuts the time to detect a
+            // killed process from 0.1 s to 0.01 s (`port-unreachable`).
             (Refused(Lifeline::Closed), RelayRequested)
             | (Refused(_) | Suspecting(Host::Refuses), Timeout) => {
                 return Next::Detected(ProcessExited);
             }
 
-            // A process freezes.
+            // Transitions for a frozen process.
             (Suspecting(Host::Silent), HostAnswered) => Frozen,
             (Suspecting(Host::Silent) | Frozen, ProbeRefused) => Suspecting(Host::Refuses),
             (Frozen, AddressTaken | HostFellSilent) => Suspecting(Host::Silent),
             (Frozen, Timeout) => return Next::Detected(DownReason::Frozen),
 
-            // The reporter cannot reach the host. Otherwise one broken link would cut a freeze short for all members.
+            // Ignore the report, because the host still answers this node. Otherwise one broken
+            // link would make every node give up early on a frozen member.
             (Frozen | Contested, Reported(_, cause)) if cause.reason == NoResponse => {
                 return Next::Stay;
             }
             (Confirming(cause), HostAnswered) if cause.reason == NoResponse => Contested,
 
-            // Another member reports a failure.
+            // Transitions for a failure reported by another node.
             (Refused(_), Reported(_, cause)) => return Next::Confirmed(cause),
             (
                 Idle | Waiting | Probing | Disconnected(_) | Suspecting(_) | Frozen | Contested,
@@ -192,7 +200,7 @@ impl State {
             }
             (Confirming(cause), Timeout) => return Next::Confirmed(cause.clone()),
 
-            // A member that is down may be back.
+            // Transitions for a down member that may have recovered.
             (Idle, SignOfLife) => Returning,
             (Returning, SignOfLife) => return Next::ProbeNow,
             (Returning, Timeout) => Idle,
@@ -202,14 +210,14 @@ impl State {
         Next::Enter(state)
     }
 
-    /// Returns whether this node suspects the member by its own probes.
+    /// Returns whether this node suspects the member based on its own probes.
     pub(super) const fn is_suspicion(&self) -> bool {
         matches!(self, Self::Suspecting(_) | Self::Frozen)
     }
 }
 
 impl Verification {
-    /// Changes the state, and starts its time. Suspecting and Frozen share one time.
+    /// Enters `state` and restarts the timeout, except when moving between suspicion states.
     pub(super) fn enter(&mut self, state: State, cx: &mut Context<'_>) {
         let old = std::mem::replace(&mut self.state, state);
         if old.is_suspicion() && self.state.is_suspicion() {
@@ -223,7 +231,7 @@ impl Verification {
         self.probes.due = self.since;
     }
 
-    /// Returns when the state ends without an answer. Idle and Waiting have no deadline.
+    /// Returns when the current state times out, or `None` for `Idle` and `Waiting`.
     pub(super) fn deadline(&self, pace: Pace, cx: &Context<'_>) -> Option<RunTime> {
         let Pace { answer_time, slowest_answer_time, load } = pace;
         let settings = &cx.config.detector;
@@ -238,24 +246,25 @@ impl Verification {
             State::Suspecting(_) => {
                 let end = self.end_of_suspicion(settings.suspicion_timeout, cx);
                 let Some(answer) = self.host_answer else { return Some(end) };
-                // The host of a frozen process may pause for as long as any other host.
+                // The host has answered before, so allow it the full `down_after` from that answer,
+                // up to the freeze limit.
                 end.max(answer.at + settings.down_after()).min(self.end_of_freeze(cx))
             }
             State::Frozen => self.end_of_freeze(cx),
-            // After a real exit, a refusal ends this much sooner.
+            // If the process really exited, an ICMP refusal confirms it well before this deadline.
             State::Confirming(cause) if cause.reason == DownReason::ProcessExited => {
                 self.since + settings.probe_timeout
             }
             State::Confirming(_) if self.since - self.started >= settings.probe_period => {
                 self.since + answer_time * load
             }
-            // This node may never have probed the member, so it allows for a distant one
-            // (`heal-with-distant-members`).
+            // This node may have no RTT sample for the member, so allow enough time for a distant
+            // member to answer (`heal-with-distant-members`).
             State::Confirming(_) => {
                 let expected = answer_time * load * UNEXPECTED_REPORT_ANSWER_TIMES;
                 self.since + expected.max(slowest_answer_time).max(settings.ask_period)
             }
-            // A member that answers more slowly would flap (`bloated-link`).
+            // Require a timely answer, because a slower member would flap (`bloated-link`).
             State::Returning => self.since + settings.max_round_trip(),
         };
         Some(deadline)
@@ -266,23 +275,26 @@ impl Verification {
         self.end_of_suspicion(settings.busy_timeout.max(settings.suspicion_timeout), cx)
     }
 
-    /// A suspicion lasts `timeout`, and longer if the fault may be on this node's side or the member is slow.
+    /// Returns when a suspicion expires: after `timeout`, or later if the member is slow or the
+    /// fault may be local.
     fn end_of_suspicion(&self, timeout: Duration, cx: &Context<'_>) -> RunTime {
         let health = &cx.local.health;
         let mut start = self.since;
-        // The member has answered a probe from before the suspicion, so its refutation is late as well. Without this, members
-        // that read 2.4 s late are down.
+        // A late ack means that the refutation will be late too, so count from the ack. Otherwise,
+        // members that read their sockets 2.4 s late are declared down.
         if let Some(answered) = self.probes.last_answer {
             start = start.max(answered);
         }
-        // A deaf node would declare all others down. With a single peer, it cannot tell who is cut off.
+        // Restart the timeout while this node receives nothing, or it would declare every member
+        // down. A node with a single peer is exempt, since it cannot tell which side has failed.
         if let Some(deaf) = health.last_deaf(cx.now)
             && cx.members.up() > 1
         {
             start = start.max(deaf);
         }
         let longest = timeout.max(cx.config.detector.longest_suspicion());
-        // Without the lateness, members that read 1.9 s late declare each other down.
+        // Add this node's own receive lag. Otherwise, members that read their sockets 1.9 s late
+        // declare each other down.
         (start + timeout + health.lateness()).min(self.since + longest)
     }
 }

@@ -1,7 +1,8 @@
-//! Anti-entropy over members and what they have published: finds what gossip has missed.
+//! Anti-entropy: repairs the membership updates, records and messages that gossip missed.
 //!
-//! If two digests differ, the nodes exchange bucket digests, and then pages of the differing buckets (see `pages`). The next
-//! round repairs any loss. See protocol.md, "Gossip and anti-entropy".
+//! If two digests differ, the nodes exchange bucket digests, and then pages of the differing
+//! buckets (see `pages`). The next round repairs any loss. See protocol.md, "Gossip and
+//! anti-entropy".
 
 mod pages;
 
@@ -19,38 +20,40 @@ use crate::wire::{Body, SyncBody, SyncPage};
 use crate::{DownReason, Instant, Usage};
 use pages::{MAX_POSTPONED, PageRequest, Postponed};
 
-/// How long a node waits between two rounds while they bring something; it doubles while they do not.
+/// The interval between rounds while membership is changing. It doubles after each quiet round.
 const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_ROUND_INTERVAL: Duration = Duration::from_secs(30);
 
-/// How long this node ignores different digests after a change: updates are on their
-/// way. Each comparison that finds nothing doubles this time.
+/// How long to ignore digest mismatches after a change, while updates are still in flight. The
+/// pause doubles after each comparison that finds nothing.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 
-/// The wait after [`MAX_QUICK_ROUNDS`]. Unless churn slows this node down, a change of the view cuts longer waits short.
+/// The interval between rounds after [`MAX_QUICK_ROUNDS`]. A membership change cuts any longer
+/// interval short, unless this node is backing off because of churn.
 const BUSY_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
-/// While churn slows this node down, the wait doubles, up to this time for each member. Many updates are on their way then, and each
-/// of them makes a bucket differ.
+/// Under churn, the round interval doubles up to this duration times the number of members.
+/// Frequent rounds would be wasteful, because every in-flight update makes a bucket differ.
 const CHURN_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(4);
 
-/// After this number of rounds in a row with a change, many members come or go, and gossip reports
-/// them. Then the node waits longer between two rounds.
+/// The maximum number of consecutive quick rounds. If membership keeps changing for longer, rounds
+/// slow down and leave the updates to gossip.
 const MAX_QUICK_ROUNDS: u32 = 5;
 
-/// Comparisons begun because a digest differs.
+/// The rate limit for comparisons triggered by a digest mismatch or a returning member.
 const EXCHANGE_RATE: Rate = Rate { per_second: 20, burst: 20 };
 
-/// Pages sent: to one address, and in all.
+/// The rate limit for pages sent to one address. [`PAGE_RATE`] limits the total.
 const PAGE_RATE_PER_ADDRESS: Rate = Rate { per_second: 200, burst: 100 };
 const PAGE_RATE: Rate = Rate { per_second: 1_000, burst: 500 };
 const MAX_PAGE_SOURCES: usize = 1_024;
 
-/// Changes learnt from pages that are spread as updates. A few may be new to others. A whole table is new to
-/// this node only.
+/// The rate limit for rebroadcasting changes learnt from pages. Other members may have missed a few
+/// changes too, but a large batch means that only this node was behind.
 const REBROADCAST_RATE: Rate = Rate { per_second: 16, burst: 16 };
 
-/// If a page has more changes than this within so small a part of all name hashes, this node is getting a large table.
+/// A page is treated as part of a bulk sync if it has more than this many changes within a hash
+/// range narrower than [`BULK_RANGE_THRESHOLD`].
 const BULK_CHANGES_THRESHOLD: usize = 16;
 const BULK_RANGE_THRESHOLD: u128 = u128::MAX / 4;
 
@@ -59,26 +62,27 @@ pub(crate) struct AntiEntropy {
     wait: Duration,
     /// Whether the view changed since the last round.
     changed: bool,
-    /// How many rounds in a row it had changed before.
+    /// The number of consecutive rounds in which the view changed.
     changed_rounds: u32,
-    /// Whether a page brought something since the last round: others are likely to differ.
+    /// Whether a page contained changes since the last round. If so, the next round skips the
+    /// digest and compares buckets directly.
     differed: bool,
-    /// When a member or a record changed last.
+    /// When a member or record last changed.
     changed_at: Instant,
-    /// When the digest of a Ping may lead to a comparison again, and the wait after that.
+    /// Digest mismatches on Pings are ignored until this time. `pause` is the next backoff.
     pause_ends: Instant,
     pause: Duration,
     comparisons: TokenBucket,
     pages: RateLimiter,
-    /// Members that wait for further pages.
+    /// Page requests deferred by the rate limit.
     postponed: BTreeMap<Index, Postponed>,
-    /// Limits the changes of pages that are spread as updates.
+    /// Rate-limits rebroadcasts of changes learnt from pages.
     spread: TokenBucket,
-    /// The sender of the last page, and the name hash up to which it went.
+    /// The sender of the last page, and the end of that page's hash range.
     last_page: Option<(Index, NameHash)>,
-    /// Whether the pages up to `last_page` have covered the name hashes from the start.
+    /// Whether the pages received so far cover every name hash up to `last_page`.
     is_gap_free: bool,
-    /// When this node started a comparison that has brought no page yet.
+    /// When this node started the oldest comparison that is still unanswered.
     unanswered_since: Option<Instant>,
 }
 
@@ -120,16 +124,17 @@ impl AntiEntropy {
         }
     }
 
-    /// Returns whether a change is a single crash on a reliable network. Quick rounds would then
-    /// cost a cluster of 128 about 700 datagrams, and find nothing. The digests of probes still
-    /// reveal a node that has missed the broadcast.
+    /// Returns whether the change is a lone crash on a reliable network, which needs no quick
+    /// rounds. They would cost a 128-node cluster about 700 datagrams and find nothing. Probe
+    /// digests still reveal any node that missed the broadcast.
     fn broadcast_suffices(&self, change: &StatusChange, cx: &Context<'_>) -> bool {
-        // Several changes at once can leave gaps in the broadcast.
+        // Don't rely on the broadcast right after another change, since concurrent changes can
+        // leave gaps in its coverage.
         if cx.now - self.changed_at < SETTLE_TIME {
             return false;
         }
-        // A recent probe may have been lost. At 30 % loss, quick rounds bring the 90th percentile
-        // of the detection time from 2.9 s to 1.9 s.
+        // A slow recent probe suggests packet loss. At 30% loss, quick rounds cut the 90th
+        // percentile detection time from 2.9 s to 1.9 s.
         if cx.local.health.longest_delay() >= cx.config.detector.min_retransmission_timeout() {
             return false;
         }
@@ -137,8 +142,8 @@ impl AntiEntropy {
         cause.is_some_and(|cause| cause.reason == DownReason::ProcessExited)
     }
 
-    /// The set of members that are up has changed, or this node has another session. The node compares soon,
-    /// after a random wait.
+    /// Schedules an early round, with jitter, after the set of up members or the local session
+    /// changes.
     pub(crate) fn view_changed(&mut self, cx: &mut Context<'_>) {
         self.changed = true;
         self.note_change(cx.now);
@@ -150,20 +155,21 @@ impl AntiEntropy {
         }
     }
 
-    /// A member or a record has changed, and the change is on its way to all members.
+    /// Records a member or record change, so that digest mismatches are ignored while it spreads.
     pub(crate) const fn note_change(&mut self, now: Instant) {
         self.changed_at = now;
         self.pause = SETTLE_TIME;
     }
 
-    /// A sender has announced another message number. Unlike other changes, that does not hold back the next comparison:
-    /// steady messages would starve it.
+    /// Resets the comparison backoff after a new message checkpoint. Unlike `note_change`, this
+    /// does not delay comparisons, or a steady stream of messages would starve them.
     pub(crate) fn note_checkpoint(&mut self, now: Instant) {
         self.pause = SETTLE_TIME;
         self.pause_ends = self.pause_ends.min(now + SETTLE_TIME);
     }
 
-    /// The embedder gave the same members to all nodes, so a comparison can wait.
+    /// Defers the next round. Used when the embedder has preloaded every node with the same
+    /// members.
     pub(crate) fn postpone_round(&mut self, cx: &mut Context<'_>) {
         self.wait = MAX_ROUND_INTERVAL;
         self.changed = false;
@@ -171,7 +177,7 @@ impl AntiEntropy {
         cx.timers.set(Timer::AntiEntropy, cx.now + wait);
     }
 
-    /// Compares with one random member.
+    /// Runs a round with a random member, and schedules the next round.
     pub(crate) fn due(&mut self, cx: &mut Context<'_>) {
         let changed = std::mem::take(&mut self.changed);
         let differed = std::mem::take(&mut self.differed);
@@ -185,7 +191,7 @@ impl AntiEntropy {
             1..=MAX_QUICK_ROUNDS => MIN_ROUND_INTERVAL,
             _ => BUSY_ROUND_INTERVAL,
         };
-        // The first member that comes up sets the timer again.
+        // With no peer available, leave the timer unset. It restarts when a member comes up.
         let Some(to) = cx.members.random_reached(cx.rng).map(Entry::id) else { return };
         cx.act(Action::Mtu(MtuSignal::RoundStarted));
         cx.counters.sync_rounds += 1;
@@ -199,7 +205,7 @@ impl AntiEntropy {
         cx.timers.set(Timer::AntiEntropy, at);
     }
 
-    /// Compares the digest of a Ping with that of this node, and starts a comparison if they differ.
+    /// Starts a comparison if the digest piggybacked on a Ping differs from the local digest.
     pub(crate) fn handle_digest(&mut self, peer: &Peer, digest: u64, cx: &mut Context<'_>) {
         if cx.now.saturating_since(self.changed_at) < SETTLE_TIME || cx.now < self.pause_ends {
             return;
@@ -216,8 +222,8 @@ impl AntiEntropy {
         }
     }
 
-    /// Answers a member that compares. `Node` has applied the rows of a page before. `differed` says whether they
-    /// have changed what this node knows.
+    /// Handles an anti-entropy message. For a page, `Node` has already applied the rows, and
+    /// `differed` says whether they changed anything.
     pub(crate) fn handle_body(
         &mut self,
         body: SyncBody,
@@ -235,7 +241,8 @@ impl AntiEntropy {
             }
             SyncBody::Buckets(theirs, longest) => {
                 let buckets = cx.bucket_digests().differences(&theirs);
-                // An empty page tells a newcomer that it lacks no member.
+                // Reply even if no bucket differs: the empty page tells a joining node that its
+                // member list is complete.
                 let request = PageRequest { to: from, addr: peer.from, buckets, longest };
                 self.serve_pages(request, None, cx);
             }
@@ -247,8 +254,8 @@ impl AntiEntropy {
         }
     }
 
-    /// Decides whether this node spreads a change that it has learnt from a page with so many changes. If so, the change counts
-    /// towards [`REBROADCAST_RATE`].
+    /// Decides whether to rebroadcast a change learnt from `page`, which has `changes` changes in
+    /// total. Each rebroadcast counts towards [`REBROADCAST_RATE`].
     pub(crate) fn spread_of_row(
         &mut self,
         page: &SyncPage,
@@ -257,13 +264,15 @@ impl AntiEntropy {
     ) -> Spread {
         let part = page.up_to.distance_from(page.above.unwrap_or_default());
         if page.complete && changes > BULK_CHANGES_THRESHOLD && part < BULK_RANGE_THRESHOLD {
-            // This node does not know its real neighbours yet, and they know these members.
+            // Don't rebroadcast during a bulk sync. This node does not know its final neighbours
+            // yet, and they already know these members.
             return Spread::No;
         }
         if self.spread.allow(now) { Spread::Yes } else { Spread::No }
     }
 
-    /// A member is up again that was down here. It may know others of which this node does not know.
+    /// Syncs with a member that has come back up, since it may know members that this node does
+    /// not.
     pub(crate) fn returned(&mut self, member: Id, cx: &mut Context<'_>) {
         if self.may_compare(cx) {
             self.compare(member, cx);
@@ -278,11 +287,12 @@ impl AntiEntropy {
         may
     }
 
-    /// Asks a member for all that it knows and this node does not.
+    /// Starts a comparison by sending the local bucket digests to `to`.
     pub(crate) fn compare(&mut self, to: Id, cx: &mut Context<'_>) {
         cx.counters.sync_comparisons += 1;
-        // The last answer may have been too long. A node that compares rarely loses too few pages for MTU discovery
-        // (`narrow-tunnel`: one of five runs never converges).
+        // If an earlier comparison went unanswered, ask for minimum-size pages in case the reply
+        // exceeded the path MTU. Infrequent comparisons lose too few pages to trigger MTU
+        // discovery, so one in five `narrow-tunnel` runs would never converge.
         let is_repeated = cx.now - *self.unanswered_since.get_or_insert(cx.now) >= SETTLE_TIME;
         let longest = if is_repeated { MIN_DATAGRAM } else { cx.local.mtu };
         let longest = u16::try_from(longest).unwrap_or(u16::MAX);
@@ -292,7 +302,7 @@ impl AntiEntropy {
     }
 }
 
-/// Returns the longest wait between two rounds while churn slows this node down.
+/// Returns the maximum round interval under churn.
 fn longest_in_churn(cx: &Context<'_>) -> Duration {
     let members = u32::try_from(cx.members.up()).unwrap_or(u32::MAX);
     (CHURN_INTERVAL_PER_MEMBER * members).clamp(BUSY_ROUND_INTERVAL, MAX_ROUND_INTERVAL)

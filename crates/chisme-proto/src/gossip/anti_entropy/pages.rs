@@ -1,7 +1,7 @@
-//! Anti-entropy pages: writes the members of some buckets for a peer, and answers a peer's pages.
+//! Sends and answers anti-entropy pages, which list the members in a set of buckets.
 //!
-//! A page is complete for its range, so its reader can reply with what the writer lacks. The writer sends a few pages at
-//! once, and then waits for a request for more.
+//! A complete page lists every member in its hash range, so the receiver can reply with any that
+//! the sender is missing. The sender transmits a window of pages, then waits to be asked for more.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,40 +18,40 @@ use crate::wire::{Body, MIN_UPDATE_LEN, SyncBody, SyncPage, SyncRow, encoded_len
 /// How many pages are sent before the receiver has to ask for more.
 const PAGE_WINDOW: usize = 16;
 
-/// The limit of members in a page.
+/// The maximum number of rows in a page.
 const MAX_PAGE_ROWS: usize = MAX_BODY / MIN_UPDATE_LEN;
 
-/// The maximum length of a page without its buckets and rows: its kind, `above`, `up_to` and two flags, with
-/// a little to spare.
+/// An upper bound on the page header length, excluding the bucket set: the kind, `above`, `up_to`,
+/// two flags and some slack.
 const PAGE_HEADER_LEN: usize = 1 + 17 + 16 + 2 + 3;
 
-/// What a member asks for.
+/// A member's request for pages.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PageRequest {
     pub(super) to: Id,
     pub(super) addr: SocketAddr,
     pub(super) buckets: BucketSet,
-    /// The length of the longest datagram that it wants.
+    /// The maximum datagram size that the requester accepts.
     pub(super) longest: u16,
 }
 
-/// A request for further pages that has to wait.
+/// A request for more pages, deferred by the rate limit.
 #[derive(Debug)]
 pub(super) struct Postponed {
     request: PageRequest,
     above: NameHash,
 }
 
-/// The limit of members that wait for further pages. The others ask again in their next round.
+/// The maximum number of deferred page requests. Excess requesters retry in their next round.
 pub(super) const MAX_POSTPONED: usize = 64;
 
-/// In this time the limit of one address grows by a window.
+/// The time that the per-address rate limit takes to refill one window of pages.
 const PAGE_RESUME_DELAY: Duration =
     Duration::from_millis(1_000 * PAGE_WINDOW as u64 / PAGE_RATE_PER_ADDRESS.per_second as u64);
 
 impl AntiEntropy {
-    /// Sends the members of `buckets` above a name hash, within the limits. If the peer has reached
-    /// its limit in the middle of an exchange, it gets the rest later.
+    /// Sends up to one window of pages, starting after the name hash `above`. If the peer hits its
+    /// rate limit mid-exchange, the request is deferred.
     pub(super) fn serve_pages(
         &mut self,
         request: PageRequest,
@@ -60,7 +60,7 @@ impl AntiEntropy {
     ) {
         let PageRequest { to, addr, buckets, longest } = request;
         let longest = usize::from(longest).clamp(MIN_DATAGRAM, cx.local.mtu);
-        // Before any work is done for it.
+        // Check the rate limit before doing any work for the request.
         if !self.pages.allow(addr, cx.now) {
             cx.counters.sync_limited += 1;
             if let Some(above) = above {
@@ -103,7 +103,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Sends further pages to a member that had to wait.
+    /// Resumes a deferred page request.
     pub(crate) fn pages_due(&mut self, index: Index, cx: &mut Context<'_>) {
         let Some(Postponed { request, above }) = self.postponed.remove(&index) else { return };
         if cx.members.exactly(&request.to).is_some_and(Entry::is_up) {
@@ -127,8 +127,8 @@ impl AntiEntropy {
             self.check_order(page, from, cx);
         }
         let downs = contested(page, cx);
-        // The member table may have refused some rows at its limit, and contested members are not
-        // up until they answer.
+        // The member list may still be incomplete if the table had no room for some rows, or if
+        // contested members have yet to answer a probe.
         self.is_gap_free &= cx.members.has_room_for_unverified() && downs.is_empty();
         if self.is_gap_free && page.complete && page.up_to == NameHash::MAX {
             cx.act(Action::MemberListComplete);
@@ -149,8 +149,8 @@ impl AntiEntropy {
         }
     }
 
-    /// The pages of an answer follow each other. If there is a gap, one has not arrived. If there
-    /// is none up to the last page, this node knows all members that the writer knows.
+    /// Detects lost pages by checking that each page starts where the previous one ended. After a
+    /// gap-free sequence, this node knows every member that the sender knows.
     fn check_order(&mut self, page: &SyncPage, from: Id, cx: &mut Context<'_>) {
         let last = self.last_page.replace((from.index, page.up_to));
         match page.above {
@@ -164,8 +164,10 @@ impl AntiEntropy {
     }
 }
 
-/// Returns the members that are up on a page and down here. Either side may be wrong, so both probe them: this node now, and the
-/// writer of the page when it gets these rows.
+/// Returns rows for the members that are up in `page` but down locally.
+///
+/// Either side may be wrong, so both probe these members: this node immediately, and the page's
+/// sender when it receives the rows.
 fn contested(page: &SyncPage, cx: &mut Context<'_>) -> Vec<SyncRow> {
     let mut downs = Vec::new();
     for SyncRow { update, .. } in &page.rows {
@@ -185,7 +187,8 @@ fn contested(page: &SyncPage, cx: &mut Context<'_>) -> Vec<SyncRow> {
     downs
 }
 
-/// Sends rows in pages that are not complete, at most [`PAGE_WINDOW`] of them. Together they count as one page towards the limits.
+/// Sends `rows` in at most [`PAGE_WINDOW`] partial pages, which count as a single page for rate
+/// limiting.
 fn send_rows(to: Id, rows: &[SyncRow], cx: &mut Context<'_>) {
     let room = room_for_rows(&BucketSet::default(), cx.local.mtu, cx);
     for on_page in pack(rows, room).take(PAGE_WINDOW) {
@@ -198,12 +201,13 @@ fn send_page(to: Id, page: SyncPage, cx: &mut Context<'_>) {
     cx.send_to(to, Body::Sync(SyncBody::Page(page)));
 }
 
-/// Returns the room for the rows of a page in a datagram of this length.
+/// Returns the number of bytes available for rows in a datagram of `longest` bytes.
 fn room_for_rows(buckets: &BucketSet, longest: usize, cx: &Context<'_>) -> usize {
     cx.local.room_in(longest) - PAGE_HEADER_LEN - encoded_len(buckets)
 }
 
-/// Returns up to `most` members of these buckets in a range of name hashes, this node included, by name hash.
+/// Returns up to `most` rows from the given buckets and hash range, sorted by name hash. Includes
+/// this node's own row.
 fn rows(
     buckets: BucketSet,
     above: Option<NameHash>,
@@ -233,7 +237,7 @@ fn rows(
     rows
 }
 
-/// Returns the row of this node, if it is in the range.
+/// Returns this node's own row, if it falls within the given buckets and hash range.
 fn own_row(
     buckets: BucketSet,
     above: Option<NameHash>,
@@ -251,7 +255,7 @@ fn own_row(
     Some(SyncRow { update, progress: cx.local.progress })
 }
 
-/// Returns the members in the range of a page that its writer lacks, or of which it knows less.
+/// Returns the local rows in the page's range that are missing or outdated in `page`.
 fn lacking(page: &SyncPage, cx: &Context<'_>) -> Vec<SyncRow> {
     let mut theirs = BTreeMap::new();
     for row in &page.rows {
@@ -265,7 +269,7 @@ fn lacking(page: &SyncPage, cx: &Context<'_>) -> Vec<SyncRow> {
     })
 }
 
-/// Returns whether one row of a member tells more than another one.
+/// Returns whether `ours` has newer information about the member than `theirs`.
 fn is_newer(ours: &SyncRow, theirs: &SyncRow) -> bool {
     if ours.update.session != theirs.update.session {
         return ours.update.session > theirs.update.session;
@@ -275,8 +279,10 @@ fn is_newer(ours: &SyncRow, theirs: &SyncRow) -> bool {
     has_left || has_newer_record || ours.progress.checkpoint > theirs.progress.checkpoint
 }
 
-/// Returns a member as pages tell it: alive or left. Suspicions are not for pages to spread. Nor is a Down, which
-/// may be the view of one side of a partition.
+/// Returns a member's row for a page, as either alive or left.
+///
+/// Suspects are listed as alive, because pages do not spread suspicions. Down members are omitted,
+/// because a Down may reflect only one side of a partition.
 fn row_to_spread(entry: &Entry, cx: &Context<'_>) -> Option<SyncRow> {
     if !entry.endpoints().are_usable() {
         return None;

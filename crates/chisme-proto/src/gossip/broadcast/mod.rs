@@ -1,7 +1,9 @@
-//! Broadcast: forwards new information to this node's neighbours, so that it reaches the cluster within a few hops.
+//! Broadcast: forwards new information to this node's neighbours, so that it reaches the cluster
+//! within a few hops.
 //!
-//! Updates (a member came up, moved, failed or left) have priority. Records, messages and checkpoints get what remains of
-//! the send budget. Anti-entropy finds what was lost or dropped. Suspicions and refutations travel with foca.
+//! Updates (a member came up, moved, failed or left) have priority. Records, messages and
+//! checkpoints get what remains of the send budget. Anti-entropy finds what was lost or dropped.
+//! Suspicions and refutations travel with foca.
 
 mod pending;
 
@@ -16,43 +18,46 @@ use crate::wire::{Body, Item, pack, write_updates};
 use crate::{Instant, Usage};
 use pending::PendingUpdates;
 
-/// The datagrams that each neighbour gets. A burst has room for about 300 updates.
+/// The rate limit for datagrams to each neighbour. One burst holds about 300 updates.
 const SEND_BUDGET: Rate = Rate { per_second: 400, burst: 16 };
 
-/// The pause after items were forwarded, in which the next ones gather.
+/// The minimum interval between item broadcasts, so that items are batched.
 const ITEM_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The limit of items that wait.
+/// The maximum number of items queued for broadcast.
 const MAX_PENDING_ITEMS: usize = 2_048;
 
-/// The pause after updates were forwarded, before others are. When hundreds of nodes start together, each datagram carries the
-/// updates of several, so that a newcomer costs the others less. With the send budget alone, a restart of a large cluster
-/// takes three times the bytes.
+/// The minimum interval between update broadcasts.
+///
+/// Batching updates makes each join cheaper when hundreds of nodes start together. With the send
+/// budget alone, restarting a large cluster takes three times as many bytes.
 const MIN_FORWARD_INTERVAL: Duration = Duration::from_millis(5);
 const MAX_FORWARD_INTERVAL: Duration = Duration::from_millis(1_280);
 
-/// The longest pause before the update that a member is gone. Others may still send requests to it.
+/// Caps the batching delay for Down and Left updates, because other nodes keep sending requests to
+/// the member until they are notified.
 const MAX_DEPARTURE_DELAY: Duration = Duration::from_millis(160);
 
-/// Changes that follow each other within this time make the pauses longer.
+/// The batching delay grows while broadcasts follow each other within this window.
 const BURST_WINDOW: Duration = Duration::from_millis(500);
 
-/// The fewest neighbours while churn is high. Four points of the ring still lead to each member: see `Members::neighbours`.
+/// The minimum fanout while churn is high. Each member is still reached from four points on the
+/// ring: see `Members::neighbours`.
 const MIN_NEIGHBOURS_IN_CHURN: usize = 2;
 
-/// How long this node also forwards to a newcomer that it has let in, and the limit of such newcomers.
+/// How long after a handshake this node also forwards updates directly to the peer.
 const NEWCOMER_PERIOD: Duration = Duration::from_secs(4);
 const MAX_NEWCOMERS: usize = 16;
 
 pub(crate) struct Broadcast {
     /// When updates were last forwarded.
     last: Instant,
-    /// How long this node then waits before it forwards others.
+    /// The current batching delay between update broadcasts.
     pause: Duration,
-    /// The last newcomers that this node has let in, each with that moment.
+    /// Peers that recently completed a handshake with this node, and when they did.
     newcomers: VecDeque<(Id, Instant)>,
     pending: PendingUpdates,
-    /// Whether the neighbours have yet to get the present incarnation and endpoints of this node.
+    /// Whether this node's own incarnation and endpoints are waiting to be broadcast.
     has_own_update: bool,
     items: Vec<Item>,
     /// When items were last forwarded.
@@ -78,8 +83,10 @@ impl Broadcast {
         Usage::new("items_to_broadcast", self.items.len(), MAX_PENDING_ITEMS)
     }
 
-    /// This node has met a possible newcomer in a handshake. Others forward to it only when they have heard of it. Until then this
-    /// node does so. Otherwise the newcomer would miss leaves, and report these members as down.
+    /// Temporarily forwards updates to a peer that has just completed a handshake.
+    ///
+    /// Other members cannot forward to a new member until they learn of it. It would miss any
+    /// graceful leaves in the meantime, and report those members as down.
     pub(crate) fn welcomed(&mut self, newcomer: Id, now: Instant) {
         if self.newcomers.len() == MAX_NEWCOMERS {
             self.newcomers.pop_front();
@@ -101,14 +108,14 @@ impl Broadcast {
         self.forward_after(pause, cx);
     }
 
-    /// Broadcasts the present status and endpoints of a member.
+    /// Broadcasts a member's current status and endpoints.
     pub(crate) fn spread_member(&mut self, member: &Id, cx: &mut Context<'_>) {
         let Some(member) = cx.members.exactly(member) else { return };
         self.pending.add(member, cx);
         self.forward_after(self.pause, cx);
     }
 
-    /// Broadcasts the present incarnation and endpoints of this node.
+    /// Broadcasts this node's current incarnation and endpoints.
     pub(crate) fn spread_own_update(&mut self, cx: &mut Context<'_>) {
         self.has_own_update = true;
         self.forward_after(self.pause, cx);
@@ -124,12 +131,13 @@ impl Broadcast {
         cx.timers.set_earlier(Timer::ForwardItems, cx.now.max(self.items_sent + ITEM_INTERVAL));
     }
 
-    /// Forwards the pending updates when this pause has passed since the last ones.
+    /// Schedules the next update broadcast for `pause` after the previous broadcast.
     fn forward_after(&self, pause: Duration, cx: &mut Context<'_>) {
         cx.timers.set_earlier(Timer::Forward, cx.now.max(self.last + pause));
     }
 
-    /// Sends each neighbour the pending updates, in up to one burst of datagrams. Anti-entropy finds the rest.
+    /// Sends the pending updates to each neighbour. Updates that do not fit in one burst are
+    /// dropped and left to anti-entropy.
     pub(crate) fn forward(&mut self, cx: &mut Context<'_>) {
         if self.pending.is_empty() && !self.has_own_update {
             return;
@@ -140,7 +148,7 @@ impl Broadcast {
             updates.insert(0, cx.local.update(cx.now));
         }
         for list in pack(&updates, cx.local.room()).take(SEND_BUDGET.burst as usize) {
-            // Updates use up the budget, and do not wait for it.
+            // Ignore the result: updates consume the budget, but are never delayed by it.
             self.budget.allow(cx.now);
             let bytes = write_updates(list);
             for to in &receivers {
@@ -167,7 +175,8 @@ impl Broadcast {
         self.items_sent = cx.now;
     }
 
-    /// Returns the members to which updates are forwarded now. While more updates come, the pauses get longer.
+    /// Returns the recipients of this broadcast, and lengthens the batching delay if updates keep
+    /// arriving.
     fn start_forwarding(&mut self, cx: &Context<'_>) -> Vec<Id> {
         let is_busy = cx.now.saturating_since(self.last) < BURST_WINDOW.max(self.pause * 2);
         self.pause = if is_busy {

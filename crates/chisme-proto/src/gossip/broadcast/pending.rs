@@ -8,15 +8,15 @@ use crate::membership::Entry;
 use crate::types::Index;
 use crate::wire::Update;
 
-/// The limit of leaves that wait as updates of their own. Further ones wait like other changes.
+/// The maximum length of `leaves`. Further leaves are queued in `changed`.
 const MAX_LEAVES: usize = 256;
 
 #[derive(Default)]
 pub(super) struct PendingUpdates {
-    /// A member may restart before this node has forwarded its leave. If the neighbours heard only of the new process, they
-    /// would report the old one as down.
+    /// Leave updates, captured when queued because the member may restart before they are sent.
+    /// Neighbours that heard only of the new process would report the old process as down.
     leaves: Vec<Update>,
-    /// The members with another change. The neighbours get the status that these have then.
+    /// Members with any other kind of change. Their status is read at send time.
     changed: BTreeSet<Index>,
 }
 
@@ -25,7 +25,7 @@ impl PendingUpdates {
         self.leaves.is_empty() && self.changed.is_empty()
     }
 
-    /// Notes that the status of a member has changed.
+    /// Queues an update about `member`.
     pub(super) fn add(&mut self, member: &Entry, cx: &Context<'_>) {
         if member.state() == MemberState::Left && self.leaves.len() < MAX_LEAVES {
             self.leaves.push(cx.members.update_about(member, cx.now));
@@ -34,12 +34,12 @@ impl PendingUpdates {
         }
     }
 
-    /// Takes all changes as updates, the leaves first.
+    /// Drains the queue into a list of updates, with leaves first.
     pub(super) fn take(&mut self, cx: &Context<'_>) -> Vec<Update> {
         let mut updates = std::mem::take(&mut self.leaves);
         updates.reserve(self.changed.len());
         for index in std::mem::take(&mut self.changed) {
-            // It may have been forgotten since.
+            // Skip members that were removed from the table after being queued.
             if let Some(member) = cx.members.at(index) {
                 updates.push(cx.members.update_about(member, cx.now));
             }

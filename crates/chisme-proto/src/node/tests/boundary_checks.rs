@@ -1,10 +1,10 @@
-//! Checks that foca gets only what its documentation intends. Every test of the harness fails if:
+//! Checks that foca is only used as documented. Any test that uses the harness fails if:
 //!
-//! - foca reads a packet that no foca wrote, or that did not arrive just now;
-//! - a node sends a Swim body that no foca wrote, directly or through a relay;
-//! - foca gets a timer that it did not request, or gets it twice;
+//! - foca reads a packet that no foca instance wrote, or that didn't arrive with the current input;
+//! - a node sends a Swim body that no foca instance wrote, directly or through a relay;
+//! - foca receives a timer that it didn't request, or receives one twice;
 //! - foca reports an error;
-//! - after an input, foca's members differ from the members of the group that are up in the member table.
+//! - after an input, foca's member list differs from the group's live members in the member table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -16,25 +16,26 @@ use crate::{Node, SwimMessage};
 
 #[derive(Default)]
 pub(super) struct Boundary {
-    /// The packets that any foca has written.
+    /// Every packet written by any foca instance.
     written: BTreeSet<Box<[u8]>>,
-    /// For each node, the timers that its foca waits for, each with the millisecond of the request.
+    /// Each node's pending foca timers, with the time they were requested in milliseconds.
     pending: BTreeMap<SocketAddr, Vec<(FocaTimer, u64)>>,
     pub(super) exercised: Exercised,
 }
 
-/// What has crossed the boundary so far.
+/// Tracks which interactions with foca a test has covered.
 #[derive(Debug, Default)]
 pub(super) struct Exercised {
     pub(super) instances: usize,
     pub(super) messages_read: BTreeSet<SwimMessage>,
     pub(super) timers_delivered: BTreeSet<&'static str>,
-    /// How many packets foca has read that came in a Relay datagram.
+    /// The number of packets that reached foca through a Relay datagram.
     pub(super) relayed_packets: usize,
 }
 
 impl Boundary {
-    /// Checks a node after an input. `datagram` has the bytes of the input, if it was a datagram.
+    /// Checks a node after an input. `datagram` holds the received bytes if the input was a
+    /// datagram.
     pub(super) fn check_input(
         &mut self,
         addr: SocketAddr,
@@ -68,7 +69,8 @@ impl Boundary {
                 }
                 Crossing::RequestedTimer(timer) => pending.push((timer, now)),
                 Crossing::DeliveredTimer(timer) => {
-                    // Of equal timers, the oldest stays. So a lost timer cannot hide behind its successors.
+                    // Remove the newest of several identical timers, so that later deliveries can't
+                    // mask a lost timer.
                     let place = pending.iter().rposition(|(requested, _)| *requested == timer);
                     let place = place.unwrap_or_else(|| {
                         panic!("{addr} at {now} ms: foca did not request {timer:?}")
@@ -82,15 +84,15 @@ impl Boundary {
         check_members(node, now);
     }
 
-    /// Checks a datagram that a node sends.
+    /// Asserts that any foca packet in an outgoing datagram was really written by foca.
     pub(super) fn check_sent(&self, datagram: &[u8]) {
         if let Some(packet) = foca_packet(datagram) {
             assert!(self.written.contains(&packet), "no foca wrote {}", hex(&packet));
         }
     }
 
-    /// Returns the timers that the foca of a node has requested before this millisecond, and still waits for. foca must have a
-    /// member: without one, its timers are void.
+    /// Returns a node's foca timers that were requested earlier than `before` (in milliseconds) and
+    /// never delivered. foca must have at least one member, as it invalidates its timers otherwise.
     pub(super) fn undelivered(&self, addr: SocketAddr, before: u64) -> Vec<&(FocaTimer, u64)> {
         let pending = self.pending[&addr].iter();
         let present = pending.clone().rev().find_map(|(timer, _)| match timer {
@@ -120,7 +122,8 @@ fn check_members(node: &Node, now: u64) {
     assert_eq!(in_foca, in_table, "{} at {now} ms: foca and the member table", node.name());
 }
 
-/// Returns the token of a timer. foca takes a new token when it loses its last member, which makes the older timers void.
+/// Returns a timer's token. foca changes the token when it loses its last member, which invalidates
+/// older timers.
 const fn token_of(timer: &FocaTimer) -> Option<u8> {
     match timer {
         FocaTimer::ProbeRandomMember(token)
@@ -155,7 +158,7 @@ pub(super) fn foca_packet(datagram: &[u8]) -> Option<Box<[u8]>> {
     }
 }
 
-/// Returns the body of a Swim or Relay datagram, and none for other kinds.
+/// Returns the body of a Swim or Relay datagram, or `None` for other kinds.
 pub(super) fn open_body(datagram: &[u8]) -> Option<Body<'static>> {
     let kind =
         Kind::from_u8(datagram[1]).filter(|kind| matches!(kind, Kind::Swim | Kind::Relay))?;

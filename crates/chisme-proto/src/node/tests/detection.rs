@@ -1,4 +1,4 @@
-//! Failure detection: stops of the own process, relays, and false reports.
+//! Tests failure detection with local process pauses, relays and false reports.
 
 use super::boundary_checks::{foca_packet, open_body};
 use super::harness::{World, addr, session};
@@ -8,7 +8,7 @@ use crate::wire::{Body, Kind, Relay};
 use crate::{MemberState, NameHash, SwimMessage};
 
 #[test]
-fn stop_of_process_does_not_stop_detection() {
+fn detection_resumes_after_process_pause() {
     for stopped in [1_000, 60_000, 600_000] {
         let mut world = World::joined(5);
         world.kill(5);
@@ -16,7 +16,8 @@ fn stop_of_process_does_not_stop_detection() {
             world.run(1);
         }
         world.stop(1);
-        // The others go on and find node 5 down, so that such datagrams wait.
+        // Let the other nodes declare node 5 down, so that their updates queue up in node 1's
+        // socket.
         world.run(3_500);
         world.now += stopped;
         world.resume(1);
@@ -31,14 +32,14 @@ fn stop_of_process_does_not_stop_detection() {
                 foca_packet(bytes).is_some_and(|packet| packet[0] == SwimMessage::Ping as u8);
             pings += usize::from(is_ping && *when > woken && *from == addr(1));
         }
-        // foca and the verifier take turns.
+        // foca's Pings alternate with the verifier's Probes, so count both.
         let probes = world.count(Kind::Probe, 1, woken + 1);
         assert!(pings >= 7 && pings + probes >= 15, "{pings} Pings, {probes} Probes");
     }
 }
 
 #[test]
-fn repeated_stops_do_not_hide_a_crash() {
+fn repeated_pauses_do_not_hide_a_crash() {
     let mut world = World::joined(5);
     world.kill(5);
     for _ in 0..10 {
@@ -49,7 +50,7 @@ fn repeated_stops_do_not_hide_a_crash() {
 }
 
 #[test]
-fn each_relay_is_asked_once_at_a_time() {
+fn relay_requests_are_not_duplicated() {
     let mut world = World::joined(6);
     [3, 4, 5].into_iter().for_each(|n| world.kill(n));
     let since = world.sent.len();
@@ -57,7 +58,7 @@ fn each_relay_is_asked_once_at_a_time() {
     let mut asked = Vec::new();
     for (when, from, to, bytes) in &world.sent[since..] {
         let request = match open_body(bytes) {
-            // The target follows the first byte.
+            // Identify a PingReq by its type byte and the 8-byte target that follows.
             Some(Body::Swim(packet)) if packet[0] == SwimMessage::PingReq as u8 => {
                 hex(&packet[..9])
             }
@@ -73,7 +74,7 @@ fn each_relay_is_asked_once_at_a_time() {
 }
 
 #[test]
-fn reported_down_is_checked_before_users_hear_of_it() {
+fn reported_down_is_verified_before_it_is_emitted() {
     let mut world = World::joined(4);
     for incarnation in [0, 7] {
         world.report((3, 1), 2, Status::new(MemberState::Down, incarnation));
@@ -90,7 +91,7 @@ fn reported_down_is_checked_before_users_hear_of_it() {
 }
 
 #[test]
-fn member_that_others_hold_down_refutes_it() {
+fn member_refutes_a_false_down() {
     let mut world = World::joined(4);
     for n in [1, 3, 4] {
         let entry = world.node(n).members.find(NameHash::of(&"n2@host".parse().expect("valid")));
@@ -103,7 +104,7 @@ fn member_that_others_hold_down_refutes_it() {
 }
 
 #[test]
-fn member_that_others_hold_left_takes_a_new_session() {
+fn member_falsely_reported_left_starts_a_new_session() {
     let mut world = World::joined(4);
     world.report((3, 1), 2, Status::new(MemberState::Left, 0));
     assert_eq!(world.state(2, 1), MemberState::Left);

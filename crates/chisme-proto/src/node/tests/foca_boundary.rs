@@ -1,7 +1,7 @@
-//! foca is used as its documentation intends, through faults of every kind.
+//! Tests that foca is used as documented under every kind of fault.
 //!
-//! The harness runs `boundary_checks` after each input. This scenario makes them see all messages and all timers, and then
-//! checks that no timer was lost.
+//! The harness runs `boundary_checks` after each input. This scenario exercises every message and
+//! timer type, then checks that no timer was lost.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +10,11 @@ use crate::{MemberState, Session, SwimMessage};
 
 const NODES: u8 = 7;
 
-/// A node holds `RemoveDown` back for a minute, and delivers it at foca's next turn.
+/// Long enough for all timers to fire: `RemoveDown` is deferred by a minute, and then until foca's
+/// next probe.
 const CALM_MS: u64 = 70_000;
 
-/// foca probes in every second period of one second.
+/// foca's probe interval: every other one-second probe period.
 const TURN_MS: u64 = 2_000;
 
 #[test]
@@ -39,7 +40,7 @@ fn foca_gets_only_real_packets_and_its_own_timers() {
     let timers = ["ProbeRandomMember", "SendIndirectProbe", "ChangeSuspectToDown", "RemoveDown"];
     assert_eq!(exercised.timers_delivered, BTreeSet::from(timers));
     assert!(exercised.relayed_packets > 0, "no packet went through a Relay datagram");
-    // A new foca would excuse the lost timers of the old one.
+    // Recreating a foca instance clears its pending timers, which would hide any that were lost.
     assert_eq!(exercised.instances, usize::from(NODES) + 1, "one for each process");
 }
 
@@ -49,7 +50,7 @@ fn lose_every_third_datagram(world: &mut World) {
     world.loses = usize::MAX;
 }
 
-/// Node 1 reaches nodes 2 and 3 only through relays.
+/// Blocks node 1's datagrams to nodes 2 and 3, forcing it to use relays.
 fn cut_one_way(world: &mut World) {
     world.way = |from, to, _| {
         let is_cut = from == addr(1) && (to == addr(2) || to == addr(3));
@@ -59,7 +60,7 @@ fn cut_one_way(world: &mut World) {
     heal(world);
 }
 
-/// Node 4 is frozen until it is suspect, and then until it is down.
+/// Freezes node 4 twice: first until it is suspected, then until it is declared down.
 fn freeze(world: &mut World) {
     for state in [MemberState::Suspect, MemberState::Down] {
         world.stop(4);
@@ -76,7 +77,7 @@ fn partition_and_heal(world: &mut World) {
     heal(world);
 }
 
-/// The foca of node 5 loses its last member, which makes its timers void.
+/// Isolates node 5, so that its foca instance loses its last member and invalidates its timers.
 fn isolate_and_heal(world: &mut World) {
     world.way = |from, to, _| (from != addr(5) && to != addr(5)).then_some((from, to));
     world.run(30_000);
@@ -96,7 +97,7 @@ fn crash(world: &mut World) {
     run_until(world, NODES, MemberState::Down);
 }
 
-/// Ends the faults of the network, and lets the views become complete.
+/// Restores the network and waits for the cluster to converge.
 #[track_caller]
 fn heal(world: &mut World) {
     world.way = |from, to, _| Some((from, to));
@@ -104,7 +105,7 @@ fn heal(world: &mut World) {
     assert_all_alive(world);
 }
 
-/// Runs until node 1 holds a member in this state.
+/// Runs until node 1 sees `member` in the given state.
 fn run_until(world: &mut World, member: u8, state: MemberState) {
     let deadline = world.now + 20_000;
     while world.state(member, 1) != state {

@@ -1,4 +1,5 @@
-//! foca runs within a group of at most 256 members. The harness checks that foca has exactly the members of the group.
+//! Tests that foca tracks a group of at most 256 members. The harness checks that foca's member
+//! list matches the group.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -11,17 +12,19 @@ use crate::wire::tests::golden::name;
 use crate::wire::{Body, Kind, Update, write_updates};
 use crate::{Command, Endpoints, Identity, MemberState, SwimMessage};
 
-/// The name hashes of `n1@host` and of this node differ in their first bit.
+/// A node that falls outside node 1's group after a split, because their name hashes differ in the
+/// first bit.
 const OUTSIDER: u8 = 2;
 
-/// Returns a member that no process runs.
+/// Returns the identity of a fake member that has no running process.
 fn assumed(number: u16) -> Identity {
     let [high, low] = number.to_be_bytes();
     let endpoints = Endpoints::one(SocketAddr::from(([10, 1, high, low], 4747)));
     Identity { name: name(&format!("m{number}@host")), session: session(0), endpoints }
 }
 
-/// Returns node 1 and the outsider. Without anti-entropy, the outsider does not learn of the members that node 1 assumes.
+/// Returns a cluster of node 1 and the outsider. Sync datagrams are dropped, so the outsider never
+/// learns about node 1's fake members.
 fn pair() -> World {
     let nodes = [1, OUTSIDER].map(|n| node_with(n, session(n), 0, |_| {}));
     let mut world = World::of(nodes.into());
@@ -35,7 +38,7 @@ fn assume(world: &mut World, numbers: Range<u16>) {
     world.command(1, Command::Assume(numbers.map(assumed).collect()));
 }
 
-/// The outsider tells node 1 that these members have left.
+/// Makes the outsider report to node 1 that the given members have left.
 fn leave(world: &mut World, numbers: Range<u16>) {
     for Identity { name, session, endpoints } in numbers.map(assumed) {
         let update = Update::new(name, session, endpoints, Status::new(MemberState::Left, 0));
@@ -44,7 +47,8 @@ fn leave(world: &mut World, numbers: Range<u16>) {
     }
 }
 
-/// Returns the bits that the group of node 1 has in common, and the number of its other members.
+/// Returns the length in bits of the hash prefix shared by node 1's group, and the number of peers
+/// in that group.
 fn group(world: &mut World) -> (u32, usize) {
     let swim = &world.node(1).components.swim;
     (swim.group_bits(), swim.members().len())

@@ -1,4 +1,4 @@
-//! Nodes on a network without latency, and a faulty member that seals what it wants.
+//! A test harness that runs nodes on a zero-latency network and can forge authenticated datagrams.
 
 use std::net::SocketAddr;
 
@@ -16,7 +16,7 @@ use crate::{
 pub(super) const START: u64 = 1_767_225_600_000;
 pub(super) const YEAR: u64 = 365 * 24 * 3_600 * 1_000;
 
-/// The address from which the faulty member sends.
+/// The last octet of the source address of forged datagrams.
 const FORGER: u8 = 99;
 
 pub(super) fn at(ms: u64) -> Instant {
@@ -39,28 +39,28 @@ pub(super) fn node_with(n: u8, session: Session, now: u64, change: impl Fn(&mut 
     Node::new(config, identity, [n; 32], at(now)).expect("valid")
 }
 
-/// A datagram that has not been read: from, and its bytes.
+/// An unread datagram: its source address and bytes.
 pub(super) type Waiting = (SocketAddr, Vec<u8>);
 
 pub(super) struct World {
     pub(super) now: u64,
     pub(super) nodes: Vec<(SocketAddr, Node)>,
-    /// Nodes that are stopped, and what waits for them.
+    /// Paused nodes, each with the datagrams queued in its socket.
     pub(super) stopped: Vec<(SocketAddr, Vec<Waiting>)>,
     pub(super) events: Vec<(u64, SocketAddr, Event)>,
     pub(super) results: Vec<ContactResult>,
-    /// How many key changes have been answered.
+    /// The number of `KeysChanged` outputs seen.
     pub(super) key_answers: usize,
-    /// All datagrams: when, from, to.
+    /// Every datagram sent, as (time, source, destination, bytes).
     pub(super) sent: Vec<(u64, SocketAddr, SocketAddr, Vec<u8>)>,
     forged: u64,
-    /// Every datagram whose number is divisible by this is lost.
+    /// Drops every nth datagram.
     pub(super) loses: usize,
-    /// Every datagram of this kind is lost.
+    /// Drops all datagrams of this kind.
     pub(super) loses_kind: Option<Kind>,
-    /// Whether the nodes find each other by themselves.
+    /// Whether seed lookups succeed, resolving to nodes 1 to 3.
     pub(super) has_seeds: bool,
-    /// What happens on the way: new source and new target of a datagram, or none if it is lost.
+    /// Rewrites a datagram's source and destination in transit, or returns `None` to drop it.
     pub(super) way: Way,
     pub(super) boundary: Boundary,
 }
@@ -87,7 +87,7 @@ impl World {
         }
     }
 
-    /// Returns nodes 1 to `count`, which know each other.
+    /// Returns a converged cluster of nodes 1 to `count`.
     pub(super) fn joined(count: u8) -> Self {
         let nodes = (1..=count).map(|n| node_with(n, session(n), 0, |_| {}));
         let mut world = Self::of(nodes.collect());
@@ -113,7 +113,7 @@ impl World {
         self.input(addr(n), Input::Command(command));
     }
 
-    /// Hands an input to the node at this address, if there is one. Then checks its boundary to foca.
+    /// Passes an input to the node at `to`, if any, then runs the foca boundary checks.
     fn input(&mut self, to: SocketAddr, input: Input<'_>) {
         let Some((_, node)) = self.nodes.iter_mut().find(|(at, _)| *at == to) else { return };
         let datagram = match input {
@@ -187,7 +187,7 @@ impl World {
         self.stopped.push((addr(n), Vec::new()));
     }
 
-    /// The process reads what has waited in its socket.
+    /// Resumes a paused node and delivers the datagrams queued in its socket.
     pub(super) fn resume(&mut self, n: u8) {
         let place = self.stopped.iter().position(|(at, _)| *at == addr(n)).expect("it is stopped");
         let (_, waiting) = self.stopped.remove(place);
@@ -201,7 +201,7 @@ impl World {
         self.nodes.retain(|(at, _)| *at != addr(n));
     }
 
-    /// Sends a datagram in the name of node `by`.
+    /// Sends node `to` a forged datagram that impersonates node `by`.
     pub(super) fn forge(&mut self, by: u8, to: u8, body: &Body<'_>) {
         self.forged += 1;
         let header = Header {
@@ -225,7 +225,7 @@ impl World {
         self.deliver();
     }
 
-    /// Node `by` reports the status of a member to node `to`.
+    /// Forges an update from node `by` that tells node `to` the status of node `about`.
     pub(super) fn report(&mut self, (by, to): (u8, u8), about: u8, status: Status) {
         let name = format!("n{about}@host").parse().expect("valid");
         let update = Update::new(name, session(about), Endpoints::one(addr(about)), status);

@@ -1,4 +1,4 @@
-//! The handshake, and a member that leaves right after it.
+//! Tests the join handshake, including a member that leaves right after joining.
 
 use std::net::SocketAddr;
 
@@ -44,7 +44,7 @@ fn every_hello_is_long_enough() {
 }
 
 #[test]
-fn connect_goes_on_after_a_stop() {
+fn connect_resumes_after_process_pause() {
     let mut world = World::of(vec![node_with(1, session(1), 0, |_| {})]);
     world.connect(1, 2);
     world.now += 10_000;

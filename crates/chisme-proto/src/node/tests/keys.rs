@@ -1,11 +1,11 @@
-//! Forged key reports.
+//! Tests that forged key reports are rejected.
 
 use super::harness::World;
 use crate::wire::tests::golden::ring;
 use crate::wire::{Body, KeysBody};
 use crate::{Command, Cookie, KeyChange, KeyReport, RequestId, StretchedCookie};
 
-/// The forger seals with the old key, which node 1 has retired.
+/// The forged reports are sealed with the old key, which node 1 has retired.
 #[test]
 fn old_key_cannot_confirm_that_a_member_has_the_new_key() {
     let mut world = World::joined(2);

@@ -1,4 +1,5 @@
-//! Tests of whole nodes that need their private state. `harness` runs the nodes, and calls `boundary_checks` after each input.
+//! Whole-node tests that need access to private state. `harness` runs the nodes and calls
+//! `boundary_checks` after each input.
 
 mod boundary_checks;
 mod detection;

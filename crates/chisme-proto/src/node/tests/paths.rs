@@ -1,4 +1,4 @@
-//! Paths to members: redirected datagrams, forwarders that go away, and further addresses.
+//! Tests path validation with spoofed sources, disappearing proxies and fallback addresses.
 
 use std::net::SocketAddr;
 
@@ -16,9 +16,9 @@ fn suspicions(world: &World) -> usize {
     world.events.iter().filter(|(_, _, event)| matches!(event, Event::Suspect(_))).count()
 }
 
-/// An attacker makes each datagram of member 2 look as if it came from a victim, another one each time.
+/// An attacker rewrites the source of each datagram from node 2 to a different victim's address.
 #[test]
-fn redirected_datagrams_draw_no_more_than_their_length() {
+fn spoofed_source_causes_no_amplification() {
     let mut world = World::joined(4);
     let since = world.sent.len();
     let is_victim = |addr: SocketAddr| addr.ip().to_string().starts_with("10.9.");
@@ -41,11 +41,11 @@ fn redirected_datagrams_draw_no_more_than_their_length() {
     assert_eq!(suspicions(&world), 0);
 }
 
-/// Somebody forwards all datagrams between two members under an address of its own, and stops that later.
+/// A proxy forwards the traffic between two members from its own address, and later disappears.
 #[test]
-fn member_is_found_again_after_a_relay_has_gone() {
+fn direct_path_is_restored_after_proxy_disappears() {
     let mut world = World::joined(4);
-    // The direct way is closed, so the relay gets the path.
+    // Block the direct link, so that the proxy's address becomes the path.
     world.way = |from, to, _| match (from, to) {
         (from, to) if from == addr(2) && to == addr(1) => Some((addr(77), to)),
         (from, to) if from == addr(1) && to == addr(77) => Some((from, addr(2))),
@@ -57,7 +57,7 @@ fn member_is_found_again_after_a_relay_has_gone() {
     world.way = |from, to, _| (to != addr(77)).then_some((from, to));
     world.run(20_000);
     assert_eq!((path(&mut world, 1, 2), suspicions(&world)), (Some(addr(2)), 0));
-    // While the direct way works, a relay gets nothing.
+    // The proxy must not take over the path while the direct link works.
     world.way = |from, to, _| match (from, to) {
         (from, to) if from == addr(2) && to == addr(1) => Some((addr(77), to)),
         (from, to) if from == addr(1) && to == addr(77) => Some((from, addr(2))),
@@ -68,8 +68,8 @@ fn member_is_found_again_after_a_relay_has_gone() {
 }
 
 #[test]
-fn further_address_is_learned_and_survives_a_refutation() {
-    // Most members hear of it from others.
+fn fallback_address_is_learned_and_survives_a_refutation() {
+    // Use enough nodes that most learn the new address second-hand.
     let mut world = World::joined(16);
     let second = SocketAddr::from(([10, 1, 0, 2], 4747));
     let mut endpoints = Endpoints::one(addr(2));
@@ -92,9 +92,10 @@ fn further_address_is_learned_and_survives_a_refutation() {
     assert!((3..=16).all(|by| is_known(&mut world, by)), "after the refutation");
 }
 
-/// A newcomer's own datagrams name only its first address, and can overtake the update about it.
+/// A new member's own datagrams carry only its primary address, and can arrive before the update
+/// that lists all of its addresses.
 #[test]
-fn further_address_is_taken_from_an_update_that_arrives_second() {
+fn fallback_address_is_learned_from_a_late_update() {
     let mut world = World::joined(8);
     let alive = Status::new(MemberState::Alive, 0);
     world.report((9, 1), 9, alive);

@@ -1,4 +1,5 @@
-//! Three nodes find each other again after any restarts, stops, losses and false reports.
+//! Property test: three nodes converge after any sequence of restarts, pauses, packet loss and
+//! false reports.
 
 use proptest::prelude::*;
 
@@ -7,7 +8,7 @@ use crate::node::Phase;
 use crate::types::Status;
 use crate::{Command, MemberState, Session};
 
-/// An input or a fault for three nodes.
+/// A command or fault applied to the three-node cluster.
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Run(u64),
@@ -41,7 +42,7 @@ proptest! {
 
     /// The harness also compares the member table with foca's after each input.
     #[test]
-    fn nodes_find_each_other_after_any_steps(steps in proptest::collection::vec(step(), 1..24)) {
+    fn cluster_converges_after_random_steps(steps in proptest::collection::vec(step(), 1..24)) {
         let mut world = World::joined(3);
         world.has_seeds = true;
         let mut sessions = START;
@@ -61,7 +62,7 @@ proptest! {
                     world.command(n, Command::Leave);
                 }
                 Step::Report(by, to, about, incarnation, state) if !is_stopped(to) => {
-                    // A member that is declared left by another one comes back much later.
+                    // Left is omitted, because recovering from a false Left takes much longer.
                     let states = [MemberState::Alive, MemberState::Suspect, MemberState::Down];
                     let state = states[usize::from(state)];
                     world.report((by, to), about, Status::new(state, incarnation));
@@ -81,7 +82,7 @@ proptest! {
                 world.resume(n);
             }
         }
-        // A node that has left starts again.
+        // Restart any node that has left.
         for n in 1..=3 {
             if !matches!(world.node(n).phase, Phase::Running) {
                 sessions += 60_000;

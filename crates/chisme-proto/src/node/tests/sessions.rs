@@ -1,4 +1,4 @@
-//! Sessions: name conflicts, and clocks that are wrong.
+//! Tests sessions under name conflicts and clock skew.
 
 use std::net::SocketAddr;
 
@@ -17,7 +17,8 @@ fn name_conflict_survives_a_lost_round() {
     world.nodes.push((addr(50), twin));
     let notice = Notice::Conflict { session: newer, holder: Endpoints::one(addr(50)) };
     world.forge(2, 1, &Body::Notice(notice));
-    // The other process answers for a second. After four rounds without an answer the node goes above it.
+    // The twin answers for a second, then dies. After four unanswered rounds, node 1 supersedes the
+    // twin's session.
     world.run(1_000);
     world.kill(50);
     world.run(30_000);
@@ -50,7 +51,7 @@ fn notices_do_not_push_a_session_ahead() {
 }
 
 #[test]
-fn replayed_proof_of_a_wrong_clock_gets_no_answer() {
+fn replayed_proof_from_skewed_clock_is_ignored() {
     let early = Session::new(START + 11 * YEAR, 1);
     let nodes = vec![node_with(1, session(1), 0, |_| {}), node_with(2, early, 0, |_| {})];
     let mut world = World::of(nodes);

@@ -6,16 +6,16 @@ use super::transfer::MAX_NUMBER;
 use crate::types::{BucketSet, NameHash, Progress, ShortDigests};
 use crate::wire::Update;
 
-/// The content of a datagram of kind Sync.
+/// The body of a Sync datagram.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) enum SyncBody {
-    /// All that the sender knows, in one number.
+    /// The digest of the sender's entire member table.
     Digest(u64),
-    /// A short digest for each bucket, and the length of the longest datagram that the sender wants in answer.
+    /// Per-bucket digests, and the maximum datagram size for replies.
     Buckets(Box<ShortDigests>, u16),
     Page(SyncPage),
-    /// "Go on above this one", and again the length of the longest datagram.
+    /// Requests the pages that follow the hash `above`, in datagrams of at most `longest` bytes.
     Next {
         buckets: BucketSet,
         above: NameHash,
@@ -23,21 +23,23 @@ pub(crate) enum SyncBody {
     },
 }
 
-/// Part of what the sender knows of some buckets, above one name hash and up to another.
+/// A page of the sender's member table, covering the members in `buckets` whose name hashes lie in
+/// `(above, up_to]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct SyncPage {
     pub(crate) buckets: BucketSet,
     pub(crate) above: Option<NameHash>,
     pub(crate) up_to: NameHash,
-    /// Whether that is all that the sender knows there, so that it lacks what is missing here.
+    /// Whether `rows` lists every member the sender knows in this range. If so, the sender is
+    /// missing any member not listed.
     pub(crate) complete: bool,
-    /// Whether the sender waits to be asked for what comes after it.
+    /// Whether the sender waits for a `Next` request before sending more pages.
     pub(crate) waits_for_request: bool,
     pub(crate) rows: Vec<SyncRow>,
 }
 
-/// A member, and what it has published as far as the sender knows.
+/// A member's status and publishing progress, as known to the sender.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct SyncRow {
@@ -53,7 +55,6 @@ impl SyncRow {
 }
 
 impl SyncBody {
-    /// Returns whether every row is one that a member can have.
     pub(super) fn is_valid(&self) -> bool {
         let Self::Page(page) = self else { return true };
         page.rows.iter().all(SyncRow::is_valid)

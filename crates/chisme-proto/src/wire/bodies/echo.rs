@@ -7,23 +7,25 @@ use bincode::{BorrowDecode, Encode};
 use crate::types::Incarnation;
 use crate::{Endpoints, NodeName};
 
-/// Ties an EchoReply to its Echo.
+/// Matches an EchoReply to its Echo.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct Token(pub(crate) u64);
 
-/// Asks a process whether it is there.
+/// Checks that a process is reachable at an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct Echo {
     pub(crate) token: Token,
-    /// The address to which it goes. So the receiver hears at which of its addresses it is reached.
+    /// The destination address, which tells the receiver which of its addresses is reachable.
     pub(crate) to: Option<SocketAddr>,
-    /// The incarnation in which the process is suspect or down for the sender, or the highest one if it has left.
+    /// The incarnation to refute if the sender considers the receiver suspect or down, or
+    /// `Incarnation::MAX` if it has the receiver marked as left.
     pub(crate) to_exceed: Option<Incarnation>,
 }
 
-/// Answers an [`Echo`]. The incarnation of its sender refutes what the Echo has told.
+/// Answers an [`Echo`]. The incarnation in the reply's Sender section refutes any suspicion in the
+/// Echo.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct EchoReply {
@@ -36,7 +38,8 @@ impl From<Token> for Echo {
     }
 }
 
-/// Names an address at which a member answers the sender, although the member does not name it itself.
+/// Shares an address at which the sender can reach a member, but which that member doesn't
+/// advertise.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct Introduction {

@@ -6,17 +6,17 @@ use bincode::{BorrowDecode, Encode};
 
 use crate::{Endpoints, NodeName, Session, VersionRange};
 
-/// Chosen by who says Hello, echoed by who answers.
+/// A random value chosen by the handshake's initiator and echoed in each reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct Nonce(pub(crate) u64);
 
-/// The bytes that a newcomer must echo to prove that it receives at its address.
+/// Bytes that a joining node must echo to prove that it can receive at its address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct Challenge(pub(crate) [u8; 16]);
 
-/// "Who is there?"
+/// The first handshake message, sent by the initiator.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct Hello {
@@ -24,13 +24,13 @@ pub(crate) struct Hello {
     pub(crate) nonce: Nonce,
     /// The address that was dialled.
     pub(crate) to: SocketAddr,
-    /// The name of the node that the caller looks for, if no other will do.
+    /// The name of the node to connect to, or `None` if any node will do.
     pub(crate) wanted_name: Option<NodeName>,
-    /// The time of day, in Unix milliseconds: an old Hello may be a replay.
+    /// The send time in Unix milliseconds, used to recognize possible replays.
     pub(crate) sent_at: u64,
 }
 
-/// "It is me; prove that you are where you say."
+/// The reply to a [`Hello`], which challenges the initiator to prove its address.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct HelloAck {
@@ -39,13 +39,13 @@ pub(crate) struct HelloAck {
     /// The source address of the Hello.
     pub(crate) observed: SocketAddr,
     pub(crate) challenge: Challenge,
-    /// The newest session of the asker's name that the answerer knows.
+    /// The newest session that the responder knows for the initiator's name.
     pub(crate) known_session: Option<Session>,
-    /// The port of the node that is looked for, if it lives on the same host.
+    /// The port of the node named in `Hello::wanted_name`, if it runs on the responder's host.
     pub(crate) sibling_port: Option<u16>,
 }
 
-/// "Here is your challenge; let me in."
+/// Echoes the challenge from a [`HelloAck`] and asks to join.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct Proof {
@@ -56,7 +56,7 @@ pub(crate) struct Proof {
     pub(crate) to: SocketAddr,
 }
 
-/// "You are in."
+/// Accepts a [`Proof`], completing the handshake.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct Welcome {
@@ -71,12 +71,12 @@ pub(crate) struct Welcome {
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct SeedRejection {
     pub(crate) seed: SocketAddr,
-    /// For how many more seconds the rejection counts.
+    /// The number of seconds until the rejection expires.
     pub(crate) seconds: u8,
 }
 
-/// A refusal, as it travels. Either side may refuse. A node believes a newcomer that returns its `challenge`, and
-/// a node that it dialled if that returns its `nonce`.
+/// A handshake refusal, which either side may send. To be accepted, a refusal from the initiator
+/// must echo `challenge`, and one from the responder must echo `nonce`.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct RefusalBody {
@@ -84,11 +84,11 @@ pub(crate) struct RefusalBody {
     pub(crate) challenge: Challenge,
     pub(crate) code: u8,
     pub(crate) versions: VersionRange,
-    /// Whatever address the reason speaks of.
+    /// An address related to the refusal. Its meaning depends on `code`.
     pub(crate) addr: Option<SocketAddr>,
 }
 
-/// The codes of refusals, as in protocol.md.
+/// Refusal codes, as specified in protocol.md.
 impl RefusalBody {
     pub(crate) const VERSION: u8 = 1;
     pub(crate) const NAME_KIND: u8 = 2;
@@ -98,15 +98,15 @@ impl RefusalBody {
     pub(crate) const REVOKED_KEY: u8 = 7;
 }
 
-/// A fact about the receiver's own name.
+/// A notification that another process has used or claimed the receiver's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) enum Notice {
-    /// A newer session of your name was here and is gone: go above it.
+    /// A newer session used the name but is no longer up. The receiver should supersede it.
     Superseded { session: Session },
-    /// A newer session of your name is held up, at one of these addresses: if it answers you, give way; else go
-    /// above it.
+    /// A newer session is believed to be up at `holder`. The receiver should give up the name if
+    /// the holder answers, and supersede the session otherwise.
     Conflict { session: Session, holder: Endpoints },
-    /// Another process wanted your name, and was refused or has to give way.
+    /// Another process claimed the name, and was refused or must give it up.
     Claimed { claimant: SocketAddr },
 }

@@ -1,10 +1,10 @@
-//! The body of a Keys datagram: a step of a key rotation, or the report that answers it.
+//! The body of a Keys datagram: a key rotation step, or the report sent in reply.
 
 use bincode::{BorrowDecode, Encode};
 
 use crate::{KeyId, KeyReport, RequestId, StretchedCookie};
 
-/// The content of a datagram of kind Keys. It is always encrypted.
+/// The body of a Keys datagram, which is always encrypted.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) enum KeysBody {
@@ -22,13 +22,13 @@ pub(crate) enum KeysBody {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) enum KeyOrder {
-    /// Change nothing.
+    /// Report the current keys without changing them.
     Report,
-    /// Open datagrams with the key of this cookie.
+    /// Accept incoming datagrams sealed with this cookie's key.
     Accept(StretchedCookie),
-    /// Seal datagrams with it, too.
+    /// Accept this cookie's key, and also seal outgoing datagrams with it.
     Seal(StretchedCookie),
     Revoke(KeyId),
-    /// Seal with the key of this cookie, and reject all others.
+    /// Seal with this cookie's key, and revoke all other keys.
     Only(StretchedCookie),
 }

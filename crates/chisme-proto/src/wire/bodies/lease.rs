@@ -1,14 +1,15 @@
-//! The body of a Lease datagram: a request for a vote, its answer, or a release.
+//! The body of a Lease datagram: a vote or roster request, its reply, or a release.
 
 use bincode::{BorrowDecode, Encode};
 
 use crate::{Claim, ClaimId, Instant, LeaseTime, Subject, Term};
 
-/// The maximum number of claims that a voter lists. Claims of crashed instances stay for one lease,
-/// beside those of their replacements.
+/// The maximum number of claims in a voter's roster. This is twice the participant limit, because a
+/// crashed instance's claim overlaps with its replacement's for one lease.
 pub(crate) const MAX_CLAIMS: usize = 2 * crate::MAX_PARTICIPANTS;
 
-/// The maximum number of claims in one datagram. With the longest names, they fit the shortest one.
+/// The maximum number of claims per datagram, chosen to fit the minimum MTU even with
+/// maximum-length names.
 pub(crate) const CLAIMS_PER_PAGE: usize = 12;
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
@@ -20,7 +21,7 @@ pub(crate) struct LeaseBody {
     pub(crate) message: LeaseMessage,
 }
 
-/// A message of the election for a job (votes and terms), or about keys (rosters and claims).
+/// A message for leader election (votes and terms) or key ownership (rosters and claims).
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) enum LeaseMessage {
@@ -32,7 +33,7 @@ pub(crate) enum LeaseMessage {
     ReleaseClaim(ClaimId),
 }
 
-/// The random id of a candidacy, to which voters make their promise.
+/// The random id of a candidacy. Votes are granted to this id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct Holder(pub(crate) u64);
@@ -42,14 +43,14 @@ pub(crate) struct Holder(pub(crate) u64);
 pub(crate) struct VoteRequest {
     pub(crate) holder: Holder,
     pub(crate) purpose: Purpose,
-    /// By the clock of the sender, who gets it back with the answer.
+    /// The send time on the requester's clock, echoed in the reply.
     pub(crate) sent: Instant,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) enum Purpose {
-    /// Asks whether the voter is free, and does not bind it. This is Raft's pre-vote.
+    /// Asks whether the voter would grant a vote, without committing it. This is Raft's pre-vote.
     Poll,
     Elect(Term),
     Renew(Term),
@@ -74,37 +75,37 @@ pub(crate) struct ReleaseTerm {
     pub(crate) work: Work,
 }
 
-/// The state of the work of a term that has ended.
+/// Whether the leader's work has already stopped when it releases its term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) enum Work {
     Stopped,
-    /// It stops within the stop time.
+    /// The work will stop within `LeaseTime::stop_time`.
     Stopping,
 }
 
-/// Asks a voter for its roster: the claims that hold its promise.
+/// Asks a voter for its roster: the claims to which it has currently granted a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct RosterRequest {
-    /// The claim that the voter should list for one more lease.
+    /// A claim to add to the roster, or to renew for another lease.
     pub(crate) claim: Option<Claim>,
-    /// The roster that the sender has from this voter.
+    /// The digest of the sender's cached copy of this voter's roster.
     pub(crate) known: RosterDigest,
     pub(crate) sent: Instant,
 }
 
-/// Answers a [`RosterRequest`], together with the other pages of the same digest.
+/// One page of the reply to a [`RosterRequest`]. Pages of the same roster share a digest.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct RosterPage {
     pub(crate) sent: Instant,
-    /// The claim of the request, if the voter has listed it for a whole lease.
+    /// The requester's claim, if it has been on the roster for a full lease.
     pub(crate) settled: Option<ClaimId>,
     pub(crate) digest: RosterDigest,
     /// The number of claims on all pages.
     pub(crate) total: u16,
-    /// Empty if the receiver knows this roster.
+    /// This page's claims. Empty if the receiver's cached roster is up to date.
     pub(crate) claims: Vec<Claim>,
 }
 

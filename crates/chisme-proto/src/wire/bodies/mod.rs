@@ -1,4 +1,4 @@
-//! The kinds of datagrams, and the body of each. The submodules list the fields in their order on the wire.
+//! Datagram kinds and their bodies. The submodules declare fields in wire order.
 
 use std::borrow::Cow;
 
@@ -22,8 +22,9 @@ pub(super) mod transfer;
 pub(super) mod update;
 
 numbered! {
-    /// The kind of a datagram: its second byte. The formats of Hello to Refused are the same in every protocol version. The
-    /// protocol specification (protocol.md) defines when each kind is sent.
+    /// The kind of a datagram: its second byte. The formats of Hello to Refused are the same in
+    /// every protocol version. The protocol specification (protocol.md) defines when each kind is
+    /// sent.
     #[non_exhaustive]
     pub enum Kind {
         /// Starts the join handshake with an unknown address.
@@ -72,13 +73,13 @@ numbered! {
 }
 
 impl Kind {
-    /// Whether its format is the same in every version of the protocol.
+    /// Returns whether this kind has the same format in every protocol version.
     pub(crate) const fn is_frozen(self) -> bool {
         matches!(self, Self::Hello | Self::HelloAck | Self::Proof | Self::Welcome | Self::Refused)
     }
 }
 
-/// The content of a datagram besides its sender.
+/// The kind-specific payload of a datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Body<'a> {
     Hello(Hello),
@@ -86,16 +87,17 @@ pub(crate) enum Body<'a> {
     Proof(Proof),
     Welcome(Welcome),
     Refused(RefusalBody),
-    /// A packet, as foca wrote it.
+    /// An unmodified foca packet.
     Swim(Cow<'a, [u8]>),
     Probe(Probe),
     ProbeAck(ProbeAck),
     Relay(Relay),
-    /// Encoded once for all neighbours. [`update::parse_updates`] reads it.
+    /// Pre-encoded updates, so that a broadcast is encoded only once. Decoded by
+    /// [`update::parse_updates`].
     Updates(Cow<'a, [u8]>),
     Echo(Echo),
     EchoReply(EchoReply),
-    /// With the number of the sender's last message, or 0.
+    /// Carries the sender's last pub/sub message number, or 0 if it never published.
     Leaving(u64),
     LeavingAck,
     Introduce(Introduction),

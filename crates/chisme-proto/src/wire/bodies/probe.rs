@@ -1,14 +1,15 @@
-//! The bodies of the failure detector: Swim, Probe, ProbeAck and Relay.
+//! The failure detector's datagram bodies: Swim, Probe, ProbeAck and Relay.
 
 use bincode::{BorrowDecode, Encode};
 
 use crate::types::{Incarnation, ProbeToken, ShortId, numbered};
 
-/// The longest packet that foca writes or reads. It fits the shortest datagram, also through a relay.
+/// The maximum size of a foca packet, chosen to fit the minimum MTU even when relayed.
 pub(crate) const MAX_SWIM_PACKET: usize = 360;
 
 numbered! {
-    /// The first byte of a foca packet, which is the body of a datagram of [`Kind::Swim`](crate::Kind::Swim).
+    /// The first byte of a foca packet, which is the body of a datagram of
+    /// [`Kind::Swim`](crate::Kind::Swim).
     #[non_exhaustive]
     pub enum SwimMessage {
         /// Probes a member.
@@ -28,12 +29,13 @@ numbered! {
     }
 }
 
-/// A probe of the verifier.
+/// A liveness probe sent by the verifier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct Probe {
     pub(crate) token: ProbeToken,
-    /// The incarnation in which the receiver is suspect or down. The receiver refutes that before it answers.
+    /// The incarnation at which the sender considers the receiver suspect or down, if any. The
+    /// receiver refutes it before replying.
     pub(crate) to_exceed: Option<Incarnation>,
 }
 
@@ -42,7 +44,8 @@ pub(crate) struct Probe {
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct ProbeAck {
     pub(crate) token: ProbeToken,
-    /// The incarnation of the member that answers. Through a relay, the Sender section has that of the relay.
+    /// The responder's incarnation. It is needed here because a relayed datagram's Sender section
+    /// describes the relay.
     pub(crate) incarnation: Incarnation,
 }
 
@@ -50,7 +53,7 @@ pub(crate) struct ProbeAck {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) enum DetectorMessage {
-    /// A packet, as foca wrote it.
+    /// An unmodified foca packet.
     Swim(Box<[u8]>),
     Probe(Probe),
     ProbeAck(ProbeAck),
@@ -60,14 +63,15 @@ pub(crate) enum DetectorMessage {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) enum Relay {
-    /// The receiver forwards the message to this member.
+    /// Asks the relay to forward the message to the given member.
     To(ShortId, DetectorMessage),
-    /// The sender forwards the message of this member.
+    /// A message that the relay has forwarded from the given member.
     From(ShortId, DetectorMessage),
 }
 
 impl Relay {
-    /// Returns whether the message still fits a datagram when a relay with a longer name forwards it.
+    /// Returns whether the message still fits a datagram when a relay with a longer name forwards
+    /// it.
     pub(crate) fn is_valid(&self) -> bool {
         let (Self::To(_, message) | Self::From(_, message)) = self;
         match message {

@@ -1,4 +1,4 @@
-//! The body of a Transfer datagram, which carries records and messages, and the fragments in which both travel.
+//! The body of a Transfer datagram, which carries records and messages in fragments.
 
 use std::ops::Range;
 
@@ -7,17 +7,18 @@ use bincode::{BorrowDecode, Encode};
 use crate::types::{MAX_PUBLISHED_BYTES, NameHash};
 use crate::{MAX_MESSAGE_BYTES, NodeName, Session};
 
-/// The length of every fragment but the last. One fragment fits the shortest datagram whatever the name of its sender, and
-/// two do with a name of usual length.
+/// The size of every fragment but the last. A minimum-MTU datagram always holds one fragment, and
+/// two if the sender's name has a typical length.
 const FRAGMENT_BYTES: usize = 272;
 
-/// Content of more fragments is long, and may be offered: then each member gets it once, and not from every neighbour.
+/// Content with more fragments than this can be announced with an `Offer`, so that each member
+/// fetches it once instead of receiving it from every neighbour.
 const MAX_BROADCAST_FRAGMENTS: usize = 3;
 
-/// Versions and message numbers are lower than this, so that no sum of two overflows.
+/// The exclusive upper bound on versions and message numbers, so that adding two can't overflow.
 pub(crate) const MAX_NUMBER: u64 = 1 << 62;
 
-/// A member in one of its sessions.
+/// The member and session that published a record or message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct Origin {
@@ -25,17 +26,17 @@ pub(crate) struct Origin {
     pub(crate) session: Session,
 }
 
-/// What a member publishes. Records and messages each have numbers of their own, from 1.
+/// The type of published content. Records and messages are numbered independently, starting at 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) enum ContentKind {
     Record,
     Message,
-    /// The difference that leads to the record version with this number from the version before.
+    /// The difference between two consecutive record versions, numbered after the newer version.
     Delta,
 }
 
-/// Names one version of a record, its delta, or one message.
+/// Identifies a record version, a delta or a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct ContentId {
@@ -62,8 +63,7 @@ impl ContentId {
     }
 }
 
-/// Some fragments of a record or message: one bit for each, starting with the lowest bit of the
-/// first byte.
+/// A bitmap of fragment indices. Index 0 is the least significant bit of the first byte.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct FragmentSet(pub(crate) Vec<u8>);
@@ -85,7 +85,7 @@ impl FragmentSet {
         self.0[place] |= 1 << (index % 8);
     }
 
-    /// Returns the fragments of content with `len` bytes that are not in the set.
+    /// Returns the fragment indices missing from the set, for content of `len` bytes.
     pub(crate) fn missing(&self, len: usize) -> impl Iterator<Item = u16> {
         (0..fragment_count(len)).filter(|index| !self.contains(*index))
     }
@@ -118,7 +118,7 @@ impl Fragment {
         self.len as usize
     }
 
-    /// Returns where the bytes of this fragment belong in the content.
+    /// Returns this fragment's byte range within the content.
     pub(crate) fn range(&self) -> Range<usize> {
         range_of(self.index, self.content_len())
     }
@@ -126,7 +126,7 @@ impl Fragment {
     fn is_valid(&self) -> bool {
         let max_len = match self.id.kind {
             ContentKind::Record | ContentKind::Delta => MAX_PUBLISHED_BYTES,
-            // One more byte has the length of the topic.
+            // Allow one extra byte for the topic length prefix.
             ContentKind::Message => MAX_MESSAGE_BYTES + 1,
         };
         if !self.id.is_valid() || self.content_len() > max_len {
@@ -145,21 +145,21 @@ fn fragment_count(len: usize) -> u16 {
     u16::try_from(len.div_ceil(FRAGMENT_BYTES)).expect("content has at most 277 fragments")
 }
 
-/// Asks for a record, a delta or a message. A whole record of that or a newer version also answers
-/// the first two.
+/// Requests a record, delta or message. A record or delta request may be answered with a full
+/// record of the same or a newer version.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct Request {
     pub(crate) id: ContentId,
-    /// The fragments that need not be sent.
+    /// The fragments that the requester already has.
     pub(crate) received: FragmentSet,
     /// The maximum number of fragments in the answer.
     pub(crate) limit: u8,
 }
 
 impl Request {
-    /// Returns the fragments of `content` that answer this request. `id` may name other content
-    /// than the requested one, which is then sent from its start.
+    /// Returns the fragments of `content` to send in reply. If `id` differs from the requested id,
+    /// `received` doesn't apply and the content is sent from the start.
     pub(crate) fn answer(&self, id: ContentId, content: &[u8]) -> Vec<Item> {
         let received = if id == self.id { &self.received } else { &FragmentSet::default() };
         let indices = received.missing(content.len()).take(self.limit.into());
@@ -172,7 +172,8 @@ impl Request {
     }
 }
 
-/// Says that a member has published messages up to this number. It has the name, because the member may be gone.
+/// Announces that a member has published messages up to `number`. It includes the full name,
+/// because the member may no longer be in the receiver's table.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct Checkpoint {
@@ -187,25 +188,27 @@ impl Checkpoint {
     }
 }
 
-/// One element of a datagram of kind Transfer.
+/// An item in a Transfer datagram.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) enum Item {
-    /// The receiver forwards the content once it has all of it.
+    /// A broadcast fragment. The receiver forwards the content once it is complete.
     New(Fragment),
-    /// Answers a request.
+    /// A fragment sent in reply to a request.
     Requested(Fragment),
     Request(Request),
-    /// The sender has the receiver's message with this number.
+    /// Acknowledges the receiver's message with this number.
     Ack(u64),
     Checkpoint(Checkpoint),
-    /// Stands for the `New` fragments of long content: the receiver requests it, and then offers it in turn.
+    /// Announces large content instead of sending it. The receiver fetches the content, then offers
+    /// it to its own neighbours.
     Offer(ContentId),
 }
 
 impl Item {
-    /// Returns the items that broadcast a record or message. Messages always travel whole, because the send budget then
-    /// paces their sender (`long_messages_arrive_without_missed`).
+    /// Returns the items for broadcasting a record or message. Messages are always sent in full
+    /// rather than offered, so that the send budget paces the publisher
+    /// (`long_messages_arrive_without_missed`).
     pub(crate) fn broadcast_of(id: ContentId, content: &[u8]) -> Vec<Self> {
         match id.kind {
             ContentKind::Record | ContentKind::Delta => Self::offer_if_long(id, content),
@@ -213,7 +216,7 @@ impl Item {
         }
     }
 
-    /// Returns an Offer of long content, and the fragments of short content.
+    /// Returns an `Offer` if the content is large, or its fragments otherwise.
     pub(crate) fn offer_if_long(id: ContentId, content: &[u8]) -> Vec<Self> {
         if content.len() > MAX_BROADCAST_FRAGMENTS * FRAGMENT_BYTES {
             return vec![Self::Offer(id)];
@@ -221,7 +224,7 @@ impl Item {
         Fragment::all(id, content).map(Self::New).collect()
     }
 
-    /// Returns the record or message whose existence this item claims.
+    /// Returns the id of the content that this item refers to, or `None` for an `Ack`.
     pub(crate) fn subject(&self) -> Option<ContentId> {
         match self {
             Self::New(fragment) | Self::Requested(fragment) => Some(fragment.id),
@@ -232,7 +235,7 @@ impl Item {
         }
     }
 
-    /// Returns whether all numbers and lengths are such as a member can send.
+    /// Returns whether all numbers and lengths are within the protocol's limits.
     pub(super) fn is_valid(&self) -> bool {
         match self {
             Self::New(fragment) | Self::Requested(fragment) => fragment.is_valid(),

@@ -10,10 +10,10 @@ use crate::types::{Flags, Incarnation, NameHash, Status};
 use crate::wire::{Malformed, decode_prefix, encode};
 use crate::{DownCause, DownReason, Endpoints, MemberState, NodeName, Session};
 
-/// The bytes of the shortest update: `a@b` at an IPv4 address, with varints of one byte.
+/// The encoded size of the smallest update: `a@b` at an IPv4 address, with single-byte varints.
 pub(crate) const MIN_UPDATE_LEN: usize = 22;
 
-/// One update about one member.
+/// A member's identity and status, as gossiped between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct Update {
@@ -30,15 +30,16 @@ pub(crate) struct Update {
 pub(crate) enum UpdateState {
     Alive,
     Suspect,
-    /// Without `reported_by`, the sender of the update has detected the failure.
+    /// If `reported_by` is `None`, the update's sender detected the failure itself.
     Down(Box<DownCause>),
     Forgotten,
-    /// With the number of the member's last message, or 0.
+    /// Carries the member's last pub/sub message number, or 0 if it never published.
     Left(u64),
 }
 
 impl Update {
-    /// Returns an update with this status. For a Down, [`with_cause`](Self::with_cause) adds the cause.
+    /// Returns an update with this status. For a Down, [`with_cause`](Self::with_cause) adds the
+    /// cause.
     pub(crate) fn new(
         name: NodeName,
         session: Session,
@@ -79,7 +80,7 @@ impl Update {
         self
     }
 
-    /// Returns the number of the last message of a member that has left.
+    /// Returns the member's last message number, if the update is a Left.
     pub(crate) const fn last_number(&self) -> Option<u64> {
         match self.state {
             UpdateState::Left(number) => Some(number),
@@ -108,13 +109,13 @@ impl Update {
         NameHash::of(&self.name)
     }
 
-    /// Returns whether a member can have these endpoints and this number.
+    /// Returns whether the endpoints are usable and the message number is in range.
     pub(crate) fn is_valid(&self) -> bool {
         self.endpoints.are_usable() && self.last_number().is_none_or(|number| number < MAX_NUMBER)
     }
 }
 
-/// Reads the body of an Updates datagram. Anything left over makes it malformed.
+/// Parses the body of an Updates datagram, rejecting trailing bytes.
 pub(crate) fn parse_updates(mut bytes: &[u8]) -> Result<Vec<Update>, Malformed> {
     let count = bytes.try_get_u16().map_err(|_| Malformed)?;
     let mut updates = Vec::with_capacity(usize::from(count).min(bytes.len() / MIN_UPDATE_LEN));

@@ -1,7 +1,9 @@
-//! Freezes the wire format: `frozen.txt` records the SHA-256 of each golden vector, with its protocol version.
+//! Freezes the wire format: `frozen.txt` records the SHA-256 of each golden vector, with its
+//! protocol version.
 //!
-//! The golden tests compare the code with the `golden*.txt` files. These tests keep a vector from being edited along with the code.
-//! No command rewrites `frozen.txt`: lines are appended by hand, and the nightly job `upgrade` fails if a line was changed or removed.
+//! The golden tests compare the code with the `golden*.txt` files. These tests keep a vector from
+//! being edited along with the code. No command rewrites `frozen.txt`: lines are appended by hand,
+//! and the nightly job `upgrade` fails if a line was changed or removed.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,5 +1,5 @@
-//! Property tests of the wire format: no input panics, parsed bodies are no larger than their input, and
-//! encoded bodies read back.
+//! Property tests for the wire format: no input causes a panic, parsed bodies are no larger than
+//! their input, and encoded bodies round-trip.
 
 use std::net::{SocketAddr, SocketAddrV4, SocketAddrV6};
 use std::time::Duration;
@@ -26,7 +26,7 @@ use crate::{
 
 pub(super) const ANY_NAME: &str = "[a-zA-Z0-9_.-]{1,127}@[a-zA-Z0-9_.-]{1,127}";
 
-/// Several updates with such names fit one datagram.
+/// A pattern for names short enough that several updates fit in one datagram.
 pub(super) const SHORT_NAME: &str = "[a-z0-9]{1,20}@[a-z0-9]{1,20}";
 
 fn a_name(pattern: &'static str) -> impl Strategy<Value = NodeName> {
@@ -37,7 +37,7 @@ fn a_session() -> impl Strategy<Value = Session> {
     any::<u64>().prop_map(Session::from_u64)
 }
 
-/// Addresses without flow and scope, which the wire format omits.
+/// Generates addresses without IPv6 flow info or scope id, which the wire format omits.
 fn an_addr() -> impl Strategy<Value = SocketAddr> {
     prop_oneof![
         any::<([u8; 4], u16)>().prop_map(SocketAddr::from),
@@ -78,7 +78,7 @@ fn a_cause(names: &'static str) -> impl Strategy<Value = DownCause> {
     )
 }
 
-/// Valid updates with each state and each cause. `names` is a pattern.
+/// Generates valid updates with any state and cause. `names` is a regex for the node names.
 pub(super) fn an_update(names: &'static str) -> impl Strategy<Value = Update> {
     let usable = endpoints().prop_filter("no member has them", Endpoints::are_usable);
     (a_name(names), a_session(), usable, a_status(), a_cause(names), flags()).prop_map(
@@ -92,7 +92,7 @@ pub(super) fn a_hash() -> impl Strategy<Value = NameHash> {
     uniform16(any::<u8>()).prop_map(NameHash::from_bytes)
 }
 
-/// The parts of all bodies.
+/// Random field values from which the test bodies are built.
 #[derive(Clone, Debug)]
 struct Parts {
     sender: Sender,
@@ -136,7 +136,8 @@ fn parts() -> impl Strategy<Value = Parts> {
 }
 
 impl Parts {
-    /// One body of every kind except Sync (see `fuzz_sync`), every Notice, and every Relay.
+    /// Returns a body of every kind except Sync (see `fuzz_sync`), including all Notice and Relay
+    /// variants.
     fn bodies(&self) -> Vec<Body<'_>> {
         let Self { nonce, challenge, versions, number, addr, .. } = self.clone();
         let session = self.session.unwrap_or(Session::from_u64(1));
@@ -226,7 +227,8 @@ fn written(sender: &Sender, body: &Body<'_>) -> Vec<u8> {
     bytes.split_off(HEADER_LEN)
 }
 
-/// Parses `bytes` as each kind. Checks that a parsed body encodes to no more bytes.
+/// Tries to parse `bytes` as every kind, and checks that whatever parses round-trips without
+/// growing.
 pub(super) fn parse_as_each_kind(bytes: &[u8]) {
     for kind in (0..=u8::MAX).filter_map(Kind::from_u8) {
         let Ok(parsed) = parse(kind, bytes) else { continue };
@@ -284,7 +286,7 @@ impl Mutation {
 
 proptest! {
     #[test]
-    fn written_bodies_read_back(parts in parts()) {
+    fn bodies_round_trip(parts in parts()) {
         for body in parts.bodies() {
             let bytes = written(&parts.sender, &body);
             let parsed = parse(body.kind(), &bytes).expect("we wrote it");
@@ -292,7 +294,8 @@ proptest! {
         }
     }
 
-    /// bincode is no longer maintained. wincode can replace it without a change of the wire format.
+    /// bincode is no longer maintained, so check that wincode could replace it without changing the
+    /// wire format.
     #[test]
     fn wincode_reads_and_writes_the_same_bytes(update in an_update(ANY_NAME), parts in parts()) {
         let varint = wincode::config::Configuration::default().with_varint_encoding();
@@ -362,7 +365,7 @@ proptest! {
     }
 }
 
-/// `fields` are those of `value`, in order.
+/// Asserts that wincode's encoding of `fields` matches our encoding of `value`, in both directions.
 fn same_in_wincode<C, F>(config: C, value: &impl Encode, fields: &F)
 where
     C: wincode::config::Config + Copy,
@@ -389,8 +392,8 @@ fn relayed_packet_must_fit_after_forwarding() {
     }
 }
 
-/// Memory is allocated for the bytes that exist, not for the claimed length. Otherwise the largest lengths
-/// would abort this process.
+/// The decoder must not allocate based on an unchecked length prefix. If it did, the largest
+/// lengths here would abort the process.
 #[test]
 fn length_beyond_the_data_is_malformed() {
     for len in [1_233, 1 << 32, 1 << 40, 1 << 62, u64::MAX] {
@@ -402,7 +405,7 @@ fn length_beyond_the_data_is_malformed() {
         body.extend(&name);
         assert!(parse(Kind::Leaving, &body).is_err(), "{len}");
         assert!(parse_updates(&[&[0xff, 0xff][..], &name].concat()).is_err(), "{len}");
-        // To, a short id, Swim, and the length of the packet.
+        // `Relay::To`, a short id and `DetectorMessage::Swim`, followed by the oversized length.
         let relay = [&[0][..], &[1; 8], &[0], &name].concat();
         assert!(decode_all::<Relay>(&relay).is_err(), "{len}");
     }

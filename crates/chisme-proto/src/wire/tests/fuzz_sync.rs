@@ -1,4 +1,4 @@
-//! Property tests of Sync bodies: no input panics, and encoded bodies read back.
+//! Property tests for Sync bodies: no input causes a panic, and encoded bodies round-trip.
 
 use proptest::collection::vec;
 use proptest::option;
@@ -62,7 +62,7 @@ fn written(body: &SyncBody) -> Vec<u8> {
 
 proptest! {
     #[test]
-    fn written_sync_bodies_read_back(body in a_body()) {
+    fn sync_bodies_round_trip(body in a_body()) {
         let datagram = written(&body);
         let parsed = parse(Kind::Sync, &datagram).expect("well formed");
         assert_eq!(parsed.body, Body::Sync(body));
@@ -86,7 +86,7 @@ proptest! {
         if let Ok(parsed) = parse(Kind::Sync, &datagram)
             && let Body::Sync(SyncBody::Page(page)) = parsed.body
         {
-            // A claimed length beyond the data allocates no memory.
+            // A corrupted count must not yield more rows than the datagram could hold.
             assert!(page.rows.len() * 21 <= datagram.len());
             assert!(page.rows.iter().all(|row| row.update.is_valid()));
         }

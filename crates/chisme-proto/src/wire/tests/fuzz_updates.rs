@@ -1,4 +1,4 @@
-//! Property tests of Updates bodies: no input panics, and encoded bodies read back.
+//! Property tests for Updates bodies: no input causes a panic, and encoded bodies round-trip.
 
 use proptest::collection::vec;
 use proptest::prelude::proptest;
@@ -12,14 +12,14 @@ use crate::{Endpoints, MemberState, Session};
 
 proptest! {
     #[test]
-    fn updates_that_fit_read_back(updates in vec(an_update(ANY_NAME), 1..8), room in 0..MAX_BODY) {
+    fn packed_updates_round_trip(updates in vec(an_update(ANY_NAME), 1..8), room in 0..MAX_BODY) {
         let first = pack(&updates, room).next().expect("there are updates");
         let bytes = write_updates(first);
         let count = first.len();
         assert_eq!(parse_updates(&bytes).expect("we wrote it"), updates[..count]);
         assert!(count == 1 || (count > 1 && bytes.len() <= room));
         if let Some(next) = updates.get(count) {
-            // The packer allows for a count of three bytes.
+            // Add 1 because the packer reserves three bytes for the count, while Updates uses two.
             assert!(bytes.len() + 1 + encoded_len(next) > room, "another update fits");
         }
     }
@@ -53,7 +53,7 @@ fn body_length_must_match_its_updates() {
 
 #[test]
 fn invalid_update_is_malformed() {
-    // The state is the last byte of the shortest update. The reason of a Down follows it.
+    // The state is the last byte of the shortest update. In a Down, the reason byte follows it.
     const STATE: usize = 2 + MIN_UPDATE_LEN - 1;
     for (state, offset, unknown) in
         [(MemberState::Left, STATE, 5), (MemberState::Down, STATE + 1, 4)]

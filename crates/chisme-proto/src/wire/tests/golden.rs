@@ -1,7 +1,7 @@
-//! Golden vectors: one datagram of each kind. A change of `golden.txt` changes the protocol for peers of
-//! other versions: see protocol.md, "Versions".
+//! Golden vectors: one datagram of each kind. Changing `golden.txt` breaks compatibility with other
+//! versions: see protocol.md, "Versions".
 //!
-//! Offsets are literal numbers, so that a change of the code under test cannot change them too.
+//! Offsets are hard-coded, so that they can't change along with the code under test.
 
 use std::net::SocketAddr;
 
@@ -69,7 +69,7 @@ pub(super) fn sender() -> Sender {
     Sender { name: name("n1@host"), endpoints, incarnation: 0, flags: Flags::default() }
 }
 
-/// Returns a sender with all optional fields, and with varints of several bytes.
+/// Returns a sender with both address families and multi-byte varints.
 fn large_sender() -> Sender {
     let mut endpoints = Endpoints::one(addr("10.0.0.7:250"));
     endpoints.set(addr("[2001:db8::7]:4747"));
@@ -94,7 +94,7 @@ fn seal(sender: &Sender, receiver: Session, body: &Body<'_>) -> Vec<u8> {
     datagram
 }
 
-/// Checks that the datagram of `body` equals the fixture and reads back.
+/// Checks that `body` encodes to the named fixture and round-trips.
 fn check_body(name: &str, sender: &Sender, body: &Body<'_>) {
     check_body_in(FIXTURE, name, sender, body);
 }
@@ -119,7 +119,7 @@ pub(super) fn check_body_in(fixture: &str, name: &str, sender: &Sender, body: &B
 
 const VERSIONS: VersionRange = VersionRange { min: 1, max: 1 };
 const NONCE: Nonce = Nonce(0x2122_2324_2526_2728);
-/// The first of January 2027.
+/// 2027-01-01 in Unix milliseconds.
 const SENT_AT: u64 = 1_798_761_600_000;
 const CHALLENGE: Challenge = Challenge([0x33; 16]);
 
@@ -265,9 +265,9 @@ fn key_derivation_is_stable() {
     check(FIXTURE, "key id and tag of nothing", &ids.join("\n"));
 }
 
-/// The password has white space at both ends, an upper-case letter and a character of two bytes.
+/// The password has leading and trailing whitespace, an uppercase letter and a two-byte character.
 #[test]
-fn cluster_name_and_password_bytes_enter_both_keys() {
+fn both_keys_derive_from_cluster_name_and_password_bytes() {
     let cookie = StretchedCookie::stretch(&Cookie::new(" Contrase\u{f1}a\n").expect("valid"));
     let ring = KeyRing::new(&cookie, &ClusterName::parse("prod-eu").expect("valid"));
     let key = ring.primary();

@@ -1,4 +1,4 @@
-//! Golden vectors of the failure detector and of the broadcast, in `golden_detector.txt`.
+//! Golden vectors for failure detector and Updates bodies, in `golden_detector.txt`.
 //!
 //! foca's packets have their own vectors, in `detector/swim/golden.txt`.
 
@@ -24,7 +24,7 @@ fn short_id(text: &str, session: Session) -> ShortId {
     ShortId::new(NameHash::of(&name(text)), session)
 }
 
-/// Returns Ping 9 from `n1@host` to `n2@host`, with nothing piggybacked.
+/// Returns a Ping with probe number 9 from `n1@host` to `n2@host`, with nothing piggybacked.
 fn ping() -> DetectorMessage {
     let from = short_id("n1@host", Session::from_u64(0x0102_0304_0506_0708)).to_bytes();
     let to = short_id("n2@host", SESSION).to_bytes();
@@ -41,7 +41,7 @@ fn check_updates(name: &str, updates: &[Update]) {
     check_body(name, &Body::Updates(bytes.into()));
 }
 
-/// The formula is part of the protocol.
+/// The short id derivation is part of the wire protocol.
 #[test]
 fn short_id_is_stable() {
     check(FIXTURE, "short id of n2@host", &hex(&short_id("n2@host", SESSION).to_bytes()));

@@ -51,7 +51,7 @@ fn probe_carries_digest() {
 }
 
 #[test]
-fn sums_and_next() {
+fn buckets_and_next() {
     for (name, members) in [("sync: digests of 64", 1), ("sync: digests of 512", 10_000)] {
         let digests = one_member().shortened(BucketBits::for_members(members), 0x1234);
         check_body(name, SyncBody::Buckets(Box::new(digests), 1_232));
@@ -66,7 +66,7 @@ fn first_and_last() -> BucketSet {
     BucketSet::from_words(&[1 << 63 | 1]).expect("one word is possible")
 }
 
-/// Returns the digests of `n2@host`.
+/// Returns the digests of a table that contains only `n2@host`.
 fn one_member() -> Digests {
     let mut digests = Digests::default();
     let hash = NameHash::of(&NodeName::parse("n2@host").expect("valid"));
@@ -97,7 +97,7 @@ fn page() {
     check_body("sync: page", SyncBody::Page(page));
 }
 
-/// The formula of the digests is part of the protocol.
+/// The digest formula is part of the wire protocol.
 #[test]
 fn member_digest() {
     check(FIXTURE, "member digest", &format!("{:016x}", one_member().all.to_u64()));
@@ -109,7 +109,7 @@ fn name_hash() {
     check(FIXTURE, "name hash", &hex(&hash.to_bytes()));
 }
 
-/// Members share buckets here, so these vectors also fix how digests are summed.
+/// Members share buckets here, so these vectors also pin down how digests are summed.
 #[test]
 fn buckets_of_many_members() {
     let mut digests = Digests::default();
@@ -138,7 +138,8 @@ fn page_with_invalid_row_is_malformed() {
 
     let mut datagram = page_with(row("n2@host", 0, MemberState::Left));
     assert!(parse(Kind::Sync, &datagram).is_ok());
-    // The last number, the version and the checkpoint follow the state.
+    // Three one-byte fields follow the state: the last message number, the version and the
+    // checkpoint.
     let state = datagram.len() - 4;
     assert_eq!(datagram[state], 4);
     datagram[state] = 5;

@@ -158,7 +158,7 @@ fn longest_fragment_fits_the_shortest_datagram() {
 }
 
 #[test]
-fn record_of_many_tags_is_read() {
+fn record_with_many_tags_round_trips() {
     let tags = (0..10_000).map(|n| (format!("{n:x}"), String::new())).collect();
     let record = Record::default().with_tags(tags);
     assert_eq!(record.check(), Ok(()));

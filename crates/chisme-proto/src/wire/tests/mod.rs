@@ -1,4 +1,5 @@
-//! Tests of the wire format: golden vectors fix the bytes, and property tests feed the parser hostile input.
+//! Wire format tests: golden vectors pin the exact bytes, and property tests feed the parser
+//! hostile input.
 
 mod frozen;
 pub(crate) mod fuzz;

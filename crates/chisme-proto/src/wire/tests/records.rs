@@ -38,7 +38,7 @@ fn a_record() -> impl Strategy<Value = Record> {
 
 proptest! {
     #[test]
-    fn encoded_record_reads_back(record in a_record()) {
+    fn encoded_record_round_trips(record in a_record()) {
         assert_eq!(record.check(), Ok(()));
         let bytes = record_to_bytes(&record);
         assert_eq!(bytes.len(), record.encoded_len());
@@ -53,7 +53,7 @@ proptest! {
         }
     }
 
-    /// A damaged record is another record or none.
+    /// A corrupted record either fails to decode or decodes to a valid record.
     #[test]
     fn damaged_record_respects_limits(
         record in a_record(),
@@ -94,7 +94,7 @@ fn limit_errors_name_the_cause() {
 
 #[test]
 fn one_value_may_use_the_whole_record() {
-    // The two counts, the key and the two lengths take the other bytes.
+    // The tag and service counts, the key and the two length prefixes take up 7 bytes.
     let longest = "v".repeat(MAX_RECORD_BYTES - 7);
     let record = Record::default().edited(RecordEdit::SetTags(tag("a", &longest))).expect("fits");
     assert!(record_from_bytes(&record_to_bytes(&record)) == Ok(record));

@@ -17,35 +17,35 @@ use crate::world::{
 
 pub(super) struct Ongoing {
     pub(super) timed: TimedFault,
-    /// The number of machines when the groups were resolved, and of zones.
+    /// The number of machines at the time the groups were resolved.
     pub(super) count: usize,
     zones: usize,
     /// The members of each group.
     pub(super) groups: Vec<Vec<usize>>,
-    /// The affected machines, and those at the other end of their links.
+    /// The affected machines. `others` holds the machines at the far end of the affected links.
     pub(super) nodes: Vec<usize>,
     others: Vec<usize>,
     pub(super) began: Option<Instant>,
     pub(super) ended: Option<Instant>,
-    /// How often the fault had an effect, as far as known yet.
+    /// How many times the fault has taken effect. Some effects are only added by `count_effects`.
     pub(super) effects: u64,
-    /// The numbers of clocks that drifted and that jumped.
+    /// The number of clocks affected by drift.
     drifted: u64,
     stepped: u64,
-    /// The effects of rules that have ended.
+    /// The effect counts accumulated from removed network rules.
     link_effects: EffectCounts,
     rules: Vec<RuleId>,
-    /// For faults that affect machines in turn: the present rule of each machine.
+    /// The active network rule for each machine that a swizzle fault has clogged.
     pub(super) turns: BTreeMap<usize, RuleId>,
     disturbances: Vec<DisturbanceId>,
-    /// The processes that the fault has stopped or impaired, each with its machine and run number.
+    /// The processes that the fault stopped or impaired, as (machine, run number).
     pub(super) processes: Vec<(usize, u64)>,
     /// Machines without a process at the start of the fault, each with its last run number. A
     /// process that starts there during the fault is affected too.
     idle: Vec<(usize, u64)>,
-    /// Additional machines that use the names of `nodes` while the fault lasts.
+    /// Extra machines that duplicate the names of `nodes` while the fault lasts.
     twins: Vec<usize>,
-    /// How many datagrams the sockets, or the subnet, had dropped before the fault.
+    /// The socket or subnet drop count at the start of the fault.
     pub(super) dropped_before: u64,
     /// The number of volleys that an attacker has sent.
     pub(super) volleys: u32,
@@ -96,8 +96,8 @@ impl Ongoing {
         }
     }
 
-    /// Applies all effects that are due at the start. The schedule handles machines that follow one
-    /// by one.
+    /// Applies the fault's initial effects. Rolling faults and attacks are driven by the parent
+    /// module's schedule instead.
     pub(super) fn begin(&mut self, world: &mut World) {
         for &node in &self.nodes {
             if world.hosts[node].process.is_none() {
@@ -124,7 +124,8 @@ impl Ongoing {
             Fault::Freeze(_) => self.impair(world, World::freeze),
             Fault::Pause(_) => {
                 self.impair(world, World::freeze);
-                // Questions to the kernel and TCP connections follow the rules of links, too.
+                // A paused machine's kernel is silent too, so cut its links to block host probes
+                // and TCP.
                 let links = Scope::Across(NodeSet::of(&self.nodes));
                 self.rules.push(world.rule(links, Link::cut(), None));
             }
@@ -196,13 +197,13 @@ impl Ongoing {
         self.ended = Some(world.now);
     }
 
-    /// Starts the processes of a restart, with the clocks and the addresses that their machines have from now on.
+    /// Completes a restart fault: applies any clock and address changes, then starts the processes.
     fn restart_processes(&self, world: &mut World) {
         let Fault::Restart { new_address, swap_addresses, clock, .. } = self.timed.fault else {
             return;
         };
         for &node in &self.nodes {
-            // Another fault may have started it in the meantime.
+            // Crash the process again, in case another fault has started it in the meantime.
             world.crash(node);
             world.hosts[node].clock.step(clock.unwrap_or(0));
             if new_address {
@@ -210,7 +211,8 @@ impl Ongoing {
             }
         }
         if swap_addresses {
-            // After the last step, each machine has the address of the next one, and the last that of the first.
+            // Rotate the addresses: each machine gets the next one's, and the last gets the
+            // first's.
             for pair in self.nodes.windows(2) {
                 world.exchange_addresses(pair[0], pair[1]);
             }
@@ -220,7 +222,8 @@ impl Ongoing {
         }
     }
 
-    /// Changes the setting of each machine that this fault is about, if it is about one.
+    /// Applies the fault's per-machine setting, if it has one: processing delay, buffer size, clock
+    /// drift or DNS answers.
     fn apply_setting(&self, world: &mut World) {
         for &node in &self.nodes {
             match self.timed.fault {
@@ -236,7 +239,7 @@ impl Ongoing {
         }
     }
 
-    /// Sets the same settings to their defaults. Those of DNS return when their effects are counted.
+    /// Undoes `apply_setting`, except for DNS, which `count_effects` restores.
     fn reset_setting(&self, world: &mut World) {
         for &node in &self.nodes {
             match self.timed.fault {
@@ -248,7 +251,7 @@ impl Ongoing {
         }
     }
 
-    /// Returns the machines in the zone of a machine, or all if there are no zones.
+    /// Returns the machines in the same zone as `node`, or all machines if there are no zones.
     fn machines_in_zone_of(&self, node: usize) -> Vec<usize> {
         if self.zones == 0 {
             return (0..self.count).collect();
@@ -256,8 +259,8 @@ impl Ongoing {
         (0..self.count).filter(|peer| peer % self.zones == node % self.zones).collect()
     }
 
-    /// Applies the setting of this fault again after another fault of the same kind has ended, because that has reset
-    /// it on the machines of both. Does nothing if this fault is not active.
+    /// Reapplies this fault's setting if it is still active. Ending another fault of the same kind
+    /// resets the setting on any machines that the two share.
     pub(super) fn reapply_setting(&self, ended: &Fault, world: &mut World) {
         let is_active = self.began.is_some() && self.ended.is_none();
         if is_active && self.timed.fault.key() == ended.key() {
@@ -265,8 +268,8 @@ impl Ongoing {
         }
     }
 
-    /// Removes all network rules of this fault, and counts the effects that are only known later. After a clock jump,
-    /// processes that start after the end of the fault count too, because the jump persists.
+    /// Removes the fault's network rules and tallies its outstanding effects. A clock step
+    /// persists, so it also counts processes that start after the fault has ended.
     pub(super) fn count_effects(&mut self, world: &mut World) {
         for id in std::mem::take(&mut self.rules) {
             self.end_rule(id, world);
@@ -310,7 +313,7 @@ impl Ongoing {
         }
     }
 
-    /// Returns how often the fault had each requested effect, with its description.
+    /// Returns a description and an occurrence count for each of the fault's configured effects.
     pub(super) fn effect_counts(&self) -> Vec<(String, u64)> {
         let fault = &self.timed.fault;
         match fault {
@@ -335,7 +338,7 @@ impl Ongoing {
         vec![(fault.to_string(), self.effects)]
     }
 
-    /// Returns how many idle machines have started while a second machine used their name.
+    /// Counts the initially idle machines that started a process while a twin was using their name.
     fn late_duplicate_names(&self, world: &World) -> u64 {
         let mut doubles = 0;
         for (&node, &twin) in self.nodes.iter().zip(&self.twins) {
@@ -349,12 +352,13 @@ impl Ongoing {
         doubles
     }
 
-    /// Returns how many datagrams the sockets of the machines have dropped so far.
+    /// Returns the total number of datagrams lost to socket buffer overflow on the affected
+    /// machines.
     fn dropped(&self, world: &World) -> u64 {
         self.nodes.iter().map(|&node| world.hosts[node].overflowed).sum()
     }
 
-    /// Returns whether the node is the last one of a fault that affects one node after another.
+    /// Returns whether `node` is the last one that a rolling fault affects.
     pub(super) fn is_last(&self, node: usize) -> bool {
         self.nodes.last() == Some(&node)
     }
@@ -363,12 +367,12 @@ impl Ongoing {
         self.disturbances.push(world.disturb(disturbance));
     }
 
-    /// Registers that datagrams from one group do not reach the other.
+    /// Records that `from` can't reach `to`. This doesn't itself block any traffic.
     pub(super) fn separate(&mut self, from: &[usize], to: &[usize], world: &mut World) {
         self.disturb(Disturbance::Apart { from: from.to_vec(), to: to.to_vec() }, world);
     }
 
-    /// Registers that the links from one group to the other are worse than others.
+    /// Records that the links from `from` to `to` are degraded.
     fn disturb_links(&mut self, from: Vec<usize>, to: Vec<usize>, world: &mut World) {
         self.disturb(Disturbance::Links { from, to, all: self.count }, world);
     }
@@ -393,7 +397,7 @@ impl Ongoing {
         self.effects += self.processes.len() as u64;
     }
 
-    /// Undoes the action on each process that is still the same run.
+    /// Calls `how` on each affected process that hasn't been restarted since.
     fn resume(&self, world: &mut World, how: impl Fn(&mut World, usize)) {
         for &(node, run) in &self.processes {
             if world.hosts[node].run == run {
@@ -419,7 +423,8 @@ impl Ongoing {
         }
     }
 
-    /// Cuts the nodes off and reconnects them in turn. With `ingress`, only what they receive is lost.
+    /// Alternately isolates and reconnects the nodes. With `ingress`, only incoming traffic is
+    /// dropped.
     fn flip_flop(&mut self, period: Duration, ingress: bool, world: &mut World) {
         let inside = NodeSet::of(&self.nodes);
         let scope = if ingress {
@@ -437,7 +442,7 @@ impl Ongoing {
         }
     }
 
-    /// Returns the links that this fault cuts. There are none unless it is a `cut`.
+    /// Returns the links cut by this fault, or an empty list if it isn't a `Fault::Cut`.
     pub(super) fn cut_links(&self) -> Vec<Scope> {
         let Fault::Cut(cut) = &self.timed.fault else { return Vec::new() };
         let nodes = NodeSet::of(&self.nodes);
@@ -450,11 +455,12 @@ impl Ongoing {
             }
             Cut::Islands(_) => vec![self.parts(&self.groups, &[])],
             Cut::Bridge(_) => {
-                // `others` does not contain the bridge. It is split into two halves.
+                // Split the non-bridge machines into two halves, connected only through the bridge.
                 let (one, other) = self.others.split_at(self.others.len() / 2);
                 vec![self.parts(&[one.to_vec(), other.to_vec()], &self.nodes)]
             }
-            // Including itself, each node reaches a majority: its nearest neighbours on the ring.
+            // Each node reaches just enough of its nearest ring neighbours to form a majority with
+            // them.
             Cut::Majorities => {
                 vec![Scope::Ring { count: self.count, reach: (self.count / 2).div_ceil(2) }]
             }
@@ -471,7 +477,8 @@ impl Ongoing {
                 self.separate(&others, &nodes, world);
             }
             Cut::OneWay { .. } => self.separate(&nodes, &others, world),
-            // Without a smaller side, each machine is separated from those that it does not reach.
+            // These cuts aren't simply two-sided, so record each machine's unreachable peers
+            // separately.
             Cut::Islands(_) | Cut::Bridge(_) | Cut::Majorities => {
                 for node in 0..self.count {
                     let unreached: Vec<usize> =
@@ -487,9 +494,10 @@ impl Ongoing {
         }
     }
 
-    /// Returns the links between different parts. The machines in `both` still reach all parts.
+    /// Returns the links that cross between `parts`. Machines in `both` stay connected to every
+    /// part.
     fn parts(&self, parts: &[Vec<usize>], both: &[usize]) -> Scope {
-        // Each machine that is in no part gets a part of its own.
+        // Start with each machine in its own part, so that unlisted machines are isolated.
         let mut part_of: Vec<u32> = Vec::new();
         for node in 0..self.count {
             part_of.push(u32::MAX - u32::try_from(node).unwrap_or(0));
@@ -505,7 +513,7 @@ impl Ongoing {
         Scope::Parts(part_of)
     }
 
-    /// Removes a network rule, and adds its effects.
+    /// Removes a network rule, and adds its effect counts to the fault's totals.
     pub(super) fn end_rule(&mut self, id: RuleId, world: &mut World) {
         let effects = world.end_rule(id);
         self.link_effects += effects;

@@ -1,11 +1,11 @@
-//! The effects of a fault on the interfaces of nodes in one subnet.
+//! Applies and reverts subnet faults, which change the nodes' interfaces in one subnet.
 
 use super::Ongoing;
 use crate::scenario::{Fault, SubnetChange};
 use crate::world::{Barrier, Disturbance, World};
 
 impl Ongoing {
-    /// Applies the change of this fault to its nodes.
+    /// Applies the fault's subnet change to each affected node.
     pub(super) fn change_subnet(&mut self, world: &mut World) {
         let Fault::Subnet { change, .. } = self.timed.fault else { return };
         let Some(subnet) = self.subnet(world) else {
@@ -24,7 +24,7 @@ impl Ongoing {
         self.separate_unconnected(world);
     }
 
-    /// Undoes the change.
+    /// Reverts the subnet change.
     pub(super) fn restore_subnet(&mut self, world: &mut World) {
         let Fault::Subnet { change, .. } = self.timed.fault else { return };
         let Some(subnet) = self.subnet(world) else { return };
@@ -39,7 +39,7 @@ impl Ongoing {
         }
     }
 
-    /// Returns the number of the subnet that this fault changes.
+    /// Returns the index of the subnet that this fault changes.
     fn subnet(&self, world: &World) -> Option<usize> {
         let Fault::Subnet { name, .. } = &self.timed.fault else { return None };
         world.topology.as_ref()?.find(name)
@@ -55,15 +55,16 @@ impl Ongoing {
         }
     }
 
-    /// Returns how many datagrams of the nodes were dropped in the subnet so far, by this fault or another one.
+    /// Returns how many datagrams to or from the affected nodes have been dropped in the subnet, by
+    /// any fault.
     pub(super) fn dropped_in_subnet(&self, world: &World) -> u64 {
         let Some(subnet) = self.subnet(world) else { return 0 };
         let Some(topology) = &world.topology else { return 0 };
         self.nodes.iter().map(|&node| topology.dropped(node, subnet)).sum()
     }
 
-    /// Registers the nodes that no longer reach each other in any subnet. If another path is left, nobody may be
-    /// declared down.
+    /// Records a disturbance for each pair of nodes that no subnet connects any more. Pairs that
+    /// still have a path are left out, so a Down between them counts as a false positive.
     fn separate_unconnected(&mut self, world: &mut World) {
         for node in self.nodes.clone() {
             let Some(topology) = &world.topology else { return };

@@ -1,4 +1,4 @@
-//! The identities of the baseline, and its datagram format: fixed-width big-endian fields, without compression.
+//! The baseline's member identity and wire format: uncompressed, big-endian fields.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 
@@ -38,7 +38,7 @@ impl foca::Identity for Id {
 /// Encodes and decodes foca's packets.
 pub(super) struct Codec;
 
-/// The error of a packet that is too short, has impossible values or does not fit into a datagram.
+/// A packet is truncated, contains an invalid value or does not fit in a datagram.
 #[derive(Debug, thiserror::Error)]
 #[error("the packet is malformed or too long")]
 pub(super) struct Malformed;
@@ -97,7 +97,7 @@ impl foca::Codec<Id> for Codec {
     }
 }
 
-/// Returns the number of a message, and the peer and the probe number in it. `dissect` maps the number to a name.
+/// Splits a message into its type tag, peer and probe number. `dissect` relies on the same tags.
 const fn parts(message: &Message<Id>) -> (u8, Option<&Id>, Option<u8>) {
     match message {
         Message::Ping(probe) => (0, None, Some(*probe)),
@@ -153,7 +153,8 @@ fn take_id(buf: &mut impl Buf) -> Result<Id, Malformed> {
     Ok(Id { addr, session, bump, name })
 }
 
-/// Writes all bytes or none: foca requires that a buffer which is too small stays unchanged.
+/// Writes all of `bytes` or nothing, because foca requires the buffer to stay unchanged if it is
+/// too small.
 fn put_whole(bytes: &[u8], mut buf: impl BufMut) -> Result<(), Malformed> {
     if buf.remaining_mut() < bytes.len() {
         return Err(Malformed);

@@ -23,7 +23,7 @@ use rand::rngs::ChaCha8Rng;
 pub(crate) use codec::FIRST_BYTE;
 use codec::{Codec, Id};
 
-/// How often a node without peers resolves its seeds, the same as a production node does at first.
+/// How often a node without peers resolves its seeds. Matches a production node's initial interval.
 const SEED_RETRY_INTERVAL: Duration = crate::secs(1);
 
 /// One foca instance with its timers and its published view.
@@ -34,13 +34,14 @@ pub(crate) struct Baseline {
     own: Id,
     timers: BTreeMap<(Instant, u64), Due>,
     serial: u64,
-    /// Sorted by name hash, like the views of a production node.
+    /// The published members, sorted by name hash as in a production node.
     shown: BTreeMap<NameHash, (Id, MemberView)>,
     up: usize,
     suspects: usize,
     outputs: VecDeque<Output>,
     stopped: bool,
-    /// Random fraction of the first period that passes before the first timers fire (see `assume`).
+    /// A random fraction of `u16::MAX` by which `assume` scales the initial timers, to stagger the
+    /// nodes.
     phase: u16,
 }
 
@@ -53,8 +54,8 @@ enum Due {
 type Effects = AccumulatingRuntime<Id>;
 
 impl Baseline {
-    /// Creates a node for a cluster of about `cluster` members. `local` is this process as a
-    /// production node would publish it.
+    /// Creates a node tuned for about `cluster` members. `local` is the view that a production node
+    /// would publish of itself.
     pub(crate) fn new(
         cluster: NonZeroU32,
         identity: &Identity,
@@ -90,8 +91,7 @@ impl Baseline {
         }
         let mut effects = Effects::default();
         match input {
-            // foca reports packets that it cannot decode. They are dropped here, as its own agents
-            // do.
+            // Ignore foca's errors, so that undecodable packets are simply dropped.
             Input::Datagram { bytes, .. } => {
                 if let Some((&FIRST_BYTE, packet)) = bytes.split_first() {
                     _ = self.foca.handle_data(packet, &mut effects);
@@ -183,15 +183,16 @@ impl Baseline {
             if let SocketAddr::V4(addr) = contact.addr
                 && addr != self.own.addr
             {
-                // foca only uses the address. The node there replies with its full identity.
+                // A placeholder identity is enough: foca only uses the address, and the peer
+                // replies with its real identity.
                 let whoever = Id { addr, session: 0, bump: 0, name: self.own.name.clone() };
                 _ = self.foca.announce(whoever, &mut *effects);
             }
         }
     }
 
-    /// Adds the members as alive without disseminating them. Delays the first timers by a random
-    /// part of their interval, because real clusters do not start all nodes at the same moment.
+    /// Adds the members as alive without gossiping about them. Shortens the initial timers by a
+    /// random factor, because the nodes of a real cluster do not run in lockstep.
     fn assume(&mut self, members: Vec<Identity>, effects: &mut Effects) {
         let mut others = Vec::new();
         for member in members {
@@ -232,7 +233,7 @@ impl Baseline {
                     self.change(&id, Event::Down, MemberState::Down, now);
                 }
                 OwnedNotification::Rename(old, new) => self.rename(&old, new, now),
-                // foca does not report suspicions, only the failed probe that starts one.
+                // foca has no notification for suspicions, so infer one from the failed probe.
                 OwnedNotification::ProbeFailed(_, id) => {
                     self.change(&id, Event::Suspect, MemberState::Suspect, now);
                 }
@@ -263,7 +264,8 @@ impl Baseline {
         self.shown.insert(NameHash::of(&id.name), (id, view));
     }
 
-    /// Changes the state of a member and reports it, unless the identity was replaced or another state must come before.
+    /// Updates a member's state and emits `event`. Does nothing if `id` is stale or the transition
+    /// is invalid.
     fn change(&mut self, id: &Id, event: fn(MemberView) -> Event, to: MemberState, now: Instant) {
         let Some((known, view)) = self.shown.get_mut(&NameHash::of(&id.name)) else { return };
         let may_follow = match to {
@@ -281,7 +283,8 @@ impl Baseline {
         }
     }
 
-    /// Publishes refuted suspicions. foca does not report them, so this is checked at each own probe.
+    /// Emits `Recovered` for refuted suspicions. foca has no notification for them, so this polls
+    /// once per probe period.
     fn look_at_suspects(&mut self, now: Instant) {
         if self.suspects == 0 {
             return;

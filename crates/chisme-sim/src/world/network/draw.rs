@@ -1,8 +1,9 @@
-//! Random numbers for the datagrams of a link, independent of the traffic on other links.
+//! Per-datagram random numbers that are independent of the traffic on other links.
 //!
-//! Each number is a function of the seed, the link, the index of the datagram on it, and the
-//! purpose. This needs only a counter per link. Another purpose, such as loss, does not shift the
-//! other numbers, so two runs that differ in one setting share all the rest.
+//! Each number is a function of the seed, the link, the datagram's index on that link, and a
+//! purpose such as loss or latency. The only state is one counter per link. Drawing for one purpose
+//! does not affect the others, so two runs that differ in one setting share all other random
+//! choices.
 //!
 //! The alternatives cost more: a generator per link would be a million generators for a thousand
 //! nodes, and a ChaCha8 block per datagram takes 72 ns instead of 10 ns [measured], 3 % of an
@@ -16,18 +17,18 @@ use crate::world::hash::mix;
 /// distributed.
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// The random numbers of one datagram.
+/// The source of randomness for one datagram.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Draw(u64);
 
 impl Draw {
-    /// Returns the random numbers of the `n`-th datagram from one machine to another.
+    /// Returns the randomness for the `n`-th datagram from machine `from` to machine `to`.
     pub(crate) const fn of(seed: u64, from: u32, to: u32, n: u32) -> Self {
         let link = mix(seed ^ mix(((from as u64) << 32) | to as u64));
         Self(mix(link.wrapping_add((n as u64).wrapping_mul(GOLDEN))))
     }
 
-    /// Returns the random numbers for one purpose.
+    /// Returns an independent random stream for `purpose`.
     pub(crate) const fn stream(self, purpose: u64) -> Stream {
         Stream(self.0 ^ mix(purpose.wrapping_add(GOLDEN)))
     }
@@ -43,14 +44,14 @@ impl Stream {
         mix(self.0)
     }
 
-    /// Returns true with this probability, 0.0 to 1.0.
+    /// Returns `true` with probability `part`, from 0.0 to 1.0.
     pub(crate) const fn chance(&mut self, part: f64) -> bool {
         // Multiplication by a power of two is exact, so the result is the same on every platform.
         const ALL: f64 = 18_446_744_073_709_551_616.0;
         part > 0.0 && (part >= 1.0 || self.next() < (part * ALL) as u64)
     }
 
-    /// Returns a number below `bound`, which must be above zero.
+    /// Returns a number in `0..bound`. `bound` must be nonzero.
     pub(crate) const fn below(&mut self, bound: u64) -> u64 {
         ((self.next() as u128 * bound as u128) >> 64) as u64
     }

@@ -23,18 +23,18 @@ pub(crate) use nodes::NodeSet;
 use rule::Rule;
 pub(crate) use rule::{EffectCounts, Pulse, RuleId, Scope};
 
-/// The number that stands for attackers and for addresses without a machine.
+/// The pseudo machine index for attackers, and for addresses that belong to no machine.
 pub(crate) const NOBODY: usize = u32::MAX as usize;
 
-/// The length of a TCP segment without data, with its headers.
+/// The size of an empty TCP segment, including headers.
 const EMPTY_SEGMENT: usize = 52;
 
-/// Each setting of each rule has its own random numbers, so that they do not depend on each other. Those of a rule start
-/// at this number times its id.
+/// The number of random streams reserved for each rule, starting at `id * PER_RULE`. Each setting
+/// has its own stream, so that settings are independent of each other.
 const PER_RULE: u64 = 16;
 
-/// Added to the number of a setting for the details of its effect, after other random numbers have decided whether it
-/// has one.
+/// The offset to a setting's second random stream. The first stream decides whether the setting
+/// applies, and the second picks details such as which bit to flip.
 const DETAIL: u64 = 8;
 
 /// A UDP datagram in transit.
@@ -51,7 +51,7 @@ pub struct Datagram {
 /// The settings of the simulated network. The latency of each datagram is random, so datagrams can
 /// be reordered.
 ///
-/// The cluster panics when time passes while a setting is out of its range.
+/// The simulation panics if it is advanced while a setting is out of range.
 #[derive(Clone, Debug)]
 pub struct Network {
     /// The lowest latency. Must not exceed `latency_max`. Default 0.2 ms.
@@ -67,19 +67,20 @@ pub struct Network {
     /// The number of ICMP port unreachable replies.
     pub(crate) turned_away: u64,
     seed: u64,
-    /// The number of TCP segments.
+    /// The number of TCP segments sent so far.
     segments: u32,
     rules: Vec<Rule>,
     last_rule: u32,
-    /// The number of datagrams, by sender and receiver. The sender [`NOBODY`] comes first.
+    /// Datagram counts per link, indexed by sender + 1 and keyed by receiver. Row 0 is for
+    /// [`NOBODY`].
     sent: Vec<FastMap<u32, u32>>,
-    /// The state of the links with loss bursts.
+    /// The loss burst state, keyed by rule, sender and receiver.
     bursts: BTreeMap<(RuleId, usize, usize), BurstState>,
-    /// For links with limited bandwidth: when the queue will be empty.
+    /// When each bandwidth-limited link will have drained its queue.
     busy_until: BTreeMap<(RuleId, usize, usize), Instant>,
 }
 
-/// Whether a link is in a burst of losses, and until when.
+/// Whether a link is in a loss burst, and when that next changes.
 #[derive(Clone, Copy, Debug)]
 struct BurstState {
     is_bad: bool,
@@ -87,13 +88,13 @@ struct BurstState {
     stream: Stream,
 }
 
-/// The result for one datagram.
+/// What the network does with a datagram.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Lost,
-    /// Held back while the link is clogged. The journey begins after the release.
+    /// Held back while the link is clogged. The latency counts from the release.
     Held(Journey),
-    /// Stopped by a firewall at the receiver, which it reaches after this time.
+    /// Rejected by the receiver's firewall after the given latency.
     Rejected(Duration),
     Arrives(Journey),
 }
@@ -110,7 +111,8 @@ pub(crate) struct Journey {
     pub(crate) damage: Damage,
 }
 
-/// Damage to the payload, as random numbers that are reduced by its length.
+/// Payload corruption: a bit to flip and a truncation point, each a random number taken modulo the
+/// payload size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Damage {
     flip: Option<u64>,
@@ -136,9 +138,9 @@ impl Damage {
 #[derive(Default)]
 struct PendingDelivery {
     latency: Option<Latency>,
-    /// The time in queues.
+    /// The queueing delay on bandwidth-limited links.
     queued: Duration,
-    /// The number of additional latencies.
+    /// How many extra latency samples to add to the delay, to reorder the datagram.
     reordered: u32,
     is_duplicated: bool,
     replayed_after: Option<Duration>,
@@ -166,12 +168,12 @@ impl Network {
         }
     }
 
-    /// Returns the same network with other random numbers.
+    /// Returns a copy of the network with a different RNG seed.
     pub(crate) fn with_seed(&self, seed: u64) -> Self {
         Self { seed, ..self.clone() }
     }
 
-    /// Adds a rule that is active from `since` on.
+    /// Adds a rule that takes effect at `since`.
     pub(crate) fn push(
         &mut self,
         scope: Scope,
@@ -186,7 +188,7 @@ impl Network {
         id
     }
 
-    /// Removes a rule and returns its effects. Returns none if it was already removed.
+    /// Removes a rule and returns its effect counts, or `None` if it was already removed.
     pub(crate) fn remove(&mut self, id: RuleId) -> Option<EffectCounts> {
         let place = self.rules.iter().position(|rule| rule.id == id)?;
         self.bursts.retain(|key, _| key.0 != id);
@@ -194,7 +196,7 @@ impl Network {
         Some(self.rules.remove(place).effects)
     }
 
-    /// Returns the effects of a rule so far. Returns none if it was removed.
+    /// Returns a rule's effect counts so far, or `None` if it was removed.
     #[cfg(test)]
     fn effects(&self, id: RuleId) -> Option<EffectCounts> {
         self.rules.iter().find(|rule| rule.id == id).map(|rule| rule.effects)
@@ -205,7 +207,7 @@ impl Network {
         self.rules.iter().any(|rule| rule.link.clog && rule.is_about(from, to, now))
     }
 
-    /// Panics if a setting is out of its range.
+    /// Panics if a setting is out of range.
     pub(crate) fn check(&self) {
         part_of_all("loss", self.loss);
         part_of_all("duplicate", self.duplicate);
@@ -219,17 +221,19 @@ impl Network {
         self.fate_of(draw, (from, to), len, now)
     }
 
-    /// Decides the same about a TCP segment. Its random numbers do not affect datagrams.
+    /// Like `fate`, but for a TCP segment. Uses separate random numbers, so that TCP traffic does
+    /// not change the draws for datagrams.
     pub(crate) fn fate_of_segment(&mut self, from: usize, to: usize, now: Instant) -> Fate {
         self.segments = self.segments.wrapping_add(1);
         let draw = Draw::of(!self.seed, from as u32, to as u32, self.segments);
         self.fate_of(draw, (from, to), EMPTY_SEGMENT, now)
     }
 
-    /// Returns what a link does to TCP connections, and counts it.
+    /// Returns the TCP fault on a link, if any, and counts it as an effect of the matching rule.
     pub(crate) fn tcp(&mut self, from: usize, to: usize, now: Instant) -> Option<Tcp> {
         for rule in self.rules.iter_mut().rev() {
-            // A connection needs both directions.
+            // TCP needs both directions, so a reject rule in either direction resets the
+            // connection.
             if rule.link.reject && (rule.is_about(from, to, now) || rule.is_about(to, from, now)) {
                 rule.effects.add(Setting::Reject, true);
                 return Some(Tcp::Reset);
@@ -283,8 +287,8 @@ impl Network {
         let Rule { id, link, since, effects, .. } = &mut self.rules[place];
         let id = *id;
         let mut dice = RuleDice { draw, rule: id, effects };
-        // All causes of loss are drawn separately, so that each is counted as if it were the only
-        // one.
+        // Evaluate every cause of loss without short-circuiting, so that each is counted
+        // independently.
         let is_too_long = link.mtu.is_some_and(|mtu| len > mtu);
         dice.effects.add(Setting::Mtu, is_too_long);
         let is_lost = dice.hit(Setting::Loss, link.loss);
@@ -348,7 +352,7 @@ impl Network {
         Journey { after, again, replayed, damage: pending.damage }
     }
 
-    /// Returns the latency of an injected datagram, which no machine has sent.
+    /// Draws the latency for a datagram that originates outside the simulated machines.
     pub(crate) fn latency(&mut self, to: usize) -> Duration {
         let mut stream = self.next_draw(NOBODY, to).stream(Setting::Latency as u64);
         self.takes(None, &mut stream)
@@ -369,7 +373,7 @@ impl Network {
     fn next_draw(&mut self, from: usize, to: usize) -> Draw {
         let from = u32::try_from(from).expect("machines are numbered from zero");
         let to = u32::try_from(to).expect("machines are numbered from zero");
-        // `NOBODY` is the highest number, and gets the first place.
+        // `NOBODY` is `u32::MAX`, so it wraps around to row 0.
         let row = from.wrapping_add(1) as usize;
         self.sent.resize_with(self.sent.len().max(row + 1), FastMap::default);
         let count = self.sent[row].entry(to).or_default();
@@ -378,12 +382,12 @@ impl Network {
     }
 }
 
-/// Returns the number of the random stream that decides about a setting of a rule.
+/// Returns the ID of the random stream for one setting of a rule.
 fn number_of(rule: RuleId, setting: Setting) -> u64 {
     u64::from(rule.0) * PER_RULE + setting as u64
 }
 
-/// Decides which settings of a rule affect a datagram, and counts them.
+/// Randomly decides which of a rule's settings affect a datagram, and counts the hits.
 struct RuleDice<'a> {
     draw: Draw,
     rule: RuleId,
@@ -391,7 +395,7 @@ struct RuleDice<'a> {
 }
 
 impl RuleDice<'_> {
-    /// Returns whether the datagram is in the part that a setting affects.
+    /// Returns `true` with probability `part`, and counts the hit for `setting`.
     fn hit(&mut self, setting: Setting, part: Option<f64>) -> bool {
         let mut stream = self.draw.stream(number_of(self.rule, setting));
         let is_affected = stream.chance(part.unwrap_or(0.0));
@@ -399,7 +403,7 @@ impl RuleDice<'_> {
         is_affected
     }
 
-    /// Returns random numbers for the details of an effect.
+    /// Returns the random stream for an effect's details, such as which bit to flip.
     fn detail(&self, setting: Setting) -> Stream {
         self.draw.stream(number_of(self.rule, setting) + DETAIL)
     }
@@ -418,8 +422,8 @@ pub(crate) fn in_order(least: Duration, most: Duration) {
 }
 
 impl BurstState {
-    /// Returns the state of a link at the start of its rule. The probability of a burst is its
-    /// long-term average. The state does not depend on when the link is first used.
+    /// Returns a link's state when its rule takes effect, drawn from the steady-state distribution.
+    /// The result does not depend on when the link is first used.
     fn first(burst: &Burst, mut stream: Stream, since: Instant) -> Self {
         let share = stream.between(Duration::ZERO, burst.good + burst.bad);
         Self { is_bad: share < burst.bad, until: since, stream }.settled(burst)

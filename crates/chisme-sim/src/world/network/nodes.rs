@@ -1,10 +1,10 @@
-//! Sets of machines, by number.
+//! Sets of machine indices.
 
-/// A set of machines: either those listed, or all except those listed, including machines created
-/// later.
+/// A set of machines, stored as a list or its complement. A complement also includes machines
+/// created later.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeSet {
-    /// By machine, whether it is listed.
+    /// Whether each machine is listed, indexed by machine.
     listed: Vec<bool>,
     is_inverted: bool,
 }
@@ -15,14 +15,13 @@ impl NodeSet {
         Self { listed: Vec::new(), is_inverted: true }
     }
 
-    /// Returns the set of these machines.
     pub(crate) fn of(nodes: &[usize]) -> Self {
         let mut listed = vec![false; nodes.iter().max().map_or(0, |last| last + 1)];
         nodes.iter().for_each(|&node| listed[node] = true);
         Self { listed, is_inverted: false }
     }
 
-    /// Returns the set of all machines except these.
+    /// Returns the set of all machines except `nodes`.
     pub(crate) fn but(nodes: &[usize]) -> Self {
         Self { is_inverted: true, ..Self::of(nodes) }
     }

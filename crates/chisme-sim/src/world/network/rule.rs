@@ -8,7 +8,7 @@ use chisme_proto::Instant;
 use super::nodes::NodeSet;
 use crate::conditions::{Link, SETTINGS, Setting};
 
-/// Identifies a rule. Ids are not reused.
+/// Identifies a rule. IDs are not reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RuleId(pub(super) u32);
 
@@ -19,8 +19,8 @@ pub(crate) enum Scope {
     Between(NodeSet, NodeSet),
     /// Between these machines and all others, in both directions.
     Across(NodeSet),
-    /// Between machines of different parts. The index is the machine number. Machines in part 0
-    /// reach all parts. Machines without an entry reach nobody else.
+    /// Between machines on different sides of a partition. The vector gives each machine's side.
+    /// Side 0 reaches every side, and machines beyond the end of the vector are isolated.
     Parts(Vec<u32>),
     /// Between machines more than `reach` apart on a ring of `count` machines.
     Ring { count: usize, reach: usize },
@@ -43,7 +43,7 @@ impl Scope {
     }
 }
 
-/// Switches a rule on and off in turn, each for `period`. It is on at `since`.
+/// Toggles a rule every `period`, starting in the on state at `since`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pulse {
     pub(crate) since: Instant,
@@ -73,12 +73,13 @@ impl Rule {
     }
 }
 
-/// How often a rule had the effect of each setting, counted in datagrams and connections. A cut counts as loss.
+/// How many datagrams or connections each of a rule's settings has affected. Datagrams dropped by a
+/// partition count as loss.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct EffectCounts([u64; SETTINGS]);
 
 impl EffectCounts {
-    /// Counts one datagram if the setting has affected it.
+    /// Increments the count for `setting` if `is_affected` is true.
     pub(super) const fn add(&mut self, setting: Setting, is_affected: bool) {
         self.0[setting as usize] += is_affected as u64;
     }

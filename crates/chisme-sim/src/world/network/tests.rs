@@ -110,7 +110,8 @@ fn bursts_lose_the_expected_fraction() {
     let all = lost.iter().filter(|&&lost| lost).count();
     assert!((18_000..22_000).contains(&all), "a tenth: {all}");
     let bursts = lost.windows(2).filter(|pair| !pair[0] && pair[1]).count();
-    // Expected: about 2,000 bursts of ten datagrams. Independent losses would have 18,000 starts.
+    // Expect about 2,000 bursts of ten datagrams each. Independent losses would produce about
+    // 18,000.
     assert!((1_600..2_300).contains(&bursts), "{bursts}");
 }
 
@@ -123,7 +124,7 @@ fn burst_times_ignore_the_first_send() {
         times.map(|ms| (ms, network.fate(0, 1, 100, at(millis(ms))) != Fate::Lost)).collect()
     };
     let often = arrived(&mut storm(), 1);
-    // The bursts are the same for a sender that starts later and sends less often.
+    // A sender that sends less often, or starts later, must see the same bursts.
     let seldom: Vec<(u64, bool)> = arrived(&mut storm(), 70).split_off(3);
     let same: Vec<(u64, bool)> =
         often.iter().copied().filter(|(ms, _)| ms % 70 == 0).skip(3).collect();
@@ -180,7 +181,7 @@ fn damage_flips_one_bit_or_truncates() {
 }
 
 #[test]
-fn narrow_link_queues_then_drops() {
+fn bandwidth_limited_link_queues_then_drops() {
     let link = Link { bandwidth: Some(100_000), ..Link::default() };
     let (mut network, id) = with(link);
     network.latency_max = network.latency_min;

@@ -1,4 +1,4 @@
-//! A virtual address in front of several machines.
+//! A load balancer: one virtual address in front of several machines.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -9,15 +9,16 @@ use rand::{RngExt, SeedableRng};
 use super::flows::{Ends, Flows};
 use crate::secs;
 
-/// The random numbers that select the machine of a flow. No machine has this stream.
+/// The RNG stream for backend selection, distinct from every machine's stream.
 const CHOICES: u64 = u64::MAX - 3;
 
-/// Passes each new flow to one of several machines, and lets their answers come from the virtual address.
+/// Forwards each new flow to a random backend, and rewrites replies to come from the virtual
+/// address.
 #[derive(Debug)]
 pub(super) struct Balancer {
     pub(super) ip: IpAddr,
     pub(super) subnet: usize,
-    /// The machines behind the address.
+    /// The backend machines.
     machines: Vec<usize>,
     rng: ChaCha8Rng,
     flows: Flows,
@@ -34,26 +35,26 @@ impl Balancer {
         SocketAddr::new(self.ip, DEFAULT_PORT)
     }
 
-    /// Returns the machine of the next new flow.
+    /// Picks a random backend for a new flow.
     pub(super) fn choose(&mut self) -> Option<usize> {
         let place = self.rng.random_range(0..self.machines.len().max(1));
         self.machines.get(place).copied()
     }
 
-    /// Translates a datagram of a known flow.
+    /// Translates a datagram's addresses, if it belongs to a known flow.
     pub(super) fn translate(&mut self, ends: Ends, now: Instant) -> Option<Ends> {
         self.flows.translate(ends, now)
     }
 
-    /// Begins a flow to the virtual address. `backend` is the address of the chosen machine.
+    /// Adds a flow that redirects datagrams from the virtual address to `backend`.
     pub(super) fn begin(&mut self, ends: Ends, backend: IpAddr, now: Instant) -> Option<Ends> {
         let mut result = ends;
         result.to.set_ip(backend);
         self.flows.add(ends, result, now)
     }
 
-    /// Passes a datagram that was not sent to the virtual address. If its answers would look like those of a flow
-    /// through this address, it gets another source port, as in Linux.
+    /// Passes through a datagram that is not addressed to the virtual address. As in Linux, remaps
+    /// its source port if replies would collide with a load-balanced flow.
     pub(super) fn pass(&mut self, ends: Ends, now: Instant) -> Option<Ends> {
         if self.flows.has(ends.reversed(), now) {
             return self.flows.add(ends, ends, now);

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use chisme_proto::Instant;
 
-/// The maximum number of translations: two for each flow. While all of them are in use, new flows are dropped.
+/// The table's capacity, at two translations per flow. New flows are dropped while the table is
+/// full.
 const MAX_TRANSLATIONS: usize = 32_768;
 
-/// The first port that a NAT gives to a flow after the last one.
+/// The port that source port allocation wraps around to after 65535.
 const FIRST_PORT: u16 = 1_024;
 
-/// The source and the destination of a datagram.
+/// A datagram's source and destination addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Ends {
     pub(super) from: SocketAddr,
@@ -20,7 +21,7 @@ pub(super) struct Ends {
 }
 
 impl Ends {
-    /// Returns the ends of an answer.
+    /// Swaps source and destination, as in a reply.
     pub(super) const fn reversed(self) -> Self {
         Self { from: self.to, to: self.from }
     }
@@ -29,9 +30,9 @@ impl Ends {
 /// The flows through one NAT or virtual address.
 #[derive(Debug)]
 pub(super) struct Flows {
-    /// How long a flow lives after its last datagram.
+    /// The idle timeout for flows.
     lifetime: Duration,
-    /// The translation of each datagram by its ends. Each flow has one for its datagrams and one for their answers.
+    /// Maps original address pairs to translated pairs. Each flow has one entry per direction.
     translations: BTreeMap<Ends, Translation>,
 }
 
@@ -46,13 +47,13 @@ impl Flows {
         Self { lifetime, translations: BTreeMap::new() }
     }
 
-    /// Returns whether datagrams with these ends belong to a live flow.
+    /// Returns whether `ends` belongs to an unexpired flow.
     pub(super) fn has(&self, ends: Ends, now: Instant) -> bool {
         self.translations.get(&ends).is_some_and(|translation| translation.until >= now)
     }
 
-    /// Translates a datagram of a live flow, which extends the life of the flow in both directions. Returns none if
-    /// there is no such flow.
+    /// Translates `ends`, and refreshes the flow's idle timeout in both directions. Returns `None`
+    /// if no unexpired flow matches.
     pub(super) fn translate(&mut self, ends: Ends, now: Instant) -> Option<Ends> {
         if !self.has(ends, now) {
             return None;
@@ -67,10 +68,10 @@ impl Flows {
         Some(result)
     }
 
-    /// Adds a flow whose datagrams are translated from `ends` to `result`, and returns the translation. Returns none if
-    /// the table is full.
+    /// Adds a flow whose datagrams are translated from `ends` to `result`, and returns the
+    /// translation. Returns `None` if the table is full.
     ///
-    /// If the answers could not be told from those of another flow, the source port changes, as in Linux.
+    /// As in Linux, the source port is remapped if replies would collide with another flow.
     pub(super) fn add(&mut self, ends: Ends, mut result: Ends, now: Instant) -> Option<Ends> {
         if self.translations.len() >= MAX_TRANSLATIONS {
             self.translations.retain(|_, translation| translation.until >= now);
@@ -102,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn flow_lives_as_long_as_it_is_used() {
+    fn flow_expires_only_when_idle() {
         let mut flows = Flows::new(secs(30));
         let inside = ends("172.17.0.2:4747", "10.0.0.1:4747");
         let outside = ends("10.0.0.2:4747", "10.0.0.1:4747");
@@ -115,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn second_flow_with_same_answers_gets_another_port() {
+    fn colliding_flow_gets_a_different_source_port() {
         let mut flows = Flows::new(secs(30));
         let outside = ends("10.0.0.2:4747", "10.0.0.1:4747");
         flows.add(ends("172.17.0.2:4747", "10.0.0.1:4747"), outside, START);
@@ -124,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn full_table_drops_new_flows_until_old_ones_end() {
+    fn full_table_drops_new_flows_until_old_flows_expire() {
         let mut flows = Flows::new(secs(30));
         let to: SocketAddr = "10.0.0.1:4747".parse().expect("an address");
         for n in 0..MAX_TRANSLATIONS / 2 {

@@ -1,13 +1,15 @@
-//! Realistic network topologies: hosts with several addresses, private networks behind a NAT, and virtual addresses.
+//! Realistic network topologies: hosts with several addresses, private networks behind a NAT, and
+//! virtual addresses.
 //!
-//! A world without a [`Topology`] is plain: each machine has one address, which all others reach. With one, the
-//! topology decides which machine gets a datagram, and from which address it seems to come. The
-//! [`Network`](super::Network) then decides whether and when it arrives, as it does in a plain world.
+//! Without a [`Topology`], the network is flat: every machine can reach every address. A topology
+//! decides which machine receives a datagram, and which source address it sees. In both cases, the
+//! [`Network`](super::Network) then decides whether and when the datagram arrives.
 //!
-//! - This module contains the [`Topology`]: the interfaces of all machines, and the [`Route`] of a datagram.
-//! - `subnet` contains a network that some machines share, the addresses in it, and the NAT in front of a machine.
-//! - `flows` is the table in which a NAT remembers how it translates the [`Ends`] of a datagram.
-//! - `balancer` is a virtual address, which passes each new flow to another machine.
+//! - This module defines the [`Topology`], which holds all interfaces and computes each datagram's
+//!   [`Route`].
+//! - `subnet` defines subnets, address allocation and per-machine NATs.
+//! - `flows` is the NAT table, which translates a datagram's [`Ends`].
+//! - `balancer` forwards each new flow from a virtual address to a random backend.
 
 mod balancer;
 mod flows;
@@ -31,40 +33,40 @@ pub(crate) struct Topology {
     subnets: Vec<Subnet>,
     /// The interfaces of each machine, sorted by subnet.
     interfaces: Vec<Vec<Interface>>,
-    /// The machines by the addresses that others can send to.
+    /// Maps externally reachable addresses to machine indices.
     owners: BTreeMap<IpAddr, usize>,
     balancer: Option<Balancer>,
-    /// The faults of each machine in each subnet.
+    /// The interface faults, keyed by machine and subnet.
     barriers: BTreeMap<(usize, usize), Barriers>,
 }
 
-/// Why the datagrams of a machine do not pass in a subnet.
+/// The faults that block one machine's traffic in one subnet.
 #[derive(Clone, Copy, Debug, Default)]
 struct Barriers {
-    /// How many faults drop all datagrams.
+    /// The number of active faults that drop all datagrams.
     broken: u32,
-    /// How many firewalls drop the datagrams to the port of the node.
+    /// The number of active firewalls that block the node's gossip port.
     firewalls: u32,
     /// The number of dropped datagrams.
     dropped: u64,
 }
 
-/// A fault between a machine and a subnet. The machine does not notice it.
+/// A fault that silently drops traffic between a machine and a subnet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Barrier {
-    /// No datagram passes.
+    /// Drops all datagrams in both directions.
     Broken,
-    /// A firewall drops the datagrams to the port of the node. Answers to other ports pass.
+    /// Drops incoming datagrams on the node's gossip port. Replies to ephemeral ports still pass.
     Firewall,
 }
 
-/// Where a datagram leads.
+/// The result of routing a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Route {
     To(Arrival),
-    /// A NAT has no use for the datagram, and says so if the network allows that.
+    /// A NAT has no mapping for the datagram, and may reply with ICMP port unreachable.
     Refused,
-    /// It is lost.
+    /// The datagram is silently dropped.
     Nowhere,
 }
 
@@ -73,30 +75,31 @@ pub(crate) enum Route {
 pub(crate) struct Arrival {
     pub(crate) machine: usize,
     pub(crate) from: SocketAddr,
-    /// The address of the machine that no other machine has: behind a NAT, that of the NAT.
+    /// The receiver's external address. Behind a NAT this is the NAT's address, because private
+    /// addresses are not unique.
     pub(crate) to: SocketAddr,
 }
 
 impl Topology {
-    /// Adds a subnet without machines, and returns its number.
+    /// Adds an empty subnet, and returns its index.
     pub(crate) fn add_subnet(&mut self, settings: SubnetSettings) -> usize {
         let number = u8::try_from(self.subnets.len()).expect("a topology has few subnets");
         self.subnets.push(Subnet::new(number, settings));
         self.subnets.len() - 1
     }
 
-    /// Returns the number of the subnet with a name.
+    /// Returns the index of the subnet called `name`.
     pub(crate) fn find(&self, name: &str) -> Option<usize> {
         self.subnets.iter().position(|subnet| subnet.settings.name == name)
     }
 
-    /// Puts a virtual address in front of machines of a subnet.
+    /// Adds a virtual address in `subnet` that balances flows across `machines`.
     pub(crate) fn add_virtual_address(&mut self, subnet: usize, machines: Vec<usize>, seed: u64) {
         let ip = self.subnets[subnet].next_address(None);
         self.balancer = Some(Balancer::new(ip, subnet, machines, seed));
     }
 
-    /// Gives a machine an interface in a subnet. Returns false if it has one.
+    /// Attaches a machine to a subnet. Returns `false` if it is already attached.
     pub(crate) fn attach(&mut self, machine: usize, subnet: usize) -> bool {
         if self.interfaces.len() <= machine {
             self.interfaces.resize_with(machine + 1, Vec::new);
@@ -121,7 +124,7 @@ impl Topology {
         true
     }
 
-    /// Removes the interface of a machine in a subnet. Returns false if it has none.
+    /// Detaches a machine from a subnet. Returns `false` if it was not attached.
     pub(crate) fn detach(&mut self, machine: usize, subnet: usize) -> bool {
         let mine = &mut self.interfaces[machine];
         let Some(place) = mine.iter().position(|interface| interface.subnet == subnet) else {
@@ -133,7 +136,8 @@ impl Topology {
         true
     }
 
-    /// Gives a machine other addresses. The address of its NAT stays, because that belongs to another host.
+    /// Assigns a new address to each of a machine's interfaces. A NAT keeps its external address,
+    /// because it models a separate host.
     pub(crate) fn readdress(&mut self, machine: usize) {
         for interface in &mut self.interfaces[machine] {
             self.owners.remove(&interface.ip);
@@ -142,7 +146,7 @@ impl Topology {
         self.own(machine);
     }
 
-    /// Gives a new machine interfaces in the same subnets as another one.
+    /// Attaches `machine` to the same subnets as `other`.
     pub(crate) fn attach_like(&mut self, machine: usize, other: usize) {
         let subnets: Vec<usize> =
             self.interfaces[other].iter().map(|interface| interface.subnet).collect();
@@ -151,21 +155,21 @@ impl Topology {
         }
     }
 
-    /// Exchanges the interfaces of two machines.
+    /// Swaps the interfaces of two machines.
     pub(crate) fn exchange(&mut self, one: usize, other: usize) {
         self.interfaces.swap(one, other);
         self.own(one);
         self.own(other);
     }
 
-    /// Notes that the addresses of a machine belong to it.
+    /// Records `machine` as the owner of its external addresses.
     fn own(&mut self, machine: usize) {
         for addr in self.addresses(machine) {
             self.owners.insert(addr.ip(), machine);
         }
     }
 
-    /// Begins or ends a fault between a machine and a subnet.
+    /// Adds or removes a fault between a machine and a subnet.
     pub(crate) fn set_barrier(
         &mut self,
         machine: usize,
@@ -181,12 +185,13 @@ impl Topology {
         *count = if is_on { *count + 1 } else { count.saturating_sub(1) };
     }
 
-    /// Returns how many datagrams of a machine the faults in a subnet have dropped.
+    /// Returns how many datagrams to or from `machine` were dropped by its faults in `subnet`.
     pub(crate) fn dropped(&self, machine: usize, subnet: usize) -> u64 {
         self.barriers.get(&(machine, subnet)).map_or(0, |barriers| barriers.dropped)
     }
 
-    /// Returns the addresses at which others may reach a machine, also if they need a published port for that.
+    /// Returns a machine's external addresses. Includes NAT addresses, whether or not the port is
+    /// published.
     pub(crate) fn addresses(&self, machine: usize) -> Vec<SocketAddr> {
         let mut all = Vec::new();
         for interface in self.interfaces.get(machine).into_iter().flatten() {
@@ -204,7 +209,8 @@ impl Topology {
         self.balancer.as_ref().map(Balancer::address)
     }
 
-    /// Returns the address that the user of a node would tell it to advertise: that of its published port.
+    /// Returns the address of the machine's published NAT port, if any. An operator would configure
+    /// this as the advertised address.
     pub(crate) fn published(&self, machine: usize) -> Option<SocketAddr> {
         let nats =
             self.interfaces.get(machine)?.iter().filter_map(|interface| interface.nat.as_ref());
@@ -212,8 +218,8 @@ impl Topology {
         Some(SocketAddr::new(published.ip, DEFAULT_PORT))
     }
 
-    /// Returns the addresses of a machine as production finds them: for each family, first the one towards the default
-    /// route, then all in their order.
+    /// Returns a machine's local addresses in the order that production discovers them: within each
+    /// family, the default route's address first, then the rest in ascending order.
     pub(crate) fn own_addresses(&self, machine: usize) -> Vec<IpAddr> {
         let Some(mine) = self.interfaces.get(machine) else { return Vec::new() };
         let mut sorted: Vec<IpAddr> = mine.iter().map(|interface| interface.ip).collect();
@@ -231,8 +237,8 @@ impl Topology {
         all
     }
 
-    /// Returns the interface that leads to addresses of no known subnet: the last one with the default route, because a
-    /// VPN that is connected later takes it over. Without any, it is the first one.
+    /// Returns the index of the default interface for an address family. The last interface with a
+    /// default route wins, as a newly connected VPN would. Falls back to the first interface.
     fn default_interface(&self, mine: &[Interface], is_ipv6: bool) -> Option<usize> {
         let mut found = None;
         for (place, interface) in mine.iter().enumerate() {
@@ -246,20 +252,21 @@ impl Topology {
         found
     }
 
-    /// Returns the interface through which a machine sends to an address.
+    /// Returns the index of the interface that `machine` uses to reach `to`.
     fn interface_towards(&self, machine: usize, to: IpAddr) -> Option<usize> {
         let mine = self.interfaces.get(machine)?;
         let shared = mine.iter().position(|interface| self.subnets[interface.subnet].has(to));
         shared.or_else(|| self.default_interface(mine, to.is_ipv6()))
     }
 
-    /// Returns the source address of datagrams to an address, if the machine has a route there.
+    /// Returns the source address that `machine` uses to reach `to`, or `None` if it has no route.
     pub(crate) fn source(&self, machine: usize, to: SocketAddr) -> Option<IpAddr> {
         let place = self.interface_towards(machine, to.ip())?;
         Some(self.interfaces[machine][place].ip)
     }
 
-    /// Returns where a datagram leads that a machine sends from one of its ports. Every NAT on the way remembers the flow.
+    /// Routes a datagram sent from `port` on `machine`, creating or refreshing a flow in each NAT
+    /// along the way.
     pub(crate) fn route(
         &mut self,
         machine: usize,
@@ -291,7 +298,8 @@ impl Topology {
         }
     }
 
-    /// Translates a datagram to the virtual address, or from a machine behind it.
+    /// Applies the load balancer's address translation, if any. Returns `None` if the datagram is
+    /// dropped.
     fn balance(&mut self, ends: Ends, now: Instant) -> Option<Ends> {
         let Some(balancer) = &mut self.balancer else { return Some(ends) };
         if let Some(known) = balancer.translate(ends, now) {
@@ -306,7 +314,8 @@ impl Topology {
         balancer.begin(ends, backend.ip, now)
     }
 
-    /// Hands a datagram to the machine with its destination address, or to the NAT of that machine.
+    /// Routes a datagram to the machine that owns its destination address, through that machine's
+    /// NAT if it has one.
     fn arrive(&mut self, subnet: usize, ends: Ends, now: Instant) -> Route {
         let Some(&machine) = self.owners.get(&ends.to.ip()) else { return Route::Nowhere };
         if !self.lets_in(machine, subnet, ends.to.port()) {
@@ -321,7 +330,7 @@ impl Topology {
                 continue;
             }
             let Some(inner) = nat.receive(ends, interface.ip, now) else { return Route::Refused };
-            // An old flow may lead to an address that the machine had before.
+            // Drop the datagram if a stale flow still points to the machine's previous address.
             if inner.to.ip() != interface.ip {
                 return Route::Nowhere;
             }
@@ -331,7 +340,7 @@ impl Topology {
         Route::Nowhere
     }
 
-    /// Returns whether datagrams from one machine can reach another one in some subnet.
+    /// Returns whether any subnet carries datagrams from machine `from` to machine `to`.
     pub(crate) fn connects(&self, from: usize, to: usize) -> bool {
         let receiving = self.subnets_of(to);
         for subnet in self.subnets_of(from) {
@@ -345,7 +354,7 @@ impl Topology {
         false
     }
 
-    /// Returns the subnets in which a machine meets others, directly or through its NAT.
+    /// Returns the shared subnets that a machine is attached to, directly or through its NAT.
     fn subnets_of(&self, machine: usize) -> Vec<usize> {
         let mut subnets = Vec::new();
         for interface in self.interfaces.get(machine).into_iter().flatten() {
@@ -358,7 +367,7 @@ impl Topology {
         subnets
     }
 
-    /// Returns whether a machine can send in a subnet, and counts the datagram if not.
+    /// Returns whether an outgoing datagram may pass, and counts it as dropped otherwise.
     fn lets_out(&mut self, machine: usize, subnet: usize) -> bool {
         let Some(barriers) = self.barriers.get_mut(&(machine, subnet)) else { return true };
         let is_dropped = barriers.broken > 0;
@@ -366,7 +375,8 @@ impl Topology {
         !is_dropped
     }
 
-    /// Returns whether a datagram to a port of a machine passes, and counts it if not.
+    /// Returns whether an incoming datagram for `port` may pass, and counts it as dropped
+    /// otherwise.
     fn lets_in(&mut self, machine: usize, subnet: usize, port: u16) -> bool {
         let Some(barriers) = self.barriers.get_mut(&(machine, subnet)) else { return true };
         let is_dropped = barriers.broken > 0 || barriers.firewalls > 0 && port == DEFAULT_PORT;

@@ -1,4 +1,4 @@
-//! A network that some machines share, and the interfaces of the machines in it.
+//! Subnets, and the interfaces and NATs that attach machines to them.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
@@ -6,19 +6,19 @@ use std::time::Duration;
 use super::flows::{Ends, Flows};
 use chisme_proto::{DEFAULT_PORT, Instant};
 
-/// The host part of the address that all machines have in a private subnet.
+/// The host part of every machine's initial address in a private subnet.
 const PRIVATE_HOST: u16 = 2;
 
-/// The settings of a subnet.
 #[derive(Clone, Debug)]
 pub(crate) struct SubnetSettings {
     pub(crate) name: String,
     pub(crate) is_ipv6: bool,
-    /// Each machine has such a subnet of its own, and the same address in it.
+    /// Whether each machine gets its own isolated copy of the subnet, with the same initial
+    /// address.
     pub(crate) is_private: bool,
-    /// The default route of its machines leads there.
+    /// Whether attached machines use this subnet for their default route.
     pub(crate) has_default_route: bool,
-    /// The NAT between each of its machines and another subnet.
+    /// If set, each attached machine reaches another subnet through its own NAT.
     pub(crate) nat: Option<NatSettings>,
 }
 
@@ -35,24 +35,22 @@ impl SubnetSettings {
     }
 }
 
-/// The settings of a NAT.
 #[derive(Clone, Debug)]
 pub(crate) struct NatSettings {
-    /// The subnet on its other side.
+    /// The index of the external subnet.
     pub(crate) outside: usize,
-    /// Whether datagrams from there to the port of the node are passed on.
+    /// Whether the node's gossip port is forwarded from the external subnet.
     pub(crate) publishes: bool,
-    /// How long it remembers an idle flow.
+    /// The idle timeout for flows.
     pub(crate) flow_lifetime: Duration,
 }
 
-/// A subnet.
 #[derive(Debug)]
 pub(super) struct Subnet {
-    /// Its number. Each subnet has its own prefix.
+    /// The subnet's index, which determines its address prefix.
     number: u8,
     pub(super) settings: SubnetSettings,
-    /// How many addresses it has given out.
+    /// The number of addresses allocated so far.
     given: u16,
 }
 
@@ -61,7 +59,8 @@ impl Subnet {
         Self { number, settings, given: 0 }
     }
 
-    /// Returns an address that no machine has had. In a private subnet, all first addresses are the same.
+    /// Allocates an unused address. The exception is a machine's first address in a private subnet
+    /// (`before` is `None`), which is the same for all machines.
     pub(super) fn next_address(&mut self, before: Option<IpAddr>) -> IpAddr {
         if self.settings.is_private && before.is_none() {
             return self.address(PRIVATE_HOST);
@@ -95,7 +94,7 @@ impl Subnet {
     }
 }
 
-/// The address of a machine in a subnet.
+/// A machine's network interface in one subnet.
 #[derive(Debug)]
 pub(super) struct Interface {
     pub(super) subnet: usize,
@@ -103,10 +102,10 @@ pub(super) struct Interface {
     pub(super) nat: Option<Nat>,
 }
 
-/// The NAT between one machine and another subnet.
+/// A NAT that connects one machine to an external subnet.
 #[derive(Debug)]
 pub(super) struct Nat {
-    /// Its address in the other subnet.
+    /// The NAT's external address.
     pub(super) ip: IpAddr,
     pub(super) outside: usize,
     pub(super) publishes: bool,
@@ -119,7 +118,7 @@ impl Nat {
         Self { ip, outside, publishes, flows: Flows::new(flow_lifetime) }
     }
 
-    /// Translates a datagram from the inside.
+    /// Translates an outbound datagram, creating a flow if needed.
     pub(super) fn send(&mut self, ends: Ends, now: Instant) -> Option<Ends> {
         if let Some(known) = self.flows.translate(ends, now) {
             return Some(known);
@@ -129,8 +128,8 @@ impl Nat {
         self.flows.add(ends, result, now)
     }
 
-    /// Translates a datagram from the outside. `inner` is the address of the machine. Returns none if the datagram
-    /// belongs to no flow and the port is not published.
+    /// Translates an inbound datagram. `inner` is the machine's private address. Returns `None` if
+    /// no flow matches and the port is not published.
     pub(super) fn receive(&mut self, ends: Ends, inner: IpAddr, now: Instant) -> Option<Ends> {
         if let Some(known) = self.flows.translate(ends, now) {
             return Some(known);

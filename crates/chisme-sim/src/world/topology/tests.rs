@@ -7,7 +7,7 @@ fn plain() -> SubnetSettings {
     SubnetSettings::shared("lan")
 }
 
-/// Adds a subnet with these machines.
+/// Adds a subnet, and attaches `machines` to it.
 fn subnet(topology: &mut Topology, settings: SubnetSettings, machines: &[usize]) -> usize {
     let subnet = topology.add_subnet(settings);
     for &machine in machines {
@@ -21,7 +21,7 @@ fn behind_nat(outside: usize, publishes: bool) -> SubnetSettings {
     SubnetSettings { is_private: true, nat: Some(nat), ..plain() }
 }
 
-/// Sends a datagram between the ports of two nodes, at the first address of the receiver.
+/// Routes a datagram from the sender's gossip port to the receiver's first address.
 fn send(topology: &mut Topology, from: usize, to: usize, now: Instant) -> Route {
     let to = topology.addresses(to)[0];
     topology.route(from, DEFAULT_PORT, to, now)
@@ -35,7 +35,7 @@ fn arrival(route: Route) -> Arrival {
 }
 
 #[test]
-fn default_route_comes_first_even_if_it_leads_nowhere() {
+fn default_route_address_comes_first_even_if_unreachable() {
     let mut topology = Topology::default();
     let lan = subnet(&mut topology, plain(), &[0, 1]);
     let vpn = SubnetSettings { is_private: true, has_default_route: true, ..plain() };
@@ -50,7 +50,7 @@ fn default_route_comes_first_even_if_it_leads_nowhere() {
 }
 
 #[test]
-fn broken_subnet_leaves_the_other_one() {
+fn broken_subnet_does_not_affect_other_subnets() {
     let mut topology = Topology::default();
     let first = subnet(&mut topology, plain(), &[0, 1, 2]);
     subnet(&mut topology, SubnetSettings { is_ipv6: true, ..plain() }, &[0, 1]);
@@ -66,7 +66,7 @@ fn broken_subnet_leaves_the_other_one() {
 }
 
 #[test]
-fn firewall_drops_only_what_comes_to_the_node() {
+fn firewall_drops_only_inbound_datagrams() {
     let mut topology = Topology::default();
     let lan = subnet(&mut topology, plain(), &[0, 1]);
     topology.set_barrier(1, lan, Barrier::Firewall, true);
@@ -75,7 +75,7 @@ fn firewall_drops_only_what_comes_to_the_node() {
 }
 
 #[test]
-fn nat_lets_only_answers_in() {
+fn nat_admits_only_replies() {
     let mut topology = Topology::default();
     let lan = subnet(&mut topology, plain(), &[0, 1]);
     subnet(&mut topology, behind_nat(lan, false), &[2]);
@@ -88,7 +88,7 @@ fn nat_lets_only_answers_in() {
 }
 
 #[test]
-fn old_flow_leads_to_old_address_of_container() {
+fn stale_flow_points_to_previous_container_address() {
     let mut topology = Topology::default();
     let lan = subnet(&mut topology, plain(), &[0, 1]);
     subnet(&mut topology, behind_nat(lan, true), &[2]);
@@ -102,7 +102,7 @@ fn old_flow_leads_to_old_address_of_container() {
 }
 
 #[test]
-fn virtual_address_leads_to_each_machine_and_answers() {
+fn virtual_address_balances_flows_and_translates_replies() {
     let mut topology = Topology::default();
     let lan = subnet(&mut topology, plain(), &[0, 1, 2]);
     topology.add_virtual_address(lan, vec![0, 1, 2], 1);

@@ -1,10 +1,11 @@
-//! Compares runs with the text files in this folder. Each file contains commands, and the datagrams and
-//! events that follow.
+//! Golden tests for protocol exchanges. Each text file in this directory lists commands, and the
+//! datagrams and events that they should produce.
 //!
-//! After a change of the protocol, `CHISME_REWRITE=1 cargo test -p chisme-sim --test simulated conversations`
-//! writes the files again. Read the difference before you commit it.
+//! After changing the protocol, regenerate the files and review the diff:
+//! `CHISME_REWRITE=1 cargo test -p chisme-sim --test simulated conversations`
 //!
-//! A file consists of blocks: commands, a line `----`, and the expected text up to the next empty line.
+//! A file consists of blocks: commands, a line `----`, and the expected text up to the next empty
+//! line.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -17,13 +18,13 @@ use chisme_sim::{Simulation, describe, describe_cause, dissect, millis, secs};
 
 const REPORTS: &str = " reports: ";
 
-/// Gossip, the broadcast and anti-entropy, which conversations omit.
+/// The background datagram kinds (anti-entropy, gossip and broadcast), which transcripts omit.
 const BACKGROUND: [&str; 3] = ["sync", "gossip", "updates"];
 
 struct Conversation {
     cluster: Simulation,
     started: BTreeSet<String>,
-    /// The number of recorded datagrams that were shown or skipped.
+    /// The number of recorded datagrams already shown or skipped.
     shown: usize,
 }
 
@@ -71,8 +72,8 @@ impl Conversation {
         String::new()
     }
 
-    /// Runs for `time` and returns the datagrams and events. Equal datagrams between two events share one
-    /// line.
+    /// Runs for `time`, and returns a transcript of datagrams and events. Repeated datagrams
+    /// between two events are collapsed into one line.
     fn show(&mut self, time: Duration) -> String {
         let begun = self.cluster.now();
         let mut lines: Vec<(Duration, String, usize)> = Vec::new();
@@ -137,13 +138,13 @@ impl Conversation {
     }
 
     fn label(&self, addr: SocketAddr) -> &str {
-        // Some datagrams leave from a port of their own.
+        // Compare only the IP address, because some datagrams are sent from an ephemeral port.
         let is_there = |label: &&String| self.cluster.address(label).ip() == addr.ip();
         self.started.iter().find(is_there).expect("only these nodes have addresses")
     }
 }
 
-/// Describes a membership change, and a Down with its cause.
+/// Describes a membership change, including the cause for a Down event.
 fn membership_change(event: &Event) -> Option<String> {
     let change = describe(event)?;
     if let Event::Down(member) = event
@@ -154,11 +155,12 @@ fn membership_change(event: &Event) -> Option<String> {
     Some(change)
 }
 
-/// Returns the kind of the first item of a Transfer. protocol.md has them under "Records and messages".
+/// Returns the kind of the first item in a Transfer datagram. See "Records and messages" in
+/// protocol.md.
 fn variant(datagram: &[u8]) -> &'static str {
     const VARIANTS: [&str; 6] =
         [": new", ": requested", ": request", ": ack", ": checkpoint", ": offer"];
-    // Behind the header comes the Sender section, and then the Body section.
+    // Skip the header and the variable-length Sender section to reach the Body section.
     let sender_len = usize::from(u16::from_be_bytes([datagram[31], datagram[32]]));
     VARIANTS[usize::from(datagram[33 + sender_len + 4])]
 }
@@ -170,7 +172,8 @@ fn duration(text: &str) -> Duration {
     }
 }
 
-/// Runs the commands of a file, and returns its text with the actual output.
+/// Runs the commands in `text`, and returns the text with each expected block replaced by the
+/// actual output.
 fn replay(text: &str) -> String {
     let mut conversation = Conversation::new();
     let mut result = String::new();

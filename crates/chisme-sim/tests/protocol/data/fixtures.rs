@@ -1,11 +1,11 @@
-//! What the tests of records and messages share.
+//! Shared helpers for the record and message tests.
 
 use std::time::Duration;
 
 use chisme_proto::{Instant, Received, RecordEdit};
 use chisme_sim::{Simulation, millis, secs};
 
-/// Returns a cluster whose nodes have all joined long ago.
+/// Forms a cluster, and lets it settle for ten seconds.
 pub(crate) fn settled(nodes: usize, seed: u64) -> Simulation {
     let seeds = ["n0", "n1"];
     let mut cluster = Simulation::builder().nodes(nodes).seed_nodes(&seeds).rng_seed(seed).formed();
@@ -13,14 +13,15 @@ pub(crate) fn settled(nodes: usize, seed: u64) -> Simulation {
     cluster
 }
 
-/// Returns the texts of the messages that a node has received since its start.
+/// Returns the text of every message that a node has received since it started.
 pub(crate) fn texts(cluster: &Simulation, of: &str) -> Vec<String> {
     let mut texts = read_since(cluster, of, Instant::default());
     texts.retain(|text| text != "missed");
     texts
 }
 
-/// Returns what a reader has got since a moment: the text of each message, and `missed` for each `Missed`.
+/// Returns what a node received from `since` onward: the text of each message, and `missed` for
+/// each `Missed`.
 pub(crate) fn read_since(cluster: &Simulation, of: &str, since: Instant) -> Vec<String> {
     let mut texts = Vec::new();
     for (_, received) in cluster.received_by(of).iter().filter(|(at, _)| *at >= since) {
@@ -32,7 +33,7 @@ pub(crate) fn read_since(cluster: &Simulation, of: &str, since: Instant) -> Vec<
     texts
 }
 
-/// Publishes this many messages per second, for some seconds.
+/// Publishes `per_second` messages per second for `time`, rotating through the senders in `from`.
 pub(crate) fn stream(cluster: &mut Simulation, from: &[&str], per_second: u32, time: Duration) {
     let end = cluster.now() + time;
     let mut number = 0;
@@ -47,7 +48,8 @@ pub(crate) fn merge(key: &str, value: &str) -> RecordEdit {
     RecordEdit::MergeTags([(key.to_owned(), value.to_owned())].into())
 }
 
-/// Waits until all running nodes know the current record of `of`. Returns the delay of each node.
+/// Waits until all running nodes have the current record of node `of`. Returns how long each node
+/// took.
 pub(crate) fn known_after(cluster: &mut Simulation, of: &str, limit: Duration) -> Vec<Duration> {
     let since = cluster.now();
     let wanted = cluster.known_of(of, of);

@@ -1,5 +1,5 @@
-//! Under random restarts, partitions and packet loss, `Missed` comes before each gap in the
-//! messages of a sender, also across its restarts.
+//! Tests that `Missed` precedes every gap in a sender's messages, even across sender restarts,
+//! under random restarts, partitions and packet loss.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::fixtures::{settled, texts};
 
 const LABELS: [&str; 5] = ["n0", "n1", "n2", "n3", "n4"];
 
-/// A message. Its text is its position among all messages of the run.
+/// A published message. Its payload is its index in `Run::sent`.
 struct Sent {
     sender: &'static str,
     session: Session,
@@ -22,11 +22,11 @@ struct Sent {
     is_confirmed: bool,
 }
 
-/// What one process has reported.
+/// The messages and peers that one process has seen.
 struct Reader {
     label: &'static str,
     received: Vec<(Instant, Received)>,
-    /// When it first reported each other process as up.
+    /// When this process first reported each peer session as up.
     met: BTreeMap<Session, Instant>,
 }
 
@@ -39,7 +39,7 @@ struct Run {
 }
 
 impl Run {
-    /// Returns a cluster that has gone through random faults.
+    /// Runs a cluster through a random sequence of publishes and faults.
     fn with_faults(seed: u64) -> Self {
         let mut run = Self {
             cluster: settled(LABELS.len(), seed),
@@ -86,7 +86,7 @@ impl Run {
         self.sent.push(Sent { sender, session, at, request, is_confirmed: false });
     }
 
-    /// Keeps what the last process of a node has reported.
+    /// Saves the results from a node's process log, before a restart resets the log.
     fn close(&mut self, label: &'static str) {
         let log = self.cluster.log(label);
         for sent in self.sent.iter_mut().filter(|sent| sent.sender == label) {
@@ -102,11 +102,11 @@ impl Run {
     }
 }
 
-/// Returns the messages that a reader has skipped without a `Missed` in their place.
+/// Describes each message that `reader` skipped without getting `Missed` in its place.
 fn silent_gaps(reader: &Reader, sent: &[Sent]) -> Vec<String> {
     let mut gaps = Vec::new();
     let mut last_missed = Instant::default();
-    // For each sender, its last message and whether a `Missed` has come since.
+    // For each sender, the last message received and whether a `Missed` has arrived since.
     let mut last: BTreeMap<&str, (usize, bool)> = BTreeMap::new();
     for (at, received) in &reader.received {
         let Received::Message(message) = received else {
@@ -120,7 +120,7 @@ fn silent_gaps(reader: &Reader, sent: &[Sent]) -> Vec<String> {
         let first_skipped = before.map_or(0, |(previous, _)| previous + 1).min(number);
         let is_warned = before.is_none_or(|(_, is_warned)| is_warned);
         for due in &sent[first_skipped..number] {
-            // The guarantee covers the processes that the reader's node has known.
+            // The guarantee only covers sender sessions that the reader had already seen as up.
             let is_known = reader.met.get(&due.session).is_some_and(|met| met <= at);
             let is_due = due.sender == sender && due.is_confirmed && is_known;
             if is_due && !(is_warned && last_missed >= due.at) {
@@ -142,9 +142,10 @@ fn missed_comes_before_each_gap_under_random_faults() {
     }
 }
 
-/// A `Missed` belongs to its fault. It must not wait for the next message of a restarted sender.
+/// `Missed` must be reported soon after the fault, not deferred until a restarted sender publishes
+/// again.
 #[test]
-fn no_missed_comes_long_after_the_faults() {
+fn missed_is_not_reported_long_after_the_faults() {
     for seed in few_seeds(10, 250) {
         let mut cluster = Run::with_faults(seed).cluster;
         cluster.heal();
@@ -165,10 +166,10 @@ fn no_missed_comes_long_after_the_faults() {
     }
 }
 
-/// All nodes but one restart, and the sender's clock was set back. So its new session has a lower
-/// number than its old one, of which only the frozen node knows.
+/// All nodes but one restart, and the sender's clock is set back. Its new session is therefore
+/// lower than its old session, which only the frozen node remembers.
 #[test]
-fn message_of_an_unknown_earlier_process_does_not_follow_a_newer_one() {
+fn message_from_unknown_old_session_is_not_delivered_out_of_order() {
     for seed in few_seeds(10, 40) {
         let mut cluster = settled(5, seed);
         cluster.publish("n1", "cache", "old");

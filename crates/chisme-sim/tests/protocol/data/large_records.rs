@@ -1,12 +1,12 @@
-//! Hosts with many services: a change costs what has changed, a newcomer is soon ready, and the
-//! memory of all records is limited.
+//! Tests hosts with many services: update traffic scales with the size of the change, new nodes
+//! become ready quickly, and record memory is bounded.
 
 use chisme_proto::{Instant, MAX_RECORD_BYTES, Record, RecordEdit, Service, ServiceStatus};
 use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
 
 use super::fixtures::{known_after, merge};
 
-/// Returns a service as Nomad registers it for Traefik.
+/// Returns a typical Nomad service registration with Traefik tags.
 fn shop(host: usize, number: u16) -> Service {
     let name = format!("shop{number}");
     let route = format!("traefik.http.routers.{name}");
@@ -25,7 +25,7 @@ fn host_record(host: usize, services: u16) -> Record {
     (0..services).map(|number| shop(host, number)).fold(Record::default(), Record::with_service)
 }
 
-/// Returns a cluster in which all nodes have each other's services.
+/// Returns a settled cluster in which each node registers `services` services.
 fn hosts(nodes: usize, services: u16, seed: u64) -> Simulation {
     let builder = Simulation::builder().nodes(nodes).rng_seed(seed);
     let builder =
@@ -66,7 +66,7 @@ fn drain_or_resume(host: usize, round: u16) -> RecordEdit {
 }
 
 #[test]
-fn changed_tag_costs_at_most_twice_as_much_beside_a_full_record() {
+fn full_record_at_most_doubles_tag_update_traffic() {
     for loss in [0.0, 0.1] {
         let [empty, full] = [0, 200].map(|services| bytes_for_changes(services, loss, change_tag));
         println!("a tag, {loss} lost: {empty} bytes beside no service, {full} beside 200");
@@ -75,7 +75,7 @@ fn changed_tag_costs_at_most_twice_as_much_beside_a_full_record() {
 }
 
 #[test]
-fn drain_costs_at_most_twice_as_much_beside_a_full_record() {
+fn full_record_at_most_doubles_drain_traffic() {
     for loss in [0.0, 0.1] {
         let [one, full] =
             [1, 200].map(|services| bytes_for_changes(services, loss, drain_or_resume));
@@ -103,8 +103,8 @@ fn member_that_missed_many_changes_catches_up() {
     }
 }
 
-/// Starts a newcomer among 20 full hosts at 10 % loss, and checks that it is ready in 10 s.
-/// Meanwhile `each_100_ms` runs.
+/// Joins a new node to 20 hosts with 200 services each, at 10% loss, and asserts that it is ready
+/// within 10 s. Calls `each_100_ms` while waiting.
 fn expect_newcomer_ready(seed: u64, each_100_ms: fn(&mut Simulation, u16)) {
     let mut cluster = hosts(20, 200, seed);
     cluster.loss(0.1);
@@ -126,14 +126,14 @@ fn expect_newcomer_ready(seed: u64, each_100_ms: fn(&mut Simulation, u16)) {
 }
 
 #[test]
-fn newcomer_to_20_full_hosts_is_ready_in_10_s_despite_loss() {
+fn new_node_syncs_20_full_records_in_10_s_despite_loss() {
     for seed in few_seeds(2, 10) {
         expect_newcomer_ready(seed, |_, _| {});
     }
 }
 
 #[test]
-fn newcomer_is_ready_in_10_s_while_all_records_change() {
+fn new_node_is_ready_in_10_s_while_all_records_change() {
     for seed in few_seeds(1, 3) {
         expect_newcomer_ready(seed, |cluster, round| {
             for host in (usize::from(round % 2)..20).step_by(2) {
@@ -143,7 +143,7 @@ fn newcomer_is_ready_in_10_s_while_all_records_change() {
     }
 }
 
-/// Returns the members that are up, and whose records `n0` does not have.
+/// Returns the live members whose records `n0` is missing.
 fn unknown_to_n0(cluster: &Simulation) -> Vec<String> {
     let mut members = cluster.members("n0");
     members.retain(|member| member.state.is_up() && !member.is_record_known);
@@ -169,7 +169,7 @@ fn cluster_at_memory_limit(seed: u64) -> Simulation {
 }
 
 #[test]
-fn at_the_memory_limit_new_records_are_refused_and_changes_arrive() {
+fn memory_limit_refuses_new_records_but_allows_updates() {
     for seed in seeds(3) {
         let mut cluster = cluster_at_memory_limit(seed);
         cluster.assert_complete();
@@ -179,7 +179,7 @@ fn at_the_memory_limit_new_records_are_refused_and_changes_arrive() {
         cluster.edit_record("n1", RecordEdit::Register(shop(1, 50)));
         known_after(&mut cluster, "n1", secs(1));
 
-        // The records of departed members make room.
+        // When two members leave, `n0` can evict their records and accept the two it refused.
         cluster.leave("n2");
         cluster.leave("n3");
         cluster.expect_within(secs(40), "n0 has all records", |cluster| {
@@ -189,7 +189,7 @@ fn at_the_memory_limit_new_records_are_refused_and_changes_arrive() {
 }
 
 #[test]
-fn growing_records_displace_the_newest_record() {
+fn growing_record_evicts_the_newest_record() {
     let mut cluster = cluster_at_memory_limit(1);
     cluster.edit_record("n1", RecordEdit::Replace(host_record(1, 100)));
     known_after(&mut cluster, "n1", secs(1));
@@ -207,7 +207,7 @@ fn refused_records_cause_little_traffic() {
 }
 
 #[test]
-fn record_above_the_whole_limit_stays_unknown() {
+fn record_larger_than_the_memory_limit_stays_unknown() {
     let mut cluster = Simulation::new(1);
     cluster.setup("n0").config.max_record_memory = 10_000;
     cluster.setup("n1").config.record = host_record(1, 50);
@@ -224,7 +224,7 @@ fn records_take_a_small_multiple_of_their_size_in_memory() {
     for (record, factor) in
         [(Record::default().with_tags(tags.collect()), 3), (host_record(0, 200), 5)]
     {
-        // A node keeps the encoded bytes, too.
+        // Include the encoded form, which a node stores alongside the decoded record.
         let memory = record.memory_size() + record.encoded_len();
         println!("{} bytes take {memory} bytes", record.encoded_len());
         assert!(memory <= factor * record.encoded_len());

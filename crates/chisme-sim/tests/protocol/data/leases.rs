@@ -1,5 +1,5 @@
-//! Leaders and key owners under the faults that only the simulator has: frozen processes,
-//! duplicated datagrams, and a different latency for each datagram.
+//! Tests leader election and key ownership under faults that only the simulator can inject: frozen
+//! processes, duplicated datagrams and latency jitter.
 
 use chisme_proto::{
     CandidacyCommand, CandidacyId, ClaimId, Command, Goal, Grant, Instant, LeaseTime, OwnClaim,
@@ -10,7 +10,7 @@ use chisme_sim::{Simulation, few_seeds, millis};
 const ID: CandidacyId = CandidacyId(1);
 const NODES: [&str; 3] = ["n0", "n1", "n2"];
 
-/// Returns the term in which a node leads now, by its last output.
+/// Returns a node's leadership term, if its latest grant is still valid.
 fn term_of(cluster: &Simulation, label: &str) -> Option<Term> {
     let (_, _, grant) = cluster.log(label).grants.last()?;
     match grant {
@@ -21,7 +21,7 @@ fn term_of(cluster: &Simulation, label: &str) -> Option<Term> {
     }
 }
 
-/// Acts as the applications of these nodes for ten seconds.
+/// Campaigns or renews on each node for ten seconds, as an application would.
 fn run_candidates(cluster: &mut Simulation, labels: &[&str]) {
     for _ in 0..50 {
         for label in labels {
@@ -33,7 +33,7 @@ fn run_candidates(cluster: &mut Simulation, labels: &[&str]) {
     }
 }
 
-/// Returns each grant as its start, its term, and the time until which its work may run.
+/// Returns every leadership grant as `(start, term, deadline for stopping work)`, sorted by start.
 fn all_grants(cluster: &Simulation) -> Vec<(Instant, Term, Instant)> {
     let mut grants = Vec::new();
     for label in NODES {
@@ -47,7 +47,7 @@ fn all_grants(cluster: &Simulation) -> Vec<(Instant, Term, Instant)> {
     grants
 }
 
-/// Freezes three leaders in turn, and checks that each term begins after the one before has ended.
+/// Freezes three successive leaders, and checks that terms increase and never overlap.
 fn replace_frozen_leaders(cluster: &mut Simulation) {
     for label in NODES {
         let goal = Goal::Lead("job".to_owned());
@@ -80,16 +80,18 @@ fn frozen_leader_is_replaced_after_its_term() {
     builder.check(few_seeds(3, 50), replace_frozen_leaders);
 }
 
-/// Two majorities of the same three candidacies share a voter.
+/// Terms increase despite clock skew, because any two majorities of the three candidates share a
+/// voter.
 #[test]
-fn term_grows_although_clocks_differ() {
+fn term_increases_despite_clock_skew() {
     let builder = Simulation::builder().configure(|number, setup| {
         setup.clock_offset = [0, 3_600, -3_600][number];
     });
     builder.check(few_seeds(3, 50), replace_frozen_leaders);
 }
 
-/// Returns the claims that a node compares and its own among them, while it may serve keys.
+/// Returns the claims known to a node and its own claim, or `None` if the node may not currently
+/// serve keys.
 fn settled_claims(cluster: &Simulation, label: &str) -> Option<(Vec<ClaimId>, ClaimId)> {
     let grant = cluster.log(label).grants.last()?.2.as_ref()?;
     let Right::AssignKeys { claims, own: OwnClaim::Settled(own) } = &grant.right else {
@@ -98,9 +100,9 @@ fn settled_claims(cluster: &Simulation, label: &str) -> Option<(Vec<ClaimId>, Cl
     (cluster.now() < grant.until).then(|| (claims.iter().map(|claim| claim.id).collect(), *own))
 }
 
-/// Two instances that compare each other's claims cannot both win a key.
+/// Every owner must know all other owners' claims, which ensures that no key has two owners.
 #[test]
-fn owners_know_each_other_although_they_freeze() {
+fn key_owners_know_all_claims_despite_freezes() {
     let builder = Simulation::builder().service(Service::new("carts", 80));
     builder.latency(millis(1), millis(300)).duplicate(0.2).check(few_seeds(3, 50), |cluster| {
         for (hash_seed, label) in (0..).zip(NODES) {

@@ -1,5 +1,5 @@
-//! The record is part of the member: users see a member with its record, from its Up to the end of
-//! the retention time.
+//! Tests that a member is reported together with its record, from its Up event until the retention
+//! period ends.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ fn tagged(value: &str) -> Record {
     Record::default().with_tags([("zone", value)].into())
 }
 
-/// Returns a cluster in which each node has had a tag and a service since its start.
+/// Returns a cluster in which each node starts with one tag and one service.
 fn cluster_with_records(nodes: usize, seed: u64) -> Simulation {
     let builder = Simulation::builder().nodes(nodes).rng_seed(seed);
     let builder = builder.configure(|number, setup| {
@@ -27,7 +27,7 @@ fn is_ready(cluster: &Simulation, label: &str) -> bool {
     cluster.connectivity(label).not_ready.is_none()
 }
 
-/// Checks that each event about a member has the record that the member started with.
+/// Asserts that every member event on node `label` carries a record with the `web` service.
 fn assert_events_have_records(cluster: &Simulation, label: &str) {
     for (at, event) in cluster.events_of(label) {
         let Some(member) = event.member() else { continue };
@@ -82,7 +82,8 @@ fn member_without_a_record_is_not_awaited() {
     assert!(cluster.members("late").iter().all(|member| member.is_record_known));
 }
 
-/// Starts `far`, with a record whose fragments do not pass the network. All else does.
+/// Starts node `far`, and lowers the MTU so that its record fragments are dropped while other
+/// traffic passes.
 fn start_member_with_blocked_record(cluster: &mut Simulation) -> FaultId {
     cluster.setup("far").config.record = tagged(&"x".repeat(2_000));
     let fault = cluster.begin_fault("link = { from = 'all', to = 'all', is = { mtu = 640 } }");
@@ -91,7 +92,7 @@ fn start_member_with_blocked_record(cluster: &mut Simulation) -> FaultId {
 }
 
 #[test]
-fn member_appears_without_a_record_that_cannot_be_had() {
+fn member_appears_after_record_fetch_times_out() {
     let mut cluster = cluster_with_records(3, 1);
     let since = cluster.now();
     let fault = start_member_with_blocked_record(&mut cluster);
@@ -113,7 +114,7 @@ fn member_appears_without_a_record_that_cannot_be_had() {
 }
 
 #[test]
-fn node_becomes_ready_without_a_record_that_cannot_be_had() {
+fn node_becomes_ready_after_record_fetch_times_out() {
     let mut cluster = cluster_with_records(3, 1);
     cluster.setup("late");
     start_member_with_blocked_record(&mut cluster);
@@ -176,7 +177,7 @@ fn detector_does_not_wait_for_a_record() {
 }
 
 #[test]
-fn message_of_a_new_member_follows_its_up() {
+fn message_from_a_new_member_follows_its_up_event() {
     for seed in seeds(10) {
         let mut cluster = cluster_with_records(8, seed);
         cluster.run_for(secs(10));
@@ -194,7 +195,7 @@ fn message_of_a_new_member_follows_its_up() {
 }
 
 #[test]
-fn missed_accompanies_an_up_that_has_waited_for_the_record() {
+fn missed_accompanies_an_up_event_delayed_by_the_record() {
     let mut cluster = cluster_with_records(3, 1);
     cluster.start("far");
     cluster.run_for(secs(10));
@@ -245,7 +246,7 @@ fn returning_member_has_its_last_record_and_then_its_changes() {
     }
 }
 
-/// Returns what a reader knows about the tags of `n1` if it only applies the listed changes.
+/// Reconstructs `n1`'s record from its Up event and the changes in subsequent Updated events.
 fn replay_changes(cluster: &Simulation, label: &str) -> Record {
     let mut record = Record::default();
     for (_, event) in cluster.events_of(label) {
@@ -278,7 +279,7 @@ fn apply(change: &Change, record: &mut Record) {
 }
 
 #[test]
-fn listed_changes_lead_to_the_current_record() {
+fn replaying_changes_reconstructs_the_current_record() {
     for seed in seeds(5) {
         let mut cluster = cluster_with_records(6, seed);
         cluster.loss(0.3);

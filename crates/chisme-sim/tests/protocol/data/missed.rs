@@ -1,10 +1,11 @@
-//! Readers get `Missed` whenever their node cannot show that it has every message, and not otherwise.
+//! Tests that subscribers get `Missed` exactly when their node cannot prove that it has every
+//! message.
 
 use chisme_sim::{Simulation, few_seeds, millis, secs};
 
 use super::fixtures::{read_since, settled, stream, texts};
 
-/// Lets a node leave, and starts its next process.
+/// Makes a node leave, restarts it, and waits for it to rejoin.
 fn restart_gracefully(cluster: &mut Simulation, label: &str) {
     cluster.leave(label);
     cluster.expect_within(secs(2), "it has left", |cluster| !cluster.is_running(label));
@@ -31,7 +32,7 @@ fn graceful_restarts_cause_no_missed() {
 }
 
 #[test]
-fn newcomer_with_a_slow_clock_causes_no_missed() {
+fn new_node_with_a_slow_clock_causes_no_missed() {
     let mut cluster = settled(6, 1);
     let since = cluster.now();
     cluster.setup("new").clock_offset = -600;
@@ -56,7 +57,7 @@ fn join_causes_at_most_two_missed() {
 }
 
 #[test]
-fn reader_that_is_cut_off_gets_missed_at_once() {
+fn isolated_reader_gets_missed_promptly() {
     for seed in few_seeds(2, 10) {
         let mut cluster = settled(3, seed);
         let since = cluster.now();
@@ -85,7 +86,7 @@ fn reader_gets_missed_if_all_holders_have_restarted() {
 }
 
 #[test]
-fn reader_that_was_left_alone_gets_missed() {
+fn reader_whose_peers_all_left_gets_missed() {
     for seed in few_seeds(3, 20) {
         let mut cluster = settled(3, seed);
         cluster.leave("n0");
@@ -143,7 +144,7 @@ fn reader_that_joined_during_a_partition_gets_missed() {
 }
 
 #[test]
-fn reader_that_missed_the_whole_life_of_a_job_gets_its_message() {
+fn isolated_reader_gets_message_from_a_short_lived_sender() {
     for seed in few_seeds(3, 20) {
         let mut cluster = settled(8, seed);
         cluster.setup("job");
@@ -161,7 +162,7 @@ fn reader_that_missed_the_whole_life_of_a_job_gets_its_message() {
 }
 
 #[test]
-fn gap_that_nobody_fills_becomes_missed() {
+fn unrecoverable_gap_is_reported_as_missed() {
     for seed in few_seeds(2, 10) {
         let mut cluster = settled(4, seed);
         let since = cluster.now();
@@ -191,10 +192,11 @@ fn missed_comes_before_the_messages_of_a_restarted_sender() {
 }
 
 #[test]
-fn order_holds_across_a_new_session_of_the_sender() {
+fn order_is_preserved_when_the_sender_changes_session() {
     for seed in few_seeds(3, 20) {
         let mut cluster = settled(3, seed);
-        // The cluster remembers a session from the future, so the next process has to take a new one when it joins.
+        // Leave a future-dated session in the cluster, which forces the next `job` process to
+        // switch sessions when it joins.
         cluster.setup("job").clock_offset = 3_600;
         cluster.start("job");
         cluster.run_for(secs(1));
@@ -216,9 +218,10 @@ fn order_holds_across_a_new_session_of_the_sender() {
     }
 }
 
-/// The partition is too short for the two readers to call anybody down, whatever the detector's timeout is.
+/// A short-lived job joins, publishes and leaves during a brief partition. The two cut-off
+/// subscribers must get the message or `Missed`, even if they never declare a member down.
 #[test]
-fn job_behind_a_short_partition_is_not_lost() {
+fn message_from_short_lived_sender_is_not_silently_lost_in_a_partition() {
     for (suspicion_timeout, partition) in [(millis(2_250), secs(4)), (secs(15), secs(9))] {
         for seed in few_seeds(3, 12) {
             let builder = Simulation::builder().nodes(5).seed_nodes(&["n0", "n1"]).rng_seed(seed);

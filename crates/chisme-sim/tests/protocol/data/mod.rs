@@ -1,4 +1,4 @@
-//! The data that members exchange: tags, services, messages and votes.
+//! Tests for the data that members exchange: tags, services, messages and votes.
 
 mod fixtures;
 mod gaps;

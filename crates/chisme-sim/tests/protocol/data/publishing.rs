@@ -1,4 +1,4 @@
-//! `publish` follows the state of the node: joining, first, joined or cut off.
+//! Tests `publish` in each node state: joining, first, joined and cut off.
 
 use chisme_proto::{NodeState, PublishError, RequestId};
 use chisme_sim::{Simulation, few_seeds, millis, secs};
@@ -14,7 +14,7 @@ fn answer(
     answers.find(|(answered, _)| *answered == request).map(|(_, result)| *result)
 }
 
-/// Publishes a message, and waits for the answer.
+/// Publishes a message, and waits for the result.
 fn publish(cluster: &mut Simulation, label: &str) -> Result<(), PublishError> {
     let request = cluster.publish(label, "cache", "text");
     cluster
@@ -62,7 +62,7 @@ fn publish_waits_for_the_join() {
 }
 
 #[test]
-fn publish_fails_if_nobody_gets_the_message() {
+fn publish_fails_if_no_peer_receives_the_message() {
     for seed in few_seeds(3, 20) {
         let mut cluster = settled(3, seed);
         cluster.isolate("n2");
@@ -76,7 +76,7 @@ fn publish_fails_if_nobody_gets_the_message() {
 }
 
 #[test]
-fn node_whose_peers_have_ended_is_not_cut_off() {
+fn node_whose_peers_have_exited_is_not_cut_off() {
     for seed in few_seeds(3, 20) {
         let mut cluster = settled(3, seed);
         cluster.network().port_unreachable = true;
@@ -103,7 +103,7 @@ fn restarted_node_without_seeds_waits_for_its_former_peers() {
 }
 
 #[test]
-fn leaving_node_answers_every_message() {
+fn leaving_node_completes_every_publish_request() {
     let mut cluster = settled(3, 1);
     cluster.isolate("n2");
     let sent = cluster.publish("n2", "cache", "sent");

@@ -1,4 +1,4 @@
-//! Messages reach all members, or their readers are told that some are missing.
+//! Tests that every subscriber either receives each message or gets `Missed`.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::fixtures::{settled, stream, texts};
 
-/// Publishes one message, and returns how long it took until all have it.
+/// Publishes one message, and returns how long it takes to reach every node.
 fn spread(cluster: &mut Simulation, from: &str, text: &str) -> Duration {
     let since = cluster.now();
     cluster.publish(from, "cache", text);
@@ -32,7 +32,7 @@ fn spread(cluster: &mut Simulation, from: &str, text: &str) -> Duration {
 }
 
 #[test]
-fn message_reaches_all_members_at_once() {
+fn message_reaches_all_members_promptly() {
     for (nodes, limit) in [(32, millis(50)), (128, millis(60))] {
         for seed in few_seeds(1, 5) {
             let mut cluster = Simulation::builder().nodes(nodes).rng_seed(seed).formed();
@@ -49,7 +49,7 @@ fn message_reaches_all_members_at_once() {
 }
 
 #[test]
-fn lost_messages_are_repeated() {
+fn lost_messages_are_retransmitted() {
     for seed in few_seeds(1, 5) {
         let mut cluster = settled(32, seed);
         cluster.loss(0.1);
@@ -145,7 +145,7 @@ fn frozen_member_catches_up() {
 }
 
 #[test]
-fn last_message_of_a_sender_that_crashed_is_not_lost() {
+fn last_message_from_a_crashed_sender_is_not_lost() {
     for seed in few_seeds(3, 20) {
         let mut cluster = settled(8, seed);
         cluster.partition_oneway(&["n0", "n1", "n2", "n3", "n4", "n6", "n7"], &["n5"]);
@@ -159,7 +159,7 @@ fn last_message_of_a_sender_that_crashed_is_not_lost() {
 }
 
 #[test]
-fn newcomer_gets_no_old_messages() {
+fn new_node_gets_no_old_messages() {
     for seed in few_seeds(3, 20) {
         let mut cluster = settled(8, seed);
         stream(&mut cluster, &["n3", "n4"], 10, secs(10));
@@ -181,7 +181,7 @@ fn newcomer_gets_no_old_messages() {
 }
 
 #[test]
-fn long_message_arrives_whole() {
+fn long_message_arrives_intact() {
     for seed in few_seeds(3, 20) {
         let mut cluster = settled(8, seed);
         cluster.loss(0.05);
@@ -212,7 +212,7 @@ fn parallel_long_messages_arrive() {
 }
 
 #[test]
-fn messages_cost_nothing_at_rest() {
+fn pubsub_adds_no_idle_traffic() {
     let mut cluster = Simulation::builder().nodes(8).rng_seed(1).formed();
     cluster.publish("n3", "cache", "once");
     cluster.run_for(secs(3));
@@ -236,9 +236,10 @@ fn many_messages_do_not_delay_membership() {
     }
 }
 
-/// Publishes while nodes crash, restart, freeze and are cut off. The cluster checks each message.
+/// Publishes while nodes crash, restart, freeze and are partitioned. The simulator checks the
+/// delivery guarantee for each message.
 #[test]
-fn no_message_is_lost_in_silence_under_random_faults() {
+fn no_message_is_silently_lost_under_random_faults() {
     for seed in few_seeds(10, 100) {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut cluster = Simulation::builder().nodes(10).rng_seed(seed).loss(0.05).formed();
@@ -261,7 +262,7 @@ fn no_message_is_lost_in_silence_under_random_faults() {
             for n in 0..rng.random_range(0..5) {
                 let from = format!("n{}", rng.random_range(0..10));
                 if cluster.is_running(&from) && frozen.as_ref() != Some(&from) {
-                    // Some messages need many datagrams.
+                    // Pad some messages, so that they have to be fragmented.
                     let padding = if n == 0 && round % 5 == 0 { 250 * round } else { 0 };
                     cluster.publish(&from, "cache", &format!("{round}.{n}{}", "-".repeat(padding)));
                 }

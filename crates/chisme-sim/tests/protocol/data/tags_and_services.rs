@@ -30,7 +30,7 @@ fn tag_change_reaches_all_nodes() {
     }
 }
 
-/// Returns the 99th percentile of the delay of tag changes in a cluster of 128 nodes.
+/// Returns the p99 propagation delay of tag changes in a 128-node cluster.
 fn tag_p99(seed: u64, loss: f64) -> Duration {
     let mut cluster = Simulation::builder().nodes(128).rng_seed(seed).formed();
     cluster.loss(loss);
@@ -85,7 +85,7 @@ fn sync_repairs_a_missed_record_change() {
         cluster.edit_record("n0", merge("zone", "eu-1"));
         known_after(&mut cluster, "n0", secs(2));
         cluster.run_for(secs(20));
-        // n3 misses the updates, but the cut is too short for a Down.
+        // Isolate n3 long enough to miss the updates, but not long enough to be declared down.
         cluster.isolate("n3");
         cluster.edit_record("n0", merge("zone", "eu-2"));
         cluster.edit_record("n1", large(1));
@@ -107,14 +107,14 @@ fn restart_replaces_the_previous_record() {
             cluster.run_for(secs(1));
         }
         known_after(&mut cluster, "n2", secs(2));
-        // The first version of the new session is newer than the fifth of the old one.
+        // Version 1 of the new session must supersede version 5 of the old session.
         cluster.setup("n2").config.record = Record::default().with_tags([("zone", "eu-1")].into());
         cluster.restart("n2");
         cluster.expect_complete_within(secs(60));
         known_after(&mut cluster, "n2", secs(10));
         assert_eq!(cluster.known_of("n0", "n2").tags, [("zone", "eu-1")].into());
 
-        // A new process without a record does not keep the old record.
+        // A restart with an empty record must clear the old record.
         cluster.setup("n2").config.record = Record::default();
         cluster.restart("n2");
         cluster.expect_complete_within(secs(60));

@@ -1,4 +1,4 @@
-//! Every Down says why it happened, and which node detected the failure.
+//! Every Down event carries a reason, and names the node that detected the failure.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ fn formed(seed: u64) -> Simulation {
     settled(Simulation::of(NODES, seed))
 }
 
-/// Returns a cluster whose hosts refuse datagrams and connections to ended processes.
+/// Returns a cluster whose hosts reject datagrams and connections once their process has exited.
 fn formed_with_live_hosts(seed: u64) -> Simulation {
     let mut cluster = Simulation::new(seed);
     cluster.network().port_unreachable = true;
@@ -32,7 +32,7 @@ fn observers(cluster: &Simulation) -> Vec<String> {
     cluster.running().into_iter().filter(|label| label != VICTIM).collect()
 }
 
-/// Runs until each other node has reported the victim down. Returns the cause in the event of each node.
+/// Runs until every other node has reported the victim down. Returns each node's reported cause.
 fn reported_causes(cluster: &mut Simulation) -> BTreeMap<String, DownCause> {
     let since = cluster.now();
     cluster.expect_within(secs(30), "all report the Down", |cluster| {
@@ -50,7 +50,8 @@ fn reported_causes(cluster: &mut Simulation) -> BTreeMap<String, DownCause> {
     causes
 }
 
-/// Checks that all nodes give this reason, and that each reporter has detected the failure itself.
+/// Asserts that every node gives `reason`, and that any node named in `reported_by` detected the
+/// failure first-hand.
 #[track_caller]
 fn assert_explained(causes: &BTreeMap<String, DownCause>, reason: DownReason) {
     let mut confirmations = 0;
@@ -74,7 +75,7 @@ fn assert_no_cause(cluster: &Simulation, state: MemberState) {
 }
 
 #[test]
-fn dead_host_gives_no_response() {
+fn dead_host_is_reported_as_no_response() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(seed);
         let crashed = cluster.now();
@@ -87,7 +88,7 @@ fn dead_host_gives_no_response() {
 }
 
 #[test]
-fn killed_process_has_exited() {
+fn killed_process_is_reported_as_exited() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed_with_live_hosts(seed);
         cluster.crash(VICTIM);
@@ -96,7 +97,7 @@ fn killed_process_has_exited() {
 }
 
 #[test]
-fn hanging_process_is_frozen() {
+fn hung_process_is_reported_as_frozen() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(seed);
         cluster.freeze(VICTIM);
@@ -107,7 +108,7 @@ fn hanging_process_is_frozen() {
 }
 
 #[test]
-fn replaced_process_has_restarted() {
+fn replaced_process_is_reported_as_restarted() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(seed);
         cluster.restart(VICTIM);

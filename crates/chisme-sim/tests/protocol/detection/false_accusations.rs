@@ -1,4 +1,5 @@
-//! Members that receive nothing suspect all others. No other member may be declared down because of them.
+//! A member that receives nothing suspects all its peers. These false suspicions must not get a
+//! healthy member declared down.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +16,7 @@ fn formed(nodes: usize, seed: u64) -> Simulation {
     cluster
 }
 
-/// Checks the nodes outside `bad`: none declared another one down.
+/// Asserts that no healthy node declared another healthy node down. `bad` lists the faulty nodes.
 fn assert_unharmed(cluster: &Simulation, bad: &[&str]) {
     let start = Instant::default();
     for label in cluster.running().iter().filter(|label| !bad.contains(&label.as_str())) {
@@ -28,7 +29,8 @@ fn assert_unharmed(cluster: &Simulation, bad: &[&str]) {
     }
 }
 
-/// Stalls the `bad` nodes for each of `times`, with ten seconds of normal operation after each stall.
+/// Stalls the `bad` nodes once per duration in `times`, with ten seconds to recover after each
+/// stall.
 fn stall(cluster: &mut Simulation, bad: &[&str], times: &[Duration]) {
     for &time in times {
         bad.iter().for_each(|label| cluster.stall(label));
@@ -86,7 +88,7 @@ fn sync_reports_a_missed_down() {
         let since = cluster.now();
         cluster.crash("n5");
         cluster.expect_within(secs(20), "a node suspects n5", |c| c.count("suspect n5", since) > 0);
-        // While n0 is isolated, the others declare n5 down and finish disseminating the update.
+        // Isolate n0, so that it misses the broadcast that n5 is down.
         cluster.isolate("n0");
         cluster.run_for(secs(5));
         cluster.heal();
@@ -96,8 +98,9 @@ fn sync_reports_a_missed_down() {
     }
 }
 
-// The stalled node alone reads the last refutation of the crashed one. The others report an older incarnation
-// as down, which the stalled node ignores. Without sync it might probe 127 other members first.
+// Only the stalled node sees the crashed node's last refutation, so it ignores its peers' Down
+// updates, which carry an older incarnation. Without anti-entropy, it might probe 127 other members
+// before it notices the crash.
 #[test]
 fn last_refutation_does_not_hide_a_crash() {
     let text = r#"

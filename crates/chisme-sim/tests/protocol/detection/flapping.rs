@@ -1,4 +1,4 @@
-//! A member behind a slow link settles, up or down.
+//! A member behind a slow link does not flap between up and down.
 
 use chisme_sim::{Simulation, few_seeds, secs};
 

@@ -47,7 +47,8 @@ fn process_may_freeze_for_ten_seconds() {
     }
 }
 
-/// The guides promise 11 to 13 s after the freeze, and that all members follow the first within a second.
+/// The book guarantees the first Down 11 to 13 s after the freeze, and that all other members
+/// follow within a second.
 #[test]
 fn hung_process_is_down_everywhere_within_a_second() {
     for nodes in [2, 5, 64] {
@@ -84,7 +85,8 @@ fn one_broken_link_does_not_cut_a_freeze_short_for_others() {
     }
 }
 
-/// The minority returns with Downs about all others. Nobody probes hosts, so only time protects the member that pauses.
+/// The minority rejoins with stale Down updates about the whole majority. Host probes are disabled,
+/// so only the verification timeout protects the paused member.
 #[test]
 fn pause_while_a_partition_heals_causes_no_down() {
     for seed in few_seeds(4, 20) {
@@ -123,9 +125,10 @@ fn frozen_process_that_is_killed_is_down_at_once() {
     }
 }
 
-// A firewall drops the questions to the kernel.
+// A zero `busy_timeout` disables host probes, which has the same effect as a firewall that drops
+// them.
 #[test]
-fn process_whose_kernel_is_silent_has_three_seconds() {
+fn frozen_process_is_down_sooner_without_host_probes() {
     let mut cluster = Simulation::new(1);
     for n in 0..16 {
         let label = format!("n{n}");
@@ -145,7 +148,7 @@ fn long_freeze_affects_only_the_frozen_node() {
         let mut cluster = formed(16, seed);
         let since = cluster.now();
         cluster.freeze("n3");
-        // Its kernel answers, so it has 10 s more than a dead host.
+        // n3's kernel still answers host probes, so the suspicion lasts for `max_freeze` (10 s).
         cluster.expect_within(secs(16), "all other nodes report n3 as down", |c| {
             c.running().iter().all(|label| label == "n3" || !c.up_view(label).contains("n3"))
         });

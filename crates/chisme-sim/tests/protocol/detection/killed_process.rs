@@ -1,9 +1,9 @@
-//! Processes that end while their hosts live on, and TCP connections that end for other reasons.
+//! Processes that exit while their host stays up, and lifelines that break for other reasons.
 
 use chisme_proto::{Command, Instant};
 use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
 
-/// Returns a cluster whose hosts refuse datagrams and connections to ended processes.
+/// Returns a cluster whose hosts reject datagrams and connections once their process has exited.
 fn formed(nodes: usize, seed: u64) -> Simulation {
     let mut cluster = Simulation::new(seed);
     cluster.network().port_unreachable = true;
@@ -21,7 +21,7 @@ fn assert_no_suspicion(cluster: &Simulation, since: Instant) {
 }
 
 #[test]
-fn killed_process_is_known_to_all_at_once() {
+fn all_nodes_detect_a_killed_process_within_50_ms() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(64, seed);
         let since = cluster.now();
@@ -35,7 +35,7 @@ fn killed_process_is_known_to_all_at_once() {
 }
 
 #[test]
-fn killed_quarter_is_known_within_half_a_second() {
+fn killing_a_quarter_of_the_nodes_is_detected_within_500_ms() {
     for seed in few_seeds(2, 10) {
         let mut cluster = formed(64, seed);
         let since = cluster.now();
@@ -48,7 +48,8 @@ fn killed_quarter_is_known_within_half_a_second() {
     }
 }
 
-/// The updates about a crash are sent for a moment only. Anti-entropy tells those that heard nobody then.
+/// A crash is broadcast only briefly. A member that was isolated at the time catches up through
+/// anti-entropy.
 #[test]
 fn member_that_missed_a_crash_learns_of_it_soon() {
     for seed in few_seeds(4, 20) {
@@ -64,9 +65,9 @@ fn member_that_missed_a_crash_learns_of_it_soon() {
     }
 }
 
-/// Whatever a firewall does to TCP, UDP decides.
+/// Only UDP probes decide whether a member is alive, so a firewall that breaks TCP is harmless.
 #[test]
-fn faults_of_tcp_cause_no_suspicion() {
+fn tcp_faults_cause_no_suspicion() {
     for tcp in ["reset", "block", "forget"] {
         for seed in seeds(5) {
             let mut cluster = formed(32, seed);
@@ -103,9 +104,10 @@ fn lifelines_return_soon_after_a_firewall_has_reset_them() {
     }
 }
 
-/// For the members that the firewall rejects, the process looks as if it had exited.
+/// n0's firewall rejects every member except n1, so the rejected members see what looks like a
+/// process exit.
 #[test]
-fn member_that_a_firewall_lets_pass_reports_no_down() {
+fn member_allowed_through_a_firewall_reports_no_down() {
     for seed in few_seeds(4, 20) {
         for nodes in [6, 32] {
             let mut cluster = formed(nodes, seed);
@@ -120,7 +122,7 @@ fn member_that_a_firewall_lets_pass_reports_no_down() {
     }
 }
 
-/// Answers through relays take longer than the shortest timeouts.
+/// At this latency, an indirect probe takes longer than the detector's shortest timeouts.
 #[test]
 fn firewall_of_a_distant_member_causes_no_down() {
     for seed in few_seeds(3, 10) {
@@ -153,10 +155,10 @@ fn nodes_that_leave_at_once_are_never_down() {
     }
 }
 
-/// A process is killed and started again at once. Its peers first ask whether the old one is still there, and some
-/// suspect it by then.
+/// Peers probe the old process before they accept its replacement, so some of them may suspect n5
+/// in the meantime.
 #[test]
-fn immediate_restart_is_known_within_seconds() {
+fn immediate_restart_is_detected_within_two_seconds() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(32, seed);
         let since = cluster.now();

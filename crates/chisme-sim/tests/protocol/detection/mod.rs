@@ -1,4 +1,4 @@
-//! Failure detection: members that have failed are declared down, and no others.
+//! Failure detection: failed members are declared down, and healthy members are not.
 
 mod crash;
 mod down_reasons;

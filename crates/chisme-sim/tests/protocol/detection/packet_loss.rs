@@ -1,4 +1,4 @@
-//! Packet loss alone declares no member down.
+//! Packet loss alone does not get a member declared down.
 
 use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
 

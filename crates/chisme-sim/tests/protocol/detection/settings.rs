@@ -1,4 +1,4 @@
-//! Failure detection with other values of `down_after` and `max_freeze`. The scenarios in
+//! Failure detection with non-default values of `down_after` and `max_freeze`. The scenarios in
 //! `simulations/settings` measure the detection times.
 
 use std::time::Duration;
@@ -98,7 +98,7 @@ fn host_of_a_frozen_process_may_pause_like_any_other() {
 }
 
 #[test]
-fn repeated_pauses_do_not_exhaust_the_kernels_answers() {
+fn repeated_pauses_do_not_exhaust_host_probes() {
     for seed in few_seeds(2, 10) {
         let mut cluster = formed(3, &detector(millis(500)), seed);
         for _ in 0..100 {
@@ -112,7 +112,7 @@ fn repeated_pauses_do_not_exhaust_the_kernels_answers() {
 }
 
 #[test]
-fn short_stall_counts_as_a_stop_only_for_a_fast_detector() {
+fn short_pause_counts_as_a_freeze_only_for_a_fast_detector() {
     for (down_after, expected) in [(millis(500), 1), (secs(4), 0)] {
         let mut cluster = formed(3, &detector(down_after), 1);
         cluster.freeze("n1");
@@ -128,7 +128,7 @@ fn distant_member_returns_after_a_partition() {
     for (round_trip, down_after) in [(600, secs(4)), (950, secs(4)), (1_500, secs(16))] {
         for seed in few_seeds(2, 10) {
             let mut cluster = formed(4, &detector(down_after), seed);
-            // Without the seed, only reconnection can merge the sides.
+            // Crash the seed, so that the partition can only heal by reconnecting to down members.
             cluster.crash("n0");
             set_round_trip(&mut cluster, millis(round_trip));
             cluster.isolate("n3");

@@ -1,4 +1,4 @@
-//! Members that read datagrams late, for example because of a busy processor.
+//! Members that are slow to read datagrams, for example because of CPU starvation.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,8 @@ use chisme_sim::outcome::Verdict;
 use chisme_sim::scenario::Scenario;
 use chisme_sim::{few_seeds, run, runs_all, seeds};
 
-/// Runs 32 nodes, of which the group `late` receives with this latency. Checks that no node is declared down.
+/// Runs 32 nodes, delays all traffic to the group `late` by `latency`, and asserts that no node is
+/// declared down.
 fn assert_no_down(late: &str, latency: &str, loss: f64, tries: u64) {
     let scenario = late_nodes(late, latency, loss, false);
     for seed in few_seeds(tries / 2, tries) {
@@ -48,31 +49,32 @@ fn slow_readers_cause_no_down() {
     assert_no_down("first(6)", r#"{ min = "500ms", max = "2500ms" }"#, 0.05, 4);
 }
 
-// The probe fails after one second, and the suspicion ends 2.1 s later. The suspect reads the
-// suspicion 0.3 s after its end, and the last copy of the probe 0.7 s before it.
+// The probe fails after one second, and the suspicion expires 2.1 s later. The suspect learns of
+// the suspicion 0.3 s too late to refute it, but acks the last retransmitted probe with 0.7 s to
+// spare.
 #[test]
 fn late_ack_leaves_time_to_refute() {
     assert_no_down("first(1)", r#""2400ms""#, 0.0, 4);
 }
 
-// Between two late nodes even that Ack comes too late, 3.8 s after the probe. The accuser detects that it is
-// late itself, because all others seem to answer late.
+// Between two slow nodes, an Ack takes 3.8 s and would miss the suspicion timeout. The accuser
+// waits longer, because late answers from all its peers show that it is slow itself.
 #[test]
 fn slow_readers_wait_longer_before_down() {
     let scenario = late_nodes("first(4)", r#""1900ms""#, 0.0, true);
-    // Fewer runs say less, so their limit is wider.
+    // A smaller sample is noisier, so allow more Downs per run.
     let (runs, most) = if runs_all() { (20, 8) } else { (5, 4) };
     let mut downs = 0;
     for seed in seeds(runs) {
         downs += run(&scenario, &BTreeMap::new(), seed).figures.downs;
     }
-    // Seven in 20 runs, when this was written.
+    // The limit is empirical: 20 runs produced seven Downs.
     assert!(downs <= most, "{downs} downs in {runs} runs");
 }
 
-// If all 300 nodes asked the frozen ones, nobody could read all of that.
+// If all 300 nodes probed every suspect, the traffic would overwhelm the slow nodes.
 #[test]
-fn few_nodes_ask_a_suspect() {
+fn few_nodes_probe_a_suspect() {
     let text = r#"
         why = "All have little time, and some freeze."
         expected = "Nobody is called Down, and the suspicions cause little traffic."

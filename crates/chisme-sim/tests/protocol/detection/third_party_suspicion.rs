@@ -1,12 +1,12 @@
-//! Third-party suspicions: if the accuser crashes, another node verifies the suspicion. Detection does not
-//! start again.
+//! Third-party suspicions: if the accuser crashes, another node takes over the verification, so
+//! detection does not start from scratch.
 
 use std::time::Duration;
 
 use chisme_sim::{Simulation, few_seeds, secs};
 
-/// Returns the time from the first suspicion of a crash until all survivors know of it, if the node that
-/// suspects it first crashes half a second later.
+/// Crashes n1, then crashes its first accuser half a second into the suspicion. Returns the time
+/// from that suspicion until all survivors report n1 down.
 fn detection(seed: u64) -> Duration {
     let mut cluster = Simulation::of(16, seed);
     cluster.expect_complete_within(secs(10));
@@ -33,8 +33,9 @@ fn detection(seed: u64) -> Duration {
 fn crash_of_accuser_does_not_restart_detection() {
     let mut took: Vec<Duration> = few_seeds(8, 40).map(detection).collect();
     took.sort_unstable();
-    // The node that takes the suspicion over waits for one suspicion timeout, and then asks for one probe period and one more
-    // timeout. In one of 40 runs all leave it to others first, and wait for one timeout more.
+    // Another node takes over after one suspicion timeout, then probes for one probe period plus a
+    // second timeout. In about 1 of 40 runs, no node takes over at first, which adds a third
+    // timeout.
     let usual = took[took.len() * 3 / 4];
     assert!(usual < Duration::from_millis(6_700), "{took:?}");
     assert!(took.last() < Some(&Duration::from_millis(8_500)), "{took:?}");

@@ -40,7 +40,8 @@ fn joins_cause_few_sync_rounds() {
             cluster.start(&format!("n{n}"));
             cluster.run_for(millis(100));
         }
-        // With the 200 ms interval that follows a single change it would be fifty.
+        // Continuous joins must not keep anti-entropy at its minimum interval of 200 ms, which
+        // would give 50 rounds.
         let rounds = cluster.counters("n0").sync_rounds;
         assert!(rounds <= 20, "seed {seed}: {rounds} rounds in 10 s");
         cluster.expect_complete_within(secs(1));

@@ -53,8 +53,8 @@ fn lone_node_tries_every_seed_in_turn() {
         let all = dead.iter().map(String::as_str).chain(["live"]);
         cluster.set_seed_nodes(&all.collect::<Vec<_>>());
         cluster.start("new");
-        // Each lookup dials the first four seeds and four of the other 36, so that the ninth reaches the last
-        // seed.
+        // A node dials only some of its seeds per lookup, so it may need several lookups to reach
+        // the live seed.
         cluster.expect_complete_within(secs(95));
     }
 }
@@ -182,7 +182,7 @@ fn nodes_started_together_spread_their_probes() {
     let probes = |cluster: &Simulation| -> u64 {
         (0..40).map(|n| cluster.counters(&format!("n{n}")).probes_sent).sum()
     };
-    // foca waits for one probe period before its first probe.
+    // Skip the first probe period, during which foca sends no probes.
     cluster.run_for(secs(1));
     let mut tenths = Vec::new();
     for _ in 0..10 {

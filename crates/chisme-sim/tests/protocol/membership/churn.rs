@@ -10,7 +10,7 @@ fn labels(numbers: Range<usize>) -> Vec<String> {
     numbers.map(|n| format!("n{n}")).collect()
 }
 
-/// Starts 100 nodes a second.
+/// Starts the nodes at a rate of 100 per second.
 fn start(cluster: &mut Simulation, labels: &[String]) {
     for label in labels {
         cluster.start(label);
@@ -18,13 +18,13 @@ fn start(cluster: &mut Simulation, labels: &[String]) {
     }
 }
 
-/// Restarts 16 nodes a second. Each is away for 60 ms.
+/// Restarts the nodes one at a time, every 60 ms.
 fn restart(cluster: &mut Simulation, labels: &[String]) {
     for label in labels {
         cluster.leave(label);
         cluster.run_for(millis(60));
         if cluster.is_running(label) {
-            // It still waits for acknowledgements.
+            // The node is still waiting for peers to acknowledge its leave, so stop it by force.
             cluster.crash(label);
         }
         cluster.start(label);
@@ -85,7 +85,7 @@ fn views_agree_when_seeds_exceed_limit() {
         assert!(cluster.up_view("late").is_empty());
         assert_eq!(cluster.count_kind("suspect", Instant::default()), 0);
 
-        // A member that was cut off is no newcomer.
+        // The limit applies only to newcomers, so a partitioned member can still rejoin.
         cluster.crash("late");
         cluster.isolate("n20");
         cluster.run_for(secs(60));
@@ -95,7 +95,7 @@ fn views_agree_when_seeds_exceed_limit() {
 }
 
 #[test]
-fn member_table_ends_at_twice_the_limit() {
+fn member_table_is_capped_at_twice_the_limit() {
     let mut cluster = Simulation::new(1);
     cluster.setup("n1").config.max_members = 3;
     start(&mut cluster, &labels(0..10));
@@ -124,12 +124,12 @@ fn quick_restarts_are_cheap_and_never_down() {
 }
 
 #[test]
-fn crashed_host_is_found_during_restarts() {
+fn crashed_host_is_detected_during_restarts() {
     for seed in seeds(1) {
         let mut cluster = Simulation::builder().nodes(300).rng_seed(seed).acquainted();
         restart(&mut cluster, &labels(1..80));
         cluster.isolate("n299");
-        // That takes ten seconds.
+        // These 166 restarts take ten seconds, which is enough time to declare n299 down.
         restart(&mut cluster, &labels(80..246));
         for observer in labels(246..299) {
             assert!(!cluster.up_view(&observer).contains("n299"), "{observer}");

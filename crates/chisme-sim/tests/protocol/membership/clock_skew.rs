@@ -1,4 +1,4 @@
-//! Wrong wall clocks. The protocol uses the wall clock only for the session of a process.
+//! Wall clock skew. Membership uses the wall clock only for session ids.
 
 use chisme_proto::{Event, Refusal};
 use chisme_sim::{Simulation, few_seeds, secs};
@@ -89,7 +89,7 @@ fn clock_far_ahead_is_rejected_with_reason() {
     }
 }
 
-/// The clocks of a whole cluster were wrong, and somebody corrects them while it runs.
+/// Every clock in the cluster starts out wrong, and is corrected while the nodes are running.
 #[test]
 fn running_nodes_notice_a_corrected_clock() {
     for seed in few_seeds(2, 10) {
@@ -99,7 +99,7 @@ fn running_nodes_notice_a_corrected_clock() {
             format!("clock = {{ nodes = 'all', step_seconds = {} }}", 11 * YEAR).as_str(),
         );
         let since = cluster.now();
-        // Until the next DNS look-up of each node.
+        // Wait for each node's next seed lookup, which is when it rereads the wall clock.
         cluster.run_for(secs(80));
         cluster.assert_quiet(since, &[]);
         cluster.setup("future").clock_offset = 11 * YEAR;

@@ -1,4 +1,4 @@
-//! An undisturbed cluster reports nothing and sends little.
+//! An idle cluster emits no events and sends little traffic.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ fn sent(counters: &Counters) -> u64 {
     counters.bytes_sent + HEADERS * counters.datagrams_sent
 }
 
-/// Runs an idle cluster and returns the mean traffic of a node, in bytes of IP per second.
+/// Runs an idle cluster and returns the mean traffic per node in bytes per second, including IP and
+/// UDP headers.
 fn rest(nodes: usize, seed: u64, time: Duration) -> u64 {
     let mut cluster = Simulation::of(nodes, seed);
     cluster.expect_complete_within(secs(180));
@@ -57,7 +58,7 @@ fn refuted_suspicions_cost_few_datagrams() {
             group.for_each(|n| cluster.thaw(&format!("n{n}")));
         }
         let rate = (sent(&cluster) - before) as f64 / 64.0 / 10.0;
-        // Six times the rate of an idle cluster, as in `suspected-load.toml`.
+        // Allow about six times the idle rate, as `suspected-load.toml` does.
         assert!(rate <= 13.0, "{rate} datagrams a second and node");
         assert_eq!(cluster.count_kind("down", since), 0);
     }

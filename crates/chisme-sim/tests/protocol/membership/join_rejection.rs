@@ -1,11 +1,11 @@
-//! Nodes that cannot join learn the reason: their protocol version, name or advertised address.
+//! A joining node is told if its protocol version, name or advertised address is unusable.
 
 use chisme_proto::{ContactResult, Event, Refusal, VersionRange};
 use chisme_sim::{Setup, Simulation, few_seeds, secs};
 
 use crate::protocol::fixtures::with_stranger;
 
-/// Checks that both nodes report the reason of a rejection, and that `connect` returns it.
+/// Checks that both nodes report why the join was rejected, and that `connect` returns the reason.
 fn assert_refused(seed: u64, change: impl Fn(&mut Setup), is_reason: impl Fn(&Refusal) -> bool) {
     let mut cluster = with_stranger(seed, change);
     let since = cluster.now();

@@ -133,7 +133,7 @@ fn left_member_stays_left_after_partition_heals() {
     }
 }
 
-/// The node tells its peer again until the peer has acknowledged it.
+/// A leaving node retransmits its announcement until the peer acknowledges it.
 #[test]
 fn lost_datagrams_do_not_hide_leave() {
     for seed in few_seeds(10, 50) {
@@ -151,7 +151,7 @@ fn leaving_node_dials_no_seeds() {
     for seed in seeds(5) {
         let mut cluster = Simulation::of(3, seed);
         cluster.expect_complete_within(secs(5));
-        // No peer acknowledges the leave, so that n0 keeps running until the leave times out.
+        // Freeze both peers, so that n0 keeps running until its leave times out.
         cluster.freeze("n1");
         cluster.freeze("n2");
         cluster.setup("new");
@@ -166,7 +166,8 @@ fn leaving_node_dials_no_seeds() {
     }
 }
 
-/// Debug builds compare foca's members with our own after every input, and panic if they differ.
+/// Relies on a debug assertion that compares foca's member list with the member table after every
+/// input.
 #[test]
 fn member_leaves_while_tombstones_are_full() {
     for seed in seeds(3) {

@@ -15,7 +15,7 @@ fn reports_conflict(cluster: &Simulation, label: &str) -> bool {
     cluster.log(label).events.iter().any(|(_, event)| names(event) == Some("n1@sim"))
 }
 
-/// Forms a cluster of five nodes and starts `second`, which has the name of n1.
+/// Forms a five-node cluster, then starts the node `second` under the same name as n1.
 fn cluster_with_duplicate_name(seed: u64) -> Simulation {
     let mut cluster = Simulation::of(5, seed);
     cluster.expect_complete_within(secs(5));
@@ -50,8 +50,8 @@ fn newcomer_with_taken_name_is_rejected() {
     }
 }
 
-// The nodes that rejected the newcomer know its newer session. They mention it only to nodes that have an
-// older session and are not members.
+// After rejecting the newcomer, n0 knows a newer session for the name. It must not report that
+// session to n1, which is still a member and would otherwise change its own session.
 #[test]
 fn name_holder_keeps_session_after_rejected_newcomer() {
     for seed in few_seeds(2, 10) {
@@ -67,7 +67,7 @@ fn name_holder_keeps_session_after_rejected_newcomer() {
     }
 }
 
-// The newcomer may have the address of a seed, so the holder of the name dials it again and again.
+// If the newcomer runs at a seed address, the name's current holder dials it repeatedly.
 #[test]
 fn name_holder_keeps_session_after_dialling_newcomer() {
     for seed in few_seeds(2, 10) {
@@ -97,7 +97,7 @@ fn newcomer_gets_name_after_holder_crashes() {
 }
 
 #[test]
-fn lower_session_gives_way_when_islands_merge() {
+fn lower_session_yields_its_name_when_clusters_merge() {
     for seed in few_seeds(4, 20) {
         let mut cluster = Simulation::new(seed);
         for island in ["a", "b"] {
@@ -157,7 +157,7 @@ fn duplicate_name_resolves_when_partition_heals() {
             );
         }
 
-        // The name is free again.
+        // Once `second` leaves and frees the name, n1 rejoins.
         cluster.leave("second");
         cluster.run_for(secs(1));
         cluster.expect_complete_within(secs(30));
@@ -167,7 +167,8 @@ fn duplicate_name_resolves_when_partition_heals() {
     }
 }
 
-/// Returns whether a node runs like a newcomer that was refused.
+/// Returns whether a node has lost a name conflict: it is joining again, is refused and has no
+/// peers.
 fn has_given_way(cluster: &Simulation, label: &str) -> bool {
     let health = cluster.connectivity(label);
     health.state == NodeState::Joining && health.is_refused && cluster.up_view(label).is_empty()

@@ -1,5 +1,5 @@
-//! Partitions: after the network heals, all views are complete again. Nodes report only members that were
-//! unreachable.
+//! Partitions: after the network heals, all views are complete again. Nodes report only members
+//! that were unreachable.
 
 use std::collections::BTreeSet;
 
@@ -21,8 +21,8 @@ fn borrowed(labels: &[String]) -> Vec<&str> {
     labels.iter().map(String::as_str).collect()
 }
 
-/// Checks that each node of `side` reported each node of `other` as down and up once, and no peer of its own
-/// side.
+/// Asserts that each node in `side` reported exactly one Down and one Up for each node in `other`,
+/// and none for its own side.
 fn assert_lost_and_regained(
     cluster: &Simulation,
     side: &[String],
@@ -113,7 +113,7 @@ fn isolated_node_merges_without_side_effects() {
 }
 
 #[test]
-fn three_islands_merge() {
+fn three_way_partition_heals() {
     for seed in few_seeds(2, 10) {
         let mut cluster = formed(24, seed);
         let islands = [labels(0..10), labels(10..18), labels(18..24)];
@@ -138,7 +138,7 @@ fn three_islands_merge() {
 }
 
 #[test]
-fn islands_that_never_met_merge_through_seeds() {
+fn separately_formed_clusters_merge_through_seeds() {
     for seed in few_seeds(4, 20) {
         let mut cluster = Simulation::new(seed);
         for island in ["a", "b"] {
@@ -167,8 +167,7 @@ fn partition_shorter_than_detection_is_not_reported() {
         let mut cluster = formed(16, seed);
         let since = cluster.now();
         cluster.partition(&["n0", "n1", "n2", "n3", "n4", "n5", "n6", "n7"]);
-        // After a longer cut the suspicions are no longer disseminated, so that suspects could not refute
-        // them.
+        // Heal while the suspicions are still being gossiped, so that the suspects can refute them.
         cluster.run_for(millis(1_500));
         cluster.heal();
         cluster.run_for(secs(60));
@@ -203,7 +202,7 @@ fn indirect_probes_bridge_a_one_way_cut() {
 }
 
 #[test]
-fn unheard_node_is_down_until_network_heals() {
+fn node_that_cannot_send_is_down_until_network_heals() {
     for seed in few_seeds(2, 10) {
         let mut cluster = formed(8, seed);
         let since = cluster.now();
@@ -264,7 +263,7 @@ fn returning_minority_harms_no_other_member() {
     for seed in few_seeds(60, 300) {
         let mut cluster = formed(14, seed);
         let minority = labels(3..5);
-        // By then they have declared most members down, but not all.
+        // Heal after 15 to 18 s, to catch the minority before it has declared every member down.
         cluster.partition(&borrowed(&minority));
         cluster.run_for(millis(15_000 + seed * 137 % 3_000));
         let healed = cluster.now();
@@ -314,7 +313,7 @@ fn one_way_partition_of_halves_heals() {
 }
 
 #[test]
-fn only_isolated_node_believes_that_it_is_cut_off() {
+fn only_the_isolated_node_reports_cut_off() {
     for seed in few_seeds(20, 100) {
         let mut cluster = formed(3 + seed as usize % 3, seed);
         assert_eq!(cluster.connectivity("n2").state, NodeState::Joined);
@@ -364,8 +363,8 @@ fn restarts_and_leaves_survive_a_merge() {
     }
 }
 
-// During the partition more members crash on each side than a node keeps tombstones, so that the sides forget
-// each other.
+// During the partition, enough members crash on each side to overflow the tombstone limit, so the
+// two sides forget each other.
 #[test]
 fn forgotten_sides_merge_through_seeds() {
     for seed in few_seeds(1, 3) {
@@ -394,10 +393,10 @@ fn forgotten_sides_merge_through_seeds() {
 }
 
 #[test]
-fn partition_of_a_minute_is_whole_in_a_second() {
+fn one_minute_partition_heals_within_a_second() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(6, seed);
-        // The members that have long been dead are dialled rarely, and must not slow the healing down.
+        // Add a long-dead member, whose reconnect backoff must not delay the merge.
         cluster.crash("n5");
         cluster.run_for(secs(1_800));
         cluster.partition(&["n0", "n1"]);
@@ -407,7 +406,8 @@ fn partition_of_a_minute_is_whole_in_a_second() {
     }
 }
 
-/// Only `n1` and `n2` know of each other: the newcomers on both sides never saw them go down.
+/// Only `n1` and `n2` can reconnect the sides, because the other nodes joined during the partition
+/// and have never seen the opposite side.
 #[test]
 fn sides_merge_despite_dead_members_and_newcomers() {
     for seed in few_seeds(2, 8) {

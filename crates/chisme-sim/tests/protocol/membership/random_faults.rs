@@ -77,7 +77,7 @@ impl Chaos {
         for label in std::mem::take(&mut self.frozen) {
             self.cluster.thaw(&label);
         }
-        // Let leaving nodes stop, then start all nodes that do not run.
+        // Let pending leaves finish, then restart every stopped node.
         self.cluster.run_for(secs(2));
         for i in 0..NODES {
             let label = format!("n{i}");
@@ -99,7 +99,7 @@ fn views_converge_after_random_faults() {
         }
         chaos.end_all_faults();
         chaos.cluster.expect_complete_within(secs(120));
-        // A suspicion that is refuted later is a change, too.
+        // Wait for open suspicions to clear, because a later refutation would fail `assert_quiet`.
         chaos.cluster.expect_within(secs(10), "nobody is suspected", |cluster| {
             let mut members =
                 cluster.running().into_iter().flat_map(|label| cluster.members(&label));

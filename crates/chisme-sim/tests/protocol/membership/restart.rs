@@ -1,4 +1,5 @@
-//! A restarted node keeps its name. Its new session replaces the old one at once, also at a new address.
+//! A restarted node keeps its name. Its new session replaces the old one immediately, even at a new
+//! address.
 
 use chisme_proto::Instant;
 use chisme_sim::{Simulation, few_seeds, millis, secs};
@@ -10,7 +11,7 @@ fn formed(nodes: usize, seed: u64) -> Simulation {
     cluster
 }
 
-/// Checks that each other node reported the old process as down and the new one as up.
+/// Checks that every peer reported the old process as down and the new one as up.
 fn assert_session_replaced(cluster: &Simulation, restarted: &str, since: Instant) {
     let session = cluster.session(restarted);
     for label in cluster.running().iter().filter(|label| *label != restarted) {
@@ -22,7 +23,7 @@ fn assert_session_replaced(cluster: &Simulation, restarted: &str, since: Instant
     }
 }
 
-/// Returns whether each other node knows the current session of `restarted`.
+/// Returns whether every peer knows the current session of `restarted`.
 fn is_current_session_known(cluster: &Simulation, restarted: &str) -> bool {
     let session = cluster.session(restarted);
     cluster.is_complete()

@@ -1,5 +1,5 @@
-//! With `require_seeds`, a node is ready only in the right cluster. The seeds list all nodes, as a
-//! headless Service of Kubernetes does.
+//! With `require_seeds`, a node becomes ready only in the right cluster. The seeds list all nodes,
+//! like a Kubernetes headless service.
 
 use chisme_proto::NotReady;
 use chisme_sim::{Simulation, few_seeds, keys, millis, secs, seeds};
@@ -9,7 +9,8 @@ use rand::{RngExt, SeedableRng};
 const GOOD: [&str; 3] = ["g0", "g1", "g2"];
 const BAD: [&str; 5] = ["b0", "b1", "b2", "b3", "b4"];
 
-/// Returns machines that have not started yet. Those of the strangers have the lower addresses.
+/// Sets up all machines without starting them. The `BAD` machines get the wrong cookie and the
+/// lower addresses.
 fn machines(seed: u64) -> Simulation {
     let mut cluster = Simulation::new(seed);
     for label in BAD {
@@ -117,8 +118,8 @@ fn only_one_of_two_groups_becomes_ready_whenever_they_start() {
     }
 }
 
-/// The only good pod is evicted, and DNS lists its replacement a while later. That waits for the
-/// peers of its former process.
+/// The only good pod is evicted, and its replacement appears in DNS 15 s later. The replacement has
+/// `had_peers` set, so it waits for its former peers before it becomes ready.
 #[test]
 fn lone_stranger_does_not_take_over_from_a_lone_good_node() {
     for seed in seeds(10) {
@@ -166,7 +167,7 @@ fn nodes_that_start_together_do_not_wait_if_all_seeds_answer() {
 }
 
 #[test]
-fn nodes_whose_seeds_are_no_members_keep_resolving_quickly() {
+fn nodes_keep_resolving_quickly_while_no_seed_is_a_member() {
     for seed in seeds(10) {
         let mut cluster = Simulation::builder().nodes(3).rng_seed(seed).formed();
         cluster.run_for(secs(100));

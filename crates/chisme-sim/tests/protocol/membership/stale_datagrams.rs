@@ -1,4 +1,5 @@
-//! Datagrams can wait on a link or in a buffer while their sender crashes. They must not revive the sender.
+//! Datagrams that are still queued on a link or in a buffer when their sender crashes must not
+//! revive the sender.
 
 use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
 
@@ -26,7 +27,8 @@ fn stale_datagrams_revive_nobody_after_silence() {
         let since = cluster.now();
         let clog =
             cluster.begin_fault("link = { from = 'rest', to = 'node[0]', is = { clog = true } }");
-        // n3 is suspected and refutes that, so that all nodes disseminate an alive update.
+        // Freeze n3 until it is suspected, so that its refutation queues alive updates on the
+        // clogged links.
         cluster.freeze("n3");
         cluster.run_for(secs(3));
         cluster.thaw("n3");
@@ -45,7 +47,7 @@ fn stale_datagrams_revive_nobody_after_merge() {
         let since = cluster.now();
         let clog = cluster
             .begin_fault("link = { from = 'node[3]', to = 'node[0]', is = { clog = true } }");
-        // In that time n3 probes each member at least once.
+        // Run until n3 has probed every member, so that a probe is queued on the clogged link.
         cluster.run_for(secs(9));
         cluster.isolate("n0");
         cluster.run_for(millis(500));
@@ -65,7 +67,7 @@ fn stale_broadcast_revives_nobody() {
         let since = cluster.now();
         cluster.isolate("n3");
         cluster.run_for(secs(8));
-        // The broadcast that n3 is back waits in the socket of n0.
+        // Freeze n0, so that the broadcast about n3's return stays in n0's socket buffer.
         cluster.freeze("n0");
         cluster.heal();
         cluster.run_for(secs(3));
@@ -76,7 +78,7 @@ fn stale_broadcast_revives_nobody() {
     }
 }
 
-/// Cuts off the last `away` nodes for 40 s. During four of them n0 receives nothing.
+/// Partitions off the last `away` nodes for 40 s. Near the end, n0 receives nothing for 4 s.
 fn partition_with_a_silence(nodes: usize, away: usize, seed: u64) -> Simulation {
     let mut cluster = Simulation::of(nodes, seed);
     cluster.expect_complete_within(secs(5));
@@ -93,7 +95,8 @@ fn partition_with_a_silence(nodes: usize, away: usize, seed: u64) -> Simulation 
 
 #[test]
 fn node_accepts_updates_after_a_silence() {
-    // n0 can reach some nodes of the other side; or there is only one, which n0 cannot reach.
+    // n0 cannot reach n20. In the first case it can reach the other six returning nodes; in the
+    // second, n20 returns alone.
     for (away, time) in [(7, secs(5)), (1, secs(12))] {
         for seed in few_seeds(2, 8) {
             let mut cluster = partition_with_a_silence(21, away, seed);

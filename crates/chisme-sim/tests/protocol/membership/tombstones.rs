@@ -19,13 +19,14 @@ fn member_that_never_returns_is_forgotten() {
         assert!(cluster.member("n0", "n3").is_some());
         cluster.run_for(secs(30));
         assert!(cluster.member("n0", "n3").is_none());
-        // It joins as any other node.
+        // A forgotten member can rejoin like any new node.
         cluster.start("n3");
         cluster.expect_complete_within(secs(10));
     }
 }
 
-/// Somebody has given up members that were only cut off. They and the others correct that as any other Down.
+/// An operator calls `forget` on a member that is merely partitioned. The member must still return
+/// when the partition heals.
 #[test]
 fn forgotten_member_that_was_cut_off_returns() {
     let cases: [(&[&str], &str, &str); 4] = [
@@ -84,12 +85,13 @@ fn tombstones_stay_bounded_after_merges() {
             cluster.heal();
             cluster.expect_complete_within(secs(60));
             let remembered = cluster.members("n3").len() - cluster.up_view("n3").len();
-            // n3 also has tombstones of members that it never saw alive.
+            // The count may exceed `remembered`, because n3 also keeps tombstones for members that
+            // it never saw alive.
             let tombstones = cluster.status("n3").tombstones;
             assert!(remembered <= tombstones, "round {round}: {remembered} of {tombstones}");
             assert!(tombstones <= TOMBSTONES, "round {round}: {tombstones}");
 
-            // A node soon gives up members that left, also after a merge.
+            // n3 must soon stop trying to reconnect to members that have left, even after a merge.
             cluster.run_for(secs(20));
             let tried = cluster.counters("n3").heal_attempts;
             cluster.run_for(secs(60));

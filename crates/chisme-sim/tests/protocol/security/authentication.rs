@@ -1,4 +1,5 @@
-//! A node with a wrong cookie or cluster name gets no answer, and its addresses get no amplified traffic.
+//! A node with the wrong cookie or cluster name gets no answer, and an advertised address cannot be
+//! used for traffic amplification.
 
 use chisme_proto::{ContactResult, Event, Rejection};
 use chisme_sim::{Setup, Simulation, few_seeds, keys, secs};
@@ -19,7 +20,7 @@ fn assert_no_answer(seed: u64, change: impl Fn(&mut Setup)) {
     let answers = cluster.recorded().iter().filter(|d| d.to == stranger).count();
     assert_eq!(answers, 0, "the stranger got an answer");
     let counted = cluster.counters("n0").rejected(Rejection::UnknownKey);
-    // Some leave from another port.
+    // Match on the IP address only, because the stranger sends some datagrams from another port.
     let sent = cluster.recorded().iter().filter(|d| d.from.ip() == stranger.ip());
     let to_n0 = sent.filter(|d| d.to == cluster.address("n0")).count() as u64;
     assert!(to_n0 > 0);

@@ -3,9 +3,10 @@
 use chisme_proto::{Command, Encryption};
 use chisme_sim::{Simulation, secs, seeds};
 
-/// The members change one after the other: first they encrypt, then they require it, and then they go back.
+/// Rolls encryption out node by node, first as `On` and then as `Required`, and rolls it back
+/// again.
 #[test]
-fn change_of_encryption_loses_no_member() {
+fn encryption_rollout_loses_no_member() {
     for seed in seeds(5) {
         let mut cluster = Simulation::of(5, seed);
         cluster.expect_complete_within(secs(5));

@@ -1,11 +1,11 @@
-//! Floods of Hellos. Nodes limit their answers, and no answer is longer than its Hello.
+//! Hello floods. Nodes rate-limit their answers, and no answer is longer than its Hello.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use chisme_sim::{Datagram, Simulation, few_seeds, millis, secs, seeds};
 
-/// Returns a cluster and distinct recorded Hellos to `n0`.
+/// Returns a cluster, and over 2,000 distinct Hellos that were sent to `n0` but never delivered.
 fn with_hellos(seed: u64) -> (Simulation, Vec<Datagram>) {
     let mut cluster = Simulation::of(4, seed);
     cluster.expect_complete_within(secs(5));
@@ -35,7 +35,7 @@ fn flood(cluster: &mut Simulation, hellos: &[Datagram], source: impl Fn(u16) -> 
     cluster.run_for(secs(30));
 }
 
-/// Returns an address without a node.
+/// Returns the `i`th spoofed source address. No node runs there.
 fn spoofed(i: u16) -> SocketAddr {
     let [high, low] = i.to_be_bytes();
     SocketAddr::from(([10, 99, high, low], 4747))
@@ -122,7 +122,7 @@ fn unverified_newcomer_is_not_amplified() {
         let mut cluster = Simulation::of(16, seed);
         cluster.expect_complete_within(secs(5));
         cluster.record_datagrams();
-        // The newcomer receives no datagram, so that it cannot send a Proof.
+        // Drop all traffic to the newcomer, so that it can never complete the handshake.
         let others: Vec<String> = (0..16).map(|i| format!("n{i}")).collect();
         let others: Vec<&str> = others.iter().map(String::as_str).collect();
         cluster.setup("deaf");

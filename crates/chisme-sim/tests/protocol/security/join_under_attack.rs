@@ -8,7 +8,7 @@ use chisme_sim::{Simulation, few_seeds, millis, secs};
 
 const HELLOS: usize = 2_100;
 const SOURCE_PORTS: usize = 1_080;
-/// Per node.
+/// The attack rate against each node.
 const DATAGRAMS_PER_SECOND: usize = 11_500;
 
 /// Replays recorded Hellos to all running nodes in a loop.
@@ -68,7 +68,7 @@ impl Attacker {
     }
 }
 
-/// Eight members. The attack begins `age` after their start.
+/// Returns an eight-node cluster that has run for `age` and then been attacked for three seconds.
 fn attacked(seed: u64, age: Duration) -> (Simulation, Attacker) {
     let mut cluster = Simulation::of(8, seed);
     cluster.run_for(age);
@@ -78,7 +78,7 @@ fn attacked(seed: u64, age: Duration) -> (Simulation, Attacker) {
     (cluster, attacker)
 }
 
-/// Ages of the recordings: within the last minute, and older.
+/// How old the recorded Hellos are when the attack starts: under a minute, and well over a minute.
 const AGES: [Duration; 2] = [secs(20), secs(600)];
 
 #[test]

@@ -1,4 +1,5 @@
-//! Key rotation: one member changes the cookie of all others, or each node is reconfigured in turn.
+//! Key rotation, either driven by one member for the whole cluster or by reconfiguring each node in
+//! turn.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +17,8 @@ fn other_cookie() -> StretchedCookie {
     StretchedCookie::stretch(&Cookie::new(&"0e".repeat(32)).expect("a cookie"))
 }
 
-/// Asks for a change until each member is as it should be. Returns the ids of its keys.
+/// Retries a key change from n0 until every member's keys satisfy `is_done`. Returns the members'
+/// key reports.
 fn change(
     cluster: &mut Simulation,
     change: &KeyChange,
@@ -36,7 +38,7 @@ fn change(
     cluster.fail("the members do not confirm the change");
 }
 
-/// Makes all members accept a new key. Returns it, and the old one.
+/// Makes all members accept a new key. Returns the ids as `[new, old]`.
 fn add_new_key(cluster: &mut Simulation) -> [KeyId; 2] {
     let keys = change(cluster, &KeyChange::None, |keys| keys.len() == 1);
     let old = keys[0].report.as_ref().expect("it has answered").keys[0];
@@ -45,7 +47,7 @@ fn add_new_key(cluster: &mut Simulation) -> [KeyId; 2] {
     [keys[0].report.as_ref().expect("it has answered").keys[1], old]
 }
 
-/// Makes all members seal with a new key. Returns it, and the old one.
+/// Makes all members seal with a new key. Returns the ids as `[new, old]`.
 fn use_new_key(cluster: &mut Simulation) -> [KeyId; 2] {
     let [new, old] = add_new_key(cluster);
     change(cluster, &KeyChange::Seal(new), |keys| keys == [new, old]);
@@ -80,7 +82,8 @@ fn large_cluster_changes_its_cookie_despite_loss() {
     }
 }
 
-/// Returns whether members accept two new keys of two others, which ask at the same time.
+/// Has n0 and n1 distribute different new keys concurrently. Returns whether every member accepted
+/// both keys.
 fn accept_both(seed: u64) -> bool {
     let mut cluster = Simulation::of(6, seed);
     cluster.expect_complete_within(secs(5));
@@ -149,7 +152,7 @@ fn simultaneous_changes_do_not_divide_the_cluster() {
     }
 }
 
-/// Returns a cluster that has changed its cookie without n3, which now starts with the old one.
+/// Rotates the cookie while n3 is down, then restarts n3 with the old cookie.
 fn with_old_cookie_at_n3(seed: u64) -> Simulation {
     let mut cluster = Simulation::of(4, seed);
     cluster.expect_complete_within(secs(5));
@@ -179,7 +182,8 @@ fn node_with_a_revoked_cookie_is_told_so() {
     }
 }
 
-/// A refusal that was under way when the node got the new cookie is about the old one.
+/// The node gets the new cookie while a refusal of its old cookie is still in flight. It must not
+/// apply that refusal to the new cookie.
 #[test]
 fn late_refusal_does_not_bring_the_old_cookie_back() {
     for seed in few_seeds(6, 30) {
@@ -192,7 +196,8 @@ fn late_refusal_does_not_bring_the_old_cookie_back() {
     }
 }
 
-/// Returns four members, of which n0 has asked the others to accept a new key. It still waits for n1, which is cut off.
+/// Returns a four-node cluster in which n0 is distributing a new key, and is still waiting for the
+/// partitioned n1.
 fn with_unfinished_change(seed: u64) -> (Simulation, RequestId) {
     let mut cluster = Simulation::of(4, seed);
     cluster.expect_complete_within(secs(5));
@@ -219,7 +224,8 @@ fn member_that_joins_meanwhile_gets_the_key_too() {
     }
 }
 
-/// The members that were cut off learn it from others, because the one that revoked the key is gone.
+/// n0 revokes the key and then crashes, so the partitioned members must learn of the revocation
+/// from other peers.
 #[test]
 fn revoked_key_is_rejected_after_partition() {
     for seed in few_seeds(2, 10) {
@@ -240,7 +246,7 @@ fn revoked_key_is_rejected_after_partition() {
 }
 
 #[test]
-fn member_that_was_away_follows_the_others() {
+fn partitioned_member_catches_up_with_key_rotation() {
     for seed in few_seeds(4, 20) {
         let mut cluster = Simulation::of(5, seed);
         cluster.expect_complete_within(secs(5));
@@ -258,7 +264,7 @@ fn member_that_was_away_follows_the_others() {
 }
 
 #[test]
-fn member_is_asked_again_after_restart() {
+fn key_change_is_resent_to_a_restarted_member() {
     for seed in few_seeds(2, 10) {
         let (mut cluster, request) = with_unfinished_change(seed);
         assert_eq!(keys_of(&cluster, "n2").len(), 2);
@@ -271,7 +277,7 @@ fn member_is_asked_again_after_restart() {
 }
 
 #[test]
-fn key_requests_do_not_shorten_each_other() {
+fn concurrent_key_requests_keep_their_full_timeout() {
     let mut cluster = Simulation::of(4, 1);
     cluster.expect_complete_within(secs(5));
     cluster.partition(&["n1"]);
@@ -286,7 +292,8 @@ fn key_requests_do_not_shorten_each_other() {
     assert!(members.len() == 4 && members.iter().all(|member| member.report.is_some()));
 }
 
-/// The members change to a new cookie in turn. Then each reads a configuration without the old cookie.
+/// All members first accept the new cookie. Then each in turn loads a configuration that has only
+/// the new cookie.
 #[test]
 fn cookie_change_loses_no_member() {
     for seed in seeds(5) {
@@ -315,15 +322,15 @@ fn cookie_change_loses_no_member() {
     }
 }
 
-/// Asks for one change on a node, and waits until it has given up or finished.
+/// Starts a key change on the node `by`, and runs long enough for it to finish or time out.
 fn order(cluster: &mut Simulation, by: &str, change: KeyChange) {
     let request = RequestId(cluster.now().as_nanos());
     cluster.command(by, Command::ChangeKeys { request, change });
     cluster.run_for(secs(12));
 }
 
-/// n3 is the thief. It has the old cookie, and has installed a key of its own before the operator
-/// replaces the cookie. It even gets the new key for opening datagrams, so that it stays a member.
+/// n3 has stolen the old cookie, and plants its own key before the operator replaces that cookie.
+/// The test lets n3 accept the new key too, so that it stays a member.
 #[test]
 fn old_cookie_cannot_change_keys() {
     let ring = |cookie: &StretchedCookie| KeyRing::new(cookie, &ClusterName::default());
@@ -339,7 +346,7 @@ fn old_cookie_cannot_change_keys() {
             cluster.command(label, Command::SetKeys(ring(&new_cookie())));
         }
 
-        // The first three orders are sealed with the old key, and the others with the planted one.
+        // n3 seals the first three requests with the old key, and the rest with the planted key.
         let third = StretchedCookie::stretch(&Cookie::new(&"0f".repeat(32)).expect("a cookie"));
         for change in [
             KeyChange::Accept(third.clone()),
@@ -363,7 +370,8 @@ fn old_cookie_cannot_change_keys() {
     }
 }
 
-/// A node that restarts with the new cookie and still accepts the old one has never retired it.
+/// After a restart with the new cookie, the old cookie is merely accepted rather than retired. Its
+/// holder must still be unable to change keys.
 #[test]
 fn cookie_that_is_only_accepted_cannot_change_keys() {
     let mut cluster = Simulation::new(1);
@@ -399,10 +407,10 @@ fn interrupted_rotation_is_completed_from_either_side() {
     }
 }
 
-/// A thief can force this switch with a Refused under the old key, after it has planted its own
-/// key.
+/// An attacker with the old key could plant a key, then force a key switch by sending a Refused.
+/// The planted key must therefore be retired in the switch.
 #[test]
-fn member_that_follows_the_others_retires_installed_keys() {
+fn catching_up_with_a_rotation_retires_installed_keys() {
     let mut cluster = Simulation::of(3, 1);
     cluster.expect_complete_within(secs(5));
     let old = keys_of(&cluster, "n0")[0];

@@ -10,7 +10,7 @@ fn is_hello(datagram: &Datagram) -> bool {
     datagram.bytes[RECEIVER].iter().all(|&byte| byte == 0)
 }
 
-/// Returns a cluster after several faults, and all datagrams so far.
+/// Runs a cluster through a freeze and a crash, and returns it with all datagrams sent so far.
 fn recorded(seed: u64) -> (Simulation, Vec<Datagram>) {
     let mut cluster = Simulation::new(seed);
     cluster.record_datagrams();

@@ -7,8 +7,8 @@ use chisme_sim::{Simulation, keys, secs};
 
 use super::fixtures::{MAX_LATENCY, cluster_of, received, rejected, replayed};
 
-/// Attacks n1 for ten seconds and returns its counters before and after. Checks that all datagrams are
-/// rejected, that none is answered and that no view changes.
+/// Attacks n1 for ten seconds and returns its counters before and after. Checks that all datagrams
+/// are rejected, that none is answered and that no view changes.
 fn attacked(kind: &str, rate: u32, seed: u64) -> (Counters, Counters) {
     let mut cluster = Simulation::new(seed);
     cluster.record_datagrams();
@@ -60,7 +60,7 @@ fn flood_sends_random_bytes_of_all_lengths() {
 #[test]
 fn forged_icmp_errors_change_no_view() {
     let mut cluster = cluster_of(5, 27);
-    // Only a repeated Ping can be refused.
+    // Add packet loss, because ICMP errors only count for retransmitted Pings.
     cluster.loss(0.2);
     let since = cluster.now();
     let attack = "for = '10s'\nattack = { nodes = 'node[1]', kind = 'unreachable', rate = 20 }";
@@ -72,7 +72,7 @@ fn forged_icmp_errors_change_no_view() {
     cluster.assert_quiet(since, &[]);
 }
 
-/// Returns whether a node with this cookie and cluster name has the key of the attacker.
+/// Returns whether a node with this cookie and cluster name recognizes the attacker's key.
 fn attacker_has_key_of(kind: &str, cookie: &str, cluster_name: &str) -> bool {
     let mut cluster = Simulation::new(22);
     cluster.setup("n0").config.keys = keys(&cookie.repeat(32), cluster_name);
@@ -104,7 +104,7 @@ fn reflected_hello_is_answered_once_without_amplification() {
     cluster.record_datagrams();
     cluster.start("n0");
     cluster.start("n1");
-    // The Hellos of n1 are recorded but lost, so that they are new to n0.
+    // Partition n1, so that the attacker can record Hellos that n0 has never seen.
     cluster.partition(&["n1"]);
     cluster.run_for(secs(5));
     let attack = "for = '5s'\nattack = { nodes = 'node[0]', kind = 'reflect', rate = 20 }";

@@ -1,17 +1,17 @@
-//! Faults of clocks: drift and steps.
+//! Clock faults: drift and steps.
 
 use chisme_sim::{Simulation, secs};
 
 use super::fixtures::{cluster_of, growth};
 
-/// Restarts a node and returns how far its wall clock is ahead of the simulated time, in milliseconds. The
-/// session of the new process contains its wall clock time.
+/// Restarts a node and returns how far its wall clock is ahead of simulated time, in milliseconds.
+/// The restart exposes the clock, because a session id contains the process's start time.
 fn clock_lead(cluster: &mut Simulation, label: &str) -> i64 {
     cluster.restart(label);
     clock_lead_at_start(cluster, label)
 }
 
-/// Like [`clock_lead`], for a process that was started just now.
+/// Like [`clock_lead`], for a process that has just started.
 fn clock_lead_at_start(cluster: &Simulation, label: &str) -> i64 {
     let shown = i64::try_from(cluster.session(label).unix_millis()).expect("42 bits");
     shown - i64::try_from(cluster.elapsed().as_millis()).expect("not that long")

@@ -1,4 +1,4 @@
-//! Faults of DNS: failed, stale, partial and flapping answers.
+//! DNS faults: failed, stale, partial and flapping answers.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use chisme_sim::{Simulation, dissect, millis, secs};
 
-/// Starts n4, which resolves its seeds n0 to n3 about once per second. The seeds do not run, so that the
-/// dialed addresses depend only on DNS.
+/// Starts n4, which resolves its seeds n0 to n3 about once per second. The seeds are never started,
+/// so the addresses that n4 dials depend only on DNS.
 fn seeking_node(seed: u64) -> Simulation {
     let mut cluster = Simulation::new(seed);
     let seeds = ["n0", "n1", "n2", "n3"];
@@ -35,7 +35,7 @@ fn addresses(cluster: &Simulation, nodes: &[usize]) -> BTreeSet<SocketAddr> {
     nodes.iter().map(|node| cluster.address(&format!("n{node}"))).collect()
 }
 
-/// Longer than a node dials an address after one lookup, and longer than the pause between two lookups.
+/// Long enough for the dials from one lookup to time out, and for the next lookup to happen.
 const LOOKUPS: Duration = secs(4);
 
 #[test]
@@ -104,7 +104,7 @@ fn flapping_dns_alternates_empty_and_correct() {
     for turn in 0..4 {
         let expected = if turn % 2 == 0 { BTreeSet::new() } else { all.clone() };
         assert_eq!(dialed(&mut cluster, secs(5)), expected, "turn {turn}");
-        // A new process has no earlier answer to fall back to.
+        // Restart the node, so that it has no cached answer to fall back on.
         cluster.restart("n4");
     }
 }

@@ -1,14 +1,14 @@
-//! Small clusters, and the counters by which the tests observe a fault.
+//! Small clusters, and counter helpers for observing the effects of a fault.
 
 use std::time::Duration;
 
 use chisme_proto::{Counters, Rejection};
 use chisme_sim::{Simulation, millis};
 
-/// Longer than the latency of a network without faults.
+/// An upper bound on the latency of a fault-free network.
 pub(crate) const MAX_LATENCY: Duration = millis(5);
 
-/// Longer than the timeout of a ping command.
+/// Long enough for a ping command to succeed or time out.
 const PING: Duration = millis(1_500);
 
 /// Forms a cluster of two nodes, so that each receives datagrams only from the other.
@@ -44,7 +44,7 @@ pub(crate) fn replayed(counters: &Counters) -> u64 {
     counters.rejected(Rejection::Replayed)
 }
 
-/// Lets each node ping all others. Returns the nodes that answered, for each node.
+/// Pings every node from every other node. Returns, for each node, the peers that answered.
 pub(crate) fn reached(cluster: &mut Simulation, nodes: usize) -> Vec<Vec<usize>> {
     let label = |node: usize| format!("n{node}");
     let mut asked = Vec::new();

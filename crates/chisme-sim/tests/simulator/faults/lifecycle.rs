@@ -1,4 +1,5 @@
-//! Tests can inject each fault of the scenario files, alone or together with others.
+//! Every fault that a scenario file supports can also be injected from a test, alone or in
+//! combination.
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -8,7 +9,7 @@ use chisme_sim::{Simulation, millis, secs};
 
 use crate::simulator::scenario_reference::accepted;
 
-/// Faults in the syntax of scenario files. The faults of one entry start together.
+/// Examples of every fault kind, in scenario file syntax. Faults in the same entry start together.
 const EACH: [&[&str]; 41] = [
     &["link = { from = 'node[0]', to = 'rest', both_ways = true, is = { loss = 0.5 } }"],
     &[
@@ -89,7 +90,7 @@ fn each_fault_has_an_effect_and_ends() {
         }
         cluster.expect_complete_within(secs(60));
     }
-    // Those of subnets need a scenario that has some.
+    // Exempt the scheduling keys, and the `subnet` fault, which needs a scenario with subnets.
     kinds.extend(["at", "for", "again", "subnet"].map(str::to_owned));
     assert_eq!(kinds, accepted("fault"), "`EACH` has all faults of scenario files");
 }
@@ -164,7 +165,8 @@ fn overlapping_faults_end_independently() {
         cluster.end_fault(faults[0]);
         let since = cluster.now();
         cluster.run_for(secs(90));
-        // While it is down it gets few datagrams, so it answers, and is up until it has too many again.
+        // n1 may flap: while down it receives little traffic and catches up, then falls behind
+        // again. So accept a recent Down too.
         let is_down = !cluster.view_of("n7").contains("n1");
         assert!(is_down || cluster.count("down n1", since) > 0, "the second fault continues");
         cluster.end_fault(faults[1]);
@@ -209,7 +211,7 @@ fn attack_sends_at_its_configured_rate() {
 
 #[test]
 fn unanswered_dns_lookup_times_out() {
-    // First the resolver does not answer, then it answers that the name does not exist.
+    // Returns how long n1 takes to join once a DNS fault with this answer has ended.
     let joined = |answer: &str| {
         let mut cluster = Simulation::new(8);
         cluster.start("n0");

@@ -1,4 +1,4 @@
-//! Faults of processes: restarts, freezes, slow readers and small buffers.
+//! Process faults: restarts, freezes, slow readers and small buffers.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -94,7 +94,7 @@ fn frozen_process_reads_buffered_datagrams_after_thaw() {
 }
 
 #[test]
-fn kernel_of_a_paused_machine_answers_nobody() {
+fn paused_machine_does_not_answer_host_probes() {
     let busy = |fault: &str| {
         let mut cluster = cluster_of(4, 28);
         let since = cluster.now();
@@ -131,7 +131,8 @@ fn rest_group_contains_all_undrawn_nodes() {
         for cut in ["from = 'rest', to = 'random(2)'", "from = 'random(3)', to = 'rest'"] {
             let mut cluster = cluster_of(5, seed);
             cluster.begin_fault(format!("cut = {{ {cut} }}").as_str());
-            // A ping across the one-way cut gets no answer.
+            // A ping needs both directions, so even a one-way cut splits the nodes into two
+            // cliques.
             let reached = reached(&mut cluster, 5);
             let mut cliques: Vec<Vec<usize>> = Vec::new();
             for (node, others) in reached.into_iter().enumerate() {

@@ -28,7 +28,7 @@ impl ServiceDiscovery for Peers {
     ) -> Result<HashSet<GroupcachePeer>, Box<dyn Error + Send + Sync>> {
         let mut peers = HashSet::new();
         for instance in self.cluster.running_instances(&self.service) {
-            // A cache knows itself.
+            // Skip the local instance, which groupcache already knows.
             if !instance.member.is_local {
                 peers.extend(instance.addr().map(GroupcachePeer::from));
             }

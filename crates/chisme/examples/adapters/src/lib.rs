@@ -1,4 +1,4 @@
-//! Adapters for crates that have a trait for service discovery. Each file stands alone.
+//! Adapters for crates that have a service discovery trait. Each file is self-contained.
 
 pub mod groupcache;
 pub mod pingora;
@@ -10,7 +10,8 @@ pub(crate) mod tests {
 
     use chisme::{Cluster, Cookie, Service};
 
-    /// Starts two nodes that offer a service at the ports 9001 and 9002, and waits until both know both.
+    /// Starts two nodes that register `service` on ports 9001 and 9002, and waits until each node
+    /// sees both instances.
     pub(crate) async fn two_nodes(service: &str) -> [Cluster; 2] {
         let cookie = Cookie::random();
         let first = start("a@h", &cookie, &[], service, 9001).await;

@@ -4,7 +4,8 @@
 //! let _registered = cluster.register(Service::new("chat", 3000)).await?;
 //! let driver = ClusterDriver::new(cluster, "chat");
 //! let adapter = RedisAdapterCtr::new_with_driver(driver, RedisAdapterConfig::default());
-//! let (layer, io) = SocketIo::builder().with_adapter::<CustomRedisAdapter<_, _>>(adapter).build_layer();
+//! let (layer, io) =
+//!     SocketIo::builder().with_adapter::<CustomRedisAdapter<_, _>>(adapter).build_layer();
 //! ```
 
 use std::collections::HashMap;
@@ -15,7 +16,8 @@ use socketioxide_redis::drivers::{ChanItem, Driver, MessageStream};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
-/// Sends what the servers of a service tell each other as messages to all members. Each channel is a topic.
+/// Carries Socketioxide's server-to-server traffic over chisme's publish/subscribe, with one topic
+/// per channel.
 #[derive(Clone)]
 pub struct ClusterDriver {
     cluster: Cluster,
@@ -63,7 +65,7 @@ impl Driver for ClusterDriver {
         Ok(())
     }
 
-    /// Returns how many servers answer a question to all.
+    /// Returns the number of servers that are expected to answer a broadcast request.
     async fn num_serv(&self, _: &str) -> Result<u16, PublishError> {
         let servers = self.cluster.running_instances(&self.service).len();
         Ok(u16::try_from(servers).unwrap_or(u16::MAX))
@@ -72,7 +74,8 @@ impl Driver for ClusterDriver {
 
 async fn forward(mut messages: Messages, sender: mpsc::Sender<ChanItem>) {
     while let Some(received) = messages.next().await {
-        // Socketioxide has no word for a message that is missing. A chat that must be complete asks its database then.
+        // Ignore `Missed`, because Socketioxide cannot report lost messages. A chat that needs
+        // every message would reload from its database here.
         if let Received::Message(message) = received
             && sender.send((message.topic.to_string(), message.data.to_vec())).await.is_err()
         {

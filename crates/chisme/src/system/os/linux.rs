@@ -1,4 +1,4 @@
-//! Kernel features that only Linux has.
+//! Linux-only kernel features.
 
 use std::io;
 use std::net::{IpAddr, Ipv6Addr};
@@ -19,7 +19,7 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::net::UdpSocket;
 
-/// The maximum number of netlink notifications that are discarded at once.
+/// The maximum number of netlink notifications to discard per call.
 const MAX_NOTIFICATIONS: usize = 1_024;
 
 /// A one-shot timerfd.
@@ -27,7 +27,7 @@ const MAX_NOTIFICATIONS: usize = 1_024;
 pub(crate) struct KernelTimer(AsyncFd<OwnedFd>);
 
 impl KernelTimer {
-    /// Needs a tokio runtime with I/O enabled.
+    /// Creates a disarmed timer. Requires a tokio runtime with I/O enabled.
     pub(crate) fn new() -> io::Result<Self> {
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
         Ok(Self(register(timerfd_create(TimerfdClockId::Monotonic, flags)?)?))
@@ -43,20 +43,20 @@ impl KernelTimer {
 
     /// Waits until the timer expires. Cancel safe.
     pub(crate) async fn expired(&self) {
-        // Arming resets the expiration count, so the timerfd needs no read.
+        // There is no need to read the timerfd, because re-arming resets its expiration count.
         if let Ok(mut ready) = self.0.readable().await {
             ready.clear_ready();
         }
     }
 }
 
-/// A netlink socket that reports changes of interfaces, addresses and routes.
+/// A netlink socket that reports interface, address and route changes.
 #[derive(Debug)]
 pub(crate) struct AddressNotifications(OwnedFd);
 
 impl AddressNotifications {
     pub(crate) fn subscribe() -> io::Result<Self> {
-        // The multicast groups of rtnetlink(7).
+        // Multicast groups from rtnetlink(7).
         const LINK: u32 = 0x1;
         const IPV4_IFADDR: u32 = 0x10;
         const IPV4_ROUTE: u32 = 0x40;
@@ -65,17 +65,17 @@ impl AddressNotifications {
         const IPV6_ROUTE: u32 = 0x400;
 
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
-        // The default protocol is NETLINK_ROUTE.
+        // `None` selects the default protocol, NETLINK_ROUTE.
         let socket = socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, None)?;
         let groups = LINK | IPV4_IFADDR | IPV4_ROUTE | IPV4_RULE | IPV6_IFADDR | IPV6_ROUTE;
         bind(&socket, &SocketAddrNetlink::new(0, groups))?;
         Ok(Self(socket))
     }
 
-    /// Empties the socket. Returns whether it had a notification, or has lost some.
+    /// Drains the socket. Returns whether any notifications were queued or lost to overflow.
     pub(crate) fn discard(&self) -> bool {
         for count in 0..MAX_NOTIFICATIONS {
-            // The kernel drops the part of a message that does not fit.
+            // A one-byte buffer is enough, because the kernel discards the rest of the message.
             if recv(&self.0, &mut [0; 1], RecvFlags::DONTWAIT) == Err(Errno::AGAIN) {
                 return count > 0;
             }
@@ -89,21 +89,21 @@ impl AddressNotifications {
     }
 }
 
-/// The queue of ICMP errors of a UDP socket.
+/// A UDP socket's ICMP error queue.
 pub(crate) struct IcmpErrors<'a> {
     socket: &'a UdpSocket,
     state: UdpSocketState,
 }
 
 impl<'a> IcmpErrors<'a> {
-    /// Makes the kernel queue the errors of datagrams that are sent from now on.
+    /// Enables error queueing for datagrams sent from now on.
     pub(crate) fn enable(socket: &'a UdpSocket) -> io::Result<Self> {
         let state = UdpSocketState::new(socket.into())?;
         state.enable_transport_errors(socket.into())?;
         Ok(Self { socket, state })
     }
 
-    /// Returns the host that has sent the next error, if there is one.
+    /// Dequeues the next error, if any, and returns the address of the host that sent it.
     pub(crate) fn next_sender(&self) -> io::Result<Option<IpAddr>> {
         let Some(error) = self.state.recv_transport_error(self.socket.into())? else {
             return Ok(None);
@@ -112,22 +112,25 @@ impl<'a> IcmpErrors<'a> {
     }
 }
 
-/// Lets routers fragment IPv4 datagrams that are too long for the next link. Otherwise routers drop them, and firewalls often
-/// drop the ICMP message that says so. IPv6 needs no such setting: each link takes our longest datagram.
+/// Lets routers fragment IPv4 datagrams that exceed the next link's MTU.
+///
+/// Otherwise routers drop such datagrams, and firewalls often block the resulting ICMP error. IPv6
+/// needs no equivalent, because our largest datagram fits its minimum MTU.
 pub(crate) fn allow_fragments(socket: &SockRef<'_>) {
-    // On usual networks, nothing depends on it.
+    // Ignore errors, because most networks never need to fragment our datagrams.
     _ = set_ip_mtu_discover(&**socket, Ipv4PathMtuDiscovery::DONT);
 }
 
-/// Returns the IPv6 addresses that the kernel of this host changes from time to time, or may not use.
+/// Returns this host's IPv6 addresses that are short-lived or unusable.
 pub(crate) fn temporary_addresses() -> Vec<IpAddr> {
-    /// Temporary, deprecated, tentative or duplicate, as in `linux/if_addr.h`.
+    /// The temporary, deprecated, tentative and DAD-failed flags from `linux/if_addr.h`.
     const UNSTABLE_FLAGS: u8 = 0x01 | 0x20 | 0x40 | 0x08;
     let mut found = Vec::new();
-    // Not /proc/net, which systemd hides with ProcSubset=pid.
+    // Use `/proc/self/net`, because systemd's `ProcSubset=pid` hides `/proc/net`.
     let list = std::fs::read_to_string("/proc/self/net/if_inet6").unwrap_or_default();
     for line in list.lines() {
-        // The address, the index of its interface, the prefix, the scope and the flags, all in hexadecimal digits.
+        // The columns are address, interface index, prefix length, scope and flags (all in hex),
+        // followed by the interface name.
         let fields: Vec<&str> = line.split_whitespace().collect();
         let [ip, _, _, _, flags, _] = fields[..] else { continue };
         let Ok(ip) = u128::from_str_radix(ip, 16) else { continue };
@@ -139,7 +142,8 @@ pub(crate) fn temporary_addresses() -> Vec<IpAddr> {
     found
 }
 
-/// Returns false if the call could crash: a static glibc cannot safely load a module of another glibc version.
+/// Returns whether it is safe to call the system resolver. A statically linked glibc can crash when
+/// it loads an NSS module from another glibc version.
 pub(crate) fn can_call_system_resolver() -> bool {
     if !cfg!(all(target_env = "gnu", target_feature = "crt-static")) {
         return true;
@@ -147,7 +151,7 @@ pub(crate) fn can_call_system_resolver() -> bool {
     !needs_modules(&std::fs::read_to_string("/etc/nsswitch.conf").unwrap_or_default())
 }
 
-/// Returns whether the text of nsswitch.conf names a service for hosts that glibc has not built in.
+/// Returns whether the `hosts` line of nsswitch.conf lists a service that is not built into glibc.
 fn needs_modules(nsswitch: &str) -> bool {
     for line in nsswitch.lines() {
         let line = line.split('#').next().unwrap_or_default();

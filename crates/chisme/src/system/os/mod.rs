@@ -1,4 +1,4 @@
-//! Everything that differs between operating systems. No other module of this crate tests the target.
+//! All OS-specific code. No other module in this crate checks the target OS.
 //!
 //! | module | compiled for | provides |
 //! |---|---|---|
@@ -6,7 +6,8 @@
 //! | `portable` | other systems | the same items, which report that the feature is missing |
 //! | `unix`, `windows` | each family | signals, uptime, host name, name servers, socket errors |
 //!
-//! `--cfg chisme_portable` selects `portable` on Linux, so that tests can run the code that macOS uses.
+//! `--cfg chisme_portable` selects `portable` on Linux, so that tests can run the code that macOS
+//! uses.
 
 #[cfg(all(target_os = "linux", not(chisme_portable)))]
 mod linux;

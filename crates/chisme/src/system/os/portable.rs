@@ -1,4 +1,5 @@
-//! Replaces the kernel features of Linux on other systems. Callers have a fallback, because a Linux sandbox may lack them too.
+//! Stubs for the Linux-only kernel features. Callers need fallbacks anyway, because a Linux sandbox
+//! may also lack these features.
 
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
@@ -7,7 +8,7 @@ use std::time::Duration;
 use socket2::SockRef;
 use tokio::net::UdpSocket;
 
-/// Not available: the node uses tokio's timer.
+/// Unsupported: the node falls back to tokio's timer.
 #[derive(Debug)]
 pub(crate) enum KernelTimer {}
 
@@ -25,7 +26,7 @@ impl KernelTimer {
     }
 }
 
-/// Not available: the node polls its addresses.
+/// Unsupported: the node polls for address changes instead.
 #[derive(Debug)]
 pub(crate) enum AddressNotifications {}
 
@@ -43,7 +44,7 @@ impl AddressNotifications {
     }
 }
 
-/// Not available: the node cannot tell a frozen process from a dead host.
+/// Unsupported, so the node cannot tell a frozen process from a dead host.
 pub(crate) enum IcmpErrors {}
 
 impl IcmpErrors {
@@ -56,15 +57,16 @@ impl IcmpErrors {
     }
 }
 
-/// Not available: on a link with a small MTU, the node finds a shorter datagram length by probing.
+/// Does nothing. On a link with a small MTU, the node probes for a smaller datagram size instead.
 pub(crate) fn allow_fragments(_socket: &SockRef<'_>) {}
 
-/// Not available: the node may advertise a temporary IPv6 address, and follows when it changes.
+/// Always empty, so the node may advertise a temporary IPv6 address, and then has to update it when
+/// it changes.
 pub(crate) fn temporary_addresses() -> Vec<IpAddr> {
     Vec::new()
 }
 
-/// The system's C library is always linked dynamically.
+/// Always true, because libc is linked dynamically on these systems.
 pub(crate) fn can_call_system_resolver() -> bool {
     true
 }

@@ -8,10 +8,10 @@ use rustix::time::{ClockId, clock_gettime};
 use socket2::Socket;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// The error of a connected UDP socket after an ICMP "port unreachable".
+/// The error that a connected UDP socket returns after an ICMP "port unreachable".
 pub(crate) const PORT_UNREACHABLE: ErrorKind = ErrorKind::ConnectionRefused;
 
-/// Returns whether a receive error concerns one datagram or peer, so that the socket can be read again.
+/// Returns whether a receive error affects only one datagram or peer, leaving the socket usable.
 pub(crate) fn concerns_one_datagram(error: &io::Error) -> bool {
     use ErrorKind::{ConnectionRefused, ConnectionReset, HostUnreachable, NetworkUnreachable};
     matches!(
@@ -20,20 +20,21 @@ pub(crate) fn concerns_one_datagram(error: &io::Error) -> bool {
     )
 }
 
-/// Returns whether this error of quinn-udp's socket setup leaves a socket that works without ancillary data.
+/// Returns whether a quinn-udp setup error only means that ancillary data is unavailable. This is
+/// never the case on Unix.
 pub(crate) fn lacks_ancillary_data(_error: &io::Error) -> bool {
     false
 }
 
-/// Lets a TCP listener bind a port that connections of an earlier process still occupy.
+/// Lets a TCP listener bind its port while connections from a previous process still linger.
 pub(crate) fn allow_rebinding(listener: &Socket) -> io::Result<()> {
     listener.set_reuse_address(true)
 }
 
-/// Returns the time since an arbitrary start, including the time in which the host was suspended.
-/// All processes of a host see the same value.
+/// Returns the time since an arbitrary starting point, including time spent suspended. All
+/// processes on a host see the same value.
 pub fn uptime() -> Duration {
-    // On macOS, the monotonic clock counts a suspend, although `std::time::Instant` does not.
+    // On macOS, `CLOCK_MONOTONIC` keeps running during suspend, unlike `std::time::Instant`.
     #[cfg(not(any(target_os = "linux", target_os = "android")))]
     const CLOCK: ClockId = ClockId::Monotonic;
     #[cfg(any(target_os = "linux", target_os = "android"))]
@@ -45,10 +46,10 @@ pub(crate) fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
-/// Returns the name servers and the search list of the system, in the format of resolv.conf(5).
+/// Returns the system's name servers and search list, in resolv.conf(5) format.
 #[cfg(feature = "dns")]
 pub(crate) fn resolv_conf() -> Vec<u8> {
-    // The C library treats a missing file like an empty one.
+    // Treat a missing file as empty, as libc does.
     std::fs::read("/etc/resolv.conf").unwrap_or_default()
 }
 
@@ -67,7 +68,7 @@ pub(crate) fn shutdown_signal() -> impl Future<Output = ()> + Send + 'static {
 async fn next(signal: io::Result<Signal>) {
     match signal {
         Ok(mut signal) => _ = signal.recv().await,
-        // Without a handler, the signal ends the process by itself.
+        // No handler was installed, so leave the signal to terminate the process by default.
         Err(_) => pending().await,
     }
 }

@@ -1,4 +1,4 @@
-//! An in-memory TCP connection. A close does not cross a partition, and a dead host sends none.
+//! An in-memory TCP connection. The reader sees no EOF if the peer's host is partitioned or dead.
 
 use std::io;
 use std::net::IpAddr;
@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 
 use super::state::SharedState;
 
-/// The side that has opened the connection. Only that side acts on its end.
+/// The connecting side of a lifeline. Only this side reacts when the connection closes.
 pub(super) struct Lifeline {
     pub(super) stream: DuplexStream,
     pub(super) state: SharedState,
@@ -25,7 +25,8 @@ impl AsyncRead for Lifeline {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let result = ready!(Pin::new(&mut self.stream).poll_read(cx, buffer));
-        // TCP would repeat the greeting. If the close is lost, the connection stays half open.
+        // Always deliver data, because TCP would retransmit it. Withhold EOF if the peer cannot
+        // reach us, which leaves the connection half-open.
         if buffer.filled().len() > before || self.state.lock().connects(self.peer, self.local) {
             Poll::Ready(result)
         } else {

@@ -33,7 +33,8 @@ impl Network {
         Self { state: SharedState::new(rng_seed), rng_seed, started: Instant::now() }
     }
 
-    /// Returns the host with this name, and adds it if it is new. From then on, the name works as a seed.
+    /// Returns the host with this name, and adds it if it is new. From then on, the name works as a
+    /// seed.
     ///
     /// # Panics
     /// Panics outside of a tokio runtime.
@@ -51,7 +52,8 @@ impl Network {
         Host::new(link, host_seed, self.started.elapsed())
     }
 
-    /// Drops all packets between two groups of hosts, in both directions. Other hosts still reach both groups.
+    /// Drops all packets between two groups of hosts, in both directions. Other hosts still reach
+    /// both groups.
     ///
     /// # Panics
     /// Panics if a group is empty, or if a host is unknown or in both groups.
@@ -74,7 +76,7 @@ impl Network {
     /// Sets the latency of the links between two groups of hosts, in each direction. A round trip
     /// takes twice as long.
     ///
-    /// Packets that are under way keep their old latency, so a shorter one reorders packets.
+    /// In-flight packets keep their old latency, so reducing the latency reorders packets.
     ///
     /// # Panics
     /// Panics if a group is empty, or if a host is unknown or in both groups.
@@ -119,8 +121,8 @@ impl Network {
         self.end_nodes(host, Power::On);
     }
 
-    /// Like [`kill`](Self::kill), but the whole host dies, as in a power failure. It is silent until a node starts there
-    /// again, so peers need about 4 s to detect it.
+    /// Like [`kill`](Self::kill), but the whole host dies, as in a power failure. It is silent
+    /// until a node starts there again, so peers need about 4 s to detect it.
     ///
     /// # Panics
     /// Panics if no node runs on the host.

@@ -17,7 +17,7 @@ use crate::net::transport::{Connecting, Connection, Listener, Received, Transpor
 use crate::system::BoxFuture;
 use crate::testing::host::Link;
 
-/// The maximum numbers of datagrams and connections that wait at a port. Further ones are dropped.
+/// Per-port queue limits. Excess datagrams and connections are dropped.
 const MAX_DATAGRAMS: usize = 1_024;
 const MAX_CONNECTIONS: usize = 128;
 
@@ -68,9 +68,9 @@ struct Port {
     state: SharedState,
     addr: SocketAddr,
     datagrams: mpsc::Receiver<Datagram>,
-    /// The datagrams taken from that queue, in the order of their arrival.
+    /// In-flight datagrams taken from `datagrams`, sorted by arrival time.
     under_way: VecDeque<Datagram>,
-    /// None once the node listens.
+    /// The queue of incoming connections, until `listen` takes it.
     connections: Option<Backlog>,
 }
 
@@ -117,7 +117,8 @@ impl Transport for Port {
                     biased;
                     () = sleep_until(first.unwrap_or_else(Instant::now)), if first.is_some() => return,
                     Some(datagram) = self.datagrams.recv() => self.sort_in(datagram),
-                    // The node has been killed.
+                    // The channel is closed because the node was killed, so nothing more can
+                    // arrive.
                     else => std::future::pending().await,
                 }
             }
@@ -161,7 +162,7 @@ impl Transport for Port {
             let Destination::Port(inbox) = state.route(from.ip(), to) else {
                 return Err(io::ErrorKind::ConnectionRefused.into());
             };
-            // A lifeline carries one datagram and its length.
+            // Size the buffer for what a lifeline carries: one length-prefixed datagram.
             let (ours, theirs) = tokio::io::duplex(2 * MAX_DATAGRAM);
             let is_answered = state.carries(to.ip(), from.ip());
             if !is_answered || inbox.connections.try_send((theirs, from)).is_err() {

@@ -14,13 +14,13 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-/// Hosts get their addresses from here on.
+/// The first host's address. Further hosts are numbered consecutively.
 const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
 
-/// The time that a packet takes in one direction.
+/// The default one-way latency.
 const DEFAULT_LATENCY: Duration = Duration::from_millis(1);
 
-/// The ports among which the network chooses (RFC 6335).
+/// The ephemeral port range (RFC 6335), used when binding port 0.
 const DYNAMIC_PORTS: RangeInclusive<u16> = 49_152..=65_535;
 
 #[derive(Clone, Debug)]
@@ -30,9 +30,9 @@ pub(super) struct SharedState(Arc<Mutex<State>>);
 pub(super) struct State {
     names: BTreeMap<String, IpAddr>,
     hosts: BTreeMap<IpAddr, HostState>,
-    /// The directions in which packets are dropped, from and to.
+    /// The `(from, to)` links that drop all packets.
     pub(super) cuts: BTreeSet<(IpAddr, IpAddr)>,
-    /// The directions with another latency than [`DEFAULT_LATENCY`].
+    /// Overrides of [`DEFAULT_LATENCY`], by `(from, to)` link.
     pub(super) latencies: BTreeMap<(IpAddr, IpAddr), Duration>,
     pub(super) loss: f64,
     rng: ChaCha8Rng,
@@ -52,7 +52,7 @@ pub(super) enum Power {
     Off,
 }
 
-/// The queues of an open port.
+/// The receive queues of an open port.
 #[derive(Clone, Debug)]
 pub(super) struct Inbox {
     pub(super) datagrams: mpsc::Sender<Datagram>,
@@ -66,10 +66,10 @@ pub(super) struct Datagram {
     pub(super) arrives: Instant,
 }
 
-/// Where a packet ends.
+/// The outcome of routing a packet.
 pub(super) enum Destination {
     Port(Inbox),
-    /// The host is up, and no process has the port.
+    /// The host is up, but no process has bound the port.
     ClosedPort,
     Lost,
 }
@@ -92,7 +92,7 @@ impl SharedState {
 }
 
 impl State {
-    /// Returns the address of a host, which is added if it is new.
+    /// Adds the host if it is new, and returns its address.
     pub(super) fn add_host(&mut self, name: &str) -> IpAddr {
         let count = u32::try_from(self.names.len()).expect("each host takes memory");
         let next = Ipv4Addr::from_bits(FIRST_ADDRESS.to_bits() + count);
@@ -124,7 +124,8 @@ impl State {
         std::mem::take(&mut host.nodes)
     }
 
-    /// Opens a port, or any free one for 0. It closes when the receiver of its datagrams is dropped.
+    /// Binds `port`, or any free port if it is 0. The port closes when the inbox's datagram
+    /// receiver is dropped.
     pub(super) fn bind(&mut self, ip: IpAddr, port: u16, inbox: Inbox) -> io::Result<SocketAddr> {
         let host = self.host(ip);
         host.power = Power::On;
@@ -137,7 +138,7 @@ impl State {
         Ok(SocketAddr::new(ip, port))
     }
 
-    /// Sends one packet through the faults of the network.
+    /// Routes one packet, applying partitions and packet loss.
     pub(super) fn route(&mut self, from: IpAddr, to: SocketAddr) -> Destination {
         if !self.carries(from, to.ip()) {
             return Destination::Lost;
@@ -152,12 +153,12 @@ impl State {
         self.latencies.get(&(from, to)).copied().unwrap_or(DEFAULT_LATENCY)
     }
 
-    /// Returns whether one packet reaches a host.
+    /// Decides whether a packet reaches the host `to`, taking random loss into account.
     pub(super) fn carries(&mut self, from: IpAddr, to: IpAddr) -> bool {
         self.connects(from, to) && (from == to || !self.rng.random_bool(self.loss))
     }
 
-    /// Returns whether both hosts are up, and the link from one to the other is not cut.
+    /// Returns whether both hosts are up and no partition blocks this direction.
     pub(super) fn connects(&self, from: IpAddr, to: IpAddr) -> bool {
         let are_up = [from, to]
             .iter()

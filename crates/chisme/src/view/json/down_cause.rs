@@ -13,7 +13,8 @@ pub struct DownCause {
     pub reason: String,
     /// How long the detecting node had probed the member without a response, in milliseconds.
     pub silence_ms: u64,
-    /// The member that detected the failure, `name@host`. Absent if the agent's own node detected it.
+    /// The member that detected the failure, `name@host`. Absent if the agent's own node detected
+    /// it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "utoipa", schema(nullable = false))]
     pub reported_by: Option<String>,
@@ -22,8 +23,8 @@ pub struct DownCause {
 }
 
 impl DownCause {
-    /// Returns the cause as the library has it. None if only a later version knows the reason, so that an older client can
-    /// still list the members.
+    /// Converts to the library's type. An unknown reason yields `None` rather than an error, so
+    /// that an older client can still list a newer agent's members.
     pub(super) fn parse(&self) -> Result<Option<chisme_proto::DownCause>, NameError> {
         let Ok(reason) = self.reason.parse::<DownReason>() else { return Ok(None) };
         let mut cause =

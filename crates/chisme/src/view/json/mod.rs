@@ -1,7 +1,7 @@
 //! The stable JSON representation of members and services. `chisme members --json` prints it.
 //!
-//! [`Snapshot`](crate::Snapshot), [`Member`](crate::Member) and [`Instance`](crate::Instance) are serialised as these
-//! types, in any serde format. Later versions may add fields.
+//! [`Snapshot`](crate::Snapshot), [`Member`](crate::Member) and [`Instance`](crate::Instance) are
+//! serialised as these types, in any serde format. Later versions may add fields.
 
 mod down_cause;
 
@@ -125,8 +125,8 @@ pub struct Service {
 pub struct Instance {
     /// The member, `name@host`.
     pub node: String,
-    /// The addresses of the service: its own or those of the member, with its port. Empty if it has no port, or if
-    /// `service.address` is a host name or a loopback address of another host.
+    /// The addresses of the service: its own or those of the member, with its port. Empty if it has
+    /// no port, or if `service.address` is a host name or a loopback address of another host.
     #[cfg_attr(feature = "utoipa", schema(value_type = Vec<String>))]
     pub addrs: Vec<SocketAddr>,
     /// Whether the instance is on the queried node.
@@ -160,7 +160,7 @@ impl std::fmt::Display for InvalidField {
 impl std::error::Error for InvalidField {}
 
 impl Member {
-    /// Returns a member without its tags and services.
+    /// Converts a member, omitting its tags and services.
     fn without_record(member: &crate::Member) -> Self {
         Self {
             name: member.name.to_string(),
@@ -333,9 +333,10 @@ impl TryFrom<Snapshot> for crate::Snapshot {
     }
 }
 
-/// Implements serde's traits for the type of the same name in the crate root, by converting it.
+/// Implements `Serialize` and `Deserialize` for `crate::$name` by converting to and from the JSON
+/// type of the same name.
 ///
-/// serde's attributes `into` and `try_from` would make that type import this module, which imports it.
+/// Using serde's `into` and `try_from` attributes instead would create an import cycle.
 macro_rules! serde_by_conversion {
     ($name:ident) => {
         impl Serialize for crate::$name {
@@ -356,7 +357,7 @@ serde_by_conversion!(Member);
 serde_by_conversion!(Instance);
 serde_by_conversion!(Snapshot);
 
-/// The OpenAPI schemas of text fields with a fixed set of values.
+/// OpenAPI schemas for string fields with a fixed set of values.
 #[cfg(feature = "utoipa")]
 mod schema {
     use utoipa::openapi::{ObjectBuilder, Type};
@@ -387,7 +388,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn member_survives_json() {
+    fn member_round_trips_through_json() {
         let mut member = crate::Member::started("n1@host", 1_795_132_800_000);
         member.endpoints = Endpoints::one(([10, 0, 0, 7], 4747).into());
         let record = Record::default().with_tags([("zone".to_owned(), "eu-1".to_owned())].into());
@@ -406,7 +407,7 @@ mod tests {
         assert_eq!(serde_json::from_str::<crate::Member>(&json).expect("valid"), member);
         let older = json.replace(r#""busy":false,"#, "");
         assert_eq!(serde_json::from_str::<crate::Member>(&older).expect("valid"), member);
-        // An instance has its member without tags and services.
+        // Clear the record, because an instance's JSON omits the member's tags and services.
         member.record = Arc::default();
         let instance = crate::Instance::new(member, billing);
         let json = serde_json::to_string(&instance).expect("it can be written");
@@ -414,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshot_survives_json() {
+    fn snapshot_round_trips_through_json() {
         let [me, mut busy, mut down] =
             ["b@host", "a@host", "c@host"].map(|name| crate::Member::started(name, 1));
         busy.state = MemberState::Suspect;
@@ -429,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn down_cause_survives_json() {
+    fn down_cause_round_trips_through_json() {
         let mut cause = crate::DownCause::new(crate::DownReason::Frozen, Duration::from_secs(10));
         cause.reported_by = Some("n2@host".parse().expect("valid"));
         let mut member = crate::Member::started("n1@host", 1);
@@ -439,14 +440,14 @@ mod tests {
         let expected = r#""down_cause":{"reason":"frozen","silence_ms":10000,"reported_by":"n2@host","text":""#;
         assert!(json.contains(expected), "{json}");
         assert_eq!(serde_json::from_str::<crate::Member>(&json).expect("valid"), member);
-        // A later version may have more reasons.
+        // An unknown reason from a newer version is dropped instead of failing the parse.
         let later = json.replace("frozen", "melted");
         member.down_cause = None;
         assert_eq!(serde_json::from_str::<crate::Member>(&later).expect("valid"), member);
     }
 
     #[test]
-    fn invalid_field_is_named() {
+    fn error_names_the_invalid_field() {
         let member = crate::Member::started("n1@host", 1);
         let json = serde_json::to_string(&member).expect("it can be written");
         let error = serde_json::from_str::<crate::Member>(&json.replace("alive", "ill"));

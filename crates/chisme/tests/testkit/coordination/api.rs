@@ -17,8 +17,8 @@ async fn single_node() -> Cluster {
     node("a", Network::new(1).host("a")).start().await.expect("it starts")
 }
 
-/// Returns a leader on `a`, whose guard is its node's only handle, and a witness on `b`. A
-/// successor waits on `c`.
+/// Sets up a leader on `a`, a vote-only witness on `b` and a waiting successor on `c`. The leader
+/// guard is the only handle to its node.
 async fn leader_with_successor() -> (Lab, Leader, Candidacy) {
     let mut lab = Lab::new(1);
     let cluster = node("a", lab.network.host("a")).start().await.expect("it starts");
@@ -32,7 +32,7 @@ async fn leader_with_successor() -> (Lab, Leader, Candidacy) {
 
 #[tokio::test(start_paused = true)]
 async fn candidacy_is_elected_as_a_branch_of_a_select_loop() {
-    // The time between two requests, and the time in which the loop handles one.
+    // Simulate a server loop that waits `idle` for each request, and takes `busy` to handle it.
     for (idle, busy) in [(millis(5), millis(0)), (millis(1), secs(1))] {
         let candidacy = single_node().await.candidacy("job", 1).await.expect("it is valid");
         let start = Instant::now();
@@ -50,7 +50,7 @@ async fn candidacy_is_elected_as_a_branch_of_a_select_loop() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn candidacy_that_nobody_waits_on_is_a_witness() {
+async fn unawaited_candidacy_still_votes() {
     let mut lab = Lab::of(1, 2, &Spec::candidate(3)).await;
     let cluster = node("c", lab.network.host("c")).start().await.expect("it starts");
     let witness = cluster.candidacy("job", 3).await.expect("it is valid");
@@ -61,7 +61,7 @@ async fn candidacy_that_nobody_waits_on_is_a_witness() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn term_that_nobody_claims_is_given_back() {
+async fn unclaimed_term_is_released() {
     let quorum = Quorum::new(3).lease(secs(60));
     let network = Network::new(1);
     let mut candidacies = Vec::new();
@@ -77,7 +77,7 @@ async fn term_that_nobody_claims_is_given_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn next_term_of_a_candidacy_needs_no_new_wait() {
+async fn reelection_skips_the_initial_lease_wait() {
     let candidacy = single_node().await.candidacy("job", 1).await.expect("it is valid");
     let first = candidacy.elected().await.expect("the node runs");
     assert!(timeout(secs(10), candidacy.elected()).await.is_err(), "a term has one guard");
@@ -88,7 +88,7 @@ async fn next_term_of_a_candidacy_needs_no_new_wait() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn new_candidacy_waits_for_a_lease_on_an_old_node() {
+async fn new_candidacy_waits_one_lease_even_on_a_long_running_node() {
     let cluster = single_node().await;
     sleep(secs(60)).await;
     for _ in 0..2 {
@@ -99,7 +99,7 @@ async fn new_candidacy_waits_for_a_lease_on_an_old_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn kept_guard_of_a_lost_term_blocks_nobody() {
+async fn stale_leader_guard_does_not_block_a_successor() {
     let (lab, leader, _witness) = leader_with_successor().await;
     lab.network.partition(&["a"], &["b", "c"]);
     timeout(secs(2), leader.lost()).await.expect("the term ends");
@@ -148,14 +148,14 @@ async fn dropped_candidacies_end_before_the_next_call() {
     for number in 0..MAX_CANDIDACIES {
         leaders.push(cluster.lead(&number.to_string(), 1).await.expect("it is alone"));
     }
-    // These are more messages than the node's request queue holds.
+    // Dropping all guards at once produces more releases than the node's request queue can hold.
     drop(leaders);
     let last = (MAX_CANDIDACIES - 1).to_string();
     assert!(cluster.lead(&last, 1).await.expect("the job is free").is_held());
 }
 
 #[tokio::test(start_paused = true)]
-async fn guard_that_is_the_last_handle_hands_over() {
+async fn dropped_guard_hands_over_even_as_the_last_node_handle() {
     let (lab, leader, _witness) = leader_with_successor().await;
     drop(leader);
     assert!(lab.wait_for_leader().await <= millis(200));
@@ -171,7 +171,7 @@ async fn waits_end_when_the_node_stops() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn election_is_no_service_and_no_service_is_an_election() {
+async fn elections_and_services_have_separate_namespaces() {
     let cluster = single_node().await;
     let _leader = cluster.lead("job", 1).await.expect("it is alone");
     assert!(cluster.snapshot().services().is_empty());

@@ -1,7 +1,8 @@
-//! Processes that lead one job and own the keys of one service, and the checker that watches them.
+//! A harness of simulated processes that compete for one job and for one service's keys, with a
+//! mutual exclusion checker.
 //!
-//! The checker does not sample. It runs whenever a process begins to work or is told that its keys
-//! may have changed, so it finds an overlap of any length.
+//! Instead of sampling, the checker runs whenever a process starts work or is notified of an
+//! ownership change, so it catches even the shortest overlap.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -18,7 +19,8 @@ use crate::HOSTS;
 
 const STEP: Duration = millis(10);
 
-/// Timers round up to whole milliseconds, so the work stops this much before its stop time is over.
+/// How long before its stop deadline a worker stops, to allow for timers rounding up to whole
+/// milliseconds.
 const TIMER_SLACK: Duration = millis(2);
 
 pub(super) const KEYS: u8 = 16;
@@ -26,7 +28,7 @@ pub(super) const KEYS: u8 = 16;
 pub(super) struct Lab {
     pub(super) network: Network,
     pub(super) processes: BTreeMap<&'static str, Process>,
-    /// The jobs of processes whose nodes have left. Their work may still be stopping.
+    /// Job tasks that may still be winding down after their node has left.
     stopping: Vec<JoinSet<()>>,
     checker: Checker,
 }
@@ -38,7 +40,7 @@ pub(super) struct Process {
     resign: Arc<Notify>,
 }
 
-/// How a process is started.
+/// The configuration of a simulated process.
 #[derive(Clone)]
 pub(super) struct Spec {
     /// The part of the node name before the `@`.
@@ -76,26 +78,26 @@ impl Spec {
 pub(super) enum End {
     /// The work stops, and then the node leaves.
     Graceful,
-    /// The node leaves while the work runs.
+    /// The node leaves while the work is still running.
     Leave,
     Kill,
     Crash,
 }
 
-/// What the processes do, as a user would see it.
+/// Checks for overlapping leaders and owners, from the application's point of view.
 #[derive(Clone, Default)]
 struct Checker(Arc<Mutex<Observed>>);
 
 #[derive(Default)]
 pub(super) struct Observed {
-    /// The hosts on which the job runs, by term.
+    /// The hosts currently running the job, by term.
     working: BTreeMap<Term, &'static str>,
     owners: BTreeMap<&'static str, Owners>,
     pub(super) terms: Vec<Term>,
     pub(super) violations: Vec<String>,
 }
 
-/// The job runs as long as this exists.
+/// A guard that marks the job as running until it is dropped.
 struct Work(Checker, Term);
 
 impl Drop for Work {
@@ -212,7 +214,7 @@ impl Lab {
         process.cluster.stop().await;
     }
 
-    /// Makes the process on a host stop its work and drop its guard, if it leads.
+    /// Makes the process on `host` stop working and drop its leader guard, if it is the leader.
     pub(super) fn resign(&self, host: &str) {
         self.processes[host].resign.notify_waiters();
     }
@@ -225,7 +227,7 @@ impl Lab {
         self.observed().working.values().next().copied()
     }
 
-    /// Returns the hosts with a process, except this one.
+    /// Returns all hosts with a running process, except `host`.
     pub(super) fn others(&self, host: &str) -> Vec<&'static str> {
         self.processes.keys().copied().filter(|other| *other != host).collect()
     }
@@ -242,12 +244,12 @@ impl Lab {
         self.observed().owners_of(key)
     }
 
-    /// Returns how long it takes until a process leads.
+    /// Waits until there is a leader, and returns the time taken.
     pub(super) async fn wait_for_leader(&self) -> Duration {
         self.wait_until("a process leads", || self.leader().is_some()).await
     }
 
-    /// Returns how long it takes until each key has an owner.
+    /// Waits until every key has an owner, and returns the time taken.
     pub(super) async fn wait_for_owners(&self) -> Duration {
         let is_complete = || (0..KEYS).all(|key| !self.owners_of(key).is_empty());
         self.wait_until("each key has an owner", is_complete).await
@@ -272,7 +274,8 @@ impl Drop for Lab {
     }
 }
 
-/// Does the job whenever its node leads, and takes all the time to stop that the guide allows.
+/// Runs the job while its node is the leader. After losing leadership, it keeps working for the
+/// whole permitted `stop_time`.
 struct Worker {
     host: &'static str,
     checker: Checker,
@@ -306,7 +309,7 @@ impl Worker {
     }
 }
 
-/// Prints the command that repeats a seed, if its run panics.
+/// A guard that prints the replay command for a random seed if the test panics.
 struct Replay(u64);
 
 impl Drop for Replay {
@@ -322,8 +325,7 @@ fn replay_command(seed: u64) -> String {
     format!("again: CHISME_SIM_SEED={seed} cargo test -p chisme --test testkit {test}")
 }
 
-/// Runs a test for each seed, in virtual time, and returns the results in ascending order with
-/// their seeds.
+/// Runs `test` in virtual time once per random seed, and returns the sorted `(result, seed)` pairs.
 pub(super) fn for_seeds<T: Ord>(few: u64, test: impl AsyncFn(u64) -> T) -> Vec<(T, u64)> {
     let count = std::env::var("COORDINATION_SEEDS").ok();
     let count = count.map(|text| text.parse().expect("a number"));
@@ -338,7 +340,7 @@ pub(super) fn for_seeds<T: Ord>(few: u64, test: impl AsyncFn(u64) -> T) -> Vec<(
     results
 }
 
-/// Prints the times beside their limit, and checks the worst one.
+/// Prints the median and worst of the sorted `times`, and asserts that the worst is within `limit`.
 #[track_caller]
 pub(super) fn expect_at_most(what: &str, times: &[(Duration, u64)], limit: Duration) {
     let (median, _) = times[times.len() / 2];

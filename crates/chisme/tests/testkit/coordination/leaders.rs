@@ -1,4 +1,4 @@
-//! When a job has a leader, and when it keeps the same one.
+//! Tests election latency, failover and leader stability.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::lab::{End, JobApi, Lab, Spec, expect_at_most, for_seeds};
 use crate::node;
 
 #[test]
-fn first_leader_begins_in_time() {
+fn first_leader_is_elected_in_time() {
     let times = for_seeds(3, async |seed| {
         Lab::of(seed, 3, &Spec::candidate(3)).await.wait_for_leader().await
     });
@@ -18,7 +18,7 @@ fn first_leader_begins_in_time() {
 }
 
 #[test]
-fn successor_begins_in_time() {
+fn successor_is_elected_in_time() {
     let limits = [
         (End::Graceful, millis(200)),
         (End::Leave, secs(1)),
@@ -57,7 +57,7 @@ async fn leader_survives_an_outage_of_40_percent_of_the_lease() {
     for lease in [secs(1), millis(2_500), secs(10), secs(15), secs(60)] {
         let lab = Lab::with_leader(1, 3, Quorum::new(3).lease(lease)).await;
         let leader = lab.leader().expect("one leads");
-        // The outages begin at different points between two renewals.
+        // Start each outage at a different point in the lease renewal cycle.
         for step in 0..8 {
             sleep(lease * 2 + lease * step / 50).await;
             lab.network.partition(&[leader], &lab.others(leader));
@@ -69,7 +69,7 @@ async fn leader_survives_an_outage_of_40_percent_of_the_lease() {
     }
 }
 
-/// `COORDINATION_MINUTES=100` sets the length of the run.
+/// Set `COORDINATION_MINUTES` to change the simulated duration.
 #[tokio::test(start_paused = true)]
 async fn packet_loss_does_not_depose_the_leader() {
     let minutes = std::env::var("COORDINATION_MINUTES").map_or(Ok(5), |text| text.parse());
@@ -115,9 +115,9 @@ async fn dead_candidate_is_replaced_without_being_forgotten() {
     assert!(lab.wait_for_leader().await <= secs(3));
 }
 
-/// The old leader answers the successor's poll, and is gone when the request for its vote arrives.
+/// The old leader answers the successor's poll, but crashes before the vote request arrives.
 #[tokio::test(start_paused = true)]
-async fn voter_that_disappears_during_a_campaign_delays_no_election() {
+async fn voter_crash_during_a_campaign_does_not_delay_the_election() {
     for lifetime in (0..120).step_by(15) {
         let spec = Spec { job: Some(JobApi::Candidacy), ..Spec::candidate(3) };
         let mut lab = Lab::of(1, 3, &spec).await;
@@ -134,7 +134,8 @@ async fn voter_that_disappears_during_a_campaign_delays_no_election() {
     }
 }
 
-/// The timers of a suspended host stand still too, while the clock of its lease goes on.
+/// When a host is suspended, its timers stop but the lease clock keeps running. The test models
+/// this with a lease clock that runs twice as fast as the timers.
 #[tokio::test(start_paused = true)]
 async fn term_ends_by_the_host_clock_and_not_by_timers() {
     let lab = Lab::new(1);
@@ -149,7 +150,7 @@ async fn term_ends_by_the_host_clock_and_not_by_timers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn badly_connected_candidate_delays_no_election() {
+async fn poorly_connected_candidate_does_not_delay_the_election() {
     let mut lab = Lab::new(1);
     lab.network.partition(&["e"], &["b", "c"]);
     lab.network.partition_oneway(&["d"], &["e"]);
@@ -212,7 +213,7 @@ async fn longest_lease_is_used_until_all_candidates_have_stopped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn other_members_neither_vote_nor_get_more_datagrams() {
+async fn non_candidates_neither_vote_nor_receive_extra_traffic() {
     let mut lab = Lab::new(1);
     let bystander = node("e", lab.network.host("e")).start().await.expect("it starts");
     lab.start("a", &Spec::candidate(3)).await;

@@ -1,6 +1,6 @@
-//! Leaders and owners of keys. With `--nocapture`, the tests print their figures.
+//! Tests leader election and key ownership. Run with `--nocapture` to see the measurements.
 //!
-//! `COORDINATION_SEEDS=1000` sets the number of seeds of the tests that have several.
+//! Set `COORDINATION_SEEDS` to change the number of random seeds in the randomised tests.
 
 mod api;
 mod lab;

@@ -1,4 +1,4 @@
-//! When a key has an owner, and which instance that is.
+//! Tests how keys are assigned to instances and handed over.
 
 use chisme::testing::Network;
 use chisme::{Quorum, Service, ServiceStatus, select};
@@ -16,7 +16,7 @@ async fn settled(seed: u64, count: usize, quorum: impl Into<Quorum>) -> Lab {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_instances_name_the_owner_that_clients_select() {
+async fn instances_and_clients_agree_on_key_owners() {
     let mut lab = settled(1, 2, 3).await;
     let service = Some(Service::new("carts", 80).id("carts-c"));
     lab.start("c", &Spec { service, ..Spec::instance(3) }).await;
@@ -123,7 +123,7 @@ async fn instance_that_cannot_receive_gives_its_keys_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn packet_loss_leaves_each_key_with_its_owner() {
+async fn packet_loss_does_not_move_keys() {
     let lab = settled(1, 3, 3).await;
     let owner = lab.owners_of(0);
     lab.network.loss(0.3);
@@ -133,7 +133,7 @@ async fn packet_loss_leaves_each_key_with_its_owner() {
     }
 }
 
-/// A roster of 14 claims needs two datagrams.
+/// Uses 14 instances, so that the roster of their claims spans two datagrams.
 #[tokio::test(start_paused = true)]
 async fn many_instances_divide_the_keys_under_packet_loss() {
     let network = Network::new(1);

@@ -1,5 +1,5 @@
-//! Random faults that overlap, against the promises of the guide: one leader, one owner, and a
-//! growing term.
+//! Checks the documented guarantees under random, overlapping faults: at most one leader, at most
+//! one owner per key, and increasing terms.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ const FAULTS_PER_RUN: usize = 60;
 struct Run {
     lab: Lab,
     rng: ChaCha8Rng,
-    /// One for each process that may run at once.
+    /// The hosts in this run. Each runs at most one process at a time.
     hosts: Vec<&'static str>,
     lease: Duration,
     names: u32,
@@ -36,7 +36,7 @@ impl Run {
         *options.choose(&mut self.rng).expect("not empty")
     }
 
-    /// Returns the hosts in random order. Half of the time, the leader comes first.
+    /// Returns the hosts in random order. Half of the time, moves the leader to the front.
     fn shuffled_hosts(&mut self) -> Vec<&'static str> {
         let mut hosts = self.hosts.clone();
         hosts.shuffle(&mut self.rng);
@@ -80,7 +80,7 @@ impl Run {
         }
     }
 
-    /// Adds one fault to those that are still there, or repairs some.
+    /// Injects a random fault on top of the active ones, or repairs some of them.
     async fn disturb(&mut self) {
         let hosts = self.shuffled_hosts();
         let (hit, rest) = hosts.split_at(self.rng.random_range(1..=hosts.len() / 2));
@@ -89,7 +89,7 @@ impl Run {
             0 => network.partition(hit, rest),
             1 => network.partition_oneway(hit, rest),
             2 => network.partition_oneway(rest, hit),
-            // One host reaches both sides.
+            // A bridge partition: `rest[0]` still reaches both sides.
             3 | 4 => {
                 network.heal();
                 network.partition(hit, &rest[1..]);
@@ -115,7 +115,7 @@ impl Run {
 }
 
 #[test]
-fn no_fault_gives_two_leaders_or_two_owners() {
+fn random_faults_never_cause_two_leaders_or_owners() {
     let terms = for_seeds(6, async |seed| {
         let mut run = Run::new(seed);
         run.start_missing().await;
@@ -136,11 +136,11 @@ fn no_fault_gives_two_leaders_or_two_owners() {
     });
     let total: usize = terms.iter().map(|(count, _)| count).sum();
     println!("no two leaders or owners in {} seeds with {total} terms", terms.len());
-    // A run without changes of leader would prove nothing.
+    // Require frequent leader changes, or the test would pass vacuously.
     assert!(terms.len() == 1 || total >= 3 * terms.len(), "only {total} terms");
 }
 
-/// A partition of all three candidates heals, except for one link.
+/// All three candidates are isolated from each other, and then every link but one heals.
 #[test]
 fn partition_that_heals_into_a_bridge_gives_one_leader() {
     for_seeds(2, async |seed| {
@@ -156,7 +156,7 @@ fn partition_that_heals_into_a_bridge_gives_one_leader() {
     });
 }
 
-/// Two candidates have no link, and reach the third in 400 ms, but not all the time.
+/// Two candidates cannot reach each other, and have intermittent 400 ms links to the third.
 #[test]
 fn slow_bridge_gives_one_leader_and_one_owner() {
     for_seeds(1, async |seed| {

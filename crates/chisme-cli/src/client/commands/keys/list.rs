@@ -1,4 +1,4 @@
-//! `chisme keys`: lists the keys of the cluster by their ids.
+//! `chisme keys`: lists the cluster's keys by ID.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -12,23 +12,23 @@ use crate::api::keys::KeyStep;
 use crate::api::status::KeyRow;
 use crate::client::connection::Client;
 
-/// A key, and the members that have it.
+/// One line of output, summarizing how the members use a key.
 #[derive(Debug, Default, Serialize)]
 struct Line {
-    /// Its id: 8 hexadecimal digits.
+    /// The key ID: 8 hexadecimal digits.
     key: String,
-    /// The number of members that seal with it.
+    /// The number of members that send with this key.
     seals: usize,
-    /// The number of members that accept it.
+    /// The number of members that accept this key.
     accepts: usize,
-    /// The members that answered and do not accept it.
+    /// The members that responded but do not accept this key.
     missing: Vec<String>,
-    /// The status of the key in the agent that was asked.
+    /// The key's status on the local agent.
     #[serde(skip_serializing_if = "Option::is_none")]
     here: Option<KeyRow>,
 }
 
-/// `chisme keys`
+/// Runs `chisme keys`.
 pub(crate) async fn list(client: &Client, json: bool) -> anyhow::Result<ExitCode> {
     let members = client.keys().await?;
     let mut lines = BTreeMap::<&String, Line>::new();

@@ -1,4 +1,5 @@
-//! `chisme keys`, with a file for each subcommand. `steps`, `roster` and `warnings` serve both `rotate` and `revoke`.
+//! `chisme keys`, with one module per subcommand. `steps`, `roster` and `warnings` hold shared
+//! code.
 
 pub(crate) mod list;
 pub(crate) mod revoke;

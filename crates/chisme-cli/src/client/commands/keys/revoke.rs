@@ -16,7 +16,7 @@ use crate::client::connection::Client;
 use crate::client::exit_status::usage_error;
 use crate::config::cookie::read::new_from;
 
-/// `chisme keys revoke`
+/// Runs `chisme keys revoke`.
 pub(crate) async fn revoke(
     client: &Client,
     key: KeyId,
@@ -46,9 +46,10 @@ pub(crate) async fn revoke(
     Ok(confirmed(&unconfirmed, members.len()))
 }
 
-/// `chisme keys revoke --others`
+/// Runs `chisme keys revoke --others`.
 ///
-/// The operator names the cookie to keep, because a thief may have chosen the one that is in use.
+/// The operator must supply the cookie to keep, because an attacker may have installed the cookie
+/// that is currently in use.
 pub(crate) async fn revoke_others(
     client: &Client,
     keep: &Path,
@@ -62,7 +63,8 @@ pub(crate) async fn revoke_others(
     let before = client.keys().await?;
     let others = without(&before, KeyStep::Seal, &key, OnUnresponsive::Skipped);
     if !others.is_empty() {
-        // To send them the key would tell it to everybody who has theirs.
+        // Don't send the key to these members, because anyone holding their current, possibly
+        // leaked key could read it.
         bail!(
             "the {} has key {key}, but these members still send with a different key: {} (nothing was revoked. If all their cookie files have that cookie, retry in a few seconds. Otherwise, or if that does not help, give them the cookie and restart them)",
             kept.origin,
@@ -76,7 +78,8 @@ pub(crate) async fn revoke_others(
     report_away(client, NEED_COOKIE).await?;
     let missing = without(&members, KeyStep::Only, &key, OnUnresponsive::Counted);
     if missing.is_empty() {
-        // A thief can hide a member that it has taken over, so the operator has to count them.
+        // Print the member count for the operator to verify, because an attacker can hide a
+        // compromised member.
         out(&format!("{key}: all {} members reject all other keys\n", members.len()))?;
     }
     Ok(confirmed(&missing, members.len()))
@@ -91,7 +94,7 @@ fn warn_of_next_start(unsaved: &[String]) {
     }
 }
 
-/// Returns the exit status: 1 if some members have not changed. Names them.
+/// Reports any members that did not confirm the revocation, and returns the exit status.
 fn confirmed(missing: &[String], members: usize) -> ExitCode {
     if missing.is_empty() {
         return ExitCode::SUCCESS;

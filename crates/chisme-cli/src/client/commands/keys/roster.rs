@@ -1,7 +1,7 @@
 //! The members that must confirm a key change before a command reports success.
 //!
-//! The agent sends a change only to members that are up. A member that restarts or is partitioned is not up at that moment,
-//! and is locked out if the change goes on without it.
+//! The agent sends a key change only to live members. A member that is restarting or partitioned
+//! would be locked out if the change went ahead without it.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
@@ -13,27 +13,29 @@ use super::warnings::names;
 use crate::api::keys::MemberKeysRow;
 use crate::client::connection::{Client, ClientError};
 
-/// How long a member that has left is expected back. A graceful restart starts with a leave.
+/// How long after leaving a member is still expected back, because it may just be restarting.
 const RESTART_TIME: Duration = Duration::from_secs(60);
 
-/// What to do about members that are missing before any key has been replaced.
+/// The advice shown when members are missing and no key has been replaced yet.
 pub(super) const MISSING_ADVICE: &str = "bring them back and retry. If a member is gone for good, run `chisme forget NAME` if it is down, or wait a minute if it has left. Or add --without-missing; the missing members then need the new cookie to rejoin";
 
 /// Tracks the expected members during one command.
 pub(super) struct Roster {
     /// Members that left before this time are not expected back.
     left_after: SystemTime,
-    /// Every member that was expected at some point. The agent forgets members if it restarts during the command.
+    /// The expected members, accumulated over the whole command because the agent loses its member
+    /// list if it restarts.
     expected: BTreeSet<String>,
     /// The members that `--without-missing` skips.
     skipped: BTreeSet<String>,
 }
 
 impl Roster {
-    /// Reads the members at the start of a command. With `without_missing`, members that are not up now are skipped.
+    /// Builds the initial roster. With `without_missing`, members that are not up are skipped.
     ///
     /// # Errors
-    /// If the agent has not joined its cluster, so that it would change only its own keys.
+    /// Fails if the agent has not joined its cluster, because only its own keys would change.
+    /// `without_missing` disables this check.
     pub(super) async fn read(client: &Client, without_missing: bool) -> anyhow::Result<Self> {
         let status = client.status().await?;
         let mut roster = Self {
@@ -55,12 +57,13 @@ impl Roster {
         Ok(roster)
     }
 
-    /// Stops expecting these members while they are not up.
+    /// Allows the command to proceed without the given members.
     pub(super) fn skip(&mut self, names: Vec<String>) {
         self.skipped.extend(names);
     }
 
-    /// Fails if an expected member is not up. It may still use a key that the others are about to reject.
+    /// Fails if an expected member is not up, because that member may still be using a key that is
+    /// about to be revoked.
     pub(super) async fn expect_all_up(&mut self, client: &Client) -> anyhow::Result<()> {
         let absent = self.refresh(client).await?;
         if absent.is_empty() {
@@ -72,7 +75,7 @@ impl Roster {
         );
     }
 
-    /// Adds a row without keys for each expected member that `rows` lacks.
+    /// Adds a placeholder row for each expected member that is missing from `rows`.
     pub(super) async fn complete(
         &mut self,
         client: &Client,
@@ -90,7 +93,8 @@ impl Roster {
         Ok(rows)
     }
 
-    /// Updates the expected members from the member list. Returns those that are not up and not skipped.
+    /// Updates the roster from the agent's member list. Returns the expected members that are
+    /// neither up nor skipped.
     async fn refresh(&mut self, client: &Client) -> Result<Vec<String>, ClientError> {
         let mut absent = Vec::new();
         for member in client.members().await? {
@@ -115,10 +119,10 @@ impl Roster {
     }
 }
 
-/// Returns the current time on the scale of `Member::since`.
+/// Returns the current time on the agent's clock, for comparison with `Member::since`.
 ///
-/// The agent counts from the system time at its start, so its scale differs from the system time
-/// after the clock has been stepped.
+/// The agent's clock advances monotonically from its start time, so it diverges from the system
+/// clock if the system clock is stepped.
 async fn agent_time(client: &Client, uptime_s: u64) -> anyhow::Result<SystemTime> {
     let members = client.members().await?;
     let local = members.iter().find(|member| member.is_local);

@@ -25,23 +25,23 @@ use crate::client::exit_status::usage_error;
 use crate::config::cookie::generate::weakness;
 use crate::config::cookie::read::new_from;
 
-/// What to do about members that are missing after the others have switched to the new key.
+/// The advice shown when members are missing after the cluster has switched to the new key.
 const LOCKED_OUT_ADVICE: &str = "the other members use the new cookie now, so a member that starts with the old one is locked out. Give each missing member the new cookie, from --cookie-file or from the cookie file of this agent, and restart it. Then run `chisme keys revoke --others --cookie-file FILE` with the new cookie";
 
-/// A change from the old key to a new one.
+/// A key rotation in progress.
 struct Rotation {
     client: Client,
     /// The id of the new key.
     key: String,
     /// How long each step may take.
     timeout: Duration,
-    /// Whether the next step follows even if members have not confirmed this one.
+    /// Whether to continue with the next step if some members do not confirm in time.
     without_missing: bool,
     /// The members that must confirm each step.
     roster: Roster,
 }
 
-/// `chisme keys rotate`
+/// Runs `chisme keys rotate`.
 pub(crate) async fn rotate(
     client: Client,
     file: Option<&Path>,
@@ -88,8 +88,9 @@ pub(crate) async fn rotate(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the key of an earlier rotation that other members have switched to without this agent.
-/// Those members have retired this agent's key, so they would refuse its changes.
+/// Detects an interrupted rotation in which other members switched keys but this agent did not, and
+/// returns the new key. Those members have retired this agent's key, so they would refuse its key
+/// changes.
 fn interrupted_switch<'a>(own_keys: &'a [KeyRow], members: &[MemberKeysRow]) -> Option<&'a str> {
     for own in own_keys.iter().filter(|own| own.role == KeyRole::Next.as_str()) {
         let mut reports = members.iter().filter_map(|member| member.keys.as_ref());
@@ -100,7 +101,8 @@ fn interrupted_switch<'a>(own_keys: &'a [KeyRow], members: &[MemberKeysRow]) -> 
     None
 }
 
-/// Reads a new cookie, and warns if it is weak. The members get a key that is derived from it, so they cannot tell.
+/// Reads the new cookie, and warns if it is weak. Members only receive a derived key, so they
+/// cannot check the cookie's strength themselves.
 fn read_cookie(file: &Path) -> Result<CookieText, UsageError> {
     let (found, text) = new_from(file)?;
     if let Some(warning) = weakness(&found) {
@@ -110,7 +112,7 @@ fn read_cookie(file: &Path) -> Result<CookieText, UsageError> {
 }
 
 impl Rotation {
-    /// Asks all members to take a step until they have confirmed it.
+    /// Retries a step until all members have confirmed it or the timeout expires.
     async fn until_taken(&mut self, step: KeyStep) -> anyhow::Result<()> {
         let what = match step {
             KeyStep::Accept => "accept the new key",
@@ -145,14 +147,15 @@ impl Rotation {
                 printed = state;
             }
             sleep(RETRY_INTERVAL).await;
-            // The agent waits for silent members, perhaps beyond the end.
+            // Enforce the deadline here, because the agent may wait longer for unresponsive
+            // members.
             if let Ok(answer) = timeout_at(end, self.send_step(step)).await {
                 members = answer?;
             }
         }
     }
 
-    /// Asks all members to take a step. Returns the expected members with their keys.
+    /// Sends a step to all members, and returns the keys of every expected member.
     async fn send_step(&mut self, step: KeyStep) -> anyhow::Result<Vec<MemberKeysRow>> {
         let members = take_step(&self.client, &self.key, step).await?;
         Ok(self.roster.complete(&self.client, members).await?)

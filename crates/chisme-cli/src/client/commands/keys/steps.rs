@@ -11,28 +11,28 @@ use crate::api::keys::{KeyStep, MemberKeysRow};
 use crate::client::connection::Client;
 use crate::client::exit_status::usage_error;
 
-/// The pause before members are asked again.
+/// The delay before a step is retried.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long members may take to save a new cookie.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl KeyStep {
-    /// Returns whether a member with these keys has taken the step.
+    /// Returns whether a member that reports `keys` has applied this step for `key`.
     pub(super) fn is_taken(self, keys: &[String], key: &str) -> bool {
         match self {
             Self::Accept => keys.iter().any(|known| known == key),
-            // The key that seals is the first one.
+            // Members list their primary key first.
             Self::Seal => matches!(keys, [first, ..] if first == key),
             Self::Only => keys == [key],
         }
     }
 }
 
-/// Asks all members to take a step, and returns the keys that they have then.
+/// Sends a step to all members, and returns their resulting keys.
 ///
 /// # Errors
-/// If a member refuses it.
+/// Fails if the request fails or any member refuses the step.
 pub(super) async fn take_step(
     client: &Client,
     key: &str,
@@ -43,7 +43,7 @@ pub(super) async fn take_step(
     Ok(members)
 }
 
-/// Fails if a member has answered and not taken the step: it refuses the key.
+/// Fails if any member responded without applying the step, which means that it refused the key.
 pub(super) fn expect_no_refusal(
     members: &[MemberKeysRow],
     key: &str,
@@ -59,16 +59,16 @@ pub(super) fn expect_no_refusal(
     );
 }
 
-/// How members count that have not answered.
+/// How to treat members that did not respond.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum OnUnresponsive {
-    /// As members that have not taken the step.
+    /// Count unresponsive members as not having applied the step.
     Counted,
-    /// Not at all, because they may have taken it.
+    /// Ignore unresponsive members, because they may have applied the step.
     Skipped,
 }
 
-/// Returns the members that have not taken a step.
+/// Returns the names of the members that have not applied `step`.
 pub(super) fn without(
     members: &[MemberKeysRow],
     step: KeyStep,
@@ -88,8 +88,10 @@ pub(super) fn without(
     found
 }
 
-/// Makes all members seal with the new key until those that had saved the old cookie have saved the new one. Before, they need
-/// the old one to come back after a crash. Returns the members that have not saved it.
+/// Repeats the `Seal` step until every member that had saved the old cookie has saved the new one,
+/// or [`SAVE_TIMEOUT`] expires. Until then, a crashed member would restart with the old cookie.
+///
+/// Returns the members that have not saved the new cookie.
 pub(super) async fn seal_until_saved(
     client: &Client,
     before: &[MemberKeysRow],

@@ -8,10 +8,11 @@ use crate::client::connection::Client;
 /// The maximum number of names in one message.
 const MAX_NAMES: usize = 10;
 
-/// The end of the message about members that are away when the others reject the old key.
+/// The ending of the [`report_away`] message after all old keys have been revoked.
 pub(super) const NEED_COOKIE: &str = "need the new cookie to rejoin";
 
-/// Names the members that have the new cookie only in memory. The others refuse them after a restart.
+/// Warns about members that hold the new cookie only in memory, and would be locked out after a
+/// restart.
 pub(super) fn warn_of_unsaved(unsaved: &[String]) {
     if !unsaved.is_empty() {
         complain(&format!(
@@ -21,7 +22,7 @@ pub(super) fn warn_of_unsaved(unsaved: &[String]) {
     }
 }
 
-/// Names the members that are down or have left, and says what follows for them.
+/// Lists the members that are down or have left. `but` describes the consequence for those members.
 pub(super) async fn report_away(client: &Client, but: &str) -> anyhow::Result<()> {
     let mut away = Vec::new();
     for member in client.members().await? {

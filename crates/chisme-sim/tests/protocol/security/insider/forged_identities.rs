@@ -11,7 +11,7 @@ use super::forger::{BODY, Forger, UPDATES, section, sections};
 
 const LEAVING_ACK: u8 = 10;
 
-/// Eight members, and for each one a forger that speaks in its name.
+/// Returns an eight-node cluster, and one forger per node that impersonates it.
 fn cluster_with_forgers(seed: u64) -> (Simulation, BTreeMap<String, Forger>) {
     let mut cluster = Simulation::new(seed);
     cluster.record_datagrams();
@@ -55,11 +55,12 @@ const ECHO_REPLY: u8 = 8;
 const NOTICE: u8 = 12;
 const CONFLICT: u8 = 1;
 
-/// A faulty member tells every node that a newer process has its name, and answers for those processes.
+/// A faulty member that tells nodes that a newer process has taken their name, and then
+/// impersonates that process.
 struct Impostor {
-    /// Where it answers.
+    /// The address at which the fake processes appear to run.
     address: SocketAddr,
-    /// The session that it claims for each name.
+    /// The fake session claimed for each name.
     claimed: BTreeMap<String, u64>,
     forgers: BTreeMap<String, Forger>,
     read: usize,
@@ -83,10 +84,10 @@ impl Impostor {
         for label in names.iter().cloned() {
             let session = cluster.session(&label).to_u64();
             let newer = session + (5 << 22);
-            // Endpoints with an IPv4 address, port 4747 as a varint, and no IPv6 address.
+            // Encode the endpoints: an IPv4 address, port 4747 as a varint, and no IPv6 address.
             let address = [&[1], &ip.octets()[..], &[251, 139, 18, 0]].concat();
             let notice = [&[CONFLICT], &newer.to_be_bytes()[..], &address].concat();
-            // A node rejects what comes from itself.
+            // Impersonate a different member, because a node rejects datagrams from itself.
             let liar = if label == "n7" { "n0" } else { "n7" };
             let liar = forgers.get_mut(liar).expect("one of eight");
             let body = [liar.sender.clone(), section(BODY, &notice)].concat();
@@ -97,7 +98,7 @@ impl Impostor {
         Self { address, claimed, forgers, read: cluster.recorded().len() }
     }
 
-    /// Answers every question whether the claimed process lives.
+    /// Runs for `duration`, and answers every Echo that checks whether a fake process is alive.
     fn answer_for(&mut self, cluster: &mut Simulation, duration: Duration) {
         let end = cluster.now() + duration;
         while cluster.now() < end {
@@ -109,7 +110,8 @@ impl Impostor {
                 let Some(asker) = asker else { continue };
                 let forger = self.forgers.get_mut(asker).expect("there is one for each name");
                 forger.session = self.claimed[asker];
-                // The token, without the two options behind it.
+                // Extract the token by stripping the section header and the two trailing optional
+                // fields.
                 let echo = sections(question)[1];
                 let token = &echo[3..echo.len() - 2];
                 let body = [forger.sender.clone(), section(BODY, token)].concat();
@@ -158,8 +160,8 @@ fn cluster_recovers_after_all_names_were_claimed() {
     }
 }
 
-/// Reports of `count` members that do not exist, from the number `first` on, in one datagram's section. All have the address
-/// of the `victim`, if there is one.
+/// Returns a Body section that announces `count` nonexistent members, numbered from `first`. If
+/// `victim` is set, they all use that IP address.
 fn invented_members(first: u16, count: u16, victim: Option<[u8; 4]>) -> Vec<u8> {
     let mut packet = count.to_be_bytes().to_vec();
     for number in first..first + count {
@@ -171,7 +173,7 @@ fn invented_members(first: u16, count: u16, victim: Option<[u8; 4]>) -> Vec<u8> 
         packet.extend_from_slice(&victim.unwrap_or([10, 200, high, low]));
         packet.extend_from_slice(&[251, 139, 18, 0]);
         packet.extend_from_slice(&(0x687d_902f_0000_0000 + u64::from(number)).to_be_bytes());
-        // First incarnation, no flags, alive.
+        // Incarnation 0, no flags, state alive.
         packet.extend_from_slice(&[0, 0, 0]);
     }
     section(BODY, &packet)
@@ -189,7 +191,8 @@ fn invented_members_hide_no_crash() {
         for first in (0..INVENTED).step_by(usize::from(IN_ONE)) {
             let body = [liar.sender.clone(), invented_members(first, IN_ONE, None)].concat();
             for label in cluster.running().iter().filter(|label| *label != "n7") {
-                // Each receiver has a window of its own.
+                // Replay windows are per receiver, so all receivers can get the same sequence
+                // number.
                 liar.sequence = first_number + u64::from(first / IN_ONE);
                 let receiver = cluster.session(label).to_u64().to_be_bytes();
                 let forged = liar.seal(UPDATES, &receiver, &body);
@@ -202,7 +205,7 @@ fn invented_members_hide_no_crash() {
             }
         }
         let (ended, crashed) = (cluster.now(), crashed.expect("half way"));
-        // It takes 7 to 17 s: the probes have to get through the invented members first.
+        // Detection takes 7 to 17 s, because the invented members use up most of the probes.
         let until_known = secs(20) - (ended - crashed);
         cluster.expect_within(until_known, "all nodes report the real crash", |cluster| {
             let mut others = cluster.running().into_iter();
@@ -214,8 +217,8 @@ fn invented_members_hide_no_crash() {
     }
 }
 
-/// A faulty member tells a newcomer of thousands of members in its first seconds. All of them have the address of a host that
-/// does not belong to the cluster.
+/// A faulty member sends thousands of invented members to a node that has just joined. They all
+/// point to a victim host outside the cluster.
 #[test]
 fn newcomer_soon_forgets_invented_members() {
     const INVENTED: u16 = 6_500;

@@ -1,4 +1,5 @@
-//! A faulty member makes up record versions and message numbers of `n1`. Within 30 s all is right again.
+//! A faulty member forges record versions and message numbers for `n1`. The cluster must recover
+//! within 30 s.
 
 use chisme_proto::{Received, RecordEdit};
 use chisme_sim::{Simulation, few_seeds, secs};
@@ -17,7 +18,7 @@ fn varint(number: u64) -> Vec<u8> {
     [&[253][..], &number.to_le_bytes()].concat()
 }
 
-/// Returns an item with the only fragment of a record or message of `n1`.
+/// Encodes a Transfer item that holds a single-fragment record, delta or message from `n1`.
 fn fragment(item: u8, session: u64, kind: u8, number: u64, content: &[u8]) -> Vec<u8> {
     let len = u8::try_from(content.len()).expect("short");
     let hash = Sha256::digest("n1@sim");
@@ -37,7 +38,7 @@ fn checkpoint(session: u64, number: u64) -> Vec<u8> {
     [&[CHECKPOINT, 6][..], b"n1@sim", &session.to_be_bytes(), &varint(number)].concat()
 }
 
-/// Sends one item to `n2` alone. The forger's own process is gone afterwards.
+/// Sends a forged Transfer item to `n2` only, then crashes the faulty member `mad`.
 fn forge(cluster: &mut Simulation, forger: &mut Forger, item: &[u8]) {
     let body = [forger.sender.clone(), section(BODY, &[&[1], item].concat())].concat();
     let forged = forger.seal(TRANSFER, &cluster.session("n2").to_u64().to_be_bytes(), &body);
@@ -48,7 +49,7 @@ fn forge(cluster: &mut Simulation, forger: &mut Forger, item: &[u8]) {
 }
 
 #[test]
-fn forged_message_number_mutes_nobody() {
+fn forged_message_number_does_not_block_delivery() {
     const HOUR: u64 = 3_600_000 << 22;
     for seed in few_seeds(1, 5) {
         for attack in 0..5 {
@@ -69,7 +70,8 @@ fn forged_message_number_mutes_nobody() {
             cluster.publish("n1", "cache", "last");
             cluster.run_for(secs(1));
             cluster.assert_complete();
-            // Another session is not that of `n1`.
+            // n1 recovers by starting a new session, except in attacks 2 and 4, which do not target
+            // its current session.
             let has_new_session = cluster.session("n1").to_u64() != session;
             assert_eq!(
                 has_new_session,
@@ -88,7 +90,7 @@ fn forged_message_number_mutes_nobody() {
     }
 }
 
-/// Checks that every reader gets the next message of `n1`, 30 s after the attack.
+/// Waits 30 s, then checks that a new message from `n1` reaches every node.
 fn assert_heard_after_30_s(cluster: &mut Simulation) {
     cluster.run_for(secs(30));
     cluster.publish("n1", "cache", "real");
@@ -101,7 +103,7 @@ fn assert_heard_after_30_s(cluster: &mut Simulation) {
 }
 
 #[test]
-fn number_that_is_forged_during_a_partition_mutes_nobody() {
+fn number_forged_during_a_partition_does_not_block_delivery() {
     for seed in few_seeds(1, 5) {
         let (mut cluster, mut forger, _) = cluster_with_forger(seed);
         cluster.run_for(secs(10));
@@ -115,9 +117,10 @@ fn number_that_is_forged_during_a_partition_mutes_nobody() {
     }
 }
 
-/// Nobody forwards an answer, and no gap arises, so only the checkpoint of the reader tells the owner.
+/// A requested item is not forwarded, and this one leaves no gap in the message numbers. So `n1`
+/// can only learn of the forgery from the receiver's checkpoint.
 #[test]
-fn forged_answer_mutes_nobody() {
+fn forged_response_does_not_block_delivery() {
     for seed in few_seeds(1, 5) {
         let (mut cluster, mut forger, _) = cluster_with_forger(seed);
         cluster.run_for(secs(10));
@@ -129,7 +132,7 @@ fn forged_answer_mutes_nobody() {
 
 #[test]
 fn forged_record_version_does_not_last() {
-    // One tag, and no services.
+    // An encoded record with the tag `port=false` and no services.
     const FORGED: &[u8] = b"\x01\x04port\x05false\x00";
     for seed in few_seeds(2, 10) {
         for (item, version) in [(NEW, 2), (NEW, 1 << 61), (REQUESTED, 2), (REQUESTED, 1 << 61)] {
@@ -152,7 +155,8 @@ fn forged_record_version_does_not_last() {
     }
 }
 
-/// A delta that does not fit the record is dropped, and one that fits is a forged version.
+/// A forged delta is dropped if it does not apply. Otherwise it yields a forged record version,
+/// which the owner must supersede.
 #[test]
 fn forged_delta_does_not_last() {
     const FORGED: &[u8] = b"\x01\x04port\x05false\x00";
@@ -182,17 +186,17 @@ fn forged_delta_does_not_last() {
     }
 }
 
-/// The owner has used the version, so it does not notice the forgery. Its next delta copies the
-/// altered bytes.
+/// The forgery reuses a real version number, so the owner does not notice it. The owner's next
+/// delta is then applied to the altered bytes, and the receiver must recover.
 #[test]
-fn altered_version_ends_with_the_next_change() {
+fn altered_record_is_repaired_by_the_next_change() {
     let (mut cluster, mut forger, _) = cluster_with_forger(1);
     let set =
         |key: &str, value: &str| RecordEdit::MergeTags([(key.to_owned(), value.to_owned())].into());
     cluster.edit_record("n1", set("long", &"x".repeat(100)));
     let altered = [b"\x01\x04long\x64", &[b'y'; 100][..], b"\x00"].concat();
     let item = fragment(REQUESTED, cluster.session("n1").to_u64(), RECORD, 1, &altered);
-    // It arrives before the real version, and its owner hears of it only afterwards.
+    // Deliver the forgery before n1 has broadcast the real version 1.
     forge(&mut cluster, &mut forger, &item);
     cluster.run_for(secs(30));
     assert_eq!(&cluster.known_of("n2", "n1").tags["long"], "y".repeat(100), "the attack works");

@@ -5,16 +5,16 @@ use chisme_sim::{Simulation, few_seeds, millis, secs};
 
 use super::forger::{BODY, Forger, SWIM, UPDATES, cluster_with_forger, section};
 
-/// What the forger says of n4, and in which kind of datagram.
+/// The kind of forged report about n4.
 #[derive(Clone, Copy, Debug)]
 enum Report {
-    /// In a foca packet, as members spread suspicions.
+    /// A suspicion inside a foca packet, which is how members normally gossip suspicions.
     GossipedSuspicion,
     NoResponse,
     ProcessExited,
 }
 
-/// Sends n0 a forged report about n4 in its present incarnation.
+/// Sends n0 a forged report about n4's current incarnation.
 fn report_n4(cluster: &mut Simulation, forger: &mut Forger, report: Report) {
     let incarnation = u8::try_from(cluster.counters("n4").refutations).expect("few");
     report_n4_incarnation(cluster, forger, incarnation, report);
@@ -26,7 +26,7 @@ fn report_n4_incarnation(
     incarnation: u8,
     report: Report,
 ) {
-    // A Down has a reason, the milliseconds of silence, and no other reporter.
+    // A Down is encoded as state 2, the reason, the silence in milliseconds, and no reporter.
     let (kind, body) = match report {
         Report::GossipedSuspicion => (SWIM, forger.gossip(cluster, "n0", &[("n4", incarnation)])),
         Report::NoResponse => (UPDATES, update_about_n4(cluster, incarnation, &[2, 0, 200, 0])),
@@ -44,7 +44,7 @@ fn update_about_n4(cluster: &Simulation, incarnation: u8, state: &[u8]) -> Vec<u
     // 10.0.0.5, port 4747, and no IPv6 address.
     body.extend_from_slice(&[1, 10, 0, 0, 5, 251, 139, 18, 0]);
     body.extend_from_slice(&cluster.session("n4").to_u64().to_be_bytes());
-    // The flags say that it has a record, and accepts lifelines.
+    // Flags 3: n4 has a record and accepts lifelines.
     body.extend([incarnation, 3]);
     body.extend_from_slice(state);
     section(BODY, &body)
@@ -73,7 +73,7 @@ fn down_without_suspicion_is_verified_first() {
 }
 
 #[test]
-fn gossiped_suspicion_is_taken_and_refuted() {
+fn gossiped_suspicion_is_accepted_and_refuted() {
     for seed in few_seeds(2, 10) {
         let (mut cluster, mut forger, _) = cluster_with_forger(seed);
         let since = cluster.now();
@@ -111,14 +111,15 @@ fn sync_corrects_a_single_false_down() {
         let address = cluster.address("mad");
         let own = cluster.recorded().iter().rev().find(|sent| sent.from == address);
         let mut forger = Forger::after(own.expect("mad has sent datagrams"), seed);
-        // While n0 is isolated, it confirms the report, and nobody hears of that.
+        // Isolate n0, so that it wrongly confirms the report and cannot broadcast the Down.
         cluster.isolate("n0");
         report_n4(&mut cluster, &mut forger, Report::ProcessExited);
-        // It waits a probe timeout for a refusal.
+        // n0 waits one probe timeout for an ICMP error before it declares n4 down.
         cluster.run_for(millis(600));
         assert_eq!(state_of_n4(&cluster), MemberState::Down);
         cluster.heal();
-        // Without sync, n0 would probe n4 or receive an update about it only every 21 s on average.
+        // Only anti-entropy can meet this deadline. Without it, n0 would probe n4 or receive an
+        // update about n4 only every 21 s on average.
         cluster.expect_complete_within(secs(6));
     }
 }

@@ -1,4 +1,5 @@
-//! Forges authentic datagrams, built independently from protocol.md.
+//! Forges datagrams that pass authentication. The encoding follows protocol.md, and shares no code
+//! with the real encoder.
 
 use std::net::SocketAddr;
 
@@ -28,7 +29,7 @@ pub(crate) const UPDATES: u8 = 19;
 /// The first byte of foca's Gossip packet.
 const GOSSIP: u8 = 6;
 
-/// Forges datagrams of one member, with the key of the cluster.
+/// Uses the cluster key to impersonate one member.
 pub(crate) struct Forger {
     pub(crate) from: SocketAddr,
     pub(crate) session: u64,
@@ -65,19 +66,22 @@ impl Forger {
         }
     }
 
-    /// Speaks in the present incarnation of `mad`. What it said before it refuted a suspicion does not count.
+    /// Updates the Sender section to `mad`'s current incarnation, because receivers ignore gossip
+    /// from an older incarnation.
     pub(crate) fn be_current(&mut self, cluster: &Simulation) {
         let incarnation = u8::try_from(cluster.counters("mad").refutations).expect("few");
         let place = self.place_of_incarnation();
         self.sender[place] = incarnation;
     }
 
-    /// In the Sender section, only the flags follow the incarnation.
+    /// Returns the offset of the incarnation in the Sender section, just before the trailing flags
+    /// byte.
     fn place_of_incarnation(&self) -> usize {
         self.sender.len() - 2
     }
 
-    /// Returns the Body section of a foca Gossip from `mad` to `receiver`, with a suspicion of each member in its incarnation.
+    /// Returns a Body section with a foca Gossip packet from `mad` to `receiver`. `suspects` lists
+    /// the label and incarnation of each member to accuse.
     pub(crate) fn gossip(
         &self,
         cluster: &Simulation,
@@ -143,7 +147,8 @@ impl Forger {
     }
 }
 
-/// Returns the first 4 bytes of the name hash, followed by the XOR of the two halves of the session.
+/// Returns the first 4 bytes of the name hash, followed by the XOR of the two halves of the
+/// session.
 fn short_id(session: u64, label: &str) -> Vec<u8> {
     let folded = (session ^ session >> 32).to_be_bytes();
     [&Sha256::digest(format!("{label}@sim"))[..4], &folded[4..]].concat()
@@ -162,7 +167,8 @@ pub(crate) fn sections(datagram: &Datagram) -> Vec<&[u8]> {
     sections
 }
 
-/// Returns a cluster of five nodes and the member `mad`, a forger for `mad`, and all datagrams so far.
+/// Returns a cluster of five nodes plus the faulty member `mad`, a forger that impersonates `mad`,
+/// and all datagrams sent so far.
 pub(crate) fn cluster_with_forger(seed: u64) -> (Simulation, Forger, Vec<Datagram>) {
     let mut cluster = Simulation::new(seed);
     cluster.record_datagrams();
@@ -174,7 +180,7 @@ pub(crate) fn cluster_with_forger(seed: u64) -> (Simulation, Forger, Vec<Datagra
     cluster.run_for(secs(5));
     cluster.thaw("n3");
     cluster.ping("n1", "n2");
-    // Cover all items of a Transfer.
+    // Edit records and publish a message, so that the recording covers every kind of Transfer item.
     let tags = |value: String| RecordEdit::SetTags([("tag".to_owned(), value)].into());
     cluster.edit_record("n4", tags("x".repeat(4_000)));
     cluster.edit_record("mad", tags("small".to_owned()));

@@ -1,5 +1,5 @@
-//! A faulty member that has the key sends forged datagrams. No node may panic, and the views must converge
-//! when the member stops sending.
+//! A faulty member that has the key sends forged datagrams. No node may panic, and the views must
+//! converge when the member stops sending.
 
 use chisme_proto::Rejection;
 use chisme_sim::{Datagram, Simulation, few_seeds, millis, secs};
@@ -14,7 +14,7 @@ fn valid_forged_datagram_is_accepted() {
     let session = cluster.session("n0").to_u64().to_be_bytes();
     let model = recorded.iter().rev().find(|d| d.to == target && d.bytes[14..22] == session);
     let body = [forger.sender.clone(), section(BODY, &[])].concat();
-    // Its own datagrams would be taken for replays after the forged one.
+    // Stop the real process, whose datagrams would be rejected as replays after the forged one.
     cluster.crash("mad");
     cluster.run_for(millis(20));
     let kind_leaving_ack = 10;
@@ -55,7 +55,6 @@ fn views_recover_from_forged_datagrams() {
         let (mut cluster, mut forger, recorded) = cluster_with_forger(seed);
         cluster.crash("mad");
         for round in 0..3_000 {
-            // Forged datagrams may stop a node by claiming its name, because members trust each other.
             let running = cluster.running();
             let Some(label) = running.choose(&mut forger.rng).cloned() else { break };
             let (to, session) = (cluster.address(&label), cluster.session(&label));
@@ -69,11 +68,12 @@ fn views_recover_from_forged_datagrams() {
                 cluster.run_for(millis(25));
             }
         }
-        // The last forged datagrams are still in flight, and may add members that never existed.
+        // Let the last forged datagrams arrive, because they may still add nonexistent members.
         cluster.run_for(millis(100));
         let alive = cluster.running();
         cluster.expect_complete_within(secs(300));
-        // A forged source may have changed the path of a member. Nodes try its first address again every 200 s.
+        // A forged datagram may have changed a member's path. Wait until nodes retry the preferred
+        // address, which they do every 200 s.
         cluster.run_for(secs(210));
         let since = cluster.now();
         cluster.run_for(secs(60));

@@ -5,7 +5,8 @@ use sha2::{Digest as _, Sha256};
 
 use super::forger::{BODY, DIGEST, Forger, SWIM, TRANSFER, cluster_with_forger, section, sections};
 
-/// Returns the number of Transfer datagrams from `n0` to the forger since index `from`.
+/// Counts the Transfer datagrams that `n0` sent to the forger, starting at index `from` of the
+/// recording.
 fn records_drawn(cluster: &Simulation, from: usize, forger: &Forger) -> usize {
     let of_n0 = cluster.address("n0");
     let drawn = cluster.recorded()[from..].iter();
@@ -16,11 +17,12 @@ const SYNC: u8 = 0x40;
 
 /// Returns a request for ten of the 15 fragments of n4's record.
 fn ask_for_n4(cluster: &Simulation) -> Vec<u8> {
-    // One item, a Request.
+    // The item count (1) and the item kind (2, Request).
     let mut ask = vec![1, 2];
     ask.extend_from_slice(&Sha256::digest("n4@sim")[..16]);
     ask.extend_from_slice(&cluster.session("n4").to_u64().to_be_bytes());
-    // A record, its version, the fragments that have arrived, and the limit of the answer.
+    // The content kind (record), its version, a bitmap of received fragments, and the response
+    // limit.
     ask.extend_from_slice(&[0, 2, 1, 0x1f, 64]);
     ask
 }
@@ -30,7 +32,7 @@ fn record_requests_are_rate_limited() {
     let (mut cluster, mut forger, _) = cluster_with_forger(1);
     cluster.freeze("mad");
     let receiver = cluster.session("n0").to_u64().to_be_bytes();
-    // Request fragments of the large record of n4 once, and then a hundred times at the same time.
+    // Request fragments of n4's large record: first once, then in a burst of 100 requests.
     let ask = ask_for_n4(&cluster);
     let mut flood = |cluster: &mut Simulation, times: usize| {
         let from = cluster.recorded().len();
@@ -65,7 +67,7 @@ fn empty_page_is_answered_with_missing_members() {
         let mut drawn = cluster.recorded()[from..].iter().filter(|d| d.to == forger.from);
         drawn.any(|d| d.bytes[1] == SYNC && sections(d)[1][3] == 2)
     };
-    // One word of 64 bits.
+    // A bucket bitmap of one 64-bit word, with all bits set.
     let all = [&[1, 253][..], &[0xff; 8]].concat();
     assert!(is_answered(&mut cluster, &mut forger, &all));
     assert!(!is_answered(&mut cluster, &mut forger, &[1, 0]), "the page covers no bucket");
@@ -77,11 +79,12 @@ fn fruitless_syncs_become_rare() {
     for seed in 0..100 {
         let (mut cluster, mut forger, _) = cluster_with_forger(seed);
         cluster.run_for(secs(15));
-        // The real process would answer below the forged sequence numbers, which causes handshakes.
+        // Freeze the real process. Its sequence numbers lag behind the forged ones, which would
+        // trigger new handshakes.
         cluster.freeze("mad");
         let receiver = cluster.session("n0").to_u64().to_be_bytes();
         let before = cluster.counters("n0").sync_comparisons;
-        // A peer sends a different digest eight times in two seconds.
+        // Send n0 a mismatching digest eight times in two seconds.
         for _ in 0..8 {
             let gossip = [forger.gossip(&cluster, "n0", &[]), section(DIGEST, &[7])].concat();
             let forged = forger.seal(SWIM, &receiver, &[forger.sender.clone(), gossip].concat());
@@ -90,6 +93,6 @@ fn fruitless_syncs_become_rare() {
         }
         comparisons += cluster.counters("n0").sync_comparisons - before;
     }
-    // A regular comparison may fall into these two seconds.
+    // Expect far fewer than eight comparisons per run, but leave room for regularly scheduled ones.
     assert!((100..=400).contains(&comparisons), "{comparisons} syncs in a hundred runs");
 }
