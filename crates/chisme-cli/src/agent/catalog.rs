@@ -9,11 +9,13 @@
 //!
 //! While any member's record is missing, a service with no known instances is also [`Unavailable`].
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
 use chisme::{
-    Cluster, Event, Member, MemberState, NodeState, NotReady, Record, ServiceStatus, Snapshot,
+    Cluster, Event, Member, MemberState, NodeName, NodeState, NotReady, Record, ServiceStatus,
+    Snapshot,
 };
 use parking_lot::Mutex;
 
@@ -105,6 +107,8 @@ pub(crate) struct Catalog {
 struct History {
     isolation: Option<Isolation>,
     cached: Option<Cached>,
+    /// The records of the down members that are listed as failing.
+    failing: BTreeMap<NodeName, FailingRecord>,
 }
 
 /// The most recent period during which the node was isolated.
@@ -116,8 +120,22 @@ struct Isolation {
 
 struct Cached {
     source: Weak<Snapshot>,
-    listing: Arc<Snapshot>,
+    /// `None` if no down member is retained, so that the source itself is the listing.
+    listing: Option<Arc<Snapshot>>,
     made: SystemTime,
+}
+
+/// A copy of a record in which every service is failing.
+struct FailingRecord {
+    source: Arc<Record>,
+    record: Arc<Record>,
+}
+
+/// How the catalog lists the services of a departed member.
+enum Visibility {
+    Hidden,
+    LastKnown,
+    Failing,
 }
 
 impl Catalog {
@@ -193,54 +211,76 @@ impl History {
         retention: Retention,
         now: SystemTime,
     ) -> Arc<Snapshot> {
-        if let Some(cached) = self.cached.take()
+        if let Some(cached) = &self.cached
             && cached.source.ptr_eq(&Arc::downgrade(&snapshot))
             && elapsed(cached.made, now) < LISTING_LIFETIME
         {
-            return Arc::clone(&self.cached.insert(cached).listing);
+            return cached.listing.clone().unwrap_or(snapshot);
         }
-        let mut down = Vec::new();
-        for member in snapshot.departed() {
-            if let Some(record) = self.record_of(member, retention, now) {
-                let mut member = member.clone();
-                member.record = record;
-                down.push(member);
-            }
+        let previous = self.cached.take().and_then(|cached| cached.listing);
+        let down = self.retained_members(&snapshot, retention, now);
+        let mut listing = None;
+        if !down.is_empty() {
+            let previous = previous.as_ref().unwrap_or(&snapshot);
+            listing = Some(Arc::new(snapshot.with_listed(down, previous)));
         }
-        if down.is_empty() {
-            return snapshot;
-        }
-        let mut listing = Snapshot::clone(&snapshot);
-        listing.keep_listed(down);
-        let cached =
-            Cached { source: Arc::downgrade(&snapshot), listing: Arc::new(listing), made: now };
-        Arc::clone(&self.cached.insert(cached).listing)
+        let source = Arc::downgrade(&snapshot);
+        self.cached = Some(Cached { source, listing: listing.clone(), made: now });
+        listing.unwrap_or(snapshot)
     }
 
-    /// Returns the record to list for a departed member, or `None` to omit the member.
-    fn record_of(
-        &self,
-        member: &Member,
+    /// Returns the down members that stay in the catalog, with the records to list for them.
+    fn retained_members(
+        &mut self,
+        snapshot: &Snapshot,
         retention: Retention,
         now: SystemTime,
-    ) -> Option<Arc<Record>> {
+    ) -> Vec<Member> {
+        let mut reusable = std::mem::take(&mut self.failing);
+        let mut retained = Vec::new();
+        for member in snapshot.departed() {
+            match self.visibility(member, retention, now) {
+                Visibility::Hidden => {}
+                Visibility::LastKnown => retained.push(member.clone()),
+                Visibility::Failing => {
+                    let failing = match reusable.remove(&member.name) {
+                        Some(known) if Arc::ptr_eq(&known.source, &member.record) => known,
+                        _ => FailingRecord::new(&member.record),
+                    };
+                    let mut member = member.clone();
+                    member.record = Arc::clone(&failing.record);
+                    self.failing.insert(member.name.clone(), failing);
+                    retained.push(member);
+                }
+            }
+        }
+        retained
+    }
+
+    fn visibility(&self, member: &Member, retention: Retention, now: SystemTime) -> Visibility {
         let may_have_services = !member.record.services.is_empty() || !member.is_record_known;
         if member.state != MemberState::Down || !may_have_services {
-            return None;
+            return Visibility::Hidden;
         }
         if self.isolation.is_some_and(|isolation| isolation.explains(member.since, retention, now))
         {
-            return Some(Arc::clone(&member.record));
+            return Visibility::LastKnown;
         }
         if !member.is_record_known || elapsed(member.since, now) >= retention.down_retention {
-            return None;
+            return Visibility::Hidden;
         }
-        let mut record = Record::default().with_tags(member.record.tags.clone());
-        for service in member.record.services.values() {
+        Visibility::Failing
+    }
+}
+
+impl FailingRecord {
+    fn new(source: &Arc<Record>) -> Self {
+        let mut record = Record::default().with_tags(source.tags.clone());
+        for service in source.services.values() {
             let failing = service.clone().status(ServiceStatus::Failing);
             record.services.insert(failing.metadata(FAILURE_KEY, "its member is down"));
         }
-        Some(Arc::new(record))
+        Self { source: Arc::clone(source), record: Arc::new(record) }
     }
 }
 
@@ -307,6 +347,25 @@ mod tests {
         assert!(!lacks_records(&history.listing(Arc::clone(&snapshot), RETENTION, start)));
         history.follow_state(NodeState::CutOff, start);
         assert!(lacks_records(&history.listing(snapshot, RETENTION, start)));
+    }
+
+    #[test]
+    fn down_member_is_indexed_again_only_when_its_record_changes() {
+        let (mut history, snapshot) = history();
+        let start = SystemTime::UNIX_EPOCH;
+        let first = history.listing(Arc::clone(&snapshot), RETENTION, start);
+
+        let mut down = snapshot.departed()[0].clone();
+        let others = [down.clone(), Member::started("c@h", 0)];
+        let grown = Arc::new(Snapshot::new(snapshot.local().clone(), others));
+        let second = history.listing(grown, RETENTION, start);
+        assert_eq!(second.members().len(), 3);
+        assert!(std::ptr::eq(first.all_instances("web"), second.all_instances("web")));
+
+        down.record = Record::default().with_service(Service::new("web", 81)).into();
+        let changed = Arc::new(Snapshot::new(snapshot.local().clone(), [down]));
+        let third = history.listing(changed, RETENTION, start);
+        assert_eq!(third.all_instances("web")[0].service.port, 81);
     }
 
     fn status(

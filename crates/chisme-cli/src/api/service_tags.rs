@@ -19,8 +19,12 @@ pub(crate) fn tags(service: &Service) -> Vec<String> {
 
 /// Returns whether `tag` matches one of the service's tags or its version, ignoring case.
 pub(crate) fn has_tag(service: &Service, tag: &str) -> bool {
-    is_version(&service.version, tag)
-        || tags(service).iter().any(|own| own.eq_ignore_ascii_case(tag))
+    if is_version(&service.version, tag) {
+        return true;
+    }
+    // Only a `key=value` tag can match metadata, so avoid formatting the metadata otherwise.
+    let tags = if tag.contains('=') { &tags(service) } else { &service.tags };
+    tags.iter().any(|own| own.eq_ignore_ascii_case(tag))
 }
 
 /// Returns whether `tag` matches `version`. For example, `v2` and `2` both match versions 2 and

@@ -37,7 +37,7 @@ pub(super) struct NameCache {
 struct ServiceNames {
     /// The service names that `tree` was built from.
     source: Vec<String>,
-    tree: Tree<Offered>,
+    tree: Tree<KnownService>,
     /// When the oldest service without instances expires from `tree`.
     expires: Option<Instant>,
 }
@@ -52,7 +52,7 @@ struct MemberNames {
 }
 
 /// A service that has a DNS name.
-struct Offered {
+struct KnownService {
     name: String,
     /// When the service was first seen without instances.
     gone_since: Option<Instant>,
@@ -80,21 +80,26 @@ impl NameCache {
         }
         let mut tree = Tree::default();
         for (in_dns, name) in names::of_services(current.iter().copied()) {
-            tree.0.insert(reversed(&in_dns), Offered { name: name.to_owned(), gone_since: None });
+            tree.0.insert(
+                reversed(&in_dns),
+                KnownService { name: name.to_owned(), gone_since: None },
+            );
         }
         tree.remember(&self.services.tree, now);
-        let oldest = tree.0.values().filter_map(|offered| offered.gone_since).min();
+        let oldest = tree.0.values().filter_map(|service| service.gone_since).min();
         let expires = oldest.map(|since| since + SERVICE_RETENTION);
         let source = current.into_iter().map(String::from).collect();
         self.services = Arc::new(ServiceNames { source, tree, expires });
     }
 
     fn refresh_members(&mut self, snapshot: &Snapshot) {
-        let members = snapshot.members().iter();
-        let source: Vec<_> = members.map(|one| (one.name.clone(), one.state.is_up())).collect();
-        if self.members.source != source {
-            self.members = Arc::new(MemberNames { source, tree: OnceLock::new() });
+        let current = snapshot.members().iter().map(|one| (&one.name, one.state.is_up()));
+        let known = self.members.source.iter().map(|(name, is_up)| (name, *is_up));
+        if known.eq(current.clone()) {
+            return;
         }
+        let source = current.map(|(name, is_up)| (name.clone(), is_up)).collect();
+        self.members = Arc::new(MemberNames { source, tree: OnceLock::new() });
     }
 }
 
@@ -106,7 +111,7 @@ impl Directory {
     pub(super) fn member(&self, name: &str) -> Option<Vec<&Member>> {
         let members = self.members.tree.get_or_init(|| members(&self.snapshot));
         match members.get(name) {
-            Some(Some(place)) => Some(vec![&self.snapshot.members()[*place]]),
+            Some(Some(index)) => Some(vec![&self.snapshot.members()[*index]]),
             Some(None) => Some(Vec::new()),
             None => members.has_below(name).then(Vec::new),
         }
@@ -141,8 +146,8 @@ impl Directory {
 
     /// Returns the preferred instances among those that have `tag`. Returns `None` if the service
     /// has instances, but none of them has the tag, regardless of status.
-    fn select(&self, offered: &Offered, tag: Option<&str>) -> Option<Vec<&Instance>> {
-        let all = self.snapshot.all_instances(&offered.name);
+    fn select(&self, service: &KnownService, tag: Option<&str>) -> Option<Vec<&Instance>> {
+        let all = self.snapshot.all_instances(&service.name);
         let preference = self.snapshot.preference();
         let Some(tag) = tag else { return Some(shuffled(select::best(all, &preference))) };
         let tagged: Vec<_> = all.iter().filter(|one| has_tag(&one.service, tag)).collect();
@@ -175,11 +180,11 @@ fn members(snapshot: &Snapshot) -> Tree<Option<usize>> {
     let mut short_names = Tree::default();
     let mut host_names = Tree::default();
     let mut whole_names = Tree::default();
-    for (place, member) in snapshot.members().iter().enumerate() {
+    for (index, member) in snapshot.members().iter().enumerate() {
         let tree = if member.state.is_up() { &mut short_names } else { &mut members };
-        tree.add(&names::of(member.name.local()), place);
-        host_names.add(&names::host_name(&member.name), place);
-        whole_names.add(&names::of_member(&member.name), place);
+        tree.add(&names::of(member.name.local()), index);
+        host_names.add(&names::host_name(&member.name), index);
+        whole_names.add(&names::of_member(&member.name), index);
     }
     // Later entries win a name collision. Members that are up override members that are down, and
     // full names override everything else because SRV records point to them.
@@ -206,18 +211,18 @@ impl<T> Tree<T> {
     }
 }
 
-impl Tree<Offered> {
+impl Tree<KnownService> {
     /// Carries over the services in `last` that have since disappeared, until they expire.
     fn remember(&mut self, last: &Self, now: Instant) {
         let mut remembered = 0;
-        for (name, offered) in &last.0 {
-            let gone_since = offered.gone_since.unwrap_or(now);
+        for (name, service) in &last.0 {
+            let gone_since = service.gone_since.unwrap_or(now);
             let is_forgotten = now.duration_since(gone_since) >= SERVICE_RETENTION;
             if self.0.contains_key(name) || is_forgotten || remembered == MAX_RETAINED_SERVICES {
                 continue;
             }
             remembered += 1;
-            let gone = Offered { name: offered.name.clone(), gone_since: Some(gone_since) };
+            let gone = KnownService { name: service.name.clone(), gone_since: Some(gone_since) };
             self.0.insert(name.clone(), gone);
         }
     }
@@ -225,9 +230,9 @@ impl Tree<Offered> {
 
 impl Tree<Option<usize>> {
     /// Adds a member's index under `name`, or marks the name as ambiguous if it is already taken.
-    fn add(&mut self, name: &str, place: usize) {
+    fn add(&mut self, name: &str, index: usize) {
         let entry = self.0.entry(reversed(name));
-        entry.and_modify(|known| *known = None).or_insert(Some(place));
+        entry.and_modify(|known| *known = None).or_insert(Some(index));
     }
 }
 
@@ -256,7 +261,7 @@ mod tests {
 
         let mut newcomer = Member::started("a@h", 1);
         newcomer.record = Record::default().with_service(Service::new("web", 80)).into();
-        Arc::make_mut(&mut snapshot).keep_listed(vec![newcomer]);
+        *Arc::make_mut(&mut snapshot) = Snapshot::new(Member::started("m@h", 1), [newcomer]);
         let directory = cache.directory(snapshot);
         assert_eq!(directory.instances("web").expect("a service").len(), 1);
         for name in ["a", "m"] {

@@ -70,7 +70,7 @@ impl Responder {
             Ok(query) => query,
             Err(refusal) => return refusal.into(),
         };
-        if zone::before(&query.name, &self.zone.domain).is_none() {
+        if zone::strip_domain(&query.name, &self.zone.domain).is_none() {
             self.record_foreign_domain(&query.name, client);
         }
         let limit = query.limit(transport);
@@ -95,10 +95,10 @@ impl Responder {
         };
         let mut answer = self.zone.answer(directory.as_ref(), &query, limit, &mut resolve);
         if !is_complete && answer.zone_at.is_some() && answer.records.is_empty() {
-            answer = Answer::unknown();
+            answer = Answer::servfail();
         }
         if answer.code == ResponseCode::NXDomain && snapshot.as_deref().is_some_and(lacks_records) {
-            answer = Answer::unknown();
+            answer = Answer::servfail();
         }
         Reply { message: Some(response::write(&query, &answer, &self.zone, transport)), pending }
     }
@@ -106,7 +106,7 @@ impl Responder {
     /// Returns `host` in lowercase, if it is in the agent's own domain.
     fn own_name(&self, host: &str) -> Option<String> {
         let name = host.trim_end_matches('.').to_ascii_lowercase();
-        zone::before(&name, &self.zone.domain).is_some().then_some(name)
+        zone::strip_domain(&name, &self.zone.domain).is_some().then_some(name)
     }
 
     /// Resolves a host name outside the agent's domain. Skips names inside the domain, because the
@@ -140,7 +140,7 @@ impl Responder {
 /// Returns the domain that a client expects, such as `consul` for `web.service.dc1.consul`. Returns
 /// `None` if `name` does not look like a service or node lookup.
 fn discovery_domain(name: &str) -> Option<&str> {
-    if zone::before(name, "consul").is_some() {
+    if zone::strip_domain(name, "consul").is_some() {
         return Some("consul");
     }
     let (_, domain) = name.rsplit_once(".service.").or(name.rsplit_once(".node."))?;

@@ -13,7 +13,7 @@ use hickory_proto::rr::{self, Name, RData};
 use hickory_proto::serialize::binary::BinEncoder;
 
 use super::query::{self, MAX_UDP_BYTES, Query, Transport};
-use super::zone::{Answer, Record, Zone};
+use super::zone::{Answer, MIN_RECORD_BYTES, Record, Zone};
 
 /// Placeholder SOA fields. Only secondary servers use them, and zone transfers are not supported.
 const SOA_SERIAL: u32 = 1;
@@ -48,25 +48,46 @@ pub(super) fn write(query: &Query, answer: &Answer, zone: &Zone, transport: Tran
         _ => None,
     };
     let limit = query.limit(transport);
-    if let Some(complete) = encode(query, metadata, &entries, authority.as_ref(), limit) {
-        return complete;
-    }
-
-    // Binary search for the number of entries that fit. hickory's own truncation would keep SRV
-    // records without their addresses, and drop the OPT record.
+    let complete = encode(query, metadata, &entries, authority.as_ref());
+    let complete_len = match complete {
+        Some(complete) if complete.len() <= limit => return complete,
+        _ => complete.map(|complete| complete.len()),
+    };
     metadata.truncation = transport == Transport::Udp;
-    let mut response =
-        encode(query, metadata, &[], None, limit).expect("a question is shorter than any limit");
+    encode_longest_prefix(query, metadata, &entries, complete_len, limit)
+}
+
+/// Encodes as many entries as fit into `limit` bytes. `complete_len` is the length with all
+/// entries, if known.
+///
+/// hickory's own truncation would keep SRV records without their addresses, and drop the OPT
+/// record. Entries have similar sizes, so an interpolation search mostly needs one attempt.
+fn encode_longest_prefix(
+    query: &Query,
+    metadata: Metadata,
+    entries: &[Entry],
+    complete_len: Option<usize>,
+    limit: usize,
+) -> Vec<u8> {
+    let mut response = encode(query, metadata, &[], None).expect("a question fits into a message");
     let mut fitting = 0;
     let mut too_many = entries.len();
-    while fitting + 1 < too_many {
-        let count = fitting.midpoint(too_many);
-        match encode(query, metadata, &entries[..count], None, limit) {
-            Some(longer) => {
+    let mut too_long = complete_len;
+    while fitting + 1 < too_many && response.len() + MIN_RECORD_BYTES <= limit {
+        let step = match too_long {
+            Some(len) => (too_many - fitting) * (limit - response.len()) / (len - response.len()),
+            None => (too_many - fitting) / 2,
+        };
+        let count = fitting + step.max(1);
+        match encode(query, metadata, &entries[..count], None) {
+            Some(longer) if longer.len() <= limit => {
                 response = longer;
                 fitting = count;
             }
-            None => too_many = count,
+            oversized => {
+                too_many = count;
+                too_long = oversized.map(|message| message.len());
+            }
         }
     }
     response
@@ -84,20 +105,19 @@ pub(super) fn truncated(message: &[u8]) -> Option<Vec<u8>> {
     // Without these flags, some resolvers mistake an empty answer for a referral and do not retry.
     metadata.authoritative = true;
     metadata.recursion_available = true;
-    encode(&query, metadata, &[], None, message.len())
+    encode(&query, metadata, &[], None).filter(|response| response.len() <= message.len())
 }
 
-/// Encodes a message, or returns `None` if it exceeds `limit` bytes.
+/// Encodes a message, or returns `None` if it exceeds 65,535 bytes.
 fn encode(
     query: &Query,
     metadata: Metadata,
     entries: &[Entry],
     authority: Option<&rr::Record>,
-    limit: usize,
 ) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
-    // Check the limit afterwards instead of passing it to the encoder, which needs room for each
-    // name in full before compressing it.
+    // The encoder doesn't get the client's size limit, because it needs room for each name in full
+    // before compressing it.
     let header = emit_message_parts(
         &metadata,
         &mut [&query.question].into_iter(),
@@ -111,7 +131,7 @@ fn encode(
     .ok()?;
     // Beyond 65,535 bytes, the encoder drops records and sets the truncation flag.
     let has_overflowed = header.metadata.truncation && !metadata.truncation;
-    (!has_overflowed && bytes.len() <= limit).then_some(bytes)
+    (!has_overflowed).then_some(bytes)
 }
 
 /// Builds the OPT record to send in reply to the client's OPT record (RFC 6891).

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::query::{self, Transport};
 use super::response;
 use super::server::Sockets;
-use super::zone::{Answer, Record, Target, Zone, before};
+use super::zone::{Answer, Record, Target, Zone, strip_domain};
 use crate::config::dns_domain::Domain;
 
 /// How long a resolver may cache a record.
@@ -63,7 +63,7 @@ fn answer(zone: &Zone, entries: &[Entry], message: &[u8], transport: Transport) 
         Err(refusal) => return refusal,
     };
     let mut answer = Answer { code: ResponseCode::Refused, records: Vec::new(), zone_at: None };
-    if query.refusal().is_none() && before(&query.name, &zone.domain).is_some() {
+    if query.refusal().is_none() && strip_domain(&query.name, &zone.domain).is_some() {
         let mut is_known = query.name == zone.domain;
         for entry in entries.iter().filter(|entry| entry.name == query.name) {
             is_known = true;

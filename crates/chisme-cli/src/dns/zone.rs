@@ -55,7 +55,7 @@ pub(super) struct Answer {
 
 impl Answer {
     /// Returns SERVFAIL, which makes clients keep their last answer or try another server.
-    pub(super) const fn unknown() -> Self {
+    pub(super) const fn servfail() -> Self {
         Self { code: ResponseCode::ServFail, records: Vec::new(), zone_at: None }
     }
 }
@@ -112,16 +112,16 @@ impl Zone {
         if let Some(code) = query.refusal() {
             return Answer { code, records: Vec::new(), zone_at: None };
         }
-        if before(name, &self.domain).is_none() {
+        if strip_domain(name, &self.domain).is_none() {
             return Answer { code: ResponseCode::Refused, records: Vec::new(), zone_at: None };
         }
-        let Some(directory) = directory else { return Answer::unknown() };
+        let Some(directory) = directory else { return Answer::servfail() };
         // Treat each branch as a separate zone, because a resolver that forwards only
         // `service.consul` rejects an SOA record for `consul`.
         let mut zone = &self.domain;
         let mut records = None;
         for branch in &self.branches {
-            if let Some(name) = before(name, &branch.domain) {
+            if let Some(name) = strip_domain(name, &branch.domain) {
                 zone = &branch.domain;
                 records = self.find(directory, branch.has, name, query.kind, limit, resolve);
                 break;
@@ -131,7 +131,9 @@ impl Zone {
             let has_soa = matches!(query.kind, RecordType::SOA | RecordType::ANY);
             records = Some(if has_soa { vec![Record::Soa] } else { Vec::new() });
         }
-        if records.is_none() && self.branches.iter().any(|b| before(&b.domain, name).is_some()) {
+        if records.is_none()
+            && self.branches.iter().any(|b| strip_domain(&b.domain, name).is_some())
+        {
             // The name is a parent of a branch, so it exists but has no records.
             records = Some(Vec::new());
         }
@@ -151,7 +153,7 @@ impl Zone {
         let mut ips = Vec::new();
         let mut branches = self.branches.iter();
         let Some((content, name)) =
-            branches.find_map(|branch| Some((branch.has, before(name, &branch.domain)?)))
+            branches.find_map(|branch| Some((branch.has, strip_domain(name, &branch.domain)?)))
         else {
             return ips;
         };
@@ -177,22 +179,24 @@ impl Zone {
         resolve: Resolve<'_>,
     ) -> Option<Vec<Record>> {
         // Take one more record than can fit, so that the encoder sets the truncation flag.
-        let most = limit / MIN_RECORD_BYTES + 1;
+        let max_records = limit / MIN_RECORD_BYTES + 1;
         match content {
             Content::Members => {
                 let members = directory.member(name)?;
                 let addrs = members.iter().flat_map(|member| member.service_ips());
-                Some(addresses(addrs, kind, most))
+                Some(addresses(addrs, kind, max_records))
             }
-            Content::Addresses => Some(addresses([names::to_ip(name)?].into_iter(), kind, most)),
+            Content::Addresses => {
+                Some(addresses([names::to_ip(name)?].into_iter(), kind, max_records))
+            }
             Content::Services if kind == RecordType::SRV => {
                 let instances = directory.instances(name)?;
                 let targets =
                     instances.iter().filter_map(|instance| self.target(instance, resolve));
-                Some(targets.take(most).map(Record::Srv).collect())
+                Some(targets.take(max_records).map(Record::Srv).collect())
             }
             Content::Services => {
-                Some(service_addresses(&directory.instances(name)?, kind, most, resolve))
+                Some(service_addresses(&directory.instances(name)?, kind, max_records, resolve))
             }
         }
     }
@@ -222,7 +226,7 @@ impl Zone {
 fn service_addresses(
     instances: &[&Instance],
     kind: RecordType,
-    most: usize,
+    max_records: usize,
     resolve: Resolve<'_>,
 ) -> Vec<Record> {
     // A CNAME must be a name's only record (RFC 1034, section 3.6.2), so check that all instances
@@ -233,14 +237,14 @@ fn service_addresses(
     {
         let mut ips = resolve(host);
         ips.retain(|ip| is_queried(*ip, kind));
-        ips.truncate(most / 2);
+        ips.truncate(max_records / 2);
         return vec![Record::Alias(host.to_owned(), ips)];
     }
     let mut all = instances.iter().flat_map(|instance| ips(instance, resolve)).peekable();
     match host {
         // No host name resolved, so fall back to a CNAME that the client's resolver can try.
         Some(host) if all.peek().is_none() => vec![Record::Alias(host.to_owned(), Vec::new())],
-        _ => addresses(all, kind, most),
+        _ => addresses(all, kind, max_records),
     }
 }
 
@@ -265,15 +269,19 @@ const fn is_queried(addr: IpAddr, kind: RecordType) -> bool {
     }
 }
 
-/// Returns up to `most` deduplicated records for the addresses that match the query type.
-fn addresses(addrs: impl Iterator<Item = IpAddr>, kind: RecordType, most: usize) -> Vec<Record> {
+/// Returns up to `max_records` deduplicated records for the addresses that match the query type.
+fn addresses(
+    addrs: impl Iterator<Item = IpAddr>,
+    kind: RecordType,
+    max_records: usize,
+) -> Vec<Record> {
     let mut known = BTreeSet::new();
     let mut records = Vec::new();
     for addr in addrs {
         if is_queried(addr, kind) && known.insert(addr) {
             records.push(Record::Address(addr));
         }
-        if records.len() == most {
+        if records.len() == max_records {
             break;
         }
     }
@@ -282,7 +290,7 @@ fn addresses(addrs: impl Iterator<Item = IpAddr>, kind: RecordType, most: usize)
 
 /// Strips the `domain` suffix from `name`. Returns an empty string if they are equal, and `None` if
 /// `name` is outside `domain`.
-pub(super) fn before<'a>(name: &'a str, domain: &str) -> Option<&'a str> {
+pub(super) fn strip_domain<'a>(name: &'a str, domain: &str) -> Option<&'a str> {
     let rest = name.strip_suffix(domain)?;
     if rest.is_empty() { Some(rest) } else { rest.strip_suffix('.') }
 }

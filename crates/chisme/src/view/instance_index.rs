@@ -74,6 +74,24 @@ impl InstanceIndex {
             }
         }
     }
+
+    /// Turns an index of the `old` members into one of the `new` members. Both lists must be sorted
+    /// by name.
+    pub(super) fn update(&mut self, old: &[Member], new: &[Member]) {
+        let mut old = old.iter().peekable();
+        for member in new {
+            while let Some(outdated) = old.next_if(|old| *old != member && old.name <= member.name)
+            {
+                self.remove(outdated);
+            }
+            if old.next_if(|old| old.name == member.name).is_none() {
+                self.add(member);
+            }
+        }
+        for outdated in old {
+            self.remove(outdated);
+        }
+    }
 }
 
 impl List {

@@ -78,21 +78,28 @@ impl Snapshot {
         };
         remove(other_list, &member.name);
         match find(list, &member.name) {
-            Ok(place) => list[place] = member,
-            Err(place) => list.insert(place, member),
+            Ok(position) => list[position] = member,
+            Err(position) => list.insert(position, member),
         }
     }
 
-    /// Adds down members and their services to [`members`](Self::members), for the agent's catalog.
-    /// The members must not already be in that list.
+    /// Returns a copy whose [`members`](Self::members) include these down members, for the agent's
+    /// catalog.
+    ///
+    /// Only members that differ from `previous` are indexed again, so pass the previous result if
+    /// there is one, and otherwise `self`.
     #[doc(hidden)]
-    pub fn keep_listed(&mut self, down: Vec<Member>) {
-        for member in &down {
-            self.index.add(member);
-        }
-        self.members.extend(down);
-        self.members.sort_by(|a, b| a.name.cmp(&b.name));
-        self.departed.retain(|member| find(&self.members, &member.name).is_err());
+    #[must_use]
+    pub fn with_listed(&self, down: Vec<Member>, previous: &Self) -> Self {
+        let mut members = down;
+        members.extend_from_slice(&self.members);
+        members.sort_by(|a, b| a.name.cmp(&b.name));
+        let mut departed = self.departed.clone();
+        departed.retain(|member| find(&members, &member.name).is_err());
+        let mut index = previous.index.clone();
+        index.update(&previous.members, &members);
+        let prefer = Arc::clone(&self.prefer);
+        Self { members, departed, index, local: self.local.clone(), prefer }
     }
 
     /// Removes a peer that the node has forgotten.
@@ -105,8 +112,8 @@ impl Snapshot {
     }
 
     fn unindex(&mut self, name: &NodeName) {
-        if let Ok(place) = find(&self.members, name) {
-            self.index.remove(&self.members[place]);
+        if let Ok(position) = find(&self.members, name) {
+            self.index.remove(&self.members[position]);
         }
     }
 
@@ -223,8 +230,8 @@ fn find(members: &[Member], name: &NodeName) -> Result<usize, usize> {
 }
 
 fn remove(members: &mut Vec<Member>, name: &NodeName) {
-    if let Ok(place) = find(members, name) {
-        members.remove(place);
+    if let Ok(position) = find(members, name) {
+        members.remove(position);
     }
 }
 
@@ -263,6 +270,7 @@ mod tests {
     fn index_matches_the_members_after_each_random_change() {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
         let mut snapshot = Snapshot::new(Member::started("n2@h", 1), []);
+        let mut listing = snapshot.clone();
         for _ in 0..2_000 {
             let earlier = snapshot.clone();
             let member = random_member(&mut rng);
@@ -271,8 +279,7 @@ mod tests {
             } else {
                 snapshot.set(member);
             }
-            let mut listing = snapshot.clone();
-            listing.keep_listed(snapshot.departed().to_vec());
+            listing = snapshot.with_listed(snapshot.departed().to_vec(), &listing);
             for view in [&earlier, &snapshot, &listing] {
                 assert_index_matches(view, "WEB");
                 assert_index_matches(view, "db");

@@ -76,13 +76,13 @@ pub(crate) async fn nodes(State(shared): State<HandlerState>, query: ConsulQuery
         index_of(&indexes)
     });
     let (index, snapshot) = changed.await?;
-    let mut places: Vec<usize> = (0..snapshot.members().len()).collect();
+    let mut positions: Vec<usize> = (0..snapshot.members().len()).collect();
     if let Some(near) = query.near(&snapshot) {
-        places.sort_by_cached_key(|&place| near.distance(&snapshot.members()[place]));
+        positions.sort_by_cached_key(|&at| near.distance(&snapshot.members()[at]));
     }
     let cluster_name = shared.agent.cluster_name.clone();
-    let rows = list(&shared.agent.cluster, snapshot, places, move |snapshot, place: usize| {
-        let member = &snapshot.members()[place];
+    let rows = list(&shared.agent.cluster, snapshot, positions, move |snapshot, at: usize| {
+        let member = &snapshot.members()[at];
         query.includes_member(member).then(|| NodeRow::new(member, &cluster_name))
     });
     Ok(with_index(index, rows))

@@ -3,6 +3,7 @@
 //! Each member has a `serfHealth` check, and each instance has one check that reflects its status.
 //! Checks registered by a client are listed individually only by the agent that holds them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::{Path, State};
@@ -15,13 +16,13 @@ use super::check_status::CheckStatus;
 use super::parameters::ConsulQuery;
 use super::rows::{CheckRow, HealthRow};
 use crate::agent::catalog;
-use crate::dns::host_name;
+use crate::dns::{host_name, is_host_name_of};
 use crate::http::errors::problem;
 use crate::http::handler_state::HandlerState;
 use crate::http::json_list::list;
 #[cfg(test)]
 use crate::http::openapi::responses::{BadQuery, Unavailable};
-use crate::http::service_entries::Exclusion;
+use crate::http::service_entries::{Entry, Exclusion};
 
 type Answer = Result<Response, catalog::Unavailable>;
 
@@ -117,17 +118,20 @@ async fn answer(shared: &HandlerState, query: ConsulQuery, selection: Selection)
     // Hash the instances as well as the checks, because Traefik blocks on this endpoint to learn of
     // any instance change.
     let changed = wait_for_change(&shared.agent, &query, name, |snapshot| {
-        let members: Vec<&str> = snapshot.members().iter().map(|one| one.name.as_str()).collect();
-        index_of(&(query.select(snapshot, name), members, CheckRow::registered(&shared.agent)))
+        let members = selection.members(snapshot, &query);
+        let names: Vec<_> =
+            members.iter().map(|&at| snapshot.members()[at].name.as_str()).collect();
+        let entries = selection.entries(snapshot, &query, &members);
+        index_of(&(entries, names, CheckRow::registered(&shared.agent)))
     });
     let (index, snapshot) = changed.await?;
     let registered = CheckRow::registered(&shared.agent);
-    let keys = check_keys(&snapshot, &query, name, &registered);
+    let keys = check_keys(&snapshot, &query, &selection, &registered);
     let rows = list(&shared.agent.cluster, snapshot, keys, move |snapshot, key| {
         let row = match key {
-            CheckKey::Member(place) => CheckRow::of_member(&snapshot.members()[place]),
+            CheckKey::Member(index) => CheckRow::of_member(&snapshot.members()[index]),
             CheckKey::Instance(instance, exclusion) => CheckRow::of_instance(&instance, exclusion),
-            CheckKey::Registered(place) => registered[place].clone(),
+            CheckKey::Registered(index) => registered[index].clone(),
         };
         selection.includes(&row).then_some(row)
     });
@@ -137,17 +141,13 @@ async fn answer(shared: &HandlerState, query: ConsulQuery, selection: Selection)
 fn check_keys(
     snapshot: &Snapshot,
     query: &ConsulQuery,
-    service: Option<&str>,
+    selection: &Selection,
     registered: &Arc<[CheckRow]>,
 ) -> Vec<CheckKey> {
-    let mut keys = Vec::new();
-    for (place, member) in snapshot.members().iter().enumerate() {
-        if service.is_none() && query.includes_member(member) {
-            keys.push(CheckKey::Member(place));
-        }
-    }
-    let mut entries = query.select(snapshot, service);
-    if service.is_none() && query.near(snapshot).is_none() {
+    let members = selection.members(snapshot, query);
+    let mut entries = selection.entries(snapshot, query, &members);
+    let mut keys: Vec<_> = members.into_iter().map(CheckKey::Member).collect();
+    if selection.service.is_none() && query.near(snapshot).is_none() {
         // Sort by node, as Consul does.
         entries.sort_by_key(|entry| (&entry.instance.member.name, &entry.instance.service.id));
     }
@@ -189,9 +189,77 @@ fn has_own_checks(member: &Member, service_id: &str, registered: &[CheckRow]) ->
 }
 
 impl Selection {
+    /// Returns the snapshot indexes of the members whose `serfHealth` check is selected.
+    fn members(&self, snapshot: &Snapshot, query: &ConsulQuery) -> Vec<usize> {
+        let mut indexes = Vec::new();
+        if self.service.is_some() {
+            return indexes;
+        }
+        for (index, member) in snapshot.members().iter().enumerate() {
+            let is_named =
+                self.node.as_ref().is_none_or(|node| is_host_name_of(node, &member.name));
+            if is_named && query.includes_member(member) {
+                indexes.push(index);
+            }
+        }
+        indexes
+    }
+
+    /// Returns the instances whose checks are selected, given the result of [`Self::members`].
+    fn entries<'a>(
+        &self,
+        snapshot: &'a Snapshot,
+        query: &ConsulQuery,
+        members: &[usize],
+    ) -> Vec<Entry<'a>> {
+        if self.node.is_none() {
+            return query.select(snapshot, self.service.as_deref());
+        }
+        let mut entries = Vec::new();
+        for &index in members {
+            let member = &snapshot.members()[index];
+            let services = member.record.services.values();
+            let names: BTreeSet<_> = services.map(|one| one.name.to_ascii_lowercase()).collect();
+            for name in names {
+                // Select first, because an exclusion depends on the service's other instances.
+                let mut selected = query.select(snapshot, Some(&name));
+                selected.retain(|entry| entry.instance.member.name == member.name);
+                entries.append(&mut selected);
+            }
+        }
+        entries
+    }
+
     fn includes(&self, row: &CheckRow) -> bool {
         self.status.is_none_or(|status| row.status == status)
             && self.node.as_ref().is_none_or(|node| row.node.eq_ignore_ascii_case(node))
             && self.service.as_ref().is_none_or(|name| row.service_name.eq_ignore_ascii_case(name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chisme::{MemberState, Record, Service};
+
+    use super::*;
+
+    #[test]
+    fn node_selection_is_that_nodes_part_of_the_full_list() {
+        let [me, mut suspect, other] = ["a@h", "b@h", "c@h"].map(|name| {
+            let mut member = Member::started(name, 1);
+            let record = Record::default().with_service(Service::new("web", 80));
+            member.record = record.with_service(Service::new("Web", 81).id("2")).into();
+            member
+        });
+        suspect.state = MemberState::Suspect;
+        let snapshot = Snapshot::new(me, [suspect, other]);
+        let query = ConsulQuery::parse(Vec::new(), "dc1").expect("valid");
+        let selection = Selection { node: Some("B.h".to_owned()), ..Selection::default() };
+
+        let members = selection.members(&snapshot, &query);
+        assert_eq!(members, [1]);
+        let entries = selection.entries(&snapshot, &query, &members);
+        let exclusions: Vec<_> = entries.iter().map(|entry| entry.exclusion).collect();
+        assert_eq!(exclusions, [Some(Exclusion::Suspected); 2]);
     }
 }

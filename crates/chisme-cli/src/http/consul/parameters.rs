@@ -53,7 +53,7 @@ pub(crate) struct ConsulQuery {
 
 impl ConsulQuery {
     /// Parses the parameters. `cluster` is the cluster name, which serves as the datacenter name.
-    fn parse(parameters: Vec<(String, String)>, cluster: &str) -> Result<Self, String> {
+    pub(super) fn parse(parameters: Vec<(String, String)>, cluster: &str) -> Result<Self, String> {
         let mut query = Self {
             known: None,
             wait: MAX_WAIT,
