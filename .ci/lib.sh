@@ -1,17 +1,18 @@
-# Shared by the scripts in .ci: installs the tools that are missing. Source it in the root of the repository.
+# Helpers for the scripts in .ci, mostly to install tools. Source this from the repository root.
 
 as_root=()
 [ "$(id -u)" -eq 0 ] || as_root=(sudo)
 
-# The members of the workspace that are not published, as arguments of cargo.
+# Cargo arguments that exclude the unpublished workspace members.
 unpublished=(--exclude chisme-book --exclude chisme-architecture --exclude chisme-fuzz --exclude chisme-figures)
 
 step() { printf '\n== %s\n' "$*"; }
 
-# The tools may be in sbin, which is not in everybody's PATH.
+# Also searches sbin, which is often missing from a regular user's PATH.
 has() { PATH=$PATH:/usr/sbin:/sbin command -v "$1" >/dev/null; }
 
-# is_installed PACKAGE: looks for what this Debian package provides, so that other distributions work, too.
+# is_installed PACKAGE: checks for a file that the Debian package provides. Unlike querying dpkg,
+# this also works on other distributions.
 is_installed() {
     case $1 in
         gcc | libc6-dev) has cc ;;
@@ -46,7 +47,7 @@ install_missing() {
         apt-get -qq install --yes --no-install-recommends "${missing[@]}" >/dev/null
 }
 
-# For `build.sh wheel`.
+# Installs the Python module that `build.sh wheel` needs.
 install_wheel_module() {
     python3 -m wheel version >/dev/null 2>&1 || PIP_BREAK_SYSTEM_PACKAGES=1 python3 -m pip install --quiet wheel
 }
@@ -55,14 +56,14 @@ install_cargo_deny() {
     cargo deny --version 2>/dev/null || install_requirements
 }
 
-# Installs the programs of requirements.txt.
+# Installs the tools in requirements.txt, and adds them to PATH.
 install_requirements() {
     install_missing python3 python3-pip
     python3 -m pip install --quiet --root-user-action ignore --no-deps --require-hashes --upgrade --target target/tools -r .ci/requirements.txt
     PATH=$PWD/target/tools/bin:$PATH
 }
 
-# The authors of actionlint publish no wheel. GitHub's runners have Go, but not micromamba.
+# actionlint has no official wheel. Use micromamba, or Go on GitHub's runners, which lack it.
 install_actionlint() {
     local version=1.7.12 folder
     folder=$PWD/target/actionlint-$version
@@ -78,11 +79,12 @@ install_actionlint() {
     fi
 }
 
-# The compiler for other systems and for WebAssembly: conda-forge has their standard libraries for this version.
+# The Rust version for cross-compiling. conda-forge has its standard library for macOS, Windows and
+# WebAssembly.
 cross_rust=1.96.0
 
-# use_rust VERSION [TARGET...]: makes this shell use that compiler, with a target folder of its own. Call it in a subshell.
-# The target `rust-src` stands for the source of the standard library.
+# use_rust VERSION [TARGET...]: switches this shell to the given toolchain and a separate target
+# directory, so call it in a subshell. Pass `rust-src` as a target to install that component.
 use_rust() {
     local version=$1 part tools rustup_parts=() conda_parts=()
     shift
@@ -98,7 +100,7 @@ use_rust() {
     tools=$(realpath -m "${CARGO_TARGET_DIR:-target}")/rust-$version
     mkdir -p "$tools"
     export CARGO_TARGET_DIR=$tools/target
-    # Two installations at once would disturb each other.
+    # Serialise installations, because .ci/run calls this function from two concurrent checks.
     local locked=(flock "$tools/..")
     if "${locked[@]}" rustup toolchain install "$version" --profile minimal --no-self-update "${rustup_parts[@]}" \
         >"$tools/rustup.log" 2>&1; then
@@ -106,7 +108,7 @@ use_rust() {
     elif has micromamba; then
         local action=create
         [ ! -d "$tools/conda" ] || action=install
-        # Without the C compiler that the package depends on: it is large, and the one of the system works.
+        # `--no-deps` skips conda's large C compiler, because the system compiler is sufficient.
         "${locked[@]}" micromamba "$action" --yes --quiet --no-deps --prefix "$tools/conda" --channel conda-forge \
             "rust=$version" "rust-std-$(uname -m)-unknown-linux-gnu=$version" "${conda_parts[@]}" >/dev/null
         PATH=$tools/conda/bin:$PATH

@@ -7,7 +7,8 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 45
     env:
-      # Clippy of a later compiler may know new warnings, and warnings are errors here.
+      # Pinned, because a newer toolchain may add Clippy warnings, which fail the build, or change
+      # the rustdoc JSON format that .ci/api reads.
       RUSTUP_TOOLCHAIN: "1.95.0"
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -33,5 +34,5 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      # The agent needs Unix.
+      # Exclude the agent, which only runs on Unix, and the fuzz targets.
       - run: cargo test --workspace --exclude chisme-cli --exclude chisme-fuzz --all-features --no-fail-fast

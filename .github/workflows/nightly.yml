@@ -33,7 +33,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-          # The job `upgrade` builds an earlier commit.
+          # Fetch the full history, because the `upgrade` job builds an earlier commit.
           fetch-depth: 0
       - run: .ci/nightly "$JOB"
         env:

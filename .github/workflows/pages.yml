@@ -1,4 +1,5 @@
-# Publishes the book and the playground on GitHub Pages. In the repository's settings, the source of Pages must be "GitHub Actions".
+# Publishes the book and the playground on GitHub Pages. The Pages source must be set to "GitHub
+# Actions" in the repository settings.
 name: Pages
 on:
   push:
@@ -33,7 +34,7 @@ jobs:
     runs-on: ubuntu-latest
     permissions:
       pages: write # Deploys the site.
-      id-token: write # Proves to Pages which workflow deploys.
+      id-token: write # Authenticates this workflow to Pages.
     environment:
       name: github-pages
       url: ${{ steps.deploy.outputs.page_url }}

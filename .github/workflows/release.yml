@@ -1,7 +1,7 @@
-# Publishes a release for a tag such as v0.1.0. RELEASING.md lists the steps and the repository settings.
+# Publishes a release for a tag such as v0.1.0. See RELEASING.md for the steps and settings.
 #
-# Jobs that compile run the code of dependencies, so they get no secrets and cannot write. Jobs that publish compile nothing.
-# No job uses a cache, because other workflows can write to it.
+# Compiling runs third-party code, so build jobs get no secrets or write access, and publishing jobs
+# compile nothing. No job uses a cache, because other workflows could poison it.
 name: Release
 on:
   push:
@@ -22,7 +22,7 @@ jobs:
     timeout-minutes: 5
     permissions:
       contents: read
-      actions: read # Reads the protection rules of the environment.
+      actions: read # Reads the environment's protection rules.
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -113,7 +113,8 @@ jobs:
         with:
           name: image-${{ matrix.name }}
           path: target/image.tar
-  # Compiles each crate from its package, so that the job with the token can skip that.
+  # Verifies that each package compiles, so that the job holding the registry token does not have
+  # to.
   dry-run:
     needs: check
     runs-on: ubuntu-latest
@@ -124,7 +125,7 @@ jobs:
           persist-credentials: false
       - run: .ci/release set-repository "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
       - run: .ci/release crates --dry-run
-  # First among the jobs that publish, because the registry may still refuse a crate.
+  # Publish the crates before anything else, because crates.io may still reject one.
   crates:
     needs: [advisories, test, build, dry-run]
     runs-on: ubuntu-latest

@@ -1,4 +1,4 @@
-//! No two modules import each other, directly or through other modules.
+//! Checks that no two modules import each other, directly or through other modules.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
-//! Finds out which modules of a crate import each other.
+//! Parses a crate to find the imports between its modules.
 //!
-//! An import counts for the module that defines the item, so a re-export hides no dependency.
-//! Code under `#[cfg(test)]` is left out. Method calls are not seen, because that needs types.
+//! An import is attributed to the module that defines the item, so a re-export cannot hide a
+//! dependency. Method calls are not detected, because that would require type information.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -16,18 +16,18 @@ use crate::read;
 /// The segments of a path, such as `["crate", "wire", "Body"]`.
 type Segments = Vec<String>;
 
-/// A module, or one of its descendants, uses a sibling module or one of that sibling's descendants.
+/// A dependency between two sibling modules, each including its descendants.
 #[derive(Debug)]
 pub(crate) struct Import {
     /// The path of the module that contains both siblings. It is empty for the crate root.
     pub(crate) parent: String,
     pub(crate) from: String,
     pub(crate) to: String,
-    /// The import in full, for the message of a failure.
+    /// The importing module and the imported path, for failure messages.
     pub(crate) evidence: String,
 }
 
-/// Returns the imports between sibling modules, at every depth, of the crate with this root file.
+/// Returns the imports between sibling modules at every depth, ignoring test code.
 ///
 /// A module and its own descendants form one unit, and may use each other.
 pub(crate) fn between_siblings(root: &Path) -> Vec<Import> {
@@ -50,7 +50,7 @@ struct Tree {
 
 #[derive(Default)]
 struct Module {
-    /// What each name that a `use` brings into scope stands for.
+    /// Maps each name that a `use` brings into scope to its path.
     aliases: BTreeMap<String, Segments>,
     /// All paths in the module's code, as they are written.
     paths: Vec<Segments>,
@@ -106,9 +106,9 @@ impl Tree {
         imports
     }
 
-    /// Returns the module that defines what `path` names in `scope`.
+    /// Returns the module that defines the item that `path` refers to in `scope`.
     ///
-    /// For an item of another crate, that is the module which has imported it.
+    /// An item from another crate resolves to the module that imports it.
     fn resolve(&self, scope: &[String], path: &[String]) -> Segments {
         let Some((first, rest)) = path.split_first() else {
             return scope.to_vec();
@@ -124,7 +124,7 @@ impl Tree {
             return self.resolve(&child, rest);
         }
         match self.modules[scope].aliases.get(first) {
-            // `use anyhow::anyhow` would stand for itself.
+            // The guard prevents infinite recursion on imports such as `use anyhow::anyhow`.
             Some(target) if target[0] != *first => self.resolve(scope, &[target, rest].concat()),
             _ => scope.to_vec(),
         }
@@ -132,7 +132,7 @@ impl Tree {
 }
 
 impl Module {
-    /// Adds the paths in the arguments of a macro, which may have any syntax.
+    /// Collects paths from raw tokens, because macro arguments may have any syntax.
     fn add_paths_in(&mut self, tokens: TokenStream) {
         let mut path = Segments::new();
         let mut colons = 0;
@@ -155,7 +155,7 @@ impl Module {
     }
 
     fn add_path(&mut self, path: Segments) {
-        // A single name is local, or a `use` has already counted it.
+        // Skip bare names, which are either local or already recorded by their `use`.
         if path.len() > 1 {
             self.paths.push(path);
         }
@@ -195,7 +195,7 @@ impl Visit<'_> for Module {
         visit::visit_path(self, path);
     }
 
-    /// Reads paths in the strings of attributes, such as `#[serde(with = "crate::duration")]`.
+    /// Collects paths in attributes, including strings as in `#[serde(with = "crate::duration")]`.
     fn visit_meta_list(&mut self, list: &syn::MetaList) {
         for text in list.tokens.to_string().split('"') {
             if text.starts_with("crate::") || text.starts_with("super::") {
@@ -204,7 +204,7 @@ impl Visit<'_> for Module {
         }
     }
 
-    /// `pub(in crate::wire)` imports nothing.
+    /// Skips visibilities, because the path in `pub(in crate::wire)` is not an import.
     fn visit_visibility(&mut self, _: &syn::Visibility) {}
 
     fn visit_macro(&mut self, call: &syn::Macro) {

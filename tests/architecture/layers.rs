@@ -1,7 +1,7 @@
-//! Each module imports only modules of lower layers.
+//! Checks that each module imports only from lower layers.
 //!
-//! The root file of a crate declares its modules from the bottom up. A comment that starts with
-//! `// Layer N:` begins each layer. Modules of the same layer do not know each other.
+//! A crate's root file declares its modules from the bottom up, and starts each layer with a `//
+//! Layer N:` comment. Modules in the same layer must not import each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,11 +10,11 @@ use crate::{imports, read};
 /// A crate with more top-level modules than this must declare layers.
 const MAX_MODULES_WITHOUT_LAYERS: usize = 3;
 
-/// Imports that the layers would allow, but that must not exist: crate, module, and what it must not know.
+/// Imports that are banned although the layers allow them, as `(crate, module, banned modules)`.
 const FORBIDDEN: [(&str, &str, &[&str]); 2] = [
-    // A checker that knew the scenario could excuse whatever the scenario does.
+    // Observers must judge a run without knowing the scenario, so they cannot special-case it.
     ("chisme-sim", "observers", &["conditions", "scenario"]),
-    // A report is made from results, and simulates nothing.
+    // Reports only format results, and must not depend on the simulation itself.
     ("chisme-sim", "report", &["conditions", "world", "faults", "observers", "simulation"]),
 ];
 
@@ -56,7 +56,7 @@ fn forbidden_imports_do_not_exist() {
     }
 }
 
-/// Returns the layer of each module that a root file declares. It is 0 before the first layer.
+/// Returns the layer of each module in a root file, or 0 if it precedes the first layer comment.
 fn layers(root: &str) -> BTreeMap<String, usize> {
     let mut layers = BTreeMap::new();
     let mut layer = 0;

@@ -1,4 +1,4 @@
-//! Checks the structure of the source code: layers, import cycles, and files that are never compiled.
+//! Checks the structure of the source code: imports, orphaned files, portability and comment width.
 //!
 //! These tests only read files, so `cargo test -p chisme-architecture` takes seconds.
 
@@ -11,7 +11,7 @@ mod systems;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Returns the root of the repository. Cargo runs tests in the folder of their package.
+/// Returns the repository root, relative to the package directory in which cargo runs tests.
 fn repository() -> &'static Path {
     Path::new("../..")
 }

@@ -1,5 +1,5 @@
-//! Each source file is compiled. The compiler silently ignores a file that no `mod` declares,
-//! so the tests in it would never run.
+//! Checks that every source file is compiled. The compiler silently ignores a file that no `mod`
+//! declares, so its tests would never run.
 
 use std::path::{Path, PathBuf};
 
@@ -24,7 +24,7 @@ fn find_orphans(folder: &Path, orphans: &mut Vec<PathBuf>) {
             declarations += &read(&parent);
         }
     }
-    // Files that need Linux are declared inside of `mod linux { .. }`.
+    // Strip the indentation, because Linux-only files are declared inside `mod linux { .. }`.
     let lines = declarations.lines().map(str::trim_start);
     let declared: Vec<_> = lines.filter_map(declared_module).collect();
 
@@ -32,7 +32,7 @@ fn find_orphans(folder: &Path, orphans: &mut Vec<PathBuf>) {
         if path.is_dir() && !path.is_symlink() && !path.ends_with("target") {
             find_orphans(&path, orphans);
         }
-        // Cargo itself finds the files in folders such as `examples`.
+        // Skip folders without a parent module, such as `examples`, whose files cargo discovers.
         if declarations.is_empty() || !is_module(&path) {
             continue;
         }

@@ -1,10 +1,11 @@
-//! What differs between operating systems stays in the modules named `os`, and the repository can be checked out on each system.
+//! Checks that platform-specific code stays in `os` modules, and that the repository can be checked
+//! out on every platform.
 
 use std::path::{Path, PathBuf};
 
 use crate::{entries, read, repository};
 
-/// The words with which a `cfg` tests the operating system.
+/// The `cfg` predicates that select an operating system.
 const TARGET_TESTS: [&str; 5] = ["unix", "windows", "target_os", "target_env", "target_vendor"];
 
 #[test]
