@@ -31,10 +31,7 @@ pub(crate) struct Import {
 ///
 /// A module and its own descendants form one unit, and may use each other.
 pub(crate) fn between_siblings(root: &Path) -> Vec<Import> {
-    let mut tree = Tree::default();
-    let folder = root.parent().expect("a file is in a folder");
-    tree.add(Vec::new(), &parse(root), folder);
-    tree.imports()
+    Tree::load(root, Coverage::WithoutTests).imports()
 }
 
 fn parse(file: &Path) -> Vec<Item> {
@@ -42,14 +39,30 @@ fn parse(file: &Path) -> Vec<Item> {
     parsed.unwrap_or_else(|error| panic!("{}: {error}", file.display())).items
 }
 
-/// The modules of a crate, by their path from the crate root.
+/// Whether to include the modules and imports under `#[cfg(test)]`.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Coverage {
+    #[default]
+    WithoutTests,
+    WithTests,
+}
+
+impl Coverage {
+    fn skips(self, attributes: &[Attribute]) -> bool {
+        self == Self::WithoutTests && is_for_tests(attributes)
+    }
+}
+
+/// A crate's modules, keyed by their path from the crate root.
 #[derive(Default)]
-struct Tree {
+pub(crate) struct Tree {
+    coverage: Coverage,
     modules: BTreeMap<Segments, Module>,
 }
 
 #[derive(Default)]
 struct Module {
+    coverage: Coverage,
     /// Maps each name that a `use` brings into scope to its path.
     aliases: BTreeMap<String, Segments>,
     /// All paths in the module's code, as they are written.
@@ -57,9 +70,37 @@ struct Module {
 }
 
 impl Tree {
+    /// Parses the crate whose root file is `root`.
+    pub(crate) fn load(root: &Path, coverage: Coverage) -> Self {
+        let mut tree = Self { coverage, ..Self::default() };
+        tree.add(Vec::new(), &parse(root), root.parent().expect("a file is in a folder"));
+        tree
+    }
+
+    /// Parses a crate whose modules are all inline.
+    pub(crate) fn from_source(source: &str) -> Self {
+        let file = syn::parse_file(source).expect("the source is valid Rust");
+        let mut tree = Self::default();
+        tree.add(Vec::new(), &file.items, Path::new(""));
+        tree
+    }
+
+    pub(crate) fn has_module(&self, path: &str) -> bool {
+        self.modules.keys().any(|module| module.join("::") == path)
+    }
+
+    /// Returns every path in the crate's code, as `(containing module, path as written)`.
+    pub(crate) fn paths(&self) -> Vec<(&Segments, &Segments)> {
+        let mut paths = Vec::new();
+        for (user, module) in &self.modules {
+            paths.extend(module.paths.iter().map(|path| (user, path)));
+        }
+        paths
+    }
+
     /// Adds a module and its descendants, whose files are in `folder`.
     fn add(&mut self, path: Segments, items: &[Item], folder: &Path) {
-        let mut module = Module::default();
+        let mut module = Module { coverage: self.coverage, ..Module::default() };
         for item in items {
             match item {
                 Item::Mod(child) => self.add_child(&path, child, folder),
@@ -70,7 +111,7 @@ impl Tree {
     }
 
     fn add_child(&mut self, parent: &[String], child: &ItemMod, folder: &Path) {
-        if is_for_tests(&child.attrs) {
+        if self.coverage.skips(&child.attrs) {
             return;
         }
         let name = child.ident.to_string();
@@ -88,20 +129,18 @@ impl Tree {
 
     fn imports(&self) -> Vec<Import> {
         let mut imports = Vec::new();
-        for (user, module) in &self.modules {
-            for path in &module.paths {
-                let owner = self.resolve(user, path);
-                let shared = user.iter().zip(&owner).take_while(|(a, b)| a == b).count();
-                let (Some(from), Some(to)) = (user.get(shared), owner.get(shared)) else {
-                    continue;
-                };
-                imports.push(Import {
-                    parent: user[..shared].join("::"),
-                    from: from.clone(),
-                    to: to.clone(),
-                    evidence: format!("{} uses {}", user.join("::"), path.join("::")),
-                });
-            }
+        for (user, path) in self.paths() {
+            let owner = self.resolve(user, path);
+            let shared = user.iter().zip(&owner).take_while(|(a, b)| a == b).count();
+            let (Some(from), Some(to)) = (user.get(shared), owner.get(shared)) else {
+                continue;
+            };
+            imports.push(Import {
+                parent: user[..shared].join("::"),
+                from: from.clone(),
+                to: to.clone(),
+                evidence: format!("{} uses {}", user.join("::"), path.join("::")),
+            });
         }
         imports
     }
@@ -109,24 +148,34 @@ impl Tree {
     /// Returns the module that defines the item that `path` refers to in `scope`.
     ///
     /// An item from another crate resolves to the module that imports it.
-    fn resolve(&self, scope: &[String], path: &[String]) -> Segments {
-        let Some((first, rest)) = path.split_first() else {
-            return scope.to_vec();
+    pub(crate) fn resolve(&self, scope: &[String], path: &[String]) -> Segments {
+        let (module, item) = self.descend(scope, path);
+        let Some((name, rest)) = item.split_first() else {
+            return module;
         };
-        match first.as_str() {
-            "crate" => return self.resolve(&[], rest),
-            "self" => return self.resolve(scope, rest),
-            "super" => return self.resolve(&scope[..scope.len() - 1], rest),
-            _ => {}
-        }
-        let child = [scope, std::slice::from_ref(first)].concat();
-        if self.modules.contains_key(&child) {
-            return self.resolve(&child, rest);
-        }
-        match self.modules[scope].aliases.get(first) {
+        match self.modules[&module].aliases.get(name) {
             // The guard prevents infinite recursion on imports such as `use anyhow::anyhow`.
-            Some(target) if target[0] != *first => self.resolve(scope, &[target, rest].concat()),
-            _ => scope.to_vec(),
+            Some(target) if target[0] != *name => self.resolve(&module, &[target, rest].concat()),
+            _ => module,
+        }
+    }
+
+    /// Follows the leading module names in `path`, and returns that module and the rest of `path`.
+    pub(crate) fn descend<'a>(
+        &self,
+        scope: &[String],
+        path: &'a [String],
+    ) -> (Segments, &'a [String]) {
+        let Some((first, rest)) = path.split_first() else {
+            return (scope.to_vec(), path);
+        };
+        let child = [scope, std::slice::from_ref(first)].concat();
+        match first.as_str() {
+            "crate" => self.descend(&[], rest),
+            "self" => self.descend(scope, rest),
+            "super" => self.descend(&scope[..scope.len() - 1], rest),
+            _ if self.modules.contains_key(&child) => self.descend(&child, rest),
+            _ => (scope.to_vec(), path),
         }
     }
 }
@@ -185,7 +234,7 @@ impl Module {
 
 impl Visit<'_> for Module {
     fn visit_item_use(&mut self, item: &syn::ItemUse) {
-        if !is_for_tests(&item.attrs) {
+        if !self.coverage.skips(&item.attrs) {
             self.add_use(&[], &item.tree);
         }
     }
@@ -197,6 +246,7 @@ impl Visit<'_> for Module {
 
     /// Collects paths in attributes, including strings as in `#[serde(with = "crate::duration")]`.
     fn visit_meta_list(&mut self, list: &syn::MetaList) {
+        self.add_paths_in(list.tokens.clone());
         for text in list.tokens.to_string().split('"') {
             if text.starts_with("crate::") || text.starts_with("super::") {
                 self.paths.push(text.split("::").map(str::to_owned).collect());
@@ -221,7 +271,7 @@ fn is_for_tests(attributes: &[Attribute]) -> bool {
 }
 
 #[test]
-fn an_import_counts_for_the_module_that_defines_the_item() {
+fn an_import_is_attributed_to_the_module_that_defines_the_item() {
     let source = r#"
         pub use store::Entry;
         mod store {
@@ -236,11 +286,8 @@ fn an_import_counts_for_the_module_that_defines_the_item() {
         mod in_macro { fn f() { warn!(%name, entry = ?crate::store::Entry); } }
         mod unrelated { use anyhow::anyhow; #[cfg(test)] mod tests { use crate::Entry; } }
     "#;
-    let mut tree = Tree::default();
-    tree.add(Vec::new(), &syn::parse_file(source).expect("it is Rust").items, Path::new(""));
-
     let mut found = Vec::new();
-    for import in tree.imports() {
+    for import in Tree::from_source(source).imports() {
         found.push(format!("{}: {} -> {}", import.parent, import.from, import.to));
     }
     found.dedup();

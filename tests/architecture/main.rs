@@ -2,6 +2,8 @@
 //!
 //! These tests only read files, so `cargo test -p chisme-architecture` takes seconds.
 
+mod comments;
+mod components;
 mod cycles;
 mod imports;
 mod layers;
@@ -22,6 +24,19 @@ fn entries(folder: &Path) -> Vec<PathBuf> {
     let mut paths: Vec<_> = entries.map(|entry| entry.expect("it can be listed").path()).collect();
     paths.sort();
     paths
+}
+
+/// Returns all files and symbolic links under `folder`, skipping `target` directories.
+fn files(folder: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for path in entries(folder) {
+        if path.is_symlink() || !path.is_dir() {
+            found.push(path);
+        } else if !path.ends_with("target") {
+            found.extend(files(&path));
+        }
+    }
+    found
 }
 
 /// Returns the name and the root file of each crate in `crates/`.

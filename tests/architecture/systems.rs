@@ -1,20 +1,18 @@
 //! Checks that platform-specific code stays in `os` modules, and that the repository can be checked
 //! out on every platform.
 
-use std::path::{Path, PathBuf};
-
-use crate::{entries, read, repository};
+use crate::{files, read, repository};
 
 /// The `cfg` predicates that select an operating system.
-const TARGET_TESTS: [&str; 5] = ["unix", "windows", "target_os", "target_env", "target_vendor"];
+const OS_PREDICATES: [&str; 5] = ["unix", "windows", "target_os", "target_env", "target_vendor"];
 
 #[test]
-fn only_os_modules_test_the_operating_system() {
+fn only_os_modules_are_platform_specific() {
     let mut problems = Vec::new();
     for (_, root) in crate::crates() {
         for file in files(root.parent().expect("it is in src")) {
             let is_rust = file.extension().is_some_and(|extension| extension == "rs");
-            if is_rust && !file.iter().any(|part| part == "os") && tests_target(&read(&file)) {
+            if is_rust && !file.iter().any(|part| part == "os") && has_os_cfg(&read(&file)) {
                 problems.push(file);
             }
         }
@@ -33,25 +31,12 @@ fn repository_has_no_symbolic_links() {
 }
 
 /// Returns whether the code above the unit tests has a `cfg` for an operating system.
-fn tests_target(source: &str) -> bool {
+fn has_os_cfg(source: &str) -> bool {
     for line in source.lines().take_while(|line| *line != "#[cfg(test)]") {
         let is_cfg = ["cfg(", "cfg!(", "cfg_attr("].iter().any(|start| line.contains(start));
-        if is_cfg && TARGET_TESTS.iter().any(|word| line.contains(word)) {
+        if is_cfg && OS_PREDICATES.iter().any(|word| line.contains(word)) {
             return true;
         }
     }
     false
-}
-
-/// Returns the files and links below `folder`, apart from build output.
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    for path in entries(folder) {
-        if path.is_symlink() || !path.is_dir() {
-            found.push(path);
-        } else if !path.ends_with("target") {
-            found.extend(files(&path));
-        }
-    }
-    found
 }

@@ -2,7 +2,6 @@
 
 mod anti_entropy;
 mod assumed_members;
-mod component_isolation;
 mod handshake;
 mod process_crashes;
 mod protocol_document;
