@@ -19,7 +19,7 @@ pub(crate) type Connect = Box<dyn Fn(Endpoint) -> Channel + Send>;
 /// Opens connections, and closes them when their member goes down.
 pub(crate) struct Connections {
     open: Open,
-    /// The membership events, until the first connection hands them to [`close_downs`].
+    /// The membership events, until the first connection hands them to [`close_on_member_down`].
     events: Option<Events>,
     connect: Connect,
 }
@@ -52,7 +52,7 @@ impl Connections {
             // Discard the backlog. An old event that shows the member as down or unknown would
             // close the new connection.
             while let Poll::Ready(Some(_)) = poll_once(events.next()) {}
-            tokio::spawn(close_downs(events, Arc::clone(&self.open)));
+            tokio::spawn(close_on_member_down(events, Arc::clone(&self.open)));
         }
         let channel = (self.connect)(endpoint.executor(UntilClosed(closed.clone())));
         Connection { channel, closed }
@@ -66,7 +66,7 @@ pub(crate) fn poll_once<T>(future: impl Future<Output = T>) -> Poll<T> {
 
 /// Closes the connections to members that go down. Runs until the node stops, or the channel and
 /// all its connections are dropped.
-async fn close_downs(mut events: Events, open: Open) {
+async fn close_on_member_down(mut events: Events, open: Open) {
     while let Some(event) = events.next().await {
         let mut connections = open.lock().unwrap_or_else(PoisonError::into_inner);
         connections.retain(|(member, close)| {

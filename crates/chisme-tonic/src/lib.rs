@@ -93,10 +93,11 @@ impl Route {
                 allowed.extend(all.iter().filter(|one| one.member().name == *name))
             }
             Self::Instance(name, id) => {
-                allowed
-                    .extend(all.iter().filter(|one| {
-                        one.member().name == *name && one.instance.service.id == *id
-                    }));
+                for target in all {
+                    if target.member().name == *name && target.instance.service.id == *id {
+                        allowed.push(target);
+                    }
+                }
             }
         }
         allowed
@@ -211,7 +212,7 @@ pub fn channel_with_connector(
 impl Targets {
     /// Applies pending instance changes and returns the current targets. Updating on demand ensures
     /// that a request made after [`Cluster::wait_for_services`] sees the awaited instances.
-    fn now(&mut self) -> &[Target] {
+    fn current(&mut self) -> &[Target] {
         while let Poll::Ready(found) = poll_once(self.instances.next()) {
             let Some(found) = found else {
                 // The node has stopped, so drop the targets rather than let them go stale.
@@ -273,7 +274,7 @@ impl ServiceChannel {
     pub fn all(&self) -> Vec<(Instance, Self)> {
         let mut targets = self.targets.lock().unwrap_or_else(PoisonError::into_inner);
         let mut all = Vec::new();
-        for Target { instance, .. } in targets.now() {
+        for Target { instance, .. } in targets.current() {
             let route = Route::Instance(instance.member.name.clone(), instance.service.id.clone());
             all.push((instance.clone(), self.route(route)));
         }
@@ -288,7 +289,7 @@ impl ServiceChannel {
     ) -> Option<(Instance, Result<Connection, Status>)> {
         let mut targets = self.targets.lock().unwrap_or_else(PoisonError::into_inner);
         let preference = targets.instances.preference();
-        let mut left = route.select(targets.now());
+        let mut left = route.select(targets.current());
         left.retain(|target| !refused.contains(&target.instance));
         let chosen = match route {
             Route::Any => *select::weighted(&select::best(&left, &preference))?,
@@ -379,12 +380,14 @@ impl Service<http::Request<Body>> for ServiceChannel {
             let body = Arc::new(Mutex::new(body));
             let mut refused = Vec::new();
             let route = head.extensions.get().unwrap_or(&this.route);
-            let place = match route {
+            let location = match route {
                 Route::Member(name) | Route::Instance(name, _) => format!(" on {name}"),
                 Route::Any | Route::Key(_) => String::new(),
             };
-            let mut failed =
-                Status::unavailable(format!("no instance of {} is running{place}", this.service));
+            let mut failed = Status::unavailable(format!(
+                "no instance of {} is running{location}",
+                this.service
+            ));
             while let Some((instance, connection)) = this.choose(route, &refused) {
                 let connection = connection?;
                 let mut channel = connection.channel.clone();

@@ -100,10 +100,10 @@ pub use coordination::quorum::{CoordinationError, Quorum};
 /// Internal: used by the `chisme` binary.
 #[doc(hidden)]
 pub use net::address_watch::AddressWatch;
+pub use system::os::shutdown_signal;
 /// Internal: used by the `chisme` binary.
 #[doc(hidden)]
 pub use system::os::uptime;
-pub use system::signals::shutdown_signal;
 /// Internal: used by the `chisme` binary.
 #[doc(hidden)]
 pub use system::thread::in_background;

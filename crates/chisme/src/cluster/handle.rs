@@ -142,8 +142,8 @@ pub struct ConnectReport {
 
 impl fmt::Display for ConnectReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, contact) in self.contacts.iter().enumerate() {
-            if place > 0 {
+        for (index, contact) in self.contacts.iter().enumerate() {
+            if index > 0 {
                 f.write_str("; ")?;
             }
             write!(f, "{}: {}", contact.addr, contact.result)?;
@@ -219,19 +219,19 @@ impl Cluster {
     /// # Errors
     /// [`NotReady`], whose message explains what to check.
     pub fn readiness(&self) -> Result<(), NotReady> {
-        self.0.channels.snapshots.get().reach.not_ready.map_or(Ok(()), Err)
+        self.0.channels.snapshots.get().connectivity.not_ready.map_or(Ok(()), Err)
     }
 
     /// Returns the state of this node, such as joining, joined or stopped. Does not block.
     pub fn state(&self) -> NodeState {
-        self.0.channels.snapshots.get().reach.state
+        self.0.channels.snapshots.get().connectivity.state
     }
 
     /// Returns the state of this node, and when it last changed.
     #[doc(hidden)]
     pub fn state_since(&self) -> (NodeState, SystemTime) {
-        let reach = self.0.channels.snapshots.get().reach;
-        (reach.state, self.0.channels.clock.time_of_day(reach.state_since))
+        let connectivity = self.0.channels.snapshots.get().connectivity;
+        (connectivity.state, self.0.channels.clock.time_of_day(connectivity.state_since))
     }
 
     /// Returns the current time on the clock that [`Member::since`] uses, which does not jump.
@@ -244,9 +244,11 @@ impl Cluster {
     /// Returns this node's connectivity to the cluster. Does not block.
     pub fn health(&self) -> Health {
         let published = self.0.channels.snapshots.get();
-        let reach =
-            Connectivity { last_heard: self.0.channels.clock.last_heard(), ..published.reach };
-        Health::new(&published.snapshot, reach, self.0.channels.clock.now())
+        let connectivity = Connectivity {
+            last_heard: self.0.channels.clock.last_heard(),
+            ..published.connectivity
+        };
+        Health::new(&published.snapshot, connectivity, self.0.channels.clock.now())
     }
 
     /// Joins through `seed`: dials all of its addresses and waits for the results. [`Seed`] lists

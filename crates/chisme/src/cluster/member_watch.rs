@@ -91,6 +91,6 @@ impl Stream for MemberWatch {
 
 /// Finds the entry with the same name and session as `member`. `members` must be sorted by name.
 fn same_process<'a>(members: &'a [Member], member: &Member) -> Option<&'a Member> {
-    let place = members.binary_search_by(|other| other.name.cmp(&member.name)).ok()?;
-    Some(&members[place]).filter(|found| found.session == member.session)
+    let index = members.binary_search_by(|other| other.name.cmp(&member.name)).ok()?;
+    Some(&members[index]).filter(|found| found.session == member.session)
 }

@@ -20,7 +20,7 @@ use crate::view::message_queue::MessageQueue;
 pub(super) const MAX_IN_FLIGHT: usize = 64;
 
 /// How long a publish waits for one of the [`MAX_IN_FLIGHT`] slots.
-const TURN_TIMEOUT: Duration = Duration::from_secs(5);
+const SLOT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Broadcast messages (publish/subscribe).
 impl Cluster {
@@ -54,7 +54,7 @@ impl Cluster {
     /// further call waits for up to 5 s.
     pub async fn publish(&self, topic: &str, data: impl Into<Vec<u8>>) -> Result<(), PublishError> {
         let data = data.into();
-        let turn = timeout(TURN_TIMEOUT, self.channels().publishing.acquire()).await;
+        let turn = timeout(SLOT_TIMEOUT, self.channels().publishing.acquire()).await;
         let _turn = turn.map_err(|_| PublishError::Busy)?.map_err(|_| PublishError::Stopped)?;
         let (answer, result) = oneshot::channel();
         let request = Request::Publish { topic: topic.to_owned(), data, answer };

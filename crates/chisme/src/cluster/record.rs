@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 use super::handle::{Cluster, Stopped};
 use crate::driver::Request;
-use crate::driver::service_owners::GuardId;
+use crate::driver::service_guards::GuardId;
 
 /// An error from changing tags or services. The change was not applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use super::handle::{Channels, Cluster, Stopped};
 use super::record::ChangeError;
 use crate::driver::Request;
-use crate::driver::service_owners::GuardId;
+use crate::driver::service_guards::GuardId;
 
 /// Service registration. A service is identified by its [id](Service::id), which defaults to its
 /// name.

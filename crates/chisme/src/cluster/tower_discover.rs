@@ -17,7 +17,7 @@ use crate::{Cluster, Instance, ServiceWatch};
 pub struct Discovery<S, F> {
     watch: ServiceWatch,
     connect: F,
-    known: BTreeMap<Key, Place>,
+    known: BTreeMap<Key, Location>,
     waiting: VecDeque<Change<Key, S>>,
 }
 
@@ -25,7 +25,7 @@ pub struct Discovery<S, F> {
 type Key = (NodeName, String);
 
 /// An instance's session and address. The endpoint is replaced when either changes.
-type Place = (Session, Option<String>);
+type Location = (Session, Option<String>);
 
 impl Cluster {
     /// Tracks the [`instances`](Self::instances) that should get requests, as tower endpoints.
@@ -50,7 +50,7 @@ impl<S, F: FnMut(&Instance) -> S> Discovery<S, F> {
     fn update(&mut self, instances: &[Instance]) {
         let before = std::mem::take(&mut self.known);
         for one in instances {
-            self.known.insert(key(one), place(one));
+            self.known.insert(key(one), location(one));
         }
         for name in before.keys() {
             if !self.known.contains_key(name) {
@@ -58,7 +58,7 @@ impl<S, F: FnMut(&Instance) -> S> Discovery<S, F> {
             }
         }
         for one in instances {
-            if before.get(&key(one)) != Some(&place(one)) {
+            if before.get(&key(one)) != Some(&location(one)) {
                 self.waiting.push_back(Change::Insert(key(one), (self.connect)(one)));
             }
         }
@@ -69,7 +69,7 @@ fn key(instance: &Instance) -> Key {
     (instance.member.name.clone(), instance.service.id.clone())
 }
 
-fn place(instance: &Instance) -> Place {
+fn location(instance: &Instance) -> Location {
     (instance.member.session, instance.authority())
 }
 
@@ -111,7 +111,7 @@ mod tests {
             member.record = Record::default().with_service(Service::new("billing", 80)).into();
         }
         let snapshot = Arc::new(Snapshot::new(Member::started("me@h", 1), members));
-        Published { version: 1, snapshot, reach: Connectivity::default(), stopped: None }
+        Published { version: 1, snapshot, connectivity: Connectivity::default(), stopped: None }
     }
 
     fn changes(endpoints: &mut Discovery<(), impl FnMut(&Instance) + Unpin>) -> Vec<String> {

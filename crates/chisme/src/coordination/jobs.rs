@@ -49,7 +49,7 @@ impl Job {
         let (members, all) = participants(snapshot, subject);
         let term = all.iter().filter_map(|one| one.term).max();
         let leader = all.iter().position(|one| one.term.is_some() && one.term == term);
-        let leader = leader.map(|place| members[place].name.clone());
+        let leader = leader.map(|index| members[index].name.clone());
         let mut candidates: Vec<NodeName> = members.iter().map(|one| one.name.clone()).collect();
         candidates.sort_by_key(|name| (Some(name) != leader.as_ref(), name.clone()));
         Self {

@@ -86,11 +86,11 @@ impl Cluster {
     ) -> Result<Candidacy, CoordinationError> {
         let goal = Goal::Lead(job.to_owned());
         let participation = Participation::begin(self, goal, quorum.into()).await?;
-        let waits = Arc::default();
+        let state = Arc::default();
         let grants = participation.grants.clone();
         let mut task = JoinSet::new();
-        task.spawn(resign_unclaimed_terms(grants, Arc::clone(&waits), participation.resigner()));
-        Ok(Candidacy { participation: Arc::new(participation), waits, _task: task })
+        task.spawn(resign_unclaimed_terms(grants, Arc::clone(&state), participation.resigner()));
+        Ok(Candidacy { participation: Arc::new(participation), state, _task: task })
     }
 }
 
@@ -105,20 +105,20 @@ impl Cluster {
 #[must_use = "the node stops voting when this is dropped"]
 pub struct Candidacy {
     participation: Arc<Participation>,
-    waits: Arc<Mutex<Waits>>,
+    state: Arc<Mutex<CampaignState>>,
     _task: JoinSet<()>,
 }
 
 /// State that persists across calls to [`Candidacy::elected`].
 #[derive(Debug, Default)]
-struct Waits {
+struct CampaignState {
     /// The latest term that was either handed out as a [`Leader`] or resigned unclaimed.
     claimed: Option<Term>,
     /// When the last `Campaign` command was sent.
     campaigned: Option<Instant>,
 }
 
-impl Waits {
+impl CampaignState {
     /// Marks `term` as claimed. Returns false if it, or a later term, was already claimed.
     fn claim(&mut self, term: Term) -> bool {
         let was_unclaimed = self.claimed < Some(term);
@@ -146,7 +146,7 @@ impl Candidacy {
             grants.get_and_mark();
             if let Some(Grant { right: Right::Lead(term), stop_time, .. }) =
                 self.participation.grant()
-                && lock(&self.waits).claim(term)
+                && lock(&self.state).claim(term)
             {
                 return Ok(Leader::new(Arc::clone(&self.participation), term, stop_time));
             }
@@ -162,13 +162,13 @@ impl Candidacy {
     fn campaign(&self) -> Duration {
         let interval = self.participation.interval();
         let now = self.participation.cluster.channels().clock.now();
-        let mut waits = lock(&self.waits);
-        if let Some(last) = waits.campaigned
+        let mut state = lock(&self.state);
+        if let Some(last) = state.campaigned
             && now - last < interval
         {
             return interval - (now - last);
         }
-        waits.campaigned = Some(now);
+        state.campaigned = Some(now);
         self.participation.try_send(CandidacyCommand::Campaign);
         interval
     }
@@ -178,20 +178,20 @@ impl Candidacy {
 /// would have no working leader until the lease expired.
 async fn resign_unclaimed_terms(
     mut grants: latest::Receiver<Option<Grant>>,
-    waits: Arc<Mutex<Waits>>,
+    state: Arc<Mutex<CampaignState>>,
     resign: impl Fn(Term),
 ) {
     while grants.changed().await.is_ok() {
         let Some(Grant { right: Right::Lead(won), .. }) = grants.get_and_mark() else { continue };
         sleep(UNCLAIMED_TERM_TIMEOUT).await;
-        if lock(&waits).claim(won) {
+        if lock(&state).claim(won) {
             resign(won);
         }
     }
 }
 
-fn lock(waits: &Mutex<Waits>) -> MutexGuard<'_, Waits> {
-    waits.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(state: &Mutex<CampaignState>) -> MutexGuard<'_, CampaignState> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A guard for one leadership term. Returned by [`Cluster::lead`] and [`Candidacy::elected`].

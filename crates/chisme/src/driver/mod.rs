@@ -11,7 +11,7 @@ mod icmp_waits;
 mod publishing;
 mod requests;
 mod seed_warnings;
-pub(crate) mod service_owners;
+pub(crate) mod service_guards;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -32,7 +32,7 @@ use self::icmp_waits::IcmpWaits;
 pub(crate) use self::publishing::Publisher;
 pub(crate) use self::requests::{Release, Request};
 use self::seed_warnings::SeedWarnings;
-use self::service_owners::ServiceOwners;
+use self::service_guards::ServiceGuards;
 use crate::net::lifelines::{FirstBytes, LifelineEvent, Lifelines, probe};
 use crate::net::transport::{Addresses, MAX_RECEIVE_BYTES, Received, Transport};
 use crate::platform::Platform;
@@ -114,7 +114,7 @@ pub(crate) struct State {
     edits: BTreeMap<RequestId, oneshot::Sender<Result<(), RecordError>>>,
     published: BTreeMap<RequestId, oneshot::Sender<Result<(), PublishError>>>,
     key_changes: BTreeMap<RequestId, oneshot::Sender<Vec<MemberKeys>>>,
-    owners: ServiceOwners,
+    guards: ServiceGuards,
     grants: Grants,
     /// The node's next timeout, and its cached conversion to the tokio clock.
     next_timeout: Option<(Instant, tokio::time::Instant)>,
@@ -156,7 +156,7 @@ impl Driver {
         let mut buffer = vec![0; MAX_RECEIVE_BYTES];
         let local = self.snapshot().local().clone();
         for service in local.record.services.values() {
-            crate::telemetry::log::note_loopback_service(&local, service);
+            crate::telemetry::log::warn_if_loopback(&local, service);
         }
         self.drain_outputs();
         self.report_gauges();
@@ -321,15 +321,17 @@ impl Driver {
             #[cfg(feature = "metrics")]
             self.state.metrics.round_trip.record(rtt);
         }
-        let reach = self.node.reach();
-        self.clock.set_heard(reach.last_heard);
+        let connectivity = self.node.reach();
+        self.clock.set_heard(connectivity.last_heard);
         self.drain_outputs();
         if std::mem::take(&mut self.state.has_dropped_records) {
             self.publish_departed();
         }
-        if (self.state.node_state, self.state.not_ready) != (reach.state, reach.not_ready) {
-            self.state.node_state = reach.state;
-            self.state.not_ready = reach.not_ready;
+        if (self.state.node_state, self.state.not_ready)
+            != (connectivity.state, connectivity.not_ready)
+        {
+            self.state.node_state = connectivity.state;
+            self.state.not_ready = connectivity.not_ready;
             self.publish_state();
         }
         #[cfg(feature = "metrics")]
@@ -373,7 +375,7 @@ impl Driver {
                     // Publish first: the snapshot must contain the change when the caller gets the
                     // answer.
                     self.publish();
-                    self.state.owners.ended(request, result.is_ok());
+                    self.state.guards.finish_edit(request, result.is_ok());
                     if let Some(answer) = self.state.edits.remove(&request) {
                         let _ = answer.send(result);
                     }

@@ -63,16 +63,16 @@ impl Driver {
         self.state.version += 1;
         let members = events.iter().filter_map(|queued| queued.event.member());
         let changed: Vec<_> = members.map(|member| member.name.clone()).collect();
-        let reach = self.node.reach();
+        let connectivity = self.node.reach();
         // Publish the snapshot before the events: readers of an Up must find the member in it,
         // readers of a Down must not.
         self.publisher.snapshots.modify(|published| {
             // Leave the transition to ready to `publish_state`, which runs after the last output.
             // More Up events may be pending, and a ready node must list those members.
-            let becomes_ready =
-                published.reach.state == NodeState::Joining && reach.not_ready.is_none();
+            let becomes_ready = published.connectivity.state == NodeState::Joining
+                && connectivity.not_ready.is_none();
             if !becomes_ready {
-                published.reach = reach;
+                published.connectivity = connectivity;
             }
             if !changed.is_empty() {
                 published.version = self.state.version;
@@ -94,7 +94,7 @@ impl Driver {
     /// the node's outputs.
     pub(super) fn publish_state(&mut self) {
         self.publish();
-        self.publisher.snapshots.modify(|published| published.reach = self.node.reach());
+        self.publisher.snapshots.modify(|published| published.connectivity = self.node.reach());
         self.report_gauges();
     }
 

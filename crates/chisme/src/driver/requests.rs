@@ -12,7 +12,7 @@ use chisme_proto::{
 use tokio::sync::oneshot;
 
 use super::Driver;
-use crate::driver::service_owners::GuardId;
+use crate::driver::service_guards::GuardId;
 use crate::net::transport::Addresses;
 use crate::seed::Seeds;
 use crate::view::latest;
@@ -64,7 +64,7 @@ pub(crate) enum Request {
         answer: oneshot::Sender<()>,
     },
     Advertise(Vec<SocketAddr>),
-    /// Edits this node's record. If `guard` is set, the edit fails when that guard no longer owns
+    /// Edits this node's record. If `guard` is set, the edit fails when that guard no longer holds
     /// the service. If `answer` is `None`, the result is discarded.
     EditRecord {
         edit: RecordEdit,
@@ -199,13 +199,13 @@ impl Driver {
             // deregistered.
             return false;
         }
-        if let Some(name) = self.state.owners.lost(edit, guard) {
+        if let Some(name) = self.state.guards.lost(edit, guard) {
             if let Some(answer) = answer {
                 let _ = answer.send(Err(RecordError::NotRegistered(name.to_owned())));
             }
             return false;
         }
-        self.state.owners.begins(id, edit, guard);
+        self.state.guards.begin_edit(id, edit, guard);
         if let Some(answer) = answer {
             self.state.edits.insert(id, answer);
         }

@@ -120,15 +120,15 @@ pub(crate) fn addresses() -> Vec<IpAddr> {
     let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
     let temporary = temporary_addresses();
     let mut found = Vec::new();
-    for (place, interface) in interfaces.iter().enumerate() {
+    for (index, interface) in interfaces.iter().enumerate() {
         let ip = interface.ip();
-        if is_floating(interface, &interfaces[..place], &interfaces) {
+        if is_floating(interface, &interfaces[..index], &interfaces) {
             continue;
         }
         let sysfs = Path::new("/sys/class/net").join(&interface.name);
         // Skip disabled interfaces, which may hold foreign addresses such as Kubernetes service
         // IPs.
-        if is_routable(&ip) && !temporary.contains(&ip) && !is_off(&sysfs) {
+        if is_routable(&ip) && !temporary.contains(&ip) && !is_admin_down(&sysfs) {
             found.push((is_container_bridge(&sysfs), ip));
         }
     }
@@ -164,15 +164,15 @@ fn link_local_addresses(interfaces: &[Interface]) -> Vec<IpAddr> {
 fn is_floating(address: &Interface, earlier: &[Interface], all: &[Interface]) -> bool {
     let network = network_of(address);
     if is_single_address(network) {
-        let mut own = networks_beside(address, all);
+        let mut own = networks_on_same_device(address, all);
         return own.any(|own| !is_single_address(own) && is_routable(&own.addr()));
     }
     address.ip().is_ipv4()
-        && networks_beside(address, earlier).any(|own| own.trunc() == network.trunc())
+        && networks_on_same_device(address, earlier).any(|own| own.trunc() == network.trunc())
 }
 
 /// Returns the networks in `list` that have the same device and address family as `address`.
-fn networks_beside(address: &Interface, list: &[Interface]) -> impl Iterator<Item = IpNet> {
+fn networks_on_same_device(address: &Interface, list: &[Interface]) -> impl Iterator<Item = IpNet> {
     let same = list.iter().filter(|other| device(other) == device(address));
     same.filter(|other| other.ip().is_ipv4() == address.ip().is_ipv4()).map(network_of)
 }
@@ -208,12 +208,10 @@ fn is_container_bridge(sysfs: &Path) -> bool {
         let Ok(parts) = std::fs::read_dir(port) else { continue };
         for part in parts.flatten() {
             let name = part.file_name();
+            let name = name.to_string_lossy();
             // These entries also mark an uplink: a physical device, a TAP device, or a VLAN or
             // bond.
-            if name == "device"
-                || name == "tun_flags"
-                || name.to_string_lossy().starts_with("lower_")
-            {
+            if matches!(&*name, "device" | "tun_flags") || name.starts_with("lower_") {
                 return false;
             }
         }
@@ -223,7 +221,7 @@ fn is_container_bridge(sysfs: &Path) -> bool {
 
 /// Returns whether an interface is administratively down. A lost carrier does not count, because it
 /// may return at any time.
-fn is_off(sysfs: &Path) -> bool {
+fn is_admin_down(sysfs: &Path) -> bool {
     /// The "interface is up" flag from `linux/if.h`.
     const IFF_UP: u32 = 1;
     let text = std::fs::read_to_string(sysfs.join("flags")).unwrap_or_default();

@@ -26,7 +26,7 @@ struct Source {
     /// The source address to set on replies. `None` if the kernel's default is already correct.
     ip: Option<IpAddr>,
     /// The local address that the peer sent its datagram to.
-    asked: IpAddr,
+    local_ip: IpAddr,
     at: Instant,
 }
 
@@ -48,10 +48,10 @@ impl ReplySources {
     /// Returns the source address for a datagram to `to`, or `None` to let the kernel choose.
     pub(crate) fn towards(&mut self, to: SocketAddr) -> Option<IpAddr> {
         let now = Instant::now();
-        if let Some((from, asked)) = self.current
+        if let Some((from, local_ip)) = self.current
             && from == to
         {
-            self.learn(from, asked, now);
+            self.learn(from, local_ip, now);
         }
         let known = self.peers.get(&to)?;
         if now.duration_since(known.at) >= ENTRY_TTL {
@@ -60,10 +60,10 @@ impl ReplySources {
         known.ip
     }
 
-    /// Records that `peer` reaches this host at the local address `asked`.
-    fn learn(&mut self, peer: SocketAddr, asked: IpAddr, now: Instant) {
+    /// Records that `peer` reaches this host at the local address `local_ip`.
+    fn learn(&mut self, peer: SocketAddr, local_ip: IpAddr, now: Instant) {
         if let Some(known) = self.peers.get(&peer)
-            && known.asked == asked
+            && known.local_ip == local_ip
             && now.duration_since(known.at) < ENTRY_TTL / 2
         {
             return;
@@ -71,8 +71,8 @@ impl ReplySources {
         if self.peers.len() >= MAX_PEERS {
             self.peers.clear();
         }
-        let ip = if default_source(peer) == Some(asked) { None } else { Some(asked) };
-        self.peers.insert(peer, Source { ip, asked, at: now });
+        let ip = if default_source(peer) == Some(local_ip) { None } else { Some(local_ip) };
+        self.peers.insert(peer, Source { ip, local_ip, at: now });
     }
 
     /// Drops a peer's cached source address, for example because the host no longer has that

@@ -30,7 +30,7 @@ pub(super) struct Dns {
     chosen_servers: Arc<[SocketAddr]>,
     /// The fully qualified name under which each name last resolved. Holds at most [`MAX_SEEDS`]
     /// entries.
-    found_as: Arc<Mutex<BTreeMap<String, Name>>>,
+    resolved_names: Arc<Mutex<BTreeMap<String, Name>>>,
 }
 
 /// The name servers and search rules from `/etc/resolv.conf`.
@@ -43,7 +43,7 @@ struct Settings {
 
 impl Dns {
     pub(super) fn new(chosen_servers: Vec<SocketAddr>) -> Self {
-        Self { chosen_servers: chosen_servers.into(), found_as: Arc::default() }
+        Self { chosen_servers: chosen_servers.into(), resolved_names: Arc::default() }
     }
 
     /// Resolves `host` for one address family. Also checks the hosts file, because the system
@@ -93,7 +93,7 @@ impl Dns {
     /// Returns the fully qualified name under which `name` last resolved, or all candidate names if
     /// it has not resolved yet.
     pub(super) fn full_names(&self, name: &str) -> Vec<String> {
-        if let Some(found) = self.found_as().get(name) {
+        if let Some(found) = self.resolved_names().get(name) {
             return vec![found.to_ascii()];
         }
         let tried = self.settings().full_names(name).unwrap_or_default();
@@ -107,7 +107,7 @@ impl Dns {
         for full_name in settings.full_names(name)? {
             match name_servers::query(&settings.servers, &full_name, kind).await {
                 Ok(found) => {
-                    self.note_found(name, full_name);
+                    self.remember_full_name(name, full_name);
                     return Ok(found);
                 }
                 // Ignore REFUSED for a single-label name, which systemd-resolved declines to look
@@ -126,16 +126,16 @@ impl Dns {
         Settings { servers: self.chosen_servers.to_vec(), search: Vec::new(), ndots: 1 }
     }
 
-    fn note_found(&self, name: &str, full_name: Name) {
-        let mut found_as = self.found_as();
-        found_as.insert(name.to_owned(), full_name);
-        if found_as.len() > MAX_SEEDS {
-            found_as.pop_first();
+    fn remember_full_name(&self, name: &str, full_name: Name) {
+        let mut resolved_names = self.resolved_names();
+        resolved_names.insert(name.to_owned(), full_name);
+        if resolved_names.len() > MAX_SEEDS {
+            resolved_names.pop_first();
         }
     }
 
-    fn found_as(&self) -> MutexGuard<'_, BTreeMap<String, Name>> {
-        self.found_as.lock().unwrap_or_else(PoisonError::into_inner)
+    fn resolved_names(&self) -> MutexGuard<'_, BTreeMap<String, Name>> {
+        self.resolved_names.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

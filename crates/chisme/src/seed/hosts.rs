@@ -4,22 +4,29 @@
 //! next lookup of the name uses its result.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use chisme_proto::MAX_SEEDS;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 #[cfg(feature = "dns")]
 use super::dns::{Dns, RecordType};
 use super::lookup::{GATHER_TIMEOUT, NameService, Target};
-use super::{ResolverSettings, SeedError, system};
+use super::{ResolverSettings, SeedError};
 use crate::system::{BoxFuture, os};
 
 /// How long a lookup waits for its remaining queries after the first addresses arrive.
 const GRACE: Duration = Duration::from_millis(300);
+
+/// The maximum number of threads blocked in the system resolver. A call cannot be cancelled, and
+/// may take 30 s.
+const MAX_SYSTEM_THREADS: usize = 16;
+
+static SYSTEM_THREADS: Semaphore = Semaphore::const_new(MAX_SYSTEM_THREADS);
 
 /// The name service of a real host, backed by DNS and the system resolver.
 #[derive(Debug)]
@@ -27,7 +34,7 @@ pub(super) struct HostNames {
     #[cfg(feature = "dns")]
     dns: Dns,
     /// Whether to query the system resolver. False if the user has configured name servers.
-    asks_system: bool,
+    uses_system: bool,
     /// Queries that were still pending when their lookup returned, by host name. Holds at most
     /// [`MAX_SEEDS`] names.
     late: Mutex<BTreeMap<String, Queries>>,
@@ -53,7 +60,7 @@ impl HostNames {
     /// Creates the name service without doing any I/O.
     pub(super) fn new(settings: ResolverSettings) -> Self {
         Self {
-            asks_system: settings.uses_system(),
+            uses_system: settings.uses_system(),
             #[cfg(feature = "dns")]
             dns: Dns::new(settings.nameservers),
             late: Mutex::default(),
@@ -84,7 +91,11 @@ impl HostNames {
         }
         errors.extend(queries.running.iter().map(|source| (*source, SeedError::Timeout)));
         self.keep(host, queries);
-        if found.is_empty() { Err(explain(errors)) } else { Ok(found.into_iter().collect()) }
+        if found.is_empty() {
+            Err(error_to_report(errors))
+        } else {
+            Ok(found.into_iter().collect())
+        }
     }
 
     fn start(&self, host: &str, queries: &mut Queries) {
@@ -92,7 +103,7 @@ impl HostNames {
         for family in [RecordType::A, RecordType::AAAA] {
             self.start_one(Source::Dns(family), host, queries);
         }
-        if self.asks_system {
+        if self.uses_system {
             self.start_one(Source::System, host, queries);
         }
     }
@@ -102,7 +113,7 @@ impl HostNames {
         match source {
             #[cfg(feature = "dns")]
             Source::Dns(family) => queries.start(source, self.dns.clone().addresses(host, family)),
-            Source::System => queries.start(source, system::addresses(host)),
+            Source::System => queries.start(source, query_system_resolver(host)),
         }
     }
 
@@ -187,12 +198,33 @@ impl Queries {
     }
 }
 
+/// Resolves `host` with the system resolver, which supports the hosts file, mDNS and other name
+/// services, but not SRV records.
+async fn query_system_resolver(host: String) -> Result<Vec<IpAddr>, SeedError> {
+    if !os::can_call_system_resolver() {
+        return Err(SeedError::Other(
+            "a static binary cannot load name service modules".to_owned(),
+        ));
+    }
+    let thread = SYSTEM_THREADS.acquire().await.expect("the semaphore is never closed");
+    let (sender, found) = oneshot::channel();
+    // If no thread can be spawned, fail the lookup. Resolving inline could block the node for 30 s.
+    let spawned = std::thread::Builder::new().spawn(move || {
+        let _thread = thread;
+        _ = sender.send((host, 0).to_socket_addrs());
+    });
+    spawned.map_err(|error| SeedError::Other(format!("cannot start a thread: {error}")))?;
+    let found = found.await.expect("the thread does not panic");
+    let found = found.map_err(|error| SeedError::Other(error.to_string()))?;
+    Ok(found.map(|addr| addr.ip()).collect())
+}
+
 /// Picks the error to report for a failed lookup. DNS errors take precedence, because the system
 /// resolver's errors do not reveal whether the name exists.
-fn explain(mut errors: BTreeMap<Source, SeedError>) -> SeedError {
-    let of_system = errors.remove(&Source::System);
-    let of_dns = errors.into_values().max_by_key(SeedError::severity);
-    of_dns.or(of_system).unwrap_or(SeedError::Timeout)
+fn error_to_report(mut errors: BTreeMap<Source, SeedError>) -> SeedError {
+    let system_error = errors.remove(&Source::System);
+    let dns_error = errors.into_values().max_by_key(SeedError::severity);
+    dns_error.or(system_error).unwrap_or(SeedError::Timeout)
 }
 
 /// Returns whether `host` is the name of this machine, with or without its domain.

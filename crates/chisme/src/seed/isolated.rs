@@ -10,13 +10,13 @@ use tokio::sync::{mpsc, oneshot};
 use super::{SeedError, SeedFuture, SeedSource};
 use crate::system::thread::spawn_runtime;
 
-type Answer = oneshot::Sender<Result<Vec<Contact>, SeedError>>;
+type Reply = oneshot::Sender<Result<Vec<Contact>, SeedError>>;
 
 /// A handle to a seed source on another thread. Dropping the handle stops the thread as soon as the
 /// source yields.
 pub(crate) struct Isolated {
     /// Bounded to one request, so that requests cannot pile up behind a blocked source.
-    requests: mpsc::Sender<Answer>,
+    requests: mpsc::Sender<Reply>,
     names: Arc<Mutex<Names>>,
 }
 
@@ -45,10 +45,10 @@ impl SeedSource for Isolated {
 
     fn contacts(&self) -> SeedFuture<'_> {
         Box::pin(async {
-            let (answer, result) = oneshot::channel();
-            // If the thread has exited, the failed send drops `answer`, which causes the error
+            let (reply, result) = oneshot::channel();
+            // If the thread has exited, the failed send drops `reply`, which causes the error
             // below.
-            _ = self.requests.send(answer).await;
+            _ = self.requests.send(reply).await;
             result.await.unwrap_or_else(|_| Err(SeedError::Other("the source panicked".to_owned())))
         })
     }
@@ -60,25 +60,25 @@ impl SeedSource for Isolated {
 
 async fn serve(
     source: Arc<dyn SeedSource>,
-    mut requests: mpsc::Receiver<Answer>,
+    mut requests: mpsc::Receiver<Reply>,
     names: Arc<Mutex<Names>>,
 ) {
     read_names(&*source, &names);
-    while let Some(answer) = requests.recv().await {
+    while let Some(reply) = requests.recv().await {
         // Spawn a task, so that a panic in the source fails only this lookup.
-        _ = tokio::spawn(look_up(Arc::clone(&source), answer, Arc::clone(&names))).await;
+        _ = tokio::spawn(look_up(Arc::clone(&source), reply, Arc::clone(&names))).await;
     }
 }
 
-async fn look_up(source: Arc<dyn SeedSource>, mut answer: Answer, names: Arc<Mutex<Names>>) {
+async fn look_up(source: Arc<dyn SeedSource>, mut reply: Reply, names: Arc<Mutex<Names>>) {
     let result = tokio::select! {
         biased;
         // Cancel the lookup if it has timed out or the node has stopped.
-        () = answer.closed() => return,
+        () = reply.closed() => return,
         result = async { source.contacts().await } => result,
     };
     read_names(&*source, &names);
-    _ = answer.send(result);
+    _ = reply.send(result);
 }
 
 /// Refreshes the cached names. Calls the source before taking the lock, so that a blocking source

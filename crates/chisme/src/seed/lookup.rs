@@ -85,7 +85,9 @@ pub(super) async fn gather(
     match failed {
         Some(error) if found.is_empty() => Err(error),
         None | Some(SeedError::NoSuchName | SeedError::NoData) => Ok(found),
-        Some(error) if found.iter().flatten().all(|contact| is_only_here(contact.addr.ip())) => {
+        Some(error)
+            if found.iter().flatten().all(|contact| is_own_non_loopback(contact.addr.ip())) =>
+        {
             Err(error)
         }
         Some(_) => Ok(found),
@@ -141,7 +143,7 @@ pub(super) fn interleave(mut lists: Vec<&[Contact]>) -> Vec<Contact> {
 
 /// Returns whether `ip` is a non-loopback address of this host. Loopback is excluded because other
 /// local nodes may be listening on it.
-fn is_only_here(ip: IpAddr) -> bool {
+fn is_own_non_loopback(ip: IpAddr) -> bool {
     !ip.is_loopback() && is_own(ip)
 }
 

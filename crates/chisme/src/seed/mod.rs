@@ -13,7 +13,6 @@ mod name_servers;
 mod resolver;
 mod sources;
 mod syntax;
-mod system;
 
 use std::net::SocketAddr;
 

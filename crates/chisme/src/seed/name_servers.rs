@@ -73,9 +73,9 @@ async fn full_query(server: SocketAddr, query: &Query) -> Records {
     options.attempts = 1;
     options.cache_size = 0;
     options.use_hosts_file = ResolveHosts::Never;
-    let resolver = builder.build().map_err(|error| explain(server, &error))?;
+    let resolver = builder.build().map_err(|error| to_seed_error(server, &error))?;
     let lookup = resolver.lookup(query.name().clone(), query.query_type()).await;
-    let lookup = lookup.map_err(|error| explain(server, &error))?;
+    let lookup = lookup.map_err(|error| to_seed_error(server, &error))?;
     matching(lookup.answers(), query).ok_or(SeedError::NoData)
 }
 
@@ -106,7 +106,7 @@ pub(super) fn is_refusal(error: &SeedError) -> bool {
     *error == SeedError::ServerFailure(ResponseCode::Refused.to_string())
 }
 
-fn explain(server: SocketAddr, error: &NetError) -> SeedError {
+fn to_seed_error(server: SocketAddr, error: &NetError) -> SeedError {
     // This check comes first, because `is_no_records_found` is also true for NXDOMAIN.
     if error.is_nx_domain() {
         return SeedError::NoSuchName;

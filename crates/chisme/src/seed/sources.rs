@@ -207,7 +207,7 @@ pub struct Seeds {
     sources: Vec<Arc<dyn SeedSource>>,
     /// The networks in which seed addresses are allowed. If empty, any address is allowed.
     allowed: Vec<IpNet>,
-    answers: Mutex<Vec<Answer>>,
+    states: Mutex<Vec<SourceState>>,
     /// Addresses that lead back to this node.
     own: Mutex<BTreeSet<SocketAddr>>,
 }
@@ -224,11 +224,11 @@ pub(crate) struct SeedAddresses {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Answer {
+struct SourceState {
     full_names: Vec<String>,
     last: SeedOutcome,
     at: Option<SystemTime>,
-    good: Vec<Contact>,
+    last_good: Vec<Contact>,
     answered: Option<SystemTime>,
 }
 
@@ -242,8 +242,8 @@ impl Seeds {
     /// Combines several sources.
     pub fn new(sources: Vec<Box<dyn SeedSource>>) -> Self {
         let sources: Vec<Arc<dyn SeedSource>> = sources.into_iter().map(Arc::from).collect();
-        let answers = Mutex::new(vec![Answer::default(); sources.len()]);
-        Self { sources, allowed: Vec::new(), answers, own: Mutex::default() }
+        let states = Mutex::new(vec![SourceState::default(); sources.len()]);
+        Self { sources, allowed: Vec::new(), states, own: Mutex::default() }
     }
 
     /// Restricts contacts to these networks.
@@ -260,8 +260,8 @@ impl Seeds {
         for source in &self.sources {
             let source = Arc::clone(source);
             let task = lookups.spawn(async move {
-                let asked = tokio::time::timeout(LOOKUP_TIMEOUT, source.contacts());
-                asked.await.unwrap_or(Err(SeedError::Timeout))
+                let lookup = tokio::time::timeout(LOOKUP_TIMEOUT, source.contacts());
+                lookup.await.unwrap_or(Err(SeedError::Timeout))
             });
             tasks.push(task.id());
         }
@@ -271,7 +271,7 @@ impl Seeds {
                 Err(panicked) => (panicked.id(), Err(SeedError::Other(panicked.to_string()))),
             };
             if let Some(n) = tasks.iter().position(|&id| id == task) {
-                self.note(n, result, clock());
+                self.record_result(n, result, clock());
             }
         }
         self.known()
@@ -279,8 +279,8 @@ impl Seeds {
 
     /// Returns whether every source's last lookup got a definite answer, even a negative one.
     pub(crate) fn have_all_answered(&self) -> bool {
-        let answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
-        answers.iter().all(|answer| match &answer.last {
+        let states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
+        states.iter().all(|state| match &state.last {
             SeedOutcome::Found(_) => true,
             SeedOutcome::Failed(error) => {
                 matches!(error, SeedError::NoSuchName | SeedError::NoData)
@@ -291,17 +291,17 @@ impl Seeds {
 
     /// Returns whether every source's last lookup found at least one contact.
     pub(crate) fn have_all_found(&self) -> bool {
-        let answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
-        answers.iter().all(|answer| matches!(answer.last, SeedOutcome::Found(1..)))
+        let states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
+        states.iter().all(|state| matches!(state.last, SeedOutcome::Found(1..)))
     }
 
     /// Returns the last known good contacts from all sources.
     fn known(&self) -> Vec<Contact> {
-        let answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
-        interleave(answers.iter().map(|answer| &*answer.good).collect())
+        let states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
+        interleave(states.iter().map(|state| &*state.last_good).collect())
     }
 
-    fn note(&self, n: usize, result: Result<Vec<Contact>, SeedError>, now: SystemTime) {
+    fn record_result(&self, n: usize, result: Result<Vec<Contact>, SeedError>, now: SystemTime) {
         let source = self.sources[n].name();
         let full_names = self.sources[n].full_names();
         let (result, partial_failure) = match result {
@@ -309,25 +309,25 @@ impl Seeds {
             result => (result, None),
         };
         let result = result.and_then(|contacts| self.restrict(contacts));
-        let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
-        let answer = &mut answers[n];
+        let mut states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = &mut states[n];
         let last = match &result {
             Ok(contacts) => {
                 partial_failure.map_or(SeedOutcome::Found(contacts.len()), SeedOutcome::Failed)
             }
             Err(error) => SeedOutcome::Failed(error.clone()),
         };
-        if answer.last != last {
+        if state.last != last {
             log_change(&source, &full_names, &last);
         }
-        answer.full_names = full_names;
-        answer.last = last;
-        answer.at = Some(now);
+        state.full_names = full_names;
+        state.last = last;
+        state.at = Some(now);
         if let Ok(mut contacts) = result
             && !contacts.is_empty()
         {
             contacts.truncate(MAX_SEEDS);
-            answer.good = contacts;
+            state.last_good = contacts;
         }
     }
 
@@ -343,10 +343,10 @@ impl Seeds {
     /// Sets the `answered` time of each source that has a contact for which `is_there` returns
     /// true.
     pub(crate) fn mark_answering(&self, now: SystemTime, is_there: impl Fn(SocketAddr) -> bool) {
-        let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
-        for answer in answers.iter_mut() {
-            if answer.good.iter().any(|contact| is_there(contact.addr)) {
-                answer.answered = Some(now);
+        let mut states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
+        for state in states.iter_mut() {
+            if state.last_good.iter().any(|contact| is_there(contact.addr)) {
+                state.answered = Some(now);
             }
         }
     }
@@ -378,16 +378,16 @@ impl Seeds {
 
     /// Returns the status of each source.
     pub fn status(&self) -> Vec<SeedStatus> {
-        let answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
+        let states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
         let mut all = Vec::new();
-        for (source, answer) in self.sources.iter().zip(answers.iter()) {
+        for (source, state) in self.sources.iter().zip(states.iter()) {
             all.push(SeedStatus {
                 source: source.name(),
-                full_names: answer.full_names.clone(),
-                last: answer.last.clone(),
-                at: answer.at,
-                contacts: answer.good.iter().map(|contact| contact.addr).collect(),
-                answered: answer.answered,
+                full_names: state.full_names.clone(),
+                last: state.last.clone(),
+                at: state.at,
+                contacts: state.last_good.iter().map(|contact| contact.addr).collect(),
+                answered: state.answered,
             });
         }
         all

@@ -2,7 +2,6 @@
 
 pub(crate) mod alarm;
 pub(crate) mod os;
-pub(crate) mod signals;
 pub(crate) mod thread;
 
 /// A boxed future, for async methods of trait objects.

@@ -31,7 +31,7 @@ pub(crate) fn event(event: &Event) {
         Event::Updated(m, changes) => {
             tracing::info!(peer = %m.name, addr = %m.endpoints, "member changed: {}", list(changes));
             if m.is_local {
-                note_loopback_services(m, changes);
+                check_service_addresses(m, changes);
             }
         }
         Event::Unreachable(m) => tracing::warn!(
@@ -76,18 +76,18 @@ pub(crate) fn event(event: &Event) {
 
 /// Checks each local service that is new or has a new address, and warns if the address is
 /// loopback.
-fn note_loopback_services(local: &Member, changes: &[Change]) {
+fn check_service_addresses(local: &Member, changes: &[Change]) {
     for change in changes {
         if let Change::Service { old, new: Some(service), .. } = change
             && old.as_ref().is_none_or(|old| old.address != service.address)
         {
-            note_loopback_service(local, service);
+            warn_if_loopback(local, service);
         }
     }
 }
 
 /// Warns if a local service is hidden from other hosts because it has a loopback address.
-pub(crate) fn note_loopback_service(local: &Member, service: &Service) {
+pub(crate) fn warn_if_loopback(local: &Member, service: &Service) {
     if service.has_loopback_address() && !local.service_ips().all(|ip| ip.is_loopback()) {
         tracing::warn!(
             "the service {} has the loopback address {}, so it is offered only on this host: omit the address to offer it to other hosts",

@@ -131,8 +131,8 @@ impl Platform for Simulated {
         let mut key: [u8; 32] = self.rng.lock().unwrap_or_else(PoisonError::into_inner).random();
         // Mix in the node name, because two `Host` values created for the same host at the same
         // instant can have identical seeds.
-        for (place, byte) in node.bytes().enumerate() {
-            key[place % 32] = key[place % 32].rotate_left(1) ^ byte;
+        for (index, byte) in node.bytes().enumerate() {
+            key[index % 32] = key[index % 32].rotate_left(1) ^ byte;
         }
         Ok(ChaCha8Rng::from_seed(key).random())
     }

@@ -17,7 +17,7 @@ pub(crate) struct Clock {
     platform: Arc<dyn Platform>,
     /// The host's uptime at driver startup.
     start: Duration,
-    start_of_day: SystemTime,
+    wall_clock_start: SystemTime,
     /// The round-trip times and random number generator shared by all members in the view.
     pub(crate) context: NodeContext,
     /// When the node last heard from a peer, in nanoseconds since startup, or 0 if it never has.
@@ -26,8 +26,9 @@ pub(crate) struct Clock {
 
 impl Clock {
     pub(crate) fn start(platform: Arc<dyn Platform>, context: NodeContext) -> Self {
-        let (start, start_of_day) = (platform.uptime(), platform.time_of_day());
-        Self { platform, start, start_of_day, context, heard: Arc::default() }
+        let start = platform.uptime();
+        let wall_clock_start = platform.time_of_day();
+        Self { platform, start, wall_clock_start, context, heard: Arc::default() }
     }
 
     pub(crate) fn now(&self) -> Instant {
@@ -52,7 +53,7 @@ impl Clock {
     }
 
     pub(crate) fn time_of_day(&self, at: Instant) -> SystemTime {
-        self.start_of_day + Duration::from_nanos(at.as_nanos())
+        self.wall_clock_start + Duration::from_nanos(at.as_nanos())
     }
 
     pub(crate) fn member(&self, view: MemberView) -> Member {

@@ -35,17 +35,16 @@ pub struct Health {
 impl Health {
     /// Computes a node's health. `now` must come from the same clock as
     /// [`Connectivity::last_heard`].
-    pub(crate) fn new(snapshot: &Snapshot, reach: Connectivity, now: Instant) -> Self {
-        let departed = snapshot.departed().iter();
+    pub(crate) fn new(snapshot: &Snapshot, connectivity: Connectivity, now: Instant) -> Self {
+        let departed = snapshot.departed().iter().filter(|member| !member.is_local);
+        let down = departed.filter(|member| member.state == MemberState::Down).count();
         Self {
-            last_heard: reach.last_heard.map(|at| now.saturating_since(at)),
+            last_heard: connectivity.last_heard.map(|at| now.saturating_since(at)),
             alive: snapshot.alive(),
             suspected: snapshot.live() - snapshot.alive(),
-            down: departed
-                .filter(|member| !member.is_local && member.state == MemberState::Down)
-                .count(),
-            state: reach.state,
-            is_refused: reach.is_refused,
+            down,
+            state: connectivity.state,
+            is_refused: connectivity.is_refused,
         }
     }
 }

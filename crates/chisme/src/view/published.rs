@@ -13,7 +13,7 @@ use super::snapshot::Snapshot;
 pub(crate) struct Published {
     pub(crate) version: u64,
     pub(crate) snapshot: Arc<Snapshot>,
-    pub(crate) reach: Connectivity,
+    pub(crate) connectivity: Connectivity,
     /// Why the node stopped. `None` while it is running or leaving.
     pub(crate) stopped: Option<StopReason>,
 }
@@ -21,7 +21,7 @@ pub(crate) struct Published {
 impl Published {
     /// Returns whether the node has started to discover members, but its list may be incomplete.
     pub(crate) fn is_syncing(&self) -> bool {
-        match self.reach.not_ready {
+        match self.connectivity.not_ready {
             None => false,
             Some(NotReady::Syncing) => true,
             // Peers can contact this node before it gets its first reply, so check the member list.
@@ -33,7 +33,7 @@ impl Published {
     pub(crate) fn of(node: &Node, clock: &Clock, version: u64, prefer: &[String]) -> Self {
         let others = node.members().into_iter().map(|view| clock.member(view));
         let snapshot = Arc::new(Snapshot::new(clock.member(node.local()), others).prefer(prefer));
-        Self { version, snapshot, reach: node.reach(), stopped: None }
+        Self { version, snapshot, connectivity: node.reach(), stopped: None }
     }
 
     /// Returns whether the node is running and has not started to leave.
@@ -51,8 +51,8 @@ impl Published {
         local.state = state;
         local.since = clock.time_of_day(clock.now());
         Arc::make_mut(&mut self.snapshot).set(local);
-        self.reach.state = NodeState::Stopped;
-        self.reach.not_ready = Some(NotReady::Stopped);
+        self.connectivity.state = NodeState::Stopped;
+        self.connectivity.not_ready = Some(NotReady::Stopped);
     }
 
     /// Refreshes the snapshot's entries for the `changed` members, departed members and this node.
@@ -60,10 +60,11 @@ impl Published {
         for member in self.snapshot.departed().iter().filter(|member| !member.is_local) {
             // Check every departed member, because the node emits no event when it drops a departed
             // member or its record.
-            let view = node.member(&member.name);
-            if view.is_none_or(|view| {
-                !view.state.is_up() && !Arc::ptr_eq(&view.record, &member.record)
-            }) {
+            let is_stale = match node.member(&member.name) {
+                Some(view) => !view.state.is_up() && !Arc::ptr_eq(&view.record, &member.record),
+                None => true,
+            };
+            if is_stale {
                 changed.push(member.name.clone());
             }
         }

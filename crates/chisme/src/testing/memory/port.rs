@@ -44,7 +44,7 @@ impl Link for MemoryLink {
                 state,
                 addr,
                 datagrams,
-                under_way: VecDeque::new(),
+                in_flight: VecDeque::new(),
                 connections: Some(connections),
             };
             Ok(Box::new(port) as Box<dyn Transport>)
@@ -69,7 +69,7 @@ struct Port {
     addr: SocketAddr,
     datagrams: mpsc::Receiver<Datagram>,
     /// In-flight datagrams taken from `datagrams`, sorted by arrival time.
-    under_way: VecDeque<Datagram>,
+    in_flight: VecDeque<Datagram>,
     /// The queue of incoming connections, until `listen` takes it.
     connections: Option<Backlog>,
 }
@@ -87,15 +87,15 @@ impl Port {
                 _ = inbox.datagrams.try_send(datagram);
                 false
             }
-            Destination::ClosedPort => state.carries(to.ip(), self.addr.ip()),
+            Destination::ClosedPort => state.delivers(to.ip(), self.addr.ip()),
             Destination::Lost => false,
         }
     }
 
-    fn sort_in(&mut self, datagram: Datagram) {
-        if self.under_way.len() < MAX_DATAGRAMS {
-            let place = self.under_way.partition_point(|other| other.arrives <= datagram.arrives);
-            self.under_way.insert(place, datagram);
+    fn enqueue(&mut self, datagram: Datagram) {
+        if self.in_flight.len() < MAX_DATAGRAMS {
+            let index = self.in_flight.partition_point(|other| other.arrives <= datagram.arrives);
+            self.in_flight.insert(index, datagram);
         }
     }
 
@@ -112,11 +112,11 @@ impl Transport for Port {
     fn readable(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             loop {
-                let first = self.under_way.front().map(|first| first.arrives);
+                let first = self.in_flight.front().map(|first| first.arrives);
                 tokio::select! {
                     biased;
                     () = sleep_until(first.unwrap_or_else(Instant::now)), if first.is_some() => return,
-                    Some(datagram) = self.datagrams.recv() => self.sort_in(datagram),
+                    Some(datagram) = self.datagrams.recv() => self.enqueue(datagram),
                     // The channel is closed because the node was killed, so nothing more can
                     // arrive.
                     else => std::future::pending().await,
@@ -127,11 +127,11 @@ impl Transport for Port {
 
     fn try_receive(&mut self, buffer: &mut [u8]) -> io::Result<Received> {
         while let Ok(datagram) = self.datagrams.try_recv() {
-            self.sort_in(datagram);
+            self.enqueue(datagram);
         }
         let has_arrived =
-            self.under_way.front().is_some_and(|first| first.arrives <= Instant::now());
-        let arrived = if has_arrived { self.under_way.pop_front() } else { None };
+            self.in_flight.front().is_some_and(|first| first.arrives <= Instant::now());
+        let arrived = if has_arrived { self.in_flight.pop_front() } else { None };
         let Datagram { from, bytes, .. } = arrived.ok_or(io::ErrorKind::WouldBlock)?;
         buffer[..bytes.len()].copy_from_slice(&bytes);
         Ok(Received::one(from, bytes.len()))
@@ -150,7 +150,7 @@ impl Transport for Port {
         let round_trip = self.round_trip(member);
         let mut state = self.state.lock();
         let (here, there) = (self.addr.ip(), member.ip());
-        after(round_trip, state.carries(here, there) && state.carries(there, here))
+        after(round_trip, state.delivers(here, there) && state.delivers(there, here))
     }
 
     fn connect(&self, to: SocketAddr) -> Connecting {
@@ -164,7 +164,7 @@ impl Transport for Port {
             };
             // Size the buffer for what a lifeline carries: one length-prefixed datagram.
             let (ours, theirs) = tokio::io::duplex(2 * MAX_DATAGRAM);
-            let is_answered = state.carries(to.ip(), from.ip());
+            let is_answered = state.delivers(to.ip(), from.ip());
             if !is_answered || inbox.connections.try_send((theirs, from)).is_err() {
                 return Err(io::ErrorKind::TimedOut.into());
             }

@@ -140,7 +140,7 @@ impl State {
 
     /// Routes one packet, applying partitions and packet loss.
     pub(super) fn route(&mut self, from: IpAddr, to: SocketAddr) -> Destination {
-        if !self.carries(from, to.ip()) {
+        if !self.delivers(from, to.ip()) {
             return Destination::Lost;
         }
         match self.host(to.ip()).ports.get(&to.port()) {
@@ -154,16 +154,17 @@ impl State {
     }
 
     /// Decides whether a packet reaches the host `to`, taking random loss into account.
-    pub(super) fn carries(&mut self, from: IpAddr, to: IpAddr) -> bool {
+    pub(super) fn delivers(&mut self, from: IpAddr, to: IpAddr) -> bool {
         self.connects(from, to) && (from == to || !self.rng.random_bool(self.loss))
     }
 
     /// Returns whether both hosts are up and no partition blocks this direction.
     pub(super) fn connects(&self, from: IpAddr, to: IpAddr) -> bool {
-        let are_up = [from, to]
-            .iter()
-            .all(|ip| self.hosts.get(ip).is_some_and(|host| host.power == Power::On));
-        are_up && !self.cuts.contains(&(from, to))
+        self.is_on(from) && self.is_on(to) && !self.cuts.contains(&(from, to))
+    }
+
+    fn is_on(&self, ip: IpAddr) -> bool {
+        self.hosts.get(&ip).is_some_and(|host| host.power == Power::On)
     }
 
     fn host(&mut self, ip: IpAddr) -> &mut HostState {

@@ -1,5 +1,5 @@
-//! Tracks which guard owns each local service, so that a stale guard cannot change a new service of
-//! the same name.
+//! Tracks which guard holds each local service, so that a stale guard cannot change a new service
+//! of the same name.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,11 +17,11 @@ impl GuardId {
     }
 }
 
-/// Maps local services to the guards that own them.
+/// Maps local services to the guards that hold them.
 #[derive(Debug, Default)]
-pub(crate) struct ServiceOwners {
+pub(crate) struct ServiceGuards {
     by_service: BTreeMap<String, GuardId>,
-    /// The ownership change to apply if each pending edit succeeds.
+    /// The change to apply if each pending edit succeeds.
     pending: BTreeMap<RequestId, Change>,
 }
 
@@ -32,8 +32,8 @@ enum Change {
     ReleaseAll,
 }
 
-impl ServiceOwners {
-    /// Returns the id of the service that `edit` changes, if `guard` no longer owns that service.
+impl ServiceGuards {
+    /// Returns the id of the service that `edit` changes, if `guard` no longer holds that service.
     pub(crate) fn lost<'a>(&self, edit: &'a RecordEdit, guard: Option<GuardId>) -> Option<&'a str> {
         let name = match edit {
             RecordEdit::SetStatus { name, .. } | RecordEdit::Deregister(name) => name,
@@ -44,7 +44,12 @@ impl ServiceOwners {
         if self.by_service.get(name) == Some(&guard) { None } else { Some(name) }
     }
 
-    pub(crate) fn begins(&mut self, request: RequestId, edit: &RecordEdit, guard: Option<GuardId>) {
+    pub(crate) fn begin_edit(
+        &mut self,
+        request: RequestId,
+        edit: &RecordEdit,
+        guard: Option<GuardId>,
+    ) {
         let change = match (edit, guard) {
             (RecordEdit::Register(service) | RecordEdit::Put(service), Some(guard)) => {
                 Change::Claim(service.id.clone(), guard)
@@ -59,7 +64,7 @@ impl ServiceOwners {
         self.pending.insert(request, change);
     }
 
-    pub(crate) fn ended(&mut self, request: RequestId, succeeded: bool) {
+    pub(crate) fn finish_edit(&mut self, request: RequestId, succeeded: bool) {
         let Some(change) = self.pending.remove(&request) else { return };
         if !succeeded {
             return;
