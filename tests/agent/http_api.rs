@@ -5,8 +5,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::harness::http::Api;
-use crate::harness::http_agent::{agent, sidecar};
+use crate::harness::http::{Api, agent, sidecar};
 use crate::harness::{Loopback, Program, Run};
 
 /// Asserts that `answer` matches the OpenAPI schema and has no undocumented fields.

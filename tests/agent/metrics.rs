@@ -7,8 +7,8 @@ use std::process::Command;
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
+use crate::harness::files::read;
 use crate::harness::http::Api;
-use crate::harness::packaging::read;
 use crate::harness::{Loopback, Run, Spec, needs, until};
 
 #[test]

@@ -4,7 +4,7 @@
 use std::net::UdpSocket;
 use std::process::Command;
 
-use crate::harness::http_agent::agent;
+use crate::harness::http::agent;
 use crate::harness::{Loopback, Run, until};
 
 const REGISTER: &str = "/v1/agent/service/register";

@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, test_kill_process};
 use tempfile::TempDir;
 
 use crate::harness::cli::{self, chisme_json};
-use crate::harness::http_agent::agent;
+use crate::harness::http::agent;
 use crate::harness::wait::until_some;
 use crate::harness::{Agent, Loopback, Program, until};
 

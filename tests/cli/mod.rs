@@ -3,9 +3,6 @@
 mod closed_output;
 mod demo;
 mod help;
+mod inspection;
 mod leader;
-mod members_and_events;
-mod status;
 mod usage_errors;
-mod wait;
-mod watch;

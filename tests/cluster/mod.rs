@@ -15,12 +15,8 @@ mod tags_and_services;
 mod linux {
     mod bootstrap;
     mod clock_skew;
-    mod crash;
     mod dns_seed_faults;
-    mod fixtures;
     mod freeze;
-    mod leave;
-    mod packet_loss;
+    mod lifecycle;
     mod partition;
-    mod restart;
 }

@@ -1,8 +1,7 @@
-//! Detection of and recovery from partitions and broken links.
+//! Detection of and recovery from partitions, broken links and packet loss.
 
-use super::fixtures::stays_complete;
 use crate::harness::cluster::Marks;
-use crate::harness::{Cluster, Dns, Net, secs, whenever_until};
+use crate::harness::{Cluster, Dns, Net, secs, until, whenever_until};
 
 #[test]
 fn partition_heals_without_disturbing_larger_side() {
@@ -80,6 +79,22 @@ fn node_that_cannot_send_is_down() {
     stays_complete(&cluster);
 }
 
+#[test]
+fn cluster_recovers_from_20_percent_loss() {
+    let Some(net) = Net::build(7) else { return };
+    let dns = Dns::start(&net);
+    net.lose(20);
+    let mut cluster = Cluster::from_dns(&net, &dns, 7);
+    cluster.expect_complete();
+    whenever_until("all processes keep running", secs(20), || {
+        cluster.agents_mut().iter_mut().all(|agent| agent.is_running())
+    });
+    until("the network has lost 100 packets", || net.lost() > 100);
+    net.heal();
+    cluster.expect_views(&cluster.names());
+    stays_complete(&cluster);
+}
+
 fn names(cluster: &Cluster, numbers: std::ops::RangeInclusive<usize>) -> Vec<String> {
     numbers.map(|number| cluster[number].name.clone()).collect()
 }
@@ -92,4 +107,16 @@ fn only_concerns(cluster: &Cluster, marks: &Marks, peer: &str) {
             assert_eq!(changes, [format!("down {peer}"), format!("up {peer}")], "{name}");
         }
     }
+}
+
+/// Asserts that membership stays stable for 5 s. Allows `updated` events, because a member may
+/// switch back to its preferred address.
+#[track_caller]
+fn stays_complete(cluster: &Cluster) {
+    let marks = cluster.marks();
+    whenever_until("nobody comes or goes", secs(5), || {
+        let changes = cluster.changes_since(&marks);
+        let mut lines = changes.iter().flat_map(|(_, lines)| lines);
+        lines.all(|line| line.starts_with("updated"))
+    });
 }

@@ -5,8 +5,7 @@ use std::net::TcpListener;
 use serde_json::{Value, json};
 
 use super::fixtures::{AgentFixture, health};
-use crate::harness::http::Api;
-use crate::harness::http_agent::agent;
+use crate::harness::http::{Api, agent};
 use crate::harness::{Loopback, until};
 
 #[track_caller]

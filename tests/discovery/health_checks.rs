@@ -8,8 +8,7 @@ use std::sync::{Arc, Mutex};
 use serde_json::{Value, json};
 
 use super::fixtures::{AgentFixture, health, put, resolve};
-use crate::harness::http::Api;
-use crate::harness::http_agent::agent;
+use crate::harness::http::{Api, agent};
 use crate::harness::{Dns, Loopback, needs, until};
 
 /// A web server that records its requests. `/status/N` responds with status N, `/redirect/N/URL`

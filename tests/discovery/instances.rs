@@ -1,7 +1,7 @@
 //! Each service instance has its own id, address and tags.
 
 use crate::discovery::fixtures::{health, resolve};
-use crate::harness::http_agent::agent;
+use crate::harness::http::agent;
 use crate::harness::{Agent, Loopback, needs, until};
 
 #[track_caller]

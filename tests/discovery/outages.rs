@@ -3,8 +3,7 @@
 use serde_json::json;
 
 use super::fixtures::{health, put, resolve};
-use crate::harness::http::Api;
-use crate::harness::http_agent::agent;
+use crate::harness::http::{Api, agent};
 use crate::harness::{Agent, Loopback, Spec, needs, until};
 
 /// Starts three agents. n1 serves DNS and takes the extra flags in `more`. n2 and n3 each register

@@ -6,8 +6,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::harness::cli::start;
-use crate::harness::http::Api;
-use crate::harness::http_agent::{SIDECAR, agent, sidecar};
+use crate::harness::http::{Api, SIDECAR, agent, sidecar};
 use crate::harness::{Loopback, Spec, chisme, secs, until};
 
 #[test]

@@ -11,8 +11,7 @@ use tempfile::NamedTempFile;
 
 use super::fixtures::{AgentFixture, web};
 use crate::harness::cli::{CHISME, start};
-use crate::harness::http::Api;
-use crate::harness::http_agent::agent;
+use crate::harness::http::{Api, agent};
 use crate::harness::terminal::Terminal;
 use crate::harness::{Loopback, Program, Spec, chisme, secs, until, whenever_until};
 

@@ -1,5 +1,4 @@
 //! The examples and requests that the documentation shows.
 
+mod book;
 mod examples;
-mod first_cluster;
-mod http_requests;

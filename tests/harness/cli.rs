@@ -14,7 +14,7 @@ pub(crate) const CHISME: &str = env!("CARGO_BIN_EXE_chisme");
 
 /// Runs a client command against the agents in `runtime_dir`.
 pub(crate) fn chisme(runtime_dir: &Path, arguments: &[&str]) -> Run {
-    Run::of(clean(&mut Command::new(CHISME)).env("CHISME_RUNTIME_DIR", runtime_dir).args(arguments))
+    Run::of(&mut command(runtime_dir, arguments))
 }
 
 /// Runs a client command and parses its output as JSON.
@@ -24,30 +24,22 @@ pub(crate) fn chisme_json(runtime_dir: &Path, arguments: &[&str]) -> Value {
     serde_json::from_str(&out).unwrap_or_else(|error| panic!("{arguments:?}: {error}: {out}"))
 }
 
-/// A client command that runs until it is dropped, such as `chisme events`.
+/// Starts a client command that runs until it is dropped.
+pub(crate) fn start(runtime_dir: &Path, arguments: &[&str]) -> Program {
+    Program::start(&mut command(runtime_dir, arguments))
+}
+
+/// Reads the stdout of a streaming command, such as `chisme events`, one line after another.
 pub(crate) struct Follower {
-    child: std::process::Child,
-    lines: std::sync::mpsc::Receiver<String>,
+    program: Program,
+    lines_read: usize,
 }
 
 impl Follower {
     /// Starts the command against the agent in `runtime_dir`.
     pub(crate) fn start(runtime_dir: &Path, arguments: &[&str]) -> Self {
-        let mut command = Command::new(CHISME);
-        clean(&mut command).env("CHISME_RUNTIME_DIR", runtime_dir).args(arguments);
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
-        let mut child = command.spawn().expect("the binary is there");
-        let pipe = child.stdout.take().expect("piped");
-        let (send, lines) = std::sync::mpsc::channel();
-        std::thread::spawn(move || {
-            let lines = std::io::BufRead::lines(std::io::BufReader::new(pipe));
-            for line in lines.map_while(Result::ok) {
-                if send.send(line).is_err() {
-                    break;
-                }
-            }
-        });
-        Self { child, lines }
+        let mut command = command(runtime_dir, arguments);
+        Self { program: Program::start_with_stderr(&mut command, Stdio::null()), lines_read: 0 }
     }
 
     /// Waits for a line that contains all of `texts`. Earlier lines are discarded.
@@ -58,18 +50,18 @@ impl Follower {
 
     /// Like [`expect`](Self::expect), but returns `None` instead of waiting.
     pub(crate) fn find(&mut self, texts: &[&str]) -> Option<String> {
-        self.lines.try_iter().find(|line| texts.iter().all(|text| line.contains(text)))
+        for line in self.program.lines().into_iter().skip(self.lines_read) {
+            self.lines_read += 1;
+            if texts.iter().all(|text| line.contains(text)) {
+                return Some(line);
+            }
+        }
+        None
     }
 }
 
-impl Drop for Follower {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-/// Starts a client command that runs until it is dropped.
-pub(crate) fn start(dir: &Path, args: &[&str]) -> Program {
-    Program::start(Command::new(CHISME).env("CHISME_RUNTIME_DIR", dir).args(args))
+fn command(runtime_dir: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new(CHISME);
+    clean(&mut command).env("CHISME_RUNTIME_DIR", runtime_dir).args(arguments);
+    command
 }

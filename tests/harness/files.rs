@@ -1,8 +1,8 @@
-//! Files that only their owner can read.
+//! Writes secret files, and reads the files in `crates/chisme-cli/packaging`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Atomically writes a file with mode 0600, creating its parent directory if needed.
 pub(crate) fn write_private(path: &Path, text: &str) {
@@ -12,4 +12,23 @@ pub(crate) fn write_private(path: &Path, text: &str) {
     fs::write(&new, text).expect("the directory is ours");
     fs::set_permissions(&new, fs::Permissions::from_mode(0o600)).expect("the file is ours");
     fs::rename(new, path).expect("the directory is ours");
+}
+
+pub(crate) fn packaging(file: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging").join(file)
+}
+
+/// Returns a `build.sh` command that packages the binary under test.
+///
+/// Generating third-party notices needs cargo-about, so their template stands in for them.
+/// `.ci/nightly packaged` checks the real notices.
+#[cfg(target_os = "linux")]
+pub(crate) fn build_script() -> std::process::Command {
+    let mut build = std::process::Command::new(packaging("build.sh"));
+    build.env("BINARY", super::cli::CHISME).env("NOTICES", packaging("notices.hbs"));
+    build
+}
+
+pub(crate) fn read(file: &str) -> String {
+    std::fs::read_to_string(packaging(file)).unwrap_or_else(|error| panic!("{file}: {error}"))
 }

@@ -1,11 +1,14 @@
-//! A minimal HTTP client for the agent's API.
+//! A minimal HTTP client for the agent's API, and agents that serve the API over TCP.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use serde_json::Value;
+
+use super::{Agent, Loopback, Program, Spec};
 
 /// An HTTP response.
 #[derive(Debug)]
@@ -87,4 +90,20 @@ fn exchange(
 ) -> std::io::Result<usize> {
     stream.write_all(request.as_bytes())?;
     stream.read_to_string(answer)
+}
+
+/// Starts an agent that serves its API over TCP.
+pub(crate) fn agent(loopback: &Loopback, number: u8, more: &[&str]) -> (Agent, Api) {
+    let http = loopback.http(number).to_string();
+    let spec = Spec::named(&format!("n{number}")).bind(&loopback.at(number));
+    let spec = if number == 1 { spec.no_seeds() } else { spec.seeds(&[&loopback.at(1)]) };
+    (spec.args(&["--http", &http]).args(more).start_ready(), Api::Tcp(http))
+}
+
+pub(crate) const SIDECAR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/sidecar.py");
+
+/// Starts the `sidecar.py` example, which registers a service on `port` with `agent`.
+pub(crate) fn sidecar(agent: &Api, port: u16) -> Program {
+    let Api::Tcp(agent) = agent else { unreachable!("it has an address") };
+    Program::start(Command::new("python3").args([SIDECAR, agent, &port.to_string()]))
 }

@@ -14,10 +14,8 @@
 //! | `dns` | a dnsmasq process with records that can change |
 //! | `relay` | a UDP relay that records datagrams |
 //! | `program` | any other process, and the lines that it prints |
-//! | `files` | files that only their owner can read |
-//! | `http` | an HTTP client for the agent's API |
-//! | `http_agent` | an agent that serves its API over TCP, and the Python example as its client |
-//! | `packaging` | package, container and dashboard files |
+//! | `files` | secret files, and the package, container and dashboard files |
+//! | `http` | an HTTP client for the agent's API, and agents that serve the API over TCP |
 //! | `terminal` | a command on a pseudo-terminal |
 //! | `browser` | headless Chromium |
 //! | `run` | the output and exit status of a finished command |
@@ -36,11 +34,9 @@ pub(crate) mod cluster;
 pub(crate) mod dns;
 pub(crate) mod files;
 pub(crate) mod http;
-pub(crate) mod http_agent;
 pub(crate) mod loopback;
 pub(crate) mod needs;
 pub(crate) mod net;
-pub(crate) mod packaging;
 pub(crate) mod pair;
 pub(crate) mod pause;
 pub(crate) mod program;

@@ -17,11 +17,19 @@ pub(crate) struct Program {
 impl Program {
     #[track_caller]
     pub(crate) fn start(command: &mut Command) -> Self {
-        let command = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        Self::start_with_stderr(command, Stdio::piped())
+    }
+
+    /// Like [`start`](Self::start), but captures `stderr` only if it is piped.
+    #[track_caller]
+    pub(crate) fn start_with_stderr(command: &mut Command, stderr: Stdio) -> Self {
+        let command = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(stderr);
         let mut process = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
         let lines = Arc::default();
         read_lines(process.stdout.take().expect("a pipe"), &lines);
-        read_lines(process.stderr.take().expect("a pipe"), &lines);
+        if let Some(stderr) = process.stderr.take() {
+            read_lines(stderr, &lines);
+        }
         Self { process, lines }
     }
 

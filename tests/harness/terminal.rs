@@ -6,6 +6,7 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use tempfile::NamedTempFile;
 
 use super::Agent;
+use super::run::clean;
 use super::wait::until_some;
 
 /// A command running on its own pseudo-terminal.
@@ -20,10 +21,11 @@ impl Terminal {
     /// Runs a shell command under `terminal.py`, with the runtime directory of `agent`.
     pub(crate) fn run(command: &str, agent: &Agent) -> Self {
         let screen = NamedTempFile::new().expect("made");
-        let mut process = Command::new("python3")
+        let mut process = clean(&mut Command::new("python3"))
             .args(["-c", include_str!("terminal.py"), command])
             .env("CHISME_RUNTIME_DIR", agent.dir())
             .env("TERM", "xterm")
+            .env_remove("NO_COLOR")
             .stdin(Stdio::piped())
             .stdout(screen.reopen().expect("it is there"))
             .spawn()

@@ -5,8 +5,6 @@
 mod address_change;
 mod firewalls;
 mod fixtures;
-mod mtu;
 mod multihoming;
 mod nat;
 mod service_addresses;
-mod virtual_ip;

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use serde_json::Value;
 
 use crate::harness::cli::CHISME;
+use crate::harness::files::build_script;
 use crate::harness::http::Api;
-use crate::harness::packaging::build_script;
 use crate::harness::run::clean;
 use crate::harness::wait::until_some;
 use crate::harness::{Program, Run, chisme, needs, turn, until};

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+use crate::harness::files::read;
 use crate::harness::http::Api;
-use crate::harness::packaging::read;
 use crate::harness::{Loopback, Spec, until};
 
 /// Returns the documents of a YAML file.

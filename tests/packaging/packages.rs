@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::harness::cli::CHISME;
-use crate::harness::packaging::{build_script, read};
+use crate::harness::files::{build_script, read};
 use crate::harness::run::clean;
 use crate::harness::{Loopback, Program, Run, chisme, needs, turn};
 

@@ -6,8 +6,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use crate::harness::http::Api;
-use crate::harness::http_agent::agent;
+use crate::harness::http::{Api, agent};
 use crate::harness::{Agent, Loopback, Program, write_private as write};
 
 const TOKEN: &str = "0b5d7a52-first+token/8c1d-0123456789ab";

@@ -405,12 +405,6 @@ fn cookie_reaches_neither_health_checks_nor_errors() {
     assert!(!refused.succeeded() && !refused.stderr.contains("hunter2"), "{}", refused.stderr);
 }
 
-#[test]
-fn huge_wait_timeout_does_not_overflow() {
-    let agent = Spec::named("n1").no_seeds().bind("127.0.0.1:0").start_ready();
-    agent.run(&["wait", "--members", "1", "--timeout", "9999999999y"]).expect_success();
-}
-
 /// This test simulates a dead host, so each agent needs its own loopback address.
 #[cfg(target_os = "linux")]
 mod linux {

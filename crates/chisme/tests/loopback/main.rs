@@ -10,6 +10,8 @@ mod messages;
 mod neighbours;
 mod ports;
 mod services;
+#[cfg(feature = "tower")]
+mod tower_discover;
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -2,25 +2,16 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::time::Duration;
 
-use chisme::{Cluster, Cookie, Instance, Service};
+use chisme::{Instance, Service};
 use futures_core::Stream;
 use tower::discover::Change;
 
-/// The timeout for every wait. Deliberately generous, since it only guards against hangs.
-const SOON: Duration = Duration::from_secs(120);
-
-async fn started(name: &str, cookie: &Cookie) -> Cluster {
-    let addr = "127.0.0.1:0".parse().expect("an address");
-    let builder = Cluster::builder(name).cookie(cookie.clone()).bind(addr);
-    builder.start().await.expect("it starts")
-}
+use super::{SOON, started};
 
 #[tokio::test]
 async fn instances_become_endpoints() {
-    let cookie = Cookie::random();
-    let (a, b) = (started("a@h", &cookie).await, started("b@h", &cookie).await);
+    let (a, b) = (started("a@h").await, started("b@h").await);
     b.connect(&a.local_addrs()[0].to_string()).await.expect("it answers");
     let mut endpoints = a.discover("billing", Instance::addr);
     let mut next = async || {
