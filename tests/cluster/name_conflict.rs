@@ -1,6 +1,6 @@
 //! Only one live node can hold a given name.
 
-use crate::harness::{Loopback, Spec, secs, until, whenever_until};
+use crate::harness::{Loopback, Spec, secs, whenever_until};
 
 fn named(loopback: &Loopback, name: &str, host: u8) -> Spec {
     Spec::named(name).no_seeds().bind(&loopback.at(host))
@@ -24,9 +24,7 @@ fn newcomer_with_name_in_use_is_rejected() {
     for agent in [&holder, &witness] {
         assert_eq!(agent.changes().iter().filter(|change| change.event == "down").count(), 0);
     }
-    until("somebody in the cluster says so too", || {
-        [&holder, &witness].iter().any(|agent| agent.log().contains("name"))
-    });
+    witness.expect_log(&["name conflict", &holder.name]);
 }
 
 #[test]

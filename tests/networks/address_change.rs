@@ -6,6 +6,9 @@ use std::net::Ipv4Addr;
 use crate::harness::cluster::NAME;
 use crate::harness::{Cluster, Dns, Net, Run, Spec, secs, until, whenever_until};
 
+/// An address in the test network that no host has.
+const UNUSED_IP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 33);
+
 #[test]
 fn node_keeps_name_at_new_address() {
     let Some(net) = Net::build(5) else { return };
@@ -32,8 +35,8 @@ fn running_node_follows_a_host_address_change() {
     cluster.expect_complete();
     let moved = cluster[3].name.clone();
 
-    net.host(3).move_to(net.host(4).ip());
-    let address = net.host(4).ip().to_string();
+    net.host(3).move_to(UNUSED_IP);
+    let address = UNUSED_IP.to_string();
     for number in [1, 2] {
         expect_address(&cluster, number, &moved, &address);
     }
@@ -64,9 +67,8 @@ fn lifelines_follow_an_address_change_in_both_directions() {
     };
     until("it has its lifelines", || has_all_lifelines(net.host(3).ip()));
 
-    let new = Ipv4Addr::new(10, 77, 0, 33);
-    net.host(3).move_to(new);
-    until("they have moved", || has_all_lifelines(new));
+    net.host(3).move_to(UNUSED_IP);
+    until("they have moved", || has_all_lifelines(UNUSED_IP));
 }
 
 #[test]
