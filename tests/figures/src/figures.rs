@@ -6,12 +6,12 @@ use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 const HEADER: &str = "\
-# Measured figures. The jobs of .ci/nightly write this file, and the documents in quotes.toml quote it.
+# Measured figures, written by the jobs of .ci/nightly and quoted by the documents in quotes.toml.
 #
 #   command       what measures the figures of the section
 #   date          when a figure of the section last changed
 #   carried_over  where the figures were copied from, if `command` has not written them here
-#   tolerance     for each unit, the relative change that counts as noise and leaves the old value in place
+#   tolerance     for each unit, the relative change that counts as noise and keeps the old value
 
 ";
 

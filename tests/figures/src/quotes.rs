@@ -81,10 +81,10 @@ fn fill_table(document: &str, table: &Table, figures: &Figures) -> Result<String
 }
 
 fn find_once(document: &str, text: &str) -> Result<usize> {
-    let places: Vec<usize> = document.match_indices(text).map(|(place, _)| place).collect();
-    match places[..] {
-        [place] => Ok(place),
-        _ => bail!("the document must contain {text:?} once, not {} times", places.len()),
+    let offsets: Vec<usize> = document.match_indices(text).map(|(offset, _)| offset).collect();
+    match offsets[..] {
+        [offset] => Ok(offset),
+        _ => bail!("the document must contain {text:?} once, not {} times", offsets.len()),
     }
 }
 
@@ -126,11 +126,6 @@ fn insert_cells(text: &str, row: &[&str]) -> String {
 }
 
 fn look_up(placeholder: &str, figures: &Figures) -> Result<String> {
-    if let Some(placeholder) = placeholder.strip_prefix('#') {
-        let value = look_up(placeholder, figures)?;
-        let number = value.split(' ').next().unwrap_or_default();
-        return Ok(number.replace(',', ""));
-    }
     let (section, name) = placeholder
         .split_once(':')
         .with_context(|| format!("expected `section: name`, found {placeholder:?}"))?;
@@ -150,10 +145,10 @@ mod tests {
         [agents]
         command = "measure"
         date = "2026-01-01"
-        figures = { "lan crash" = "4.2 s", "wan crash" = "never", sent = "1,491 B/s" }
+        figures = { "lan crash" = "4.2 s", "wan crash" = "never", sent = "1,491" }
     "#;
 
-    const PHRASE: &str = r#"phrases = ["takes {agents: lan crash} and {#agents: sent} bytes"]"#;
+    const PHRASE: &str = r#"phrases = ["takes {agents: lan crash} and {agents: sent} bytes"]"#;
 
     const TABLE: &str =
         r#"tables = [{ header = "| preset |", cells = ["$1", "{agents: $1 crash}"] }]"#;
@@ -165,7 +160,7 @@ mod tests {
     #[test]
     fn phrase_gets_the_recorded_values() -> Result<()> {
         let filled = fill(PHRASE, "It takes 1 s and 2 bytes, or 3 bytes.\n")?;
-        assert_eq!(filled, "It takes 4.2 s and 1491 bytes, or 3 bytes.\n");
+        assert_eq!(filled, "It takes 4.2 s and 1,491 bytes, or 3 bytes.\n");
         Ok(())
     }
 
