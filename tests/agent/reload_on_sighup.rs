@@ -179,7 +179,7 @@ fn sighup_applies_only_changed_entries() {
         services.map(|service| service["name"].as_str().expect("a name").to_owned()).collect()
     };
     until("the other sees it", || {
-        let row = pair.seen();
+        let row = pair.observed();
         row["tags"] == json!({ "owner": "me", "rack": "2", "zone": "b" })
             && names(&row) == ["mail", "search"]
     });
@@ -190,7 +190,7 @@ fn sighup_applies_only_changed_entries() {
     let four = |what: &str| (1..=4).map(|n| format!("{what}{n} = '{long}'\n")).collect::<String>();
     write(&format!("[tags]\nzone = 'b'\n{}", four("t")));
     pair.agents[0].signal(Signal::HUP);
-    until("long tags are seen", || pair.seen()["tags"]["t4"] == long.as_str());
+    until("long tags are seen", || pair.observed()["tags"]["t4"] == long.as_str());
     write(&format!(
         "[tags]\nzone = 'b'\n{}[service.metadata]\n{}",
         service("search", 91),
@@ -198,12 +198,12 @@ fn sighup_applies_only_changed_entries() {
     ));
     pair.agents[0].signal(Signal::HUP);
     until("long metadata are seen", || {
-        let row = pair.seen();
+        let row = pair.observed();
         row["tags"].get("t1").is_none() && row["services"][1]["metadata"]["m4"] == long.as_str()
     });
 
     write(&format!("[tags]\nzone = 'c'\nlong = '{}'\n", "x".repeat(70_000)));
     pair.agents[0].signal(Signal::HUP);
     pair.agents[0].expect_log(&["SIGHUP: reload failed", "tags"]);
-    assert_eq!(pair.seen()["tags"]["zone"], "b");
+    assert_eq!(pair.observed()["tags"]["zone"], "b");
 }

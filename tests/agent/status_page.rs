@@ -19,7 +19,7 @@ fn page_shows_a_partition_while_it_lasts() {
     browser.expect("n2@chisme.test");
     browser.expect("n1@chisme.test (this node)");
     let has_alert = |browser: &mut Browser, text: &str| {
-        let alerts = browser.ask("document.getElementById('alerts').textContent");
+        let alerts = browser.eval("document.getElementById('alerts').textContent");
         alerts.as_str().expect("text").contains(text)
     };
     let stranger = spec(4).cookie("a cookie of another cluster").start();
@@ -32,7 +32,7 @@ fn page_shows_a_partition_while_it_lasts() {
     until("the page marks it", || is_marked(&mut browser));
     browser.expect("n2@chisme.test is down: no response for ");
     until("the table says why", || {
-        let members = browser.ask("document.getElementById('members').textContent");
+        let members = browser.eval("document.getElementById('members').textContent");
         members.as_str().expect("text").contains("down no response for ")
     });
     net.heal();

@@ -19,7 +19,7 @@ fn command(runtime_dir: &Path, arguments: &[&str]) -> Command {
 }
 
 /// Returns the write end of a pipe with a closed read end.
-fn abandoned() -> std::io::PipeWriter {
+fn broken_pipe() -> std::io::PipeWriter {
     std::io::pipe().expect("a pipe").1
 }
 
@@ -32,7 +32,7 @@ fn end(mut child: Child) -> Option<i32> {
 fn closed_stderr_keeps_exit_status() {
     let dir = TempDir::new().expect("a directory");
     for (arguments, status) in [(&["nodes"][..], 1), (&["ping", "no name"], 2)] {
-        let child = command(dir.path(), arguments).stderr(abandoned()).spawn().expect("started");
+        let child = command(dir.path(), arguments).stderr(broken_pipe()).spawn().expect("started");
         assert_eq!(end(child), Some(status), "{arguments:?}");
     }
 }
@@ -46,9 +46,9 @@ fn follower_ends_when_reader_closes_pipe() {
     for arguments in [&["events"][..], &["instances", "billing", "--watch"]] {
         let mut follower = command(dir.path(), arguments);
         let mut follower = follower.stdout(Stdio::piped()).spawn().expect("started");
-        let mut story = BufReader::new(follower.stdout.take().expect("piped"));
-        story.read_line(&mut String::new()).expect("a first line");
-        drop(story);
+        let mut stdout = BufReader::new(follower.stdout.take().expect("piped"));
+        stdout.read_line(&mut String::new()).expect("a first line");
+        drop(stdout);
         // There are no further events, so the command must notice the closed pipe without writing
         // to it.
         assert_eq!(end(follower), Some(0), "{arguments:?}");
@@ -65,17 +65,17 @@ fn follower_ends_when_agent_stops() {
         let mut follower = command(dir.path(), arguments);
         let follower = follower.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut follower = follower.spawn().expect("started");
-        let mut story = BufReader::new(follower.stdout.take().expect("piped"));
-        story.read_line(&mut String::new()).expect("a first line");
-        (follower, story)
+        let mut stdout = BufReader::new(follower.stdout.take().expect("piped"));
+        stdout.read_line(&mut String::new()).expect("a first line");
+        (follower, stdout)
     };
     let followers = [follow(&["events"]), follow(&["instances", "billing", "--watch"])];
     agent.leave();
-    for (mut follower, _story) in followers {
-        let mut complaints = follower.stderr.take().expect("piped");
+    for (mut follower, _stdout) in followers {
+        let mut stderr = follower.stderr.take().expect("piped");
         assert_eq!(end(follower), Some(1));
         let mut text = String::new();
-        complaints.read_to_string(&mut text).expect("text");
+        stderr.read_to_string(&mut text).expect("text");
         assert_eq!(text, "error: the agent has stopped\n");
     }
 }
@@ -84,12 +84,12 @@ fn follower_ends_when_agent_stops() {
 fn demo_ends_quietly_if_stdout_closes() {
     let dir = TempDir::new().expect("a directory");
     let mut demo = command(dir.path(), &["demo"]);
-    demo.env("TMPDIR", dir.path()).stdout(abandoned()).stderr(Stdio::piped());
+    demo.env("TMPDIR", dir.path()).stdout(broken_pipe()).stderr(Stdio::piped());
     let mut demo = demo.spawn().expect("started");
-    let mut complaints = demo.stderr.take().expect("piped");
+    let mut stderr = demo.stderr.take().expect("piped");
     assert_eq!(end(demo), Some(1), "it has not shown everything");
     let mut text = String::new();
-    complaints.read_to_string(&mut text).expect("text");
+    stderr.read_to_string(&mut text).expect("text");
     assert_eq!(text, "");
 }
 

@@ -48,7 +48,7 @@ struct Running {
     demo: Child,
     agents: Vec<u32>,
     /// Keeps the stdout pipe open, because the demo exits when the pipe closes.
-    _story: BufReader<ChildStdout>,
+    _stdout: BufReader<ChildStdout>,
     /// Cleans up the temporary files that a killed demo leaves behind.
     _dir: TempDir,
 }
@@ -61,14 +61,14 @@ impl Running {
         clean(&mut command).arg("demo").env("TMPDIR", dir.path());
         command.stdin(Stdio::null()).stdout(Stdio::piped());
         let mut demo = command.spawn().expect("started");
-        let mut story = BufReader::new(demo.stdout.take().expect("piped"));
-        let mut lines = story.by_ref().lines().map(|line| line.expect("text"));
+        let mut stdout = BufReader::new(demo.stdout.take().expect("piped"));
+        let mut lines = stdout.by_ref().lines().map(|line| line.expect("text"));
         let line = lines.find(|line| line.contains("Process IDs")).expect("the first step ends");
         let words = line.split([' ', ',', '.']);
         let agents: Vec<u32> = words.filter_map(|word| word.parse().ok()).collect();
         assert_eq!(agents.len(), 5);
-        assert!(agents.iter().all(|&pid| lives(pid)));
-        Self { demo, agents, _story: story, _dir: dir }
+        assert!(agents.iter().all(|&pid| is_alive(pid)));
+        Self { demo, agents, _stdout: stdout, _dir: dir }
     }
 
     fn signal(&self, signal: Signal) {
@@ -80,7 +80,7 @@ impl Running {
     fn expect_end(mut self) -> ExitStatus {
         let status =
             until_some("the demo has ended", || self.demo.try_wait().expect("it is our child"));
-        until("no agent is left", || !self.agents.iter().any(|&pid| lives(pid)));
+        until("no agent is left", || !self.agents.iter().any(|&pid| is_alive(pid)));
         status
     }
 }
@@ -94,7 +94,7 @@ impl Drop for Running {
 }
 
 /// Returns whether the process exists and is not a zombie.
-fn lives(pid: u32) -> bool {
+fn is_alive(pid: u32) -> bool {
     let state = Run::of(Command::new("ps").args(["-o", "stat=", "-p", &pid.to_string()])).stdout;
     state.trim().chars().next().is_some_and(|state| state != 'Z')
 }

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use crate::harness::cluster::NAME;
-use crate::harness::{Cluster, Dns, Net, Spec, secs, turn, until, whenever_until};
+use crate::harness::{Cluster, Dns, Net, Spec, cpu_lock, holds_for, secs, until};
 
 #[test]
 fn three_nodes_join_through_a_records() {
@@ -70,7 +70,7 @@ fn srv_records_set_ports() {
 #[test]
 fn large_cluster_forms_and_detects_crash() {
     let Some(net) = Net::build(8) else { return };
-    turn::take();
+    cpu_lock::acquire();
     let dns = Dns::start(&net);
     let homes: Vec<_> = (0..32_u8).map(|i| (net.host(i % 8 + 1), i / 8)).collect();
     let addresses: Vec<_> =
@@ -115,7 +115,7 @@ fn clusters_on_same_network_stay_separate() {
     let mut blue = Cluster::of(vec![start(3, "blue"), start(4, "blue")]);
     red.expect_complete();
     blue.expect_complete();
-    whenever_until("red and blue stay apart", secs(3), || {
+    holds_for("red and blue stay apart", secs(3), || {
         red.agents().iter().chain(blue.agents()).all(|agent| agent.view().len() == 1)
     });
     until("red has rejected blue", || red[1].counter("rejected_unknown_key") > 0);

@@ -1,9 +1,9 @@
 //! Membership tolerates wall-clock skew.
 
-use crate::harness::{Agent, Loopback, Spec, needs, secs, whenever_until};
+use crate::harness::{Agent, Loopback, Spec, holds_for, needs, secs};
 
 /// Shifts the agent's wall clock by the offset `by`. Returns `None` if libfaketime is missing.
-fn displaced(spec: Spec, by: &str) -> Option<Spec> {
+fn with_clock_offset(spec: Spec, by: &str) -> Option<Spec> {
     let library = needs::faketime()?;
     let spec = spec.env("LD_PRELOAD", library.to_str().expect("a plain path"));
     Some(spec.env("FAKETIME", by).env("FAKETIME_DONT_FAKE_MONOTONIC", "1"))
@@ -14,16 +14,16 @@ fn node_rejoins_after_clock_was_set_back() {
     let loopback = Loopback::new();
     let one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
     let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2));
-    let Some(back) = displaced(two.clone(), "-1d") else { return };
+    let Some(back) = with_clock_offset(two.clone(), "-1d") else { return };
 
     let mut before = two.start_ready();
     one.expect_view(&[&before.name]);
     before.crash();
     let after = back.start_ready();
     after.expect_view(&[&one.name]);
-    expect_lives_in(&after, "a day ago");
+    expect_clock_in(&after, "a day ago");
     one.expect_view(&[&after.name]);
-    whenever_until("the new one is the one that stays", secs(12), || {
+    holds_for("the new one is the one that stays", secs(12), || {
         one.view().contains(&after.name) && after.view().contains(&one.name)
     });
 }
@@ -33,16 +33,16 @@ fn clock_off_by_year_has_no_effect() {
     let loopback = Loopback::new();
     let now = Spec::named("now").no_seeds().bind(&loopback.at(1)).start_ready();
     let spec = |name, host| Spec::named(name).seeds(&[&loopback.at(1)]).bind(&loopback.at(host));
-    let Some(past) = displaced(spec("past", 2), "-365d") else { return };
-    let Some(future) = displaced(spec("future", 3), "+365d") else { return };
+    let Some(past) = with_clock_offset(spec("past", 2), "-365d") else { return };
+    let Some(future) = with_clock_offset(spec("future", 3), "+365d") else { return };
     let (past, future) = (past.start_ready(), future.start_ready());
     now.expect_view(&[&past.name, &future.name]);
     past.expect_view(&[&now.name, &future.name]);
     future.expect_view(&[&now.name, &past.name]);
-    whenever_until("nobody is ever down", secs(10), || {
+    holds_for("nobody is ever down", secs(10), || {
         [&now, &past, &future].iter().all(|agent| agent.view().len() == 2)
     });
-    expect_lives_in(&past, "last year");
+    expect_clock_in(&past, "last year");
     let mut future = future;
     future.leave();
     now.expect("left", &future.name);
@@ -54,9 +54,9 @@ fn clock_off_by_year_has_no_effect() {
 fn key_change_expects_restarting_member_after_clock_step() {
     let loopback = Loopback::new();
     let one = Spec::named("n1").no_seeds().bind(&loopback.at(1));
-    let Some(one) = displaced(one, "-1d") else { return };
+    let Some(one) = with_clock_offset(one, "-1d") else { return };
     let one = one.start_ready();
-    expect_lives_in(&one, "yesterday");
+    expect_clock_in(&one, "yesterday");
     let mut two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start_ready();
     one.expect_view(&[&two.name]);
     two.expect_view(&[&one.name]);
@@ -71,7 +71,7 @@ fn key_change_expects_restarting_member_after_clock_step() {
 
 /// Asserts that the agent's clock is in the past, which proves that libfaketime took effect.
 #[track_caller]
-fn expect_lives_in(agent: &Agent, when: &str) {
+fn expect_clock_in(agent: &Agent, when: &str) {
     let now =
         std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970");
     let line = agent.changes().into_iter().next().expect("it is ready");

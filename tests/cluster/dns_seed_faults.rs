@@ -4,7 +4,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use crate::harness::cluster::NAME;
-use crate::harness::{Cluster, Dns, Net, secs, until, whenever_until};
+use crate::harness::{Cluster, Dns, Net, holds_for, secs, until};
 
 #[test]
 fn missing_name_server_only_delays_start() {
@@ -15,7 +15,7 @@ fn missing_name_server_only_delays_start() {
     for agent in cluster.agents_mut() {
         agent.expect_ready();
     }
-    whenever_until("they are alone", secs(6), || {
+    holds_for("they are alone", secs(6), || {
         cluster.agents().iter().all(|agent| agent.view().is_empty())
     });
     dns.resume();
@@ -37,7 +37,7 @@ fn nodes_join_when_dns_name_appears() {
     let warnings =
         |log: &str| log.lines().filter(|line| line.contains(NAME) && line.contains("WARN")).count();
     until("it is a warning", || warnings(&agents[0].log()) > 0);
-    whenever_until("it is a warning, once", secs(5), || warnings(&agents[0].log()) == 1);
+    holds_for("it is a warning, once", secs(5), || warnings(&agents[0].log()) == 1);
     Cluster::publish(&net, &dns, &[1, 2]);
     Cluster::of(agents).expect_complete();
 }
@@ -64,7 +64,7 @@ fn wrong_dns_addresses_do_no_harm() {
         Cluster::of((1..=3).map(|number| Cluster::spec(&net, &dns, number).start()).collect());
     cluster.expect_complete();
     let marks = cluster.marks();
-    whenever_until("lies change nothing", secs(6), || cluster.is_unchanged_since(&marks));
+    holds_for("lies change nothing", secs(6), || cluster.is_unchanged_since(&marks));
     assert!(
         stranger.view().is_empty(),
         "the node of the other cluster has no members: {stranger:?}"
@@ -85,7 +85,7 @@ fn empty_dns_answer_removes_no_member() {
     until("the status shows what DNS said", || {
         cluster.agents().iter().all(|agent| agent.status()["seeds"].to_string().contains("no_data"))
     });
-    whenever_until("nobody is removed", secs(5), || cluster.is_unchanged_since(&marks));
+    holds_for("nobody is removed", secs(5), || cluster.is_unchanged_since(&marks));
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn unstable_name_server_does_no_harm() {
     let mut cluster = Cluster::from_dns(&net, &dns, 3);
     for _ in 0..5 {
         dns.stop();
-        whenever_until("all run on", secs(1), || {
+        holds_for("all run on", secs(1), || {
             cluster.agents_mut().iter_mut().all(|agent| agent.is_running())
         });
         dns.resume();

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use crate::harness::{Cluster, Dns, Net, secs, whenever_until};
+use crate::harness::{Cluster, Dns, Net, holds_for, secs};
 
 /// The frozen node's kernel still answers host probes, which extends the suspicion timeout.
 #[test]
@@ -14,7 +14,7 @@ fn frozen_node_stays_suspect_for_8_seconds() {
 
     let marks = cluster.marks();
     // Check that the cluster is stable before the freeze.
-    whenever_until("nobody is down", secs(12), || cluster.is_unchanged_since(&marks));
+    holds_for("nobody is down", secs(12), || cluster.is_unchanged_since(&marks));
     // Take new marks, to skip any suspicions that a busy machine has caused so far.
     let before_pause = cluster.marks();
     cluster[4].freeze();
@@ -24,7 +24,7 @@ fn frozen_node_stays_suspect_for_8_seconds() {
     assert!(members.lines().any(is_suspect), "{members}");
     cluster[4].thaw();
     cluster.expect_all("recovered", &sleeper, &before_pause);
-    whenever_until("nobody is down", secs(3), || cluster.is_unchanged_since(&marks));
+    holds_for("nobody is down", secs(3), || cluster.is_unchanged_since(&marks));
 
     // Only assert a lower bound on the detection time, which also holds on a slow machine.
     let frozen = Instant::now();
@@ -70,8 +70,8 @@ fn short_freeze_changes_nothing() {
     let marks = cluster.marks();
     for _ in 0..3 {
         cluster[2].freeze();
-        whenever_until("nobody is down", secs(1), || cluster.is_unchanged_since(&marks));
+        holds_for("nobody is down", secs(1), || cluster.is_unchanged_since(&marks));
         cluster[2].thaw();
-        whenever_until("nobody is down", secs(2), || cluster.is_unchanged_since(&marks));
+        holds_for("nobody is down", secs(2), || cluster.is_unchanged_since(&marks));
     }
 }

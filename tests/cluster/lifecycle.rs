@@ -1,6 +1,6 @@
 //! How the cluster reports a member that crashes, leaves or restarts.
 
-use crate::harness::{Cluster, Dns, Net, secs, until, whenever_until};
+use crate::harness::{Cluster, Dns, Net, holds_for, secs, until};
 
 #[test]
 fn all_members_notice_crash_and_restart() {
@@ -63,7 +63,7 @@ fn leaving_node_is_never_down() {
         last.leave();
         cluster[1].expect("left", &last.name);
     }
-    whenever_until("no leave turns into a failure", secs(8), || {
+    holds_for("no leave turns into a failure", secs(8), || {
         !cluster[1].changes().iter().any(|change| change.event == "down")
     });
 }

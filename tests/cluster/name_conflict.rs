@@ -1,6 +1,6 @@
 //! Only one live node can hold a given name.
 
-use crate::harness::{Loopback, Spec, secs, whenever_until};
+use crate::harness::{Loopback, Spec, holds_for, secs};
 
 fn named(loopback: &Loopback, name: &str, host: u8) -> Spec {
     Spec::named(name).no_seeds().bind(&loopback.at(host))
@@ -17,7 +17,7 @@ fn newcomer_with_name_in_use_is_rejected() {
     let claimant = Spec::named("wanted").seeds(&[&loopback.at(2)]).bind(&loopback.at(3));
     let claimant = claimant.start_ready();
     claimant.expect_log(&["wanted@chisme.test", "taken"]);
-    whenever_until("the holder and the witness keep each other", secs(5), || {
+    holds_for("the holder and the witness keep each other", secs(5), || {
         holder.view().contains(&witness.name) && witness.view().contains(&holder.name)
     });
     assert!(claimant.view().is_empty(), "{claimant:?}");

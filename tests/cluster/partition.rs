@@ -1,7 +1,7 @@
 //! Detection of and recovery from partitions, broken links and packet loss.
 
 use crate::harness::cluster::Marks;
-use crate::harness::{Cluster, Dns, Net, secs, until, whenever_until};
+use crate::harness::{Cluster, Dns, Net, holds_for, secs, until};
 
 #[test]
 fn partition_heals_without_disturbing_larger_side() {
@@ -26,7 +26,7 @@ fn partition_heals_without_disturbing_larger_side() {
         changes.sort();
         assert_eq!(changes, expected, "{name}, on the larger side");
     }
-    stays_complete(&cluster);
+    expect_stable(&cluster);
 }
 
 #[test]
@@ -42,8 +42,8 @@ fn isolated_node_returns_without_disturbing_others() {
     cluster[2].expect_view(&[]);
     net.plug(2);
     cluster.expect_views(&cluster.names());
-    only_concerns(&cluster, &marks, &lost);
-    stays_complete(&cluster);
+    expect_only_down_and_up(&cluster, &marks, &lost);
+    expect_stable(&cluster);
 }
 
 #[test]
@@ -53,11 +53,11 @@ fn indirect_probes_bridge_broken_link() {
     let cluster = Cluster::complete_from_dns(&net, &dns, 5);
     let marks = cluster.marks();
     net.cut_one_way(&[1], &[2]);
-    whenever_until("indirect probes keep all members up", secs(20), || {
+    holds_for("indirect probes keep all members up", secs(20), || {
         cluster.is_unchanged_since(&marks)
     });
     net.heal();
-    stays_complete(&cluster);
+    expect_stable(&cluster);
 }
 
 /// The node still receives datagrams, but everything it sends is dropped.
@@ -75,8 +75,8 @@ fn node_that_cannot_send_is_down() {
     cluster.expect_views(&others);
     net.heal();
     cluster.expect_views(&cluster.names());
-    only_concerns(&cluster, &marks, &mute);
-    stays_complete(&cluster);
+    expect_only_down_and_up(&cluster, &marks, &mute);
+    expect_stable(&cluster);
 }
 
 #[test]
@@ -86,13 +86,13 @@ fn cluster_recovers_from_20_percent_loss() {
     net.lose(20);
     let mut cluster = Cluster::from_dns(&net, &dns, 7);
     cluster.expect_complete();
-    whenever_until("all processes keep running", secs(20), || {
+    holds_for("all processes keep running", secs(20), || {
         cluster.agents_mut().iter_mut().all(|agent| agent.is_running())
     });
     until("the network has lost 100 packets", || net.lost() > 100);
     net.heal();
     cluster.expect_views(&cluster.names());
-    stays_complete(&cluster);
+    expect_stable(&cluster);
 }
 
 fn names(cluster: &Cluster, numbers: std::ops::RangeInclusive<usize>) -> Vec<String> {
@@ -101,7 +101,7 @@ fn names(cluster: &Cluster, numbers: std::ops::RangeInclusive<usize>) -> Vec<Str
 
 /// Asserts that every other agent reported exactly two changes: `peer` down, then `peer` up.
 #[track_caller]
-fn only_concerns(cluster: &Cluster, marks: &Marks, peer: &str) {
+fn expect_only_down_and_up(cluster: &Cluster, marks: &Marks, peer: &str) {
     for (name, changes) in cluster.changes_since(marks) {
         if name != peer {
             assert_eq!(changes, [format!("down {peer}"), format!("up {peer}")], "{name}");
@@ -112,9 +112,9 @@ fn only_concerns(cluster: &Cluster, marks: &Marks, peer: &str) {
 /// Asserts that membership stays stable for 5 s. Allows `updated` events, because a member may
 /// switch back to its preferred address.
 #[track_caller]
-fn stays_complete(cluster: &Cluster) {
+fn expect_stable(cluster: &Cluster) {
     let marks = cluster.marks();
-    whenever_until("nobody comes or goes", secs(5), || {
+    holds_for("nobody comes or goes", secs(5), || {
         let changes = cluster.changes_since(&marks);
         let mut lines = changes.iter().flat_map(|(_, lines)| lines);
         lines.all(|line| line.starts_with("updated"))

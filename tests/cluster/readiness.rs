@@ -4,7 +4,7 @@ use std::io::Read;
 use std::net::{TcpListener, TcpStream};
 
 use crate::harness::http::Api;
-use crate::harness::{Agent, Loopback, Spec, secs, until, whenever_until};
+use crate::harness::{Agent, Loopback, Spec, holds_for, secs, until};
 
 /// Returns whether the agent is ready, and why.
 pub(super) fn readiness(agent: &Agent) -> (bool, String) {
@@ -22,7 +22,7 @@ fn agent_with_silent_seeds_is_first_unless_it_requires_them() {
     let strict = spec(1).seeds(&[&seed]).args(&["--require-seeds", "true"]).start_ready();
     let lenient = spec(2).seeds(&[&seed]).start_ready();
     until("the lenient agent is ready", || readiness(&lenient).0);
-    whenever_until("the strict agent is not ready", secs(3), || !readiness(&strict).0);
+    holds_for("the strict agent is not ready", secs(3), || !readiness(&strict).0);
     assert!(readiness(&strict).1.contains("none of them has answered"));
 
     drop(silent);
@@ -109,7 +109,7 @@ fn first_node_stays_ready_when_an_unresponsive_seed_is_added() {
         .expect("written");
     founder.signal(rustix::process::Signal::HUP);
     until("it knows both seeds", || founder.status()["seeds"][1]["last"] == "found");
-    whenever_until("it stays ready", secs(1), || readiness(&founder).0);
+    holds_for("it stays ready", secs(1), || readiness(&founder).0);
 }
 
 /// These tests need network namespaces.

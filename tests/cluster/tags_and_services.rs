@@ -22,13 +22,13 @@ fn configured_service_outlives_chisme_run_with_the_same_name() {
     let work = tempfile::NamedTempFile::new().expect("made").into_temp_path();
     let program = format!("while [ -e {} ]; do sleep 0.1; done", work.display());
     let mut run = start(pair.dir(0), &[&run[..], &["sh", "-c", &program]].concat());
-    until("it is registered", || pair.seen()["services"][0]["name"] == "billing");
+    until("it is registered", || pair.observed()["services"][0]["name"] == "billing");
     fs::write(file.path(), "[[service]]\nname = 'billing'\nport = 8080\n").expect("ours");
     pair.agents[0].signal(Signal::HUP);
-    until("the file has it", || pair.seen()["services"][0]["port"] == 8080);
+    until("the file has it", || pair.observed()["services"][0]["port"] == 8080);
     work.close().expect("removed");
     assert_eq!(run.expect_end(), Some(0));
-    assert_eq!(pair.seen()["services"][0]["port"], 8080);
+    assert_eq!(pair.observed()["services"][0]["port"], 8080);
     assert_eq!(chisme_json(pair.dir(0), &["services", "--json"])[0]["service"]["port"], 8080);
 }
 
@@ -39,17 +39,19 @@ fn tags_reach_the_other_agent() {
     chisme(pair.dir(0), &["tags", "set", "zone=eu-1", "rack=b7"]).expect_success();
     let listed = chisme(pair.dir(0), &["tags", "list"]).expect_success();
     assert_eq!(listed, "rack=b7\nzone=eu-1\n");
-    until("the other sees them", || pair.seen()["tags"] == json!({ "zone": "eu-1", "rack": "b7" }));
+    until("the other sees them", || {
+        pair.observed()["tags"] == json!({ "zone": "eu-1", "rack": "b7" })
+    });
     let updated = format!("updated {}", pair.agents[0].name);
     until("that is an event", || pair.agents[1].since(mark).contains(&updated));
     until("its own agent tells it too", || pair.agents[0].since(0).contains(&updated));
 
     chisme(pair.dir(0), &["tags", "unset", "rack"]).expect_success();
-    until("one is gone", || pair.seen()["tags"] == json!({ "zone": "eu-1" }));
+    until("one is gone", || pair.observed()["tags"] == json!({ "zone": "eu-1" }));
     let tags = chisme_json(pair.dir(0), &["tags", "list", "--json"]);
     assert_eq!(tags, json!({ "zone": "eu-1" }));
     chisme(pair.dir(0), &["tags", "set", "--replace", "owner=me"]).expect_success();
-    until("it stands alone", || pair.seen()["tags"] == json!({ "owner": "me" }));
+    until("it stands alone", || pair.observed()["tags"] == json!({ "owner": "me" }));
 }
 
 #[test]
@@ -69,7 +71,7 @@ fn register_drain_and_remove(pair: &Pair) {
         "metadata": { "proto": "grpc" }, "id": "billing", "tags": [],
     });
     assert_eq!((&rows[0]["service"], &rows[0]["local"]), (&service, &json!(false)));
-    assert_eq!(pair.seen()["services"], json!([service]));
+    assert_eq!(pair.observed()["services"], json!([service]));
     let table = chisme(pair.dir(1), &["services"]).expect_success();
     assert!(table.contains("billing") && table.contains("proto=grpc"), "{table}");
 
@@ -86,7 +88,7 @@ fn register_drain_and_remove(pair: &Pair) {
     chisme(pair.dir(0), &["services", "status", "billing", "running"]).expect_success();
     until("it is again", || pair.instances(1).len() == 1);
     chisme(pair.dir(0), &["services", "deregister", "billing"]).expect_success();
-    until("it is gone", || pair.seen()["services"] == json!([]));
+    until("it is gone", || pair.observed()["services"] == json!([]));
 }
 
 #[test]
@@ -115,7 +117,7 @@ fn configuration_file_sets_tags_and_services() {
     fs::write(&config, text).expect("written");
     let pair = Pair::new(&["--config", config.to_str().expect("a path")]);
     until("the other sees them", || {
-        let seen = pair.seen();
+        let seen = pair.observed();
         seen["tags"] == json!({ "zone": "eu-1" }) && seen["services"][0]["weight"] == 2
     });
     fs::write(&config, "[tags]\n'two words' = 'x'\n").expect("written");
@@ -131,7 +133,7 @@ fn record_is_limited_to_64_kib() {
         chisme(pair.dir(0), &["tags", "set", &format!("{key}={value}")]).expect_success();
     }
     until("all four are seen", || {
-        pair.seen()["tags"].as_object().is_some_and(|tags| tags.len() == 4)
+        pair.observed()["tags"].as_object().is_some_and(|tags| tags.len() == 4)
     });
     let run = chisme(pair.dir(0), &["tags", "set", &format!("e={value}")]);
     assert_eq!((run.status, run.stdout.as_str()), (Some(2), ""), "{run}");
@@ -163,7 +165,7 @@ fn host_offers_200_services_with_tags_for_traefik() {
         assert_eq!(answer.status, 200, "service {number}: {answer:?}");
     }
     until("the other agent has them all", || {
-        pair.seen()["services"].as_array().is_some_and(|services| services.len() == 200)
+        pair.observed()["services"].as_array().is_some_and(|services| services.len() == 200)
     });
 }
 
@@ -227,7 +229,7 @@ fn invalid_tag_or_service_is_rejected() {
     ] {
         chisme(pair.dir(0), &arguments).expect_refused(quotes);
     }
-    assert_eq!(pair.seen()["tags"], json!({}));
+    assert_eq!(pair.observed()["tags"], json!({}));
 }
 
 /// This test needs a separate loopback address for each agent.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::fixtures::{agents, put};
-use crate::harness::http::{Answer, Api};
+use crate::harness::http::{Api, Response};
 use crate::harness::{Loopback, until};
 
 fn api(loopback: &Loopback) -> Api {
@@ -14,14 +14,14 @@ fn api(loopback: &Loopback) -> Api {
 }
 
 #[track_caller]
-fn index(answer: &Answer) -> String {
-    let index = answer.head.lines().find_map(|line| line.strip_prefix("x-consul-index: "));
-    index.unwrap_or_else(|| panic!("no index in {answer:?}")).to_owned()
+fn index(response: &Response) -> String {
+    let index = response.head.lines().find_map(|line| line.strip_prefix("x-consul-index: "));
+    index.unwrap_or_else(|| panic!("no index in {response:?}")).to_owned()
 }
 
 #[track_caller]
-fn rows(answer: &Answer) -> usize {
-    answer.json().as_array().unwrap_or_else(|| panic!("no list in {answer:?}")).len()
+fn rows(response: &Response) -> usize {
+    response.json().as_array().unwrap_or_else(|| panic!("no list in {response:?}")).len()
 }
 
 #[test]
@@ -62,15 +62,15 @@ fn expect_to_find_services(loopback: &Loopback) {
         "/v1/health/service/web?tag=other",
         "/v1/health/service/web?node-meta=zone:eu-2",
     ] {
-        let answer = api.get(nothing);
-        assert_eq!((answer.status, answer.body.as_str()), (200, "[]"), "{nothing}");
+        let response = api.get(nothing);
+        assert_eq!((response.status, response.body.as_str()), (200, "[]"), "{nothing}");
     }
     for wrong in ["index=x", "wait=10", "passing=maybe", "dc=dc1", "filter=a"] {
-        let answer = api.get(&format!("/v1/health/service/web?{wrong}"));
-        assert_eq!(answer.status, 400, "{answer:?}");
+        let response = api.get(&format!("/v1/health/service/web?{wrong}"));
+        assert_eq!(response.status, 400, "{response:?}");
         assert!(
-            answer.json()["error"].as_str().is_some_and(|error| error.len() > 20),
-            "{answer:?}"
+            response.json()["error"].as_str().is_some_and(|error| error.len() > 20),
+            "{response:?}"
         );
     }
 }
@@ -105,7 +105,7 @@ fn consul_client_waits_for_changes() {
     let changed = changed.join().expect("no panic");
     assert_eq!(rows(&changed), 0, "{changed:?}");
     let [before, after] =
-        [&first, &changed].map(|answer| index(answer).parse::<u64>().expect("a number"));
+        [&first, &changed].map(|response| index(response).parse::<u64>().expect("a number"));
     assert!(after > before, "the index must grow");
 }
 

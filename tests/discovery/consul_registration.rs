@@ -50,27 +50,27 @@ fn other_agents_follow_ttl_checks_and_maintenance() {
 
 #[test]
 fn service_fails_when_its_ttl_runs_out() {
-    let place = AgentFixture::new();
-    let _agent = place.start(&[]);
-    let api = Api::of(place.path());
+    let fixture = AgentFixture::new();
+    let _agent = fixture.start(&[]);
+    let api = Api::of(fixture.path());
     put(&api, "service/register", &web(&json!({ "TTL": "1s", "Status": "passing" })));
     expect_passing(&api, false);
 }
 
 #[test]
 fn checks_survive_an_agent_crash() {
-    let place = AgentFixture::new();
-    let mut agent = place.start(&[]);
-    let listener = TcpListener::bind(place.loopback.service(1)).expect("a free port");
+    let fixture = AgentFixture::new();
+    let mut agent = fixture.start(&[]);
+    let listener = TcpListener::bind(fixture.loopback.service(1)).expect("a free port");
     let check = json!({ "TCP": listener.local_addr().expect("bound"), "Interval": "200ms" });
-    put(&Api::of(place.path()), "service/register", &web(&check));
-    expect_passing(&Api::of(place.path()), true);
+    put(&Api::of(fixture.path()), "service/register", &web(&check));
+    expect_passing(&Api::of(fixture.path()), true);
 
     agent.crash();
-    let _agent = place.start(&[]);
-    expect_passing(&Api::of(place.path()), true);
+    let _agent = fixture.start(&[]);
+    expect_passing(&Api::of(fixture.path()), true);
     drop(listener);
-    expect_passing(&Api::of(place.path()), false);
+    expect_passing(&Api::of(fixture.path()), false);
 }
 
 #[test]
@@ -98,31 +98,31 @@ fn unsupported_consul_endpoints_return_501() {
 
 #[test]
 fn ending_maintenance_does_not_resume_a_paused_service() {
-    let place = AgentFixture::new();
-    let mut agent = place.start(&[]);
-    let api = Api::of(place.path());
+    let fixture = AgentFixture::new();
+    let mut agent = fixture.start(&[]);
+    let api = Api::of(fixture.path());
     agent
         .run(&["services", "register", "db", "--port", "1", "--status", "paused"])
         .expect_success();
     put(&api, "maintenance?enable=true", &Value::Null);
     agent.run(&["services", "register", "web", "--port", "2"]).expect_success();
-    assert_eq!(place.services(), ["db paused", "web paused"]);
+    assert_eq!(fixture.services(), ["db paused", "web paused"]);
 
     agent.crash();
-    let _agent = place.start(&[]);
-    assert_eq!(place.services(), ["db paused", "web paused"]);
+    let _agent = fixture.start(&[]);
+    assert_eq!(fixture.services(), ["db paused", "web paused"]);
     put(&api, "maintenance?enable=false", &Value::Null);
-    assert_eq!(place.services(), ["db paused", "web running"]);
+    assert_eq!(fixture.services(), ["db paused", "web running"]);
 }
 
 #[test]
 fn deregistering_a_service_removes_its_checks() {
-    let place = AgentFixture::new();
-    let agent = place.start(&[]);
-    let api = Api::of(place.path());
+    let fixture = AgentFixture::new();
+    let agent = fixture.start(&[]);
+    let api = Api::of(fixture.path());
     put(&api, "service/register", &web(&json!({ "TTL": "10m" })));
     agent.run(&["services", "deregister", "web-1"]).expect_success();
     agent.run(&["services", "register", "web", "--id", "web-1", "--port", "80"]).expect_success();
     assert_eq!(api.send("PUT", "/v1/agent/check/fail/service:web-1", "", "").status, 404);
-    assert_eq!(place.services(), ["web running"]);
+    assert_eq!(fixture.services(), ["web running"]);
 }

@@ -72,9 +72,9 @@ mod linux {
                 agent.run(&service).expect_success();
                 agents.push(agent);
             }
-            let place = Self { loopback, agents, port };
-            until("DNS has both instances", || place.instances() == 2);
-            place
+            let fixture = Self { loopback, agents, port };
+            until("DNS has both instances", || fixture.instances() == 2);
+            fixture
         }
 
         /// Queries the agent for `billing`, and returns the number of A records.
@@ -117,9 +117,9 @@ mod linux {
             return;
         }
         let Some(dnsmasq) = needs::tool("dnsmasq") else { return };
-        let place = DnsFixture::start(8600);
-        let server = format!("--server=/chisme.internal/{}#8600", place.ip(1));
-        let listen = format!("--listen-address={}", place.ip(9));
+        let fixture = DnsFixture::start(8600);
+        let server = format!("--server=/chisme.internal/{}#8600", fixture.ip(1));
+        let listen = format!("--listen-address={}", fixture.ip(9));
         let mut command = Command::new(dnsmasq);
         command.args([
             "--keep-in-foreground",
@@ -129,20 +129,20 @@ mod linux {
         ]);
         command.args(["--bind-interfaces", "--port=5353", "--user=", "--group=", "--pid-file="]);
         let _dnsmasq = Program::start(command.args(["--log-facility=-", &server, &listen]));
-        until("dnsmasq listens", || TcpStream::connect((place.loopback.ip(9), 5353)).is_ok());
-        for (at, port) in [(place.ip(1), 8600), (place.ip(9), 5353)] {
-            let both = [place.ip(2), place.ip(3)];
+        until("dnsmasq listens", || TcpStream::connect((fixture.loopback.ip(9), 5353)).is_ok());
+        for (at, port) in [(fixture.ip(1), 8600), (fixture.ip(9), 5353)] {
+            let both = [fixture.ip(2), fixture.ip(3)];
             assert_eq!(dig(&at, port, &[BILLING]), both);
             assert_eq!(dig(&at, port, &["+tcp", BILLING]), both);
             let targets =
                 [2, 3].map(|n| format!("1 1 9000 n{n}.chisme.test.node.chisme.internal."));
             assert_eq!(dig(&at, port, &["_billing._tcp.service.chisme.internal", "SRV"]), targets);
-            assert_eq!(dig(&at, port, &["n2.node.chisme.internal"]), [place.ip(2)]);
+            assert_eq!(dig(&at, port, &["n2.node.chisme.internal"]), [fixture.ip(2)]);
         }
         // A drain must take effect at once, so dnsmasq must not have cached the earlier answer.
-        place.agents[1].run(&["services", "drain", "billing"]).expect_success();
-        until("the agent knows it", || place.instances() == 1);
-        assert_eq!(dig(&place.ip(9), 5353, &[BILLING]), [place.ip(3)]);
+        fixture.agents[1].run(&["services", "drain", "billing"]).expect_success();
+        until("the agent knows it", || fixture.instances() == 1);
+        assert_eq!(dig(&fixture.ip(9), 5353, &[BILLING]), [fixture.ip(3)]);
     }
 
     /// Needs root, because the libc resolver only queries port 53.
@@ -151,24 +151,24 @@ mod linux {
         if !needs::namespaces() {
             return;
         }
-        let place = DnsFixture::start(53);
+        let fixture = DnsFixture::start(53);
         let dir = TempDir::new().expect("a directory");
         let config = dir.path().join("resolv.conf");
-        fs::write(&config, format!("nameserver {}\n", place.ip(1))).expect("written");
+        fs::write(&config, format!("nameserver {}\n", fixture.ip(1))).expect("written");
         let script = "mount --bind \"$0\" /etc/resolv.conf && getent ahosts \"$1\"";
         let mut command = Command::new("unshare");
         command.args(["--mount", "sh", "-c", script]).arg(config).arg(BILLING);
         let found = Run::of(&mut command).expect_success();
-        assert!(found.contains(&place.ip(2)) && found.contains(&place.ip(3)), "{found}");
+        assert!(found.contains(&fixture.ip(2)) && found.contains(&fixture.ip(3)), "{found}");
     }
 
     /// Uses the HAProxy configuration from the book.
     #[test]
     fn haproxy_follows_a_service() {
         let Some(haproxy) = needs::tool("haproxy") else { return };
-        let place = DnsFixture::start(8600);
+        let fixture = DnsFixture::start(8600);
         for host in [2, 3] {
-            let at = (place.loopback.ip(host), SERVICE_PORT);
+            let at = (fixture.loopback.ip(host), SERVICE_PORT);
             let listener = TcpListener::bind(at).expect("the address is ours");
             std::thread::spawn(move || {
                 for client in listener.incoming().flatten() {
@@ -180,8 +180,8 @@ mod linux {
         let guide = fs::read_to_string(guide).expect("it is there");
         let start = guide.find("resolvers chisme\n").expect("the recipe");
         let recipe = guide[start..].split("```").next().expect("its end");
-        let recipe = recipe.replace("127.0.0.1:8600", &format!("{}:8600", place.ip(1)));
-        let recipe = recipe.replace("bind :80", &format!("bind {}:80", place.ip(9)));
+        let recipe = recipe.replace("127.0.0.1:8600", &format!("{}:8600", fixture.ip(1)));
+        let recipe = recipe.replace("bind :80", &format!("bind {}:80", fixture.ip(9)));
         let dir = TempDir::new().expect("a directory");
         let config = dir.path().join("haproxy.cfg");
         let defaults = "defaults\n    mode tcp\n    timeout connect 1s\n    timeout client 5s\n    timeout server 5s\n\n";
@@ -190,7 +190,7 @@ mod linux {
         // Connects through HAProxy, and returns the backend's host number.
         let call = || {
             let mut answer = [0];
-            let mut client = TcpStream::connect((place.loopback.ip(9), 80)).ok()?;
+            let mut client = TcpStream::connect((fixture.loopback.ip(9), 80)).ok()?;
             client.read_exact(&mut answer).ok()?;
             Some(answer[0])
         };
@@ -198,21 +198,21 @@ mod linux {
             let hosts = [call(), call(), call(), call()];
             hosts.contains(&Some(2)) && hosts.contains(&Some(3))
         });
-        place.agents[1].run(&["services", "drain", "billing"]).expect_success();
+        fixture.agents[1].run(&["services", "drain", "billing"]).expect_success();
         until("only the other one gets requests", || (0..8).all(|_| call() == Some(3)));
     }
 
     /// `tests/bench/dns.py` measures how quickly instances are removed.
     #[test]
     fn crashed_and_failing_instances_are_removed_from_dns() {
-        let mut place = DnsFixture::start(8600);
+        let mut fixture = DnsFixture::start(8600);
         let sign = TempDir::new().expect("a directory");
         let check = format!("exec:test -e {}", sign.path().display());
         let service = ["services", "register", "billing", "--port", "9000", "--check", &check];
-        place.agents[1].run(&service).expect_success();
-        place.agents[2].crash();
-        until("the killed one is gone", || place.instances() == 1);
+        fixture.agents[1].run(&service).expect_success();
+        fixture.agents[2].crash();
+        until("the killed one is gone", || fixture.instances() == 1);
         drop(sign);
-        until("the failing one is gone", || place.instances() == 0);
+        until("the failing one is gone", || fixture.instances() == 0);
     }
 }

@@ -93,9 +93,9 @@ fn expect_status(api: &Api, id: &str, status: &str, reason: &str) {
 
 #[test]
 fn http_checks_send_method_headers_and_body_without_leaking_them() {
-    let place = AgentFixture::new();
-    let server = WebServer::start(&place.loopback);
-    let config = place.path().join("agent.toml");
+    let fixture = AgentFixture::new();
+    let server = WebServer::start(&fixture.loopback);
+    let config = fixture.path().join("agent.toml");
     let text = format!(
         "[[service]]\nname = 'file'\nport = 1\n[[service.checks]]\ntarget = 'exec:true'\ntimeout = '1m'\n\
          [[service.checks]]\ntarget = '{}'\ntimeout = '1m'\nmethod = 'POST'\nbody = 'ping'\n\
@@ -104,8 +104,8 @@ fn http_checks_send_method_headers_and_body_without_leaking_them() {
     );
     fs::write(&config, text).expect("written");
     let flags = ["--config", config.to_str().expect("text"), "--log", "trace"];
-    let mut agent = place.start(&flags);
-    let api = Api::of(place.path());
+    let mut agent = fixture.start(&flags);
+    let api = Api::of(fixture.path());
     let headers = json!({ "X_Token": ["hunter2"], "Host": ["app.example"] });
     let mut native = check(&server.url("/native"));
     (native["method"], native["headers"], native["body"]) =
@@ -133,7 +133,7 @@ fn http_checks_send_method_headers_and_body_without_leaking_them() {
         agent.leave();
         assert!(!agent.log().contains("hunter2"));
         server.requests.lock().expect("not poisoned").clear();
-        agent = place.start(&flags);
+        agent = fixture.start(&flags);
     }
 }
 
@@ -167,10 +167,11 @@ fn instance_with_a_warning_stays_in_dns_and_is_not_passing() {
 
 #[test]
 fn redirects_are_followed_only_to_the_same_server() {
-    let place = AgentFixture::new();
-    let (server, other) = (WebServer::start(&place.loopback), WebServer::start(&place.loopback));
-    let agent = place.start(&[]);
-    let api = Api::of(place.path());
+    let fixture = AgentFixture::new();
+    let (server, other) =
+        (WebServer::start(&fixture.loopback), WebServer::start(&fixture.loopback));
+    let agent = fixture.start(&[]);
+    let api = Api::of(fixture.path());
     let https = server.url("/").replace("http", "https");
     for (number, (path, status, reason)) in (1..).zip([
         ("/redirect/302//status/200".to_owned(), "running", ""),
@@ -198,11 +199,11 @@ fn redirects_are_followed_only_to_the_same_server() {
 
 #[test]
 fn checks_use_the_configured_dns_server() {
-    let place = AgentFixture::new();
-    let Some(dns) = Dns::on_loopback(&place.loopback) else { return };
-    let server = WebServer::start(&place.loopback);
-    let agent = place.start(&["--dns-server", &dns.addr()]);
-    let api = Api::of(place.path());
+    let fixture = AgentFixture::new();
+    let Some(dns) = Dns::on_loopback(&fixture.loopback) else { return };
+    let server = WebServer::start(&fixture.loopback);
+    let agent = fixture.start(&["--dns-server", &dns.addr()]);
+    let api = Api::of(fixture.path());
     let url = format!("http://web.chisme.test:{}/", server.addr.port());
     put(&agent, "/v1/services/web", &json!({ "port": 80, "check": check(&url) }));
     expect_status(&api, "web", "starting", "cannot resolve web.chisme.test");
@@ -223,24 +224,24 @@ mod linux {
     use crate::discovery::fixtures::{AgentFixture, put};
     use crate::harness::cli::CHISME;
     use crate::harness::http::Api;
-    use crate::harness::{Dns, Net, Program, Spec, chisme, needs, secs, until, whenever_until};
+    use crate::harness::{Dns, Net, Program, Spec, chisme, holds_for, needs, secs, until};
 
     #[test]
     fn hanging_checks_leave_descriptors_for_clients_and_the_state_file() {
         let Some(prlimit) = needs::tool("prlimit") else { return };
-        let place = AgentFixture::new();
+        let fixture = AgentFixture::new();
         let mut command = Command::new(prlimit);
         command.args(["--nofile=256:256", CHISME, "agent", "--sname=n1", "--connect=none"]);
-        command.args(["--bind", &place.loopback.at(1), "--cookie", &"c0".repeat(32)]);
-        let agent = Program::start(command.arg("--runtime-dir").arg(place.path()));
-        until("it answers", || chisme(place.path(), &["status"]).succeeded());
-        let api = Api::of(place.path());
-        let server = TcpListener::bind((place.loopback.ip(1), 0)).expect("a free port");
+        command.args(["--bind", &fixture.loopback.at(1), "--cookie", &"c0".repeat(32)]);
+        let agent = Program::start(command.arg("--runtime-dir").arg(fixture.path()));
+        until("it answers", || chisme(fixture.path(), &["status"]).succeeded());
+        let api = Api::of(fixture.path());
+        let server = TcpListener::bind((fixture.loopback.ip(1), 0)).expect("a free port");
         let url = format!("http://{}/", server.local_addr().expect("bound"));
         let offer = json!({ "port": 80, "checks": vec![check(&url); 300] }).to_string();
         assert_eq!(api.send("PUT", "/v1/services/web", "", &offer).status, 200);
         let descriptors = format!("/proc/{}/fd", agent.pid().as_raw_pid());
-        whenever_until("half of the descriptors are free", secs(2), || {
+        holds_for("half of the descriptors are free", secs(2), || {
             fs::read_dir(&descriptors).expect("it runs").count() < 128
         });
         assert_eq!(api.send("PUT", "/v1/tags", "", r#"{"zone": "a"}"#).status, 200);
@@ -297,9 +298,7 @@ while True: print(server.accept()[0].close(), flush=True)
             let path = format!("/proc/{}/{what}", agent.pid().as_raw_pid());
             fs::read_dir(path).expect("it runs").count()
         };
-        whenever_until("the agent stays small", secs(5), || {
-            count("task") < 32 && count("fd") < 400
-        });
+        holds_for("the agent stays small", secs(5), || count("task") < 32 && count("fd") < 400);
         expect_status(&api, "s99", "starting", "no response");
 
         let check = json!({ "target": "tcp://localhost:4780" });

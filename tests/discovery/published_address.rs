@@ -37,9 +37,9 @@ server.serve_forever()
 #[test]
 fn https_check_verifies_the_certificate_and_honours_its_timeout() {
     let Some(openssl) = needs::tool("openssl") else { return };
-    let place = AgentFixture::new();
-    let ip = place.loopback.ip(1).to_string();
-    let port = place.loopback.service(1).port().to_string();
+    let fixture = AgentFixture::new();
+    let ip = fixture.loopback.ip(1).to_string();
+    let port = fixture.loopback.service(1).port().to_string();
     let dir = tempfile::tempdir().expect("made");
     let arguments = format!(
         "req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -subj /CN=web \
@@ -57,15 +57,15 @@ fn https_check_verifies_the_certificate_and_honours_its_timeout() {
         agent.run(&command.split_whitespace().collect::<Vec<_>>()).expect_success();
     };
 
-    let mut agent = place.start(&[]);
+    let mut agent = fixture.start(&[]);
     register(&agent, "");
     row_when(&agent, "it is refused", |row| row.to_string().contains("certificate"));
     register(&agent, "--tls-skip-verify");
-    until("it runs", || place.has(&["web running"]));
+    until("it runs", || fixture.has(&["web running"]));
     agent.leave();
 
     let roots = dir.path().join("cert.pem");
-    let spec = Spec::named("n2").bind(&place.loopback.at(1)).no_seeds();
+    let spec = Spec::named("n2").bind(&fixture.loopback.at(1)).no_seeds();
     let trusting = spec.env("SSL_CERT_FILE", roots.to_str().expect("text")).start_ready();
     register(&trusting, "");
     row_when(&trusting, "it runs", |row| row["service"]["status"] == "running");

@@ -160,17 +160,17 @@ mod linux {
     use std::fs;
 
     use crate::discovery::fixtures::AgentFixture;
+    use crate::harness::cpu_lock;
     use crate::harness::http::Api;
-    use crate::harness::turn;
 
     /// Every change copies the whole service list, so stored events must not keep those copies
     /// alive.
     #[test]
     fn many_registrations_take_little_memory() {
-        turn::take();
-        let place = AgentFixture::new();
-        let agent = place.start(&[]);
-        let api = Api::of(place.path());
+        cpu_lock::acquire();
+        let fixture = AgentFixture::new();
+        let agent = fixture.start(&[]);
+        let api = Api::of(fixture.path());
         let private_kib = || {
             let status = fs::read_to_string(format!("/proc/{}/status", agent.pid().as_raw_pid()));
             let status = status.expect("it runs");

@@ -13,7 +13,7 @@ use super::fixtures::{AgentFixture, web};
 use crate::harness::cli::{CHISME, start};
 use crate::harness::http::{Api, agent};
 use crate::harness::terminal::Terminal;
-use crate::harness::{Loopback, Program, Spec, chisme, secs, until, whenever_until};
+use crate::harness::{Loopback, Program, Spec, chisme, holds_for, secs, until};
 
 fn answers(port: u16) -> bool {
     TcpStream::connect(("127.0.0.1", port)).is_ok()
@@ -21,28 +21,28 @@ fn answers(port: u16) -> bool {
 
 #[test]
 fn upgrade_on_a_shared_port_keeps_the_service_registered() {
-    let place = AgentFixture::new();
-    let _agent = place.start(&[]);
+    let fixture = AgentFixture::new();
+    let _agent = fixture.start(&[]);
     let server = "import socket; s = socket.socket(); \
                   s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1); \
                   s.bind(('127.0.0.1', 19063)); s.listen()\nwhile 1: s.accept()[0].close()";
     let version = |version: &str| {
         let run = ["run", "--service", "web:19063", "--version", version];
         let check = ["--check", "tcp://127.0.0.1:19063", "--rise", "3", "--"];
-        start(place.path(), &[&run[..], &check, &["python3", "-c", server]].concat())
+        start(fixture.path(), &[&run[..], &check, &["python3", "-c", server]].concat())
     };
     let mut first = version("1");
-    until("the first version runs", || place.has(&["web running 1"]));
+    until("the first version runs", || fixture.has(&["web running 1"]));
     let mut second = version("2");
-    until("others see the second version", || place.has(&["web running 2"]));
+    until("others see the second version", || fixture.has(&["web running 2"]));
     // Version 1 renews its lease every 3 s, which must not overwrite version 2.
-    whenever_until("nothing changes", secs(7), || place.has(&["web running 2"]));
+    holds_for("nothing changes", secs(7), || fixture.has(&["web running 2"]));
     second.signal(Signal::TERM);
     second.expect_end();
-    until("the first version is back", || place.has(&["web running 1"]));
+    until("the first version is back", || fixture.has(&["web running 1"]));
     first.signal(Signal::TERM);
     first.expect_end();
-    assert!(place.has(&[]));
+    assert!(fixture.has(&[]));
 }
 
 /// A server that, on SIGTERM, prints whether its service is already draining.
@@ -62,19 +62,19 @@ while True: time.sleep(1)
 /// `timeout` and terminals signal the whole process group, unlike systemd with `KillMode=mixed`.
 #[test]
 fn signal_to_whole_group_arrives_once_after_drain() {
-    let place = AgentFixture::new();
-    let _agent = place.start(&[]);
-    let Api::Unix(socket) = Api::of(place.path()) else { unreachable!("it is a path") };
+    let fixture = AgentFixture::new();
+    let _agent = fixture.start(&[]);
+    let Api::Unix(socket) = Api::of(fixture.path()) else { unreachable!("it is a path") };
     let socket = socket.to_str().expect("text");
     let run = ["run", "--service", "web:19064", "--", "python3", "-c", REPORTS_SIGNALS, socket];
     let mut command = Command::new(CHISME);
     std::os::unix::process::CommandExt::process_group(&mut command, 0);
-    let program = Program::start(command.env("CHISME_RUNTIME_DIR", place.path()).args(run));
+    let program = Program::start(command.env("CHISME_RUNTIME_DIR", fixture.path()).args(run));
     program.expect("ready");
-    until("it runs", || place.has(&["web running"]));
+    until("it runs", || fixture.has(&["web running"]));
     kill_process_group(program.pid(), Signal::TERM).expect("it runs");
     program.expect("SIGTERM True");
-    whenever_until("there is one signal", secs(2), || {
+    holds_for("there is one signal", secs(2), || {
         program.lines().iter().filter(|line| line.starts_with("SIGTERM")).count() == 1
     });
     program.signal(Signal::KILL);
@@ -83,13 +83,13 @@ fn signal_to_whole_group_arrives_once_after_drain() {
 
 #[test]
 fn program_started_by_a_shell_exits_with_chisme_run() {
-    let place = AgentFixture::new();
-    let _agent = place.start(&[]);
+    let fixture = AgentFixture::new();
+    let _agent = fixture.start(&[]);
     for signal in [Signal::TERM, Signal::KILL] {
         let script = format!("{}; echo ended", web("19065").join(" "));
         let run = ["run", "--service", "web:19065", "--", "sh", "-c", &script];
-        let mut program = start(place.path(), &run);
-        until("it runs", || place.has(&["web running"]));
+        let mut program = start(fixture.path(), &run);
+        until("it runs", || fixture.has(&["web running"]));
         program.signal(signal);
         program.expect_end();
         if signal == Signal::TERM {
@@ -125,14 +125,14 @@ fn pod_termination_drops_no_requests() {
         "`tests/bench/records.sh` allows a second for a change to reach all members"
     );
 
-    let place = AgentFixture::new();
-    let config = place.path().join("agent.toml");
+    let fixture = AgentFixture::new();
+    let config = fixture.path().join("agent.toml");
     let text = "[[service]]\nname = 'billing'\nport = 19066\ncheck = { target = 'http://127.0.0.1:19066/' }\n";
     fs::write(&config, text).expect("written");
     let service = Program::start(Command::new("python3").args(["-c", CLOSES_PORT]));
     service.expect("ready");
-    let _agent = place.start(&["--config", config.to_str().expect("text")]);
-    let other = Spec::named("n2").bind(&place.loopback.at(2)).seeds(&[&place.loopback.at(1)]);
+    let _agent = fixture.start(&["--config", config.to_str().expect("text")]);
+    let other = Spec::named("n2").bind(&fixture.loopback.at(2)).seeds(&[&fixture.loopback.at(1)]);
     let other = other.start_ready();
     let api = Api::of(other.dir());
     // Returns whether an instance is listed, and asserts that a listed instance accepts
@@ -143,13 +143,13 @@ fn pod_termination_drops_no_requests() {
         found
     };
     until("others call it", call);
-    chisme(place.path(), &["services", "drain", "billing"]).expect_success();
+    chisme(fixture.path(), &["services", "drain", "billing"]).expect_success();
     until("the others know that it drains", || {
         call();
         api.get("/v1/services").json()[0]["service"]["status"] == "draining"
     });
     kill_process(service.pid(), Signal::TERM).expect("it runs");
-    whenever_until("no request is refused", secs(2), || !call());
+    holds_for("no request is refused", secs(2), || !call());
 }
 
 #[test]
@@ -365,13 +365,13 @@ mod linux {
 
     #[test]
     fn program_that_goes_to_the_background_is_reported() {
-        let place = AgentFixture::new();
-        let _agent = place.start(&[]);
+        let fixture = AgentFixture::new();
+        let _agent = fixture.start(&[]);
         // The daemon exits when the test's directory is removed, so it cannot outlive the test.
         let daemon = r#"setsid sh -c 'while [ -e "$0" ]; do sleep 0.1; done' "$0" & exit 5"#;
-        let dir = place.path().to_str().expect("text");
+        let dir = fixture.path().to_str().expect("text");
         let run = ["run", "--service", "web:80", "--", "sh", "-c", daemon, dir];
-        let mut program = start(place.path(), &run);
+        let mut program = start(fixture.path(), &run);
         program.expect("the program has moved to the background");
         assert_eq!(program.expect_end(), Some(5));
     }

@@ -10,13 +10,13 @@ use super::fixtures::{AgentFixture, put, web};
 use crate::harness::cli::start;
 use crate::harness::http::Api;
 use crate::harness::wait::until_some;
-use crate::harness::{Agent, Run, Spec, chisme, secs, until, whenever_until};
+use crate::harness::{Agent, Run, Spec, chisme, holds_for, secs, until};
 
 #[test]
 fn agent_restarts_with_all_its_services() {
-    let place = AgentFixture::new();
-    let config = place.path().join("agent.toml");
-    let works = place.path().join("works");
+    let fixture = AgentFixture::new();
+    let config = fixture.path().join("agent.toml");
+    let works = fixture.path().join("works");
     let text = format!(
         "[tags]\nzone = 'a'\n[[service]]\nname = 'file'\nport = 1\n\
          [[service]]\nname = 'checked'\nport = 2\n\
@@ -25,42 +25,42 @@ fn agent_restarts_with_all_its_services() {
     );
     fs::write(&config, text).expect("written");
     let config = ["--config", config.to_str().expect("text")];
-    let mut agent = place.start(&config);
-    let run = |arguments: &[&str]| chisme(place.path(), arguments).expect_success();
+    let mut agent = fixture.start(&config);
+    let run = |arguments: &[&str]| chisme(fixture.path(), arguments).expect_success();
     run(&["tags", "set", "rack=b7"]);
     run(&["services", "register", "mail", "--port", "25", "--version", "2"]);
     run(&["services", "drain", "file"]);
     let serve = [&["run", "--service", "web:19061", "--"][..], &web("19061")].concat();
-    let _program = start(place.path(), &serve);
+    let _program = start(fixture.path(), &serve);
     until("the web server runs", || {
-        place.has(&["checked starting", "file draining", "mail running 2", "web running"])
+        fixture.has(&["checked starting", "file draining", "mail running 2", "web running"])
     });
     run(&["services", "drain", "web"]);
     fs::write(works, "").expect("written");
     until("nine checks have succeeded", || {
-        place.has(&["checked running", "file draining", "mail running 2", "web draining"])
+        fixture.has(&["checked running", "file draining", "mail running 2", "web draining"])
     });
     for end in [Agent::leave, Agent::crash] {
         run(&["services", "drain", "checked", "--until-restart"]);
         until("others see it", || {
-            place.has(&["checked draining", "file draining", "mail running 2", "web draining"])
+            fixture.has(&["checked draining", "file draining", "mail running 2", "web draining"])
         });
         end(&mut agent);
-        agent = place.start(&config);
+        agent = fixture.start(&config);
         let expected = ["checked running", "file draining", "mail running 2", "web draining"];
-        assert_eq!(place.services(), expected);
+        assert_eq!(fixture.services(), expected);
         assert_eq!(run(&["tags", "list"]), "rack=b7\nzone=a\n");
     }
     run(&["services", "deregister", "mail"]);
     agent.leave();
-    let _agent = place.start(&config);
-    assert!(!place.services().concat().contains("mail"));
+    let _agent = fixture.start(&config);
+    assert!(!fixture.services().concat().contains("mail"));
 }
 
 #[test]
 fn drain_ends_when_the_service_is_registered_again() {
-    let place = AgentFixture::new();
-    let config = place.path().join("agent.toml");
+    let fixture = AgentFixture::new();
+    let config = fixture.path().join("agent.toml");
     let write = |version: u8| {
         let check = "check = { target = 'exec:true', fall = 100 }";
         let text =
@@ -68,36 +68,36 @@ fn drain_ends_when_the_service_is_registered_again() {
         fs::write(&config, text).expect("written");
     };
     write(1);
-    let agent = place.start(&["--config", config.to_str().expect("text")]);
-    until("it runs", || place.has(&["web running 1"]));
-    let run = |arguments: &[&str]| chisme(place.path(), arguments).expect_success();
+    let agent = fixture.start(&["--config", config.to_str().expect("text")]);
+    until("it runs", || fixture.has(&["web running 1"]));
+    let run = |arguments: &[&str]| chisme(fixture.path(), arguments).expect_success();
     run(&["services", "drain", "web"]);
     write(2);
     agent.signal(Signal::HUP);
-    until("the file is read", || place.services()[0].ends_with('2'));
-    assert_eq!(place.services(), ["web draining 2"]);
+    until("the file is read", || fixture.services()[0].ends_with('2'));
+    assert_eq!(fixture.services(), ["web draining 2"]);
     // The first pass registers a new version. The second pass repeats the same registration.
     for _ in 0..2 {
         let register = ["services", "register", "web", "--port", "80", "--version", "3"];
         run(&[&register[..], &["--check", "exec:true", "--fall", "100"]].concat());
-        assert_eq!(place.services(), ["web running 3"]);
+        assert_eq!(fixture.services(), ["web running 3"]);
         run(&["services", "drain", "web"]);
-        assert_eq!(place.services(), ["web draining 3"]);
+        assert_eq!(fixture.services(), ["web draining 3"]);
     }
 }
 
 /// Simulates a logout, which makes the system delete the user's runtime directory.
 #[test]
 fn agent_stays_reachable_after_logout() {
-    let place = AgentFixture::new();
-    let agent = place.start(&[]);
+    let fixture = AgentFixture::new();
+    let agent = fixture.start(&[]);
     let serve = [&["run", "--service", "web:19062", "--"][..], &web("19062")].concat();
-    let _program = start(place.path(), &serve);
-    until("it runs", || place.has(&["web running"]));
-    fs::remove_dir_all(place.path()).expect("it is there");
+    let _program = start(fixture.path(), &serve);
+    until("it runs", || fixture.has(&["web running"]));
+    fs::remove_dir_all(fixture.path()).expect("it is there");
     agent.expect_log(&["the control socket was deleted"]);
     // Wait longer than the service's 10 s lease, to prove that renewals still reach the agent.
-    whenever_until("the service is registered", secs(12), || place.has(&["web running"]));
+    holds_for("the service is registered", secs(12), || fixture.has(&["web running"]));
 }
 
 const STATE_FILE: &str = "n1@chisme.test.services.saved";
@@ -111,9 +111,9 @@ fn with_ttl(name: &str, status: &str) -> Value {
 
 #[test]
 fn leaving_agent_refuses_writes_and_keeps_its_services() {
-    let place = AgentFixture::new();
-    let mut agent = place.start(&[]);
-    let api = Api::of(place.path());
+    let fixture = AgentFixture::new();
+    let mut agent = fixture.start(&[]);
+    let api = Api::of(fixture.path());
     put(&agent, "/v1/tags", &json!({ "zone": "a" }));
     put(&agent, "/v1/agent/service/register", &with_ttl("web", "passing"));
     // Hold a leadership term to prolong the shutdown: the agent waits for its leaders to stop.
@@ -134,16 +134,16 @@ fn leaving_agent_refuses_writes_and_keeps_its_services() {
     }
     assert_eq!(agent.expect_end(), Some(0));
 
-    let agent = place.start(&[]);
-    assert_eq!(place.services(), ["web running"]);
+    let agent = fixture.start(&[]);
+    assert_eq!(fixture.services(), ["web running"]);
     assert_eq!(agent.run(&["tags", "list"]).expect_success(), "zone=a\n");
 }
 
 #[test]
 fn first_record_after_a_restart_has_the_saved_results() {
-    let place = AgentFixture::new();
-    let mut agent = place.start(&[]);
-    let other = Spec::named("n2").bind(&place.loopback.at(2)).seeds(&[&place.loopback.at(1)]);
+    let fixture = AgentFixture::new();
+    let mut agent = fixture.start(&[]);
+    let other = Spec::named("n2").bind(&fixture.loopback.at(2)).seeds(&[&fixture.loopback.at(1)]);
     let other = other.start_ready();
     let api = Api::of(other.dir());
     put(&agent, "/v1/agent/service/register", &with_ttl("web", "critical"));
@@ -152,9 +152,9 @@ fn first_record_after_a_restart_has_the_saved_results() {
         end(&mut agent);
         until("it is gone", || other.view().is_empty());
         agent = Spec::named("n1")
-            .bind(&place.loopback.at(1))
-            .seeds(&[&place.loopback.at(2)])
-            .runtime_dir(place.path())
+            .bind(&fixture.loopback.at(1))
+            .seeds(&[&fixture.loopback.at(2)])
+            .runtime_dir(fixture.path())
             .start();
         let status = until_some("it is back", || {
             api.get("/v1/services").json()[0]["service"]["status"].as_str().map(str::to_owned)
@@ -165,101 +165,101 @@ fn first_record_after_a_restart_has_the_saved_results() {
 
 #[test]
 fn failed_save_applies_the_change_reports_an_error_and_is_retried() {
-    let place = AgentFixture::new();
-    let mut agent = place.start(&[]);
+    let fixture = AgentFixture::new();
+    let mut agent = fixture.start(&[]);
     put(&agent, "/v1/agent/service/register", &with_ttl("web", "passing"));
     put(&agent, "/v1/agent/service/register", &with_ttl("job", "passing"));
     // Simulate a full disk: a directory at the temporary file's path makes every save fail.
-    fs::create_dir(place.path().join(UNFINISHED_FILE)).expect("made");
+    fs::create_dir(fixture.path().join(UNFINISHED_FILE)).expect("made");
     for _repetition in 0..2 {
         let drain = agent.run(&["services", "drain", "web"]);
         assert!(drain.status == Some(1) && drain.stderr.contains("has taken effect"), "{drain}");
     }
-    assert_eq!(place.services(), ["job running", "web draining"]);
+    assert_eq!(fixture.services(), ["job running", "web draining"]);
     put(&agent, "/v1/agent/check/pass/service:job?note=new", &Value::Null);
     let is_reported = |agent: &Agent| agent.status()["problems"].to_string().contains(STATE_FILE);
     assert!(is_reported(&agent));
 
-    fs::remove_dir(place.path().join(UNFINISHED_FILE)).expect("removed");
+    fs::remove_dir(fixture.path().join(UNFINISHED_FILE)).expect("removed");
     until("the agent has tried again", || !is_reported(&agent));
     agent.crash();
-    let _agent = place.start(&[]);
-    assert_eq!(place.services(), ["job running", "web draining"]);
+    let _agent = fixture.start(&[]);
+    assert_eq!(fixture.services(), ["job running", "web draining"]);
 }
 
 #[test]
 fn restart_on_a_full_disk_trusts_no_saved_result() {
-    let place = AgentFixture::new();
-    let mut agent = place.start(&[]);
-    let api = Api::of(place.path());
+    let fixture = AgentFixture::new();
+    let mut agent = fixture.start(&[]);
+    let api = Api::of(fixture.path());
     put(&agent, "/v1/agent/service/register", &with_ttl("web", "passing"));
     put(&agent, "/v1/agent/service/register", &with_ttl("old", "critical"));
-    fs::create_dir(place.path().join(UNFINISHED_FILE)).expect("made");
+    fs::create_dir(fixture.path().join(UNFINISHED_FILE)).expect("made");
     for path in ["check/fail/service:web", "service/deregister/old", "service/deregister/old"] {
         assert_eq!(api.send("PUT", &format!("/v1/agent/{path}"), "", "").status, 507, "{path}");
     }
     agent.leave();
 
-    let agent = place.start(&[]);
-    assert_eq!(place.services(), ["old failing", "web failing"]);
+    let agent = fixture.start(&[]);
+    assert_eq!(fixture.services(), ["old failing", "web failing"]);
     agent.expect_log(&["its latest changes are lost"]);
 }
 
 #[test]
 fn slow_disk_delays_only_the_request_that_waits_for_it() {
-    let place = AgentFixture::new();
-    let agent = place.start(&[]);
-    let api = Api::of(place.path());
+    let fixture = AgentFixture::new();
+    let agent = fixture.start(&[]);
+    let api = Api::of(fixture.path());
     put(&agent, "/v1/agent/service/register", &with_ttl("job", "passing"));
     // Simulate a hung disk: opening a FIFO for writing blocks until it has a reader.
-    Run::of(Command::new("mkfifo").arg(place.path().join(UNFINISHED_FILE))).expect_success();
+    Run::of(Command::new("mkfifo").arg(fixture.path().join(UNFINISHED_FILE))).expect_success();
     let waited = api.send("PUT", "/v1/services/web", "", r#"{"port": 81}"#);
     assert!(waited.status == 507 && waited.body.contains("has taken effect"), "{waited:?}");
 
     assert_eq!(api.get("/v1/health").status, 200);
-    assert_eq!(place.services(), ["job running", "web running"]);
+    assert_eq!(fixture.services(), ["job running", "web running"]);
     put(&agent, "/v1/agent/check/pass/service:job", &Value::Null);
 }
 
 #[test]
 fn corrupt_entry_is_skipped_and_reported() {
-    let place = AgentFixture::new();
-    let mut agent = place.start(&[]);
+    let fixture = AgentFixture::new();
+    let mut agent = fixture.start(&[]);
     put(&agent, "/v1/agent/service/register", &with_ttl("job", "passing"));
     put(&agent, "/v1/services/web", &json!({ "port": 54_321 }));
     agent.leave();
-    let path = place.path().join(STATE_FILE);
+    let path = fixture.path().join(STATE_FILE);
     let damaged = fs::read_to_string(&path).expect("saved").replace(":54321", ":54322");
     fs::write(&path, damaged).expect("written");
 
-    let agent = place.start(&[]);
-    assert_eq!(place.services(), ["job running"]);
+    let agent = fixture.start(&[]);
+    assert_eq!(fixture.services(), ["job running"]);
     agent.expect_log(&["is damaged: cannot restore the service web"]);
     assert!(agent.run(&["status"]).stdout.contains("cannot restore the service web"));
 }
 
 #[test]
 fn deleted_state_file_is_written_again_with_its_checks() {
-    let place = AgentFixture::new();
-    let mut agent = place.start(&[]);
+    let fixture = AgentFixture::new();
+    let mut agent = fixture.start(&[]);
     put(&agent, "/v1/agent/service/register", &with_ttl("web", "critical"));
-    let path = place.path().join(STATE_FILE);
+    let path = fixture.path().join(STATE_FILE);
     fs::remove_file(&path).expect("saved");
     until("it is back", || path.exists());
-    fs::remove_dir_all(place.path()).expect("it is there");
+    fs::remove_dir_all(fixture.path()).expect("it is there");
     until("it is back with its directory", || path.exists());
     agent.crash();
-    let _agent = place.start(&[]);
-    assert_eq!(place.services(), ["web failing"]);
+    let _agent = fixture.start(&[]);
+    assert_eq!(fixture.services(), ["web failing"]);
 }
 
 #[test]
 fn reload_preserves_maintenance_and_failing_checks() {
-    let place = AgentFixture::new();
-    let config = place.path().join("agent.toml");
+    let fixture = AgentFixture::new();
+    let config = fixture.path().join("agent.toml");
     let service = |name: &str| format!("[[service]]\nname = '{name}'\nport = 80\n");
     fs::write(&config, service("web") + "status = 'paused'\n").expect("written");
-    let agent = place.start(&["--config", config.to_str().expect("text")]);
+    let agent = fixture.start(&["--config", config.to_str().expect("text")]);
     put(
         &agent,
         "/v1/agent/check/register",
@@ -269,9 +269,9 @@ fn reload_preserves_maintenance_and_failing_checks() {
     fs::write(&config, service("web") + &service("new")).expect("written");
     agent.signal(Signal::HUP);
     agent.expect_log(&["reloaded the tags and services"]);
-    assert_eq!(place.services(), ["new paused", "web paused"]);
+    assert_eq!(fixture.services(), ["new paused", "web paused"]);
     put(&agent, "/v1/agent/maintenance?enable=false", &Value::Null);
-    assert_eq!(place.services(), ["new running", "web failing"]);
+    assert_eq!(fixture.services(), ["new running", "web failing"]);
 }
 
 /// This test counts the writes with inotify.
@@ -288,7 +288,7 @@ mod linux {
     use super::{STATE_FILE, with_ttl};
     use crate::discovery::fixtures::{AgentFixture, put};
     use crate::harness::http::Api;
-    use crate::harness::{needs, turn, until};
+    use crate::harness::{cpu_lock, needs, until};
 
     /// Returns how many times the state file was replaced since the last call.
     fn count_writes(watch: &OwnedFd) -> u64 {
@@ -304,15 +304,15 @@ mod linux {
 
     #[test]
     fn heartbeats_write_nothing_and_a_thousand_results_write_at_most_ten_times() {
-        turn::take();
+        cpu_lock::acquire();
         if !needs::open_files(4_096) {
             return;
         }
-        let place = AgentFixture::new();
-        let mut agent = place.start(&[]);
-        let api = Api::of(place.path());
+        let fixture = AgentFixture::new();
+        let mut agent = fixture.start(&[]);
+        let api = Api::of(fixture.path());
         let watch = inotify::init(CreateFlags::NONBLOCK).expect("an instance");
-        inotify::add_watch(&watch, place.path(), WatchFlags::MOVE).expect("a watch");
+        inotify::add_watch(&watch, fixture.path(), WatchFlags::MOVE).expect("a watch");
         let lease = json!({ "port": 80, "ttl": "1h" });
         put(&agent, "/v1/services/leased", &lease);
         put(&agent, "/v1/agent/service/register", &with_ttl("job", "passing"));
@@ -323,7 +323,7 @@ mod linux {
         }
         assert_eq!(count_writes(&watch), 0);
 
-        let server = place.loopback.service(1);
+        let server = fixture.loopback.service(1);
         let check = json!({ "TCP": server, "Interval": "2s", "Timeout": "1m" });
         for number in 0..50 {
             let body = json!({ "Name": format!("s{number}"), "Checks": vec![&check; 20] });

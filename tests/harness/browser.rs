@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::wait::until;
-use super::{needs, turn};
+use super::{cpu_lock, needs};
 
 /// A browser process with a single page, controlled over the DevTools protocol (NUL-terminated JSON
 /// messages).
@@ -27,10 +27,10 @@ impl Browser {
     /// Launches a browser through `shell`, which may run in a network namespace, and opens `url`.
     /// Returns `None` if no browser is installed.
     ///
-    /// Browsers are CPU-heavy, so this first waits for the test's [turn](turn::take).
+    /// Browsers are CPU-heavy, so this first acquires the [CPU lock](cpu_lock::acquire).
     pub(crate) fn open(mut shell: Command, url: &str) -> Option<Self> {
         let program = needs::chromium()?;
-        turn::take();
+        cpu_lock::acquire();
         let home = TempDir::new().expect("a folder for the profile");
         // Chromium reads DevTools requests from fd 3 and responds on fd 4, so map stdio to those.
         let start = r#"exec "$0" --headless=new --no-sandbox --disable-gpu --no-first-run --disable-dev-shm-usage \
@@ -91,7 +91,7 @@ impl Browser {
 
     /// Runs a script in the page, and returns its value.
     #[track_caller]
-    pub(crate) fn ask(&mut self, script: &str) -> Value {
+    pub(crate) fn eval(&mut self, script: &str) -> Value {
         let params = json!({ "expression": script, "returnByValue": true, "awaitPromise": true });
         let answer = self.call("Runtime.evaluate", params);
         assert!(answer["exceptionDetails"].is_null(), "{script}: {answer}");
@@ -102,19 +102,19 @@ impl Browser {
     #[track_caller]
     pub(crate) fn expect(&mut self, text: &str) {
         until(&format!("the page shows {text:?}"), || {
-            let shown = self.ask("document.body?.innerText");
+            let shown = self.eval("document.body?.innerText");
             shown.as_str().is_some_and(|shown| shown.contains(text))
         });
     }
 
     /// Emulates a phone with a 360 x 740 viewport.
-    pub(crate) fn become_phone(&mut self) {
+    pub(crate) fn emulate_phone(&mut self) {
         let screen = json!({ "width": 360, "height": 740, "deviceScaleFactor": 2, "mobile": true });
         self.call("Emulation.setDeviceMetricsOverride", screen);
     }
 
     /// Emulates the system's dark mode.
-    pub(crate) fn become_dark(&mut self) {
+    pub(crate) fn emulate_dark_mode(&mut self) {
         let feature = json!({ "name": "prefers-color-scheme", "value": "dark" });
         self.call("Emulation.setEmulatedMedia", json!({ "features": [feature] }));
     }
@@ -142,7 +142,7 @@ impl Browser {
     /// Returns the page's console errors.
     pub(crate) fn errors(&mut self) -> &[Value] {
         // Make a dummy call to collect any pending error notifications.
-        self.ask("0");
+        self.eval("0");
         &self.errors
     }
 }

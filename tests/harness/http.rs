@@ -12,13 +12,13 @@ use super::{Agent, Loopback, Program, Spec};
 
 /// An HTTP response.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct Response {
     pub(crate) status: u16,
     pub(crate) head: String,
     pub(crate) body: String,
 }
 
-impl Answer {
+impl Response {
     #[track_caller]
     pub(crate) fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
@@ -45,7 +45,7 @@ impl Api {
 
     /// Sends a request, and returns the response. Uses HTTP/1.0 to avoid chunked encoding.
     #[track_caller]
-    pub(crate) fn send(&self, method: &str, path: &str, headers: &str, body: &str) -> Answer {
+    pub(crate) fn send(&self, method: &str, path: &str, headers: &str, body: &str) -> Response {
         self.try_send(method, path, headers, body).expect("an answer")
     }
 
@@ -57,20 +57,20 @@ impl Api {
         path: &str,
         headers: &str,
         body: &str,
-    ) -> Option<Answer> {
+    ) -> Option<Response> {
         let len = body.len();
         let request = format!(
             "{method} {path} HTTP/1.0\r\nHost: localhost\r\n{headers}Content-Length: {len}\r\n\r\n{body}"
         );
-        let mut answer = String::new();
+        let mut response = String::new();
         let read = match self {
-            Self::Tcp(addr) => exchange(TcpStream::connect(addr).ok()?, &request, &mut answer),
-            Self::Unix(path) => exchange(UnixStream::connect(path).ok()?, &request, &mut answer),
+            Self::Tcp(addr) => exchange(TcpStream::connect(addr).ok()?, &request, &mut response),
+            Self::Unix(path) => exchange(UnixStream::connect(path).ok()?, &request, &mut response),
         };
         read.ok()?;
-        let (head, body) = answer.split_once("\r\n\r\n")?;
+        let (head, body) = response.split_once("\r\n\r\n")?;
         let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
-        Some(Answer {
+        Some(Response {
             status: status.expect("a status"),
             head: head.to_owned(),
             body: body.to_owned(),
@@ -78,7 +78,7 @@ impl Api {
     }
 
     #[track_caller]
-    pub(crate) fn get(&self, path: &str) -> Answer {
+    pub(crate) fn get(&self, path: &str) -> Response {
         self.send("GET", path, "", "")
     }
 }
@@ -86,10 +86,10 @@ impl Api {
 fn exchange(
     mut stream: impl Read + Write,
     request: &str,
-    answer: &mut String,
+    response: &mut String,
 ) -> std::io::Result<usize> {
     stream.write_all(request.as_bytes())?;
-    stream.read_to_string(answer)
+    stream.read_to_string(response)
 }
 
 /// Starts an agent that serves its API over TCP.

@@ -52,8 +52,8 @@ impl Loopback {
 
     fn reserve_next() -> Option<Self> {
         // Rotate through the blocks, so that one test's late datagrams do not reach the next test.
-        let turn = std::process::id() + BLOCKS_TRIED.fetch_add(1, Ordering::Relaxed);
-        let block = u8::try_from(turn % BLOCKS).expect("fewer than 256 blocks");
+        let attempt = std::process::id() + BLOCKS_TRIED.fetch_add(1, Ordering::Relaxed);
+        let block = u8::try_from(attempt % BLOCKS).expect("fewer than 256 blocks");
         let first = first_port(block);
         let _reservation = TcpListener::bind((Ipv4Addr::LOCALHOST, first)).ok()?;
         // Skip the block if any port is in use, for example by an agent left over from a killed

@@ -22,7 +22,7 @@
 //! | `cli` | `chisme` client commands |
 //! | `pause` | pausing a client command before a chosen request |
 //! | `wait` | polling with a deadline |
-//! | `turn` | a lock that serializes CPU-heavy tests |
+//! | `cpu_lock` | a lock that serializes CPU-heavy tests |
 //! | `needs` | checks for required tools |
 
 pub(crate) mod agent;
@@ -31,6 +31,7 @@ pub(crate) mod agent;
 pub(crate) mod browser;
 pub(crate) mod cli;
 pub(crate) mod cluster;
+pub(crate) mod cpu_lock;
 pub(crate) mod dns;
 pub(crate) mod files;
 pub(crate) mod http;
@@ -44,7 +45,6 @@ pub(crate) mod relay;
 pub(crate) mod run;
 pub(crate) mod spec;
 pub(crate) mod terminal;
-pub(crate) mod turn;
 pub(crate) mod wait;
 
 pub(crate) use agent::Agent;
@@ -59,4 +59,4 @@ pub(crate) use program::Program;
 pub(crate) use relay::Relay;
 pub(crate) use run::Run;
 pub(crate) use spec::Spec;
-pub(crate) use wait::{secs, until, whenever_until};
+pub(crate) use wait::{holds_for, secs, until};

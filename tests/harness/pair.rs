@@ -40,7 +40,7 @@ impl Pair {
     }
 
     /// Returns the first agent's row in the second agent's member list.
-    pub(crate) fn seen(&self) -> Value {
+    pub(crate) fn observed(&self) -> Value {
         let rows = chisme_json(self.dir(1), &["members", "--json"]);
         let rows = rows.as_array().expect("a list").iter();
         let mut of_first = rows.filter(|row| row["name"] == self.agents[0].name.as_str());

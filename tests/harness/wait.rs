@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 pub(crate) const DEADLINE: Duration = secs(120);
 
 /// The minimum polling interval.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Shorthand for [`Duration::from_secs`].
 pub(crate) const fn secs(seconds: u64) -> Duration {
@@ -24,20 +24,20 @@ pub(crate) fn until(what: &str, mut condition: impl FnMut() -> bool) {
     until_some(what, || condition().then_some(()));
 }
 
-/// Waits until `look` returns a value.
+/// Waits until `poll` returns a value.
 ///
 /// # Panics
 /// If that takes longer than [`DEADLINE`]. The message contains `what`.
 #[track_caller]
-pub(crate) fn until_some<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+pub(crate) fn until_some<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let end = Instant::now() + DEADLINE;
     loop {
         let started = Instant::now();
-        if let Some(found) = look() {
+        if let Some(found) = poll() {
             return found;
         }
         assert!(Instant::now() < end, "after {DEADLINE:?} still waiting until {what}");
-        rest_after(started);
+        sleep_after_poll(started);
     }
 }
 
@@ -47,17 +47,17 @@ pub(crate) fn until_some<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> 
 /// # Panics
 /// As soon as `invariant` returns false. The message contains `what`.
 #[track_caller]
-pub(crate) fn whenever_until(what: &str, span: Duration, mut invariant: impl FnMut() -> bool) {
+pub(crate) fn holds_for(what: &str, span: Duration, mut invariant: impl FnMut() -> bool) {
     let end = Instant::now() + span;
     while Instant::now() < end {
         let started = Instant::now();
         assert!(invariant(), "it should hold that {what}");
-        rest_after(started);
+        sleep_after_poll(started);
     }
 }
 
 /// Sleeps at least as long as the last poll took. Many polls spawn a process, and would otherwise
 /// starve the agents of CPU.
-fn rest_after(started: Instant) {
-    thread::park_timeout(LOOK_EVERY.max(started.elapsed()));
+fn sleep_after_poll(started: Instant) {
+    thread::park_timeout(POLL_INTERVAL.max(started.elapsed()));
 }

@@ -4,7 +4,7 @@
 use std::net::Ipv4Addr;
 
 use crate::harness::cluster::NAME;
-use crate::harness::{Cluster, Dns, Net, Run, Spec, secs, until, whenever_until};
+use crate::harness::{Cluster, Dns, Net, Run, Spec, holds_for, secs, until};
 
 /// An address in the test network that no host has.
 const UNUSED_IP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 33);
@@ -42,7 +42,7 @@ fn running_node_follows_a_host_address_change() {
     }
     cluster.expect_complete();
     let quiet = cluster[1].mark();
-    whenever_until("the members stay up", secs(8), || {
+    holds_for("the members stay up", secs(8), || {
         cluster[1].since_without_suspicions(quiet).is_empty()
     });
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::harness::{Agent, Cluster, Net, Spec, secs, whenever_until};
+use crate::harness::{Agent, Cluster, Net, Spec, holds_for, secs};
 
 /// Longer than it takes to declare an unresponsive node down.
 pub(crate) const LONG: Duration = secs(12);
@@ -27,7 +27,7 @@ pub(crate) fn agent(net: &Net, number: u8) -> Agent {
 #[track_caller]
 pub(crate) fn expect_no_down(cluster: &Cluster) {
     let names = cluster.names();
-    whenever_until("nobody is down", LONG, || {
+    holds_for("nobody is down", LONG, || {
         cluster.agents().iter().all(|agent| names.iter().all(|peer| agent.count("down", peer) == 0))
     });
     cluster.expect_views(&names);

@@ -1,7 +1,7 @@
 //! Members behind a NAT or a virtual IP, and containers with published ports.
 
 use super::fixtures::{LONG, agent, expect_no_down, members};
-use crate::harness::{Cluster, Host, Net, Run, Spec, until, whenever_until};
+use crate::harness::{Cluster, Host, Net, Run, Spec, holds_for, until};
 
 #[test]
 fn member_behind_nat_stays_up() {
@@ -57,7 +57,7 @@ fn containers_on_three_hosts_do_not_depend_on_the_seed() {
     cluster[1].crash();
     cluster[2].expect_view(&[&rest[1]]);
     cluster[3].expect_view(&[&rest[0]]);
-    whenever_until("the others keep each other", LONG, || {
+    holds_for("the others keep each other", LONG, || {
         cluster[2].count("down", &rest[1]) == 0 && cluster[3].count("down", &rest[0]) == 0
     });
 }
@@ -93,7 +93,7 @@ fn restarted_container_with_published_port_returns() {
     until("the new process is a member", || cluster[1].count("up", &name) == 2);
     cluster.expect_complete();
     let marks = cluster.marks();
-    whenever_until("both stay up", LONG, || cluster.is_unchanged_since(&marks));
+    holds_for("both stay up", LONG, || cluster.is_unchanged_since(&marks));
 }
 
 /// The seed has a secondary address, as with keepalived. It must reply from that address, or the

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::fixtures::agent;
 use crate::harness::http::Api;
 use crate::harness::wait::until_some;
-use crate::harness::{Agent, Dns, Host, Net, Program, Run, Spec, secs, until, whenever_until};
+use crate::harness::{Agent, Dns, Host, Net, Program, Run, Spec, holds_for, secs, until};
 
 const DROP_IPV6: &str =
     "add table ip6 f; add chain ip6 f in { type filter hook input priority 0; policy drop; }";
@@ -44,11 +44,11 @@ fn instances(caller: &Agent) -> Vec<Value> {
     serde_json::from_str(&printed).unwrap_or_default()
 }
 
-/// Waits until `caller` lists the instance on `owner` as reachable, and returns its addresses.
+/// Waits until `caller` lists the instance on `provider` as reachable, and returns its addresses.
 #[track_caller]
-fn offered(caller: &Agent, owner: &Agent) -> Vec<String> {
+fn offered(caller: &Agent, provider: &Agent) -> Vec<String> {
     until_some("the instance is offered", || {
-        let instance = instances(caller).into_iter().find(|one| one["node"] == *owner.name)?;
+        let instance = instances(caller).into_iter().find(|one| one["node"] == *provider.name)?;
         if !instance["member"]["reachability"].is_null() {
             return None;
         }
@@ -123,8 +123,8 @@ fn newcomer_gets_only_addresses_that_work() {
     }
     let mut newcomer = agent(&net, 5);
     newcomer.expect_ready();
-    for (number, (_, owner)) in (1..).zip(&members) {
-        for addr in offered(&newcomer, owner) {
+    for (number, (_, provider)) in (1..).zip(&members) {
+        for addr in offered(&newcomer, provider) {
             assert_eq!(call(net.host(5), &addr), Some(number), "{addr}");
         }
     }
@@ -169,28 +169,32 @@ fn host_without_hairpin_nat_reaches_its_own_service() {
 fn floating_address_is_not_offered() {
     let Some(net) = Net::build(2) else { return };
     net.host(1).add_address([10, 77, 0, 200].into());
-    let [owner, caller] = [1, 2].map(|number| {
+    let [provider, caller] = [1, 2].map(|number| {
         let spec = Spec::named(&format!("n{number}")).on(net.host(number));
         spec.seeds(&["10.77.0.200"]).start_ready()
     });
-    let _server = serve(net.host(1), &owner);
-    until("the host's own address is offered", || offered(&caller, &owner)[0] == "10.77.0.1:9002");
+    let _server = serve(net.host(1), &provider);
+    until("the host's own address is offered", || {
+        offered(&caller, &provider)[0] == "10.77.0.1:9002"
+    });
 }
 
 #[test]
 fn ipv6_address_is_offered_only_where_it_answers() {
     let Some(net) = Net::build(3) else { return };
     net.host(3).nft(DROP_IPV6);
-    let [mut owner, with_ipv6, without_ipv6] = [1, 2, 3].map(|number| agent(&net, number));
-    owner.expect_ready();
-    let _server = serve(net.host(1), &owner);
-    until("both families are offered", || offered(&with_ipv6, &owner).len() == 2);
-    assert_eq!(offered(&without_ipv6, &owner), ["10.77.0.1:9002"]);
+    let [mut provider, with_ipv6, without_ipv6] = [1, 2, 3].map(|number| agent(&net, number));
+    provider.expect_ready();
+    let _server = serve(net.host(1), &provider);
+    until("both families are offered", || offered(&with_ipv6, &provider).len() == 2);
+    assert_eq!(offered(&without_ipv6, &provider), ["10.77.0.1:9002"]);
 
     net.host(2).nft(DROP_IPV6);
-    until("the broken family is withdrawn", || offered(&with_ipv6, &owner) == ["10.77.0.1:9002"]);
+    until("the broken family is withdrawn", || {
+        offered(&with_ipv6, &provider) == ["10.77.0.1:9002"]
+    });
     net.host(2).nft("delete table ip6 f");
-    until("it is offered again", || offered(&with_ipv6, &owner).len() == 2);
+    until("it is offered again", || offered(&with_ipv6, &provider).len() == 2);
 }
 
 #[test]
@@ -257,8 +261,8 @@ fn calls_stay_in_the_zone_until_it_has_no_instance() {
 fn consul_node_name_resolves() {
     let Some(net) = Net::build(2) else { return };
     let caller = dns_agent(&net, 1, &[]);
-    let owner = Spec::named("Web_2").on(net.host(2)).seeds(&["10.77.0.1"]).start_ready();
-    let _server = serve(net.host(2), &owner);
+    let provider = Spec::named("Web_2").on(net.host(2)).seeds(&["10.77.0.1"]).start_ready();
+    let _server = serve(net.host(2), &provider);
     let row = until_some("it is listed", || health(&caller, "").pop());
     assert_eq!(row["Node"]["Node"], "web-2.chisme.test");
     assert_eq!(dig(net.host(1), &["web-2.chisme.test.node.chisme.internal"]), ["10.77.0.2"]);
@@ -289,7 +293,7 @@ fn service_address_recovers_after_a_route_outage() {
     expect_calls(net.host(1), &caller, &[9]);
 
     net.host(1).ip_command("route del 172.17.0.0/16");
-    whenever_until("the router is not offered", secs(12), || {
+    holds_for("the router is not offered", secs(12), || {
         !dig(net.host(1), &[BILLING]).contains(&"10.77.0.2".to_owned())
     });
     net.host(1).ip_command(add_route);
@@ -315,16 +319,16 @@ fn agent_in_a_container_finds_the_service_on_its_host() {
 #[test]
 fn loopback_address_is_offered_only_on_its_own_host() {
     let Some(net) = Net::build(2) else { return };
-    let [owner, other] = [1, 2].map(|number| dns_agent(&net, number, &[]));
+    let [provider, other] = [1, 2].map(|number| dns_agent(&net, number, &[]));
     let spec = Spec::named("beside").on(net.host(1)).seeds(&["10.77.0.1"]);
     let beside = spec.bind("0.0.0.0:4800").start_ready();
     let _servers = [web_server(net.host(1)), web_server(net.host(2))];
     let register = ["services", "register", "billing", "--port", "9002", "--address", "127.0.0.1"];
-    let registered = owner.run(&register);
+    let registered = provider.run(&register);
     assert!(registered.stderr.contains("offered only on this host"), "{registered}");
-    owner.expect_log(&["has the loopback address 127.0.0.1"]);
-    expect_calls(net.host(1), &owner, &[1]);
-    assert_eq!(offered(&beside, &owner), ["127.0.0.1:9002"]);
+    provider.expect_log(&["has the loopback address 127.0.0.1"]);
+    expect_calls(net.host(1), &provider, &[1]);
+    assert_eq!(offered(&beside, &provider), ["127.0.0.1:9002"]);
     until("the other host knows it", || {
         other.run(&["services"]).stdout.contains("only on its host")
     });
@@ -357,5 +361,5 @@ fn dns_resolves_instances_registered_by_host_name() {
     let has_new_address = || dig(net.host(1), &[BILLING]).contains(&"10.77.0.99".to_owned());
     until("the answer follows the name", has_new_address);
     dns.stop();
-    whenever_until("an outage of the name server keeps the address", secs(12), has_new_address);
+    holds_for("an outage of the name server keeps the address", secs(12), has_new_address);
 }

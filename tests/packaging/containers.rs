@@ -11,7 +11,7 @@ use crate::harness::files::build_script;
 use crate::harness::http::Api;
 use crate::harness::run::clean;
 use crate::harness::wait::until_some;
-use crate::harness::{Program, Run, chisme, needs, turn, until};
+use crate::harness::{Program, Run, chisme, cpu_lock, needs, until};
 
 /// The image under test. Its base image, [`LIBRARIES`], holds the test binary's shared libraries.
 const IMAGE: &str = "chisme-test";
@@ -102,18 +102,18 @@ impl Node {
 
     /// Returns how many `hello` instances the agent knows, or `None` while it is still syncing.
     fn services(&self) -> Option<usize> {
-        self.ask("instances hello").as_array().map(Vec::len)
+        self.query("instances hello").as_array().map(Vec::len)
     }
 
     /// Returns how many members the agent considers alive.
     fn alive(&self) -> u64 {
         // Default to 0, because the agent may still be starting.
-        self.ask("status")["health"]["alive"].as_u64().unwrap_or_default()
+        self.query("status")["health"]["alive"].as_u64().unwrap_or_default()
     }
 
     /// Runs a client command in the container, and returns its JSON output or null. Ignores the
     /// exit status, which is nonzero for an empty result.
-    fn ask(&self, command: &str) -> Value {
+    fn query(&self, command: &str) -> Value {
         let mut docker = Command::new("docker");
         let docker = docker.args(["exec", &self.id, "/chisme"]).args(command.split(' '));
         let run = Run::of(docker.arg("--json"));
@@ -150,7 +150,7 @@ fn containers_form_cluster_and_survive_faults() {
     if needs::compose().is_none() {
         return;
     }
-    turn::take();
+    cpu_lock::acquire();
     let packaging = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging");
     build_image();
     let file = packaging.join("compose.yaml").to_str().expect("text").to_owned();
@@ -166,7 +166,7 @@ fn containers_form_cluster_and_survive_faults() {
     let published = Api::Tcp(port.lines().next().expect("a port").to_owned());
     assert_eq!(published.get("/ready").status, 200);
     assert_eq!(published.send("POST", "/v1/leave", "", "").status, 403);
-    assert_eq!(nodes[0].ask("status")["encrypt"], "true");
+    assert_eq!(nodes[0].query("status")["encrypt"], "true");
 
     let services = [0, 1].map(|n| nodes[n].start_service());
     until("all know both services", || nodes.iter().all(|node| node.services() == Some(2)));

@@ -5,7 +5,7 @@ use std::process::Command;
 use crate::harness::cli::CHISME;
 use crate::harness::files::{build_script, read};
 use crate::harness::run::clean;
-use crate::harness::{Loopback, Program, Run, chisme, needs, turn};
+use crate::harness::{Loopback, Program, Run, chisme, cpu_lock, needs};
 
 #[test]
 fn systemd_accepts_unit() {
@@ -17,8 +17,8 @@ fn systemd_accepts_unit() {
     std::fs::write(&unit, text.replace("Documentation=man:chisme-agent(1)\n", ""))
         .expect("written");
     let path = unit.to_str().expect("text");
-    let complaints = Run::of(Command::new(&analyze).args(["verify", "--man=no", path]));
-    assert!(complaints.succeeded(), "{complaints}");
+    let verification = Run::of(Command::new(&analyze).args(["verify", "--man=no", path]));
+    assert!(verification.succeeded(), "{verification}");
     let rating = Run::of(Command::new(&analyze).args([
         "security",
         "--offline=true",
@@ -77,7 +77,7 @@ fn python_wheel_installs_the_program() {
     if !needs::python_module("wheel") || !needs::python_module("pip") {
         return;
     }
-    turn::take();
+    cpu_lock::acquire();
     let dir = tempfile::tempdir().expect("made");
     Run::of(build_script().arg("wheel").arg(dir.path())).expect_success();
     let mut files = std::fs::read_dir(dir.path()).expect("it is there");

@@ -1,6 +1,6 @@
 //! Nodes outside the allowed networks are ignored.
 
-use crate::harness::{Loopback, Spec, secs, until, whenever_until};
+use crate::harness::{Loopback, Spec, holds_for, secs, until};
 
 /// n1 must ignore n3, even though n3 has the cookie and joins through the unrestricted n2.
 #[test]
@@ -17,7 +17,7 @@ fn nodes_outside_of_allowed_networks_are_ignored() {
     let stranger = Spec::named("n3").seeds(&seeds).bind(&loopback.at(3)).start_ready();
     two.expect_view(&[&one.name, &stranger.name]);
     until("n1 has rejected it", || one.counter("rejected_not_allowed") > 0);
-    whenever_until("n1 never sees it", secs(4), || one.view().len() == 1);
+    holds_for("n1 never sees it", secs(4), || one.view().len() == 1);
 
     let lost = Spec::named("n4").seeds(&[&loopback.at(1)]).bind(&loopback.at(4));
     let lost = lost.args(&["--allow", &only(9)]).start_ready();

@@ -15,27 +15,27 @@ fn encrypted_datagrams_hide_names() {
         std::fs::write(&path, format!("encrypt = {encrypt}\n")).expect("the directory is ours");
     };
     write(false);
-    let tape = Recorded::start_with(&["--config", path.to_str().expect("text")]);
+    let recorded = Recorded::start_with(&["--config", path.to_str().expect("text")]);
     let has_name = |datagram: &Vec<u8>| datagram.windows(3).any(|bytes| bytes == b"n1@");
-    assert!(tape.datagrams.iter().all(has_name));
+    assert!(recorded.datagrams.iter().all(has_name));
     for encrypt in [true, false] {
         write(encrypt);
         let mut mark = 0;
-        for agent in [&tape.one, &tape.two] {
+        for agent in [&recorded.one, &recorded.two] {
             agent.signal(Signal::HUP);
             let verb = if encrypt { "are encrypted" } else { "are no longer encrypted" };
             agent.expect_log(&[verb]);
-            mark = tape.relay.seen().len();
+            mark = recorded.relay.seen().len();
         }
         // Skip datagrams that were already in flight when the setting changed.
         let since_change = || {
-            let seen = tape.relay.seen().into_iter().skip(mark);
+            let seen = recorded.relay.seen().into_iter().skip(mark);
             seen.skip_while(|datagram| has_name(datagram) == encrypt).collect::<Vec<_>>()
         };
         until("n1 has sent more", || since_change().len() >= 3);
         assert!(since_change().iter().all(|datagram| has_name(datagram) != encrypt));
     }
-    for agent in [&tape.one, &tape.two] {
+    for agent in [&recorded.one, &recorded.two] {
         assert_eq!(agent.since_without_suspicions(0).len(), 2, "ready and up: {agent:?}");
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use socket2::SockRef;
 
-use crate::harness::{Agent, Loopback, Run, Spec, secs, turn, until, whenever_until};
+use crate::harness::{Agent, Loopback, Run, Spec, cpu_lock, holds_for, secs, until};
 
 /// The maximum length of a UDP payload.
 const LARGEST: usize = 65_507;
@@ -58,7 +58,7 @@ impl AttackedPair {
 
     /// Checks that the attacker got no answer and that the views of both members are unchanged.
     #[track_caller]
-    fn expect_unmoved(&self) {
+    fn expect_unaffected(&self) {
         self.expect_silence();
         for agent in [&self.one, &self.two] {
             let changes = agent.since_without_suspicions(0);
@@ -73,46 +73,46 @@ const ANY: [&str; 4] =
 
 #[test]
 fn garbage_is_counted_and_never_answered() {
-    let siege = AttackedPair::start();
-    siege.expect_rejected(&[], &["rejected_malformed"]);
-    siege.expect_rejected(&[0], &ANY);
-    siege.expect_rejected(&[1], &ANY);
-    siege.expect_rejected(&[0xff; 1232], &ANY);
-    siege.expect_rejected(&[1; 1233], &["rejected_too_large"]);
-    siege.expect_rejected(&[7; LARGEST], &["rejected_too_large"]);
+    let pair = AttackedPair::start();
+    pair.expect_rejected(&[], &["rejected_malformed"]);
+    pair.expect_rejected(&[0], &ANY);
+    pair.expect_rejected(&[1], &ANY);
+    pair.expect_rejected(&[0xff; 1232], &ANY);
+    pair.expect_rejected(&[1; 1233], &["rejected_too_large"]);
+    pair.expect_rejected(&[7; LARGEST], &["rejected_too_large"]);
     for seed in 1..50_u64 {
         let len = usize::try_from(seed * 25).expect("small");
-        siege.expect_rejected(&noise(seed, len), &ANY);
+        pair.expect_rejected(&noise(seed, len), &ANY);
     }
-    siege.expect_unmoved();
-    let status = siege.one.run(&["status"]).expect_success();
+    pair.expect_unaffected();
+    let status = pair.one.run(&["status"]).expect_success();
     assert!(status.contains("too_large"), "the operator sees the reasons: {status}");
 }
 
 #[test]
 fn flood_leaves_views_and_memory_unchanged() {
-    turn::take();
-    let siege = AttackedPair::start();
-    let before = resident_kib(&siege.one);
+    cpu_lock::acquire();
+    let pair = AttackedPair::start();
+    let before = resident_kib(&pair.one);
     let payloads: Vec<_> = (1..200).map(|seed| noise(seed, 20 + seed as usize * 6)).collect();
-    let target: SocketAddr = siege.loopback.at(1).parse().expect("an address");
+    let target: SocketAddr = pair.loopback.at(1).parse().expect("an address");
     let sent = 500_000;
     for payload in payloads.iter().cycle().take(sent) {
         // Ignore send errors, because the flood may fill the socket buffer.
-        let _ = siege.stranger.send_to(payload, target);
+        let _ = pair.stranger.send_to(payload, target);
     }
-    let after = resident_kib(&siege.one);
-    until("the agent answers its clients again", || siege.one.run(&["nodes"]).succeeded());
-    let counted: u64 = ANY.iter().map(|reason| siege.one.counter(reason)).sum();
+    let after = resident_kib(&pair.one);
+    until("the agent answers its clients again", || pair.one.run(&["nodes"]).succeeded());
+    let counted: u64 = ANY.iter().map(|reason| pair.one.counter(reason)).sum();
     assert!(counted > 1000, "{counted} of {sent} were counted");
     assert!(after < before + 4096, "{before} KiB before, {after} KiB after {sent} datagrams");
     // Tolerate brief suspicions, because the flood may crowd acks out of the socket buffer.
     let up = |agent: &Agent| {
         agent.view().len() == 1 && agent.changes().iter().all(|c| c.event != "down")
     };
-    whenever_until("no member is down", secs(6), || up(&siege.one) && up(&siege.two));
-    siege.expect_silence();
-    let lines = siege.one.log().lines().filter(|line| line.contains("WARN")).count();
+    holds_for("no member is down", secs(6), || up(&pair.one) && up(&pair.two));
+    pair.expect_silence();
+    let lines = pair.one.log().lines().filter(|line| line.contains("WARN")).count();
     assert!(lines < 10, "{lines} warnings of one flood");
 }
 

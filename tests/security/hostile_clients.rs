@@ -134,7 +134,7 @@ mod linux {
     use super::{Target, read};
     use crate::harness::http::Api;
     use crate::harness::wait::DEADLINE;
-    use crate::harness::{Agent, Loopback, needs, secs, turn, until};
+    use crate::harness::{Agent, Loopback, cpu_lock, needs, secs, until};
 
     /// Exceeds the HTTP listener's connection limit.
     const FLOOD: usize = 1400;
@@ -187,7 +187,7 @@ mod linux {
         if !needs::open_files(4096) {
             return;
         }
-        turn::take();
+        cpu_lock::acquire();
         let target = Target::start(Loopback::with_own_addresses());
         let path = target.blocking_query();
         let started = Instant::now();
@@ -214,7 +214,7 @@ mod linux {
         if !needs::open_files(4096) {
             return;
         }
-        turn::take();
+        cpu_lock::acquire();
         let target = Target::start(Loopback::with_own_addresses());
         let innocent = target.send(3, "/v1/events");
         let flood: Vec<TcpStream> = (0..FLOOD).map(|_| target.send(2, "/v1/events")).collect();
@@ -234,7 +234,7 @@ mod linux {
 
     #[test]
     fn unread_responses_do_not_block_other_clients() {
-        turn::take();
+        cpu_lock::acquire();
         let target = Target::start(Loopback::with_own_addresses());
         target.publish_long_lists();
         // Retry if an attempt takes over 5 s, because by then the agent has closed the stalled
@@ -255,7 +255,7 @@ mod linux {
 
     #[test]
     fn read_requests_run_off_the_main_thread() {
-        turn::take();
+        cpu_lock::acquire();
         let target = Target::start(Loopback::with_own_addresses());
         target.publish_long_lists();
         let before = cpu_of_main_thread(&target.agent);
@@ -264,7 +264,7 @@ mod linux {
         until("the readers have used half a second", || {
             body(&target.get(2, "/v1/prometheus"));
             for _ in 0..50 {
-                assert!(ask_by_tcp(target.loopback.dns(1), &srv_query("s1")).len() > 100);
+                assert!(query_over_tcp(target.loopback.dns(1), &srv_query("s1")).len() > 100);
             }
             cpu_of_process(&target.agent) - total_before >= 50
         });
@@ -298,7 +298,7 @@ mod linux {
         query
     }
 
-    fn ask_by_tcp(server: SocketAddr, query: &[u8]) -> Vec<u8> {
+    fn query_over_tcp(server: SocketAddr, query: &[u8]) -> Vec<u8> {
         let mut stream = TcpStream::connect(server).expect("it listens");
         let mut length = u16::try_from(query.len()).expect("short").to_be_bytes();
         stream.write_all(&[&length, query].concat()).expect("sent");
@@ -315,7 +315,7 @@ mod linux {
         client
     }
 
-    fn ask_by_udp(client: &UdpSocket, query: &[u8]) -> Vec<u8> {
+    fn query_over_udp(client: &UdpSocket, query: &[u8]) -> Vec<u8> {
         client.send(query).expect("sent");
         let mut response = [0; 1500];
         let length = client.recv(&mut response).expect("a response");
@@ -339,7 +339,7 @@ mod linux {
         let mut amplified = 0;
         let mut truncated = 0;
         while truncated < 1000 {
-            let response = ask_by_udp(&victim, &query);
+            let response = query_over_udp(&victim, &query);
             if is_truncated(&response) {
                 assert!(response.len() <= query.len());
                 truncated += 1;
@@ -352,7 +352,7 @@ mod linux {
         }
         assert_eq!(target.metric("chisme_dns_rate_limited_total"), 1000);
         let other = udp_client(target.loopback.ip(3).into(), target.loopback.dns(1));
-        assert!(!is_truncated(&ask_by_udp(&other, &query)), "other addresses are not limited");
-        assert_eq!(ask_by_tcp(target.loopback.dns(1), &query)[7], 1, "TCP has the record");
+        assert!(!is_truncated(&query_over_udp(&other, &query)), "other addresses are not limited");
+        assert_eq!(query_over_tcp(target.loopback.dns(1), &query)[7], 1, "TCP has the record");
     }
 }

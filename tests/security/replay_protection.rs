@@ -1,28 +1,28 @@
 //! Authentic datagrams are rejected if they are replayed, or come from another cluster.
 
 use super::fixtures::Recorded;
-use crate::harness::{Loopback, Spec, secs, until, whenever_until};
+use crate::harness::{Loopback, Spec, holds_for, secs, until};
 
 /// Captured datagrams are rejected when they are replayed, truncated, or have one bit flipped.
 #[test]
 fn recorded_datagrams_are_rejected() {
-    let tape = Recorded::start();
-    let (two, at) = (&tape.two, tape.loopback.at(2));
+    let recorded = Recorded::start();
+    let (two, at) = (&recorded.two, recorded.loopback.at(2));
     let replayed = two.counter("rejected_replayed");
-    tape.expect_rejected("each repetition is rejected", two, &at, &tape.datagrams);
+    recorded.expect_rejected("each repetition is rejected", two, &at, &recorded.datagrams);
     assert!(two.counter("rejected_replayed") > replayed, "{}", two.status());
 
-    let sample = tape.datagrams.iter().max_by_key(|bytes| bytes.len()).expect("more than five");
+    let sample = recorded.datagrams.iter().max_by_key(|bytes| bytes.len()).expect("more than five");
     let cut: Vec<_> = (0..sample.len()).map(|len| sample[..len].to_vec()).collect();
-    tape.expect_rejected("each truncation is rejected", two, &at, &cut);
+    recorded.expect_rejected("each truncation is rejected", two, &at, &cut);
     let flip = |bit: usize| {
         let mut flipped = sample.clone();
         flipped[bit / 8] ^= 1 << (bit % 8);
         flipped
     };
     let flipped: Vec<_> = (0..sample.len() * 8).map(flip).collect();
-    tape.expect_rejected("each flipped bit is rejected", two, &at, &flipped);
-    for agent in [&tape.one, two] {
+    recorded.expect_rejected("each flipped bit is rejected", two, &at, &flipped);
+    for agent in [&recorded.one, two] {
         assert_eq!(agent.since_without_suspicions(0).len(), 2, "ready and up: {agent:?}");
     }
 }
@@ -30,32 +30,32 @@ fn recorded_datagrams_are_rejected() {
 /// Every datagram except a Hello is bound to its receiver's session.
 #[test]
 fn recorded_datagrams_are_rejected_by_other_nodes() {
-    let mut tape = Recorded::start();
-    let (first, second) = (tape.loopback.at(1), tape.loopback.at(2));
+    let mut recorded = Recorded::start();
+    let (first, second) = (recorded.loopback.at(1), recorded.loopback.at(2));
     let names_a_receiver = |bytes: &&Vec<u8>| bytes[14..22].iter().any(|&byte| byte != 0);
-    let addressed: Vec<_> = tape.datagrams.iter().filter(names_a_receiver).cloned().collect();
+    let addressed: Vec<_> = recorded.datagrams.iter().filter(names_a_receiver).cloned().collect();
     assert!(addressed.len() > 3);
-    tape.expect_rejected("n1 rejects the datagrams for n2", &tape.one, &first, &addressed);
+    recorded.expect_rejected("n1 rejects the datagrams for n2", &recorded.one, &first, &addressed);
 
-    tape.two.crash();
-    let spec = tape.two.spec().clone();
-    tape.two = spec.start_ready();
-    tape.two.expect_view(&[&tape.one.name]);
-    until("n1 has taken the new one in", || tape.one.count("up", &tape.two.name) == 2);
-    let (mark, other_mark) = (tape.one.mark(), tape.two.mark());
-    tape.expect_rejected(
+    recorded.two.crash();
+    let spec = recorded.two.spec().clone();
+    recorded.two = spec.start_ready();
+    recorded.two.expect_view(&[&recorded.one.name]);
+    until("n1 has taken the new one in", || recorded.one.count("up", &recorded.two.name) == 2);
+    let (mark, other_mark) = (recorded.one.mark(), recorded.two.mark());
+    recorded.expect_rejected(
         "the next process with that name rejects them",
-        &tape.two,
+        &recorded.two,
         &second,
         &addressed,
     );
-    for datagram in &tape.datagrams {
-        tape.relay.send(datagram, &second);
-        tape.relay.send(datagram, &first);
+    for datagram in &recorded.datagrams {
+        recorded.relay.send(datagram, &second);
+        recorded.relay.send(datagram, &first);
     }
-    whenever_until("no view changes", secs(3), || {
-        tape.one.since_without_suspicions(mark).is_empty()
-            && tape.two.since_without_suspicions(other_mark).is_empty()
+    holds_for("no view changes", secs(3), || {
+        recorded.one.since_without_suspicions(mark).is_empty()
+            && recorded.two.since_without_suspicions(other_mark).is_empty()
     });
 }
 

@@ -8,8 +8,8 @@ use crate::harness::run::{Run, clean};
 
 #[test]
 fn list_shows_scenarios() {
-    let place = ScenarioDir::with(SPLIT);
-    let list = place.sim(&["list"]).expect_success();
+    let dir = ScenarioDir::with(SPLIT);
+    let list = dir.sim(&["list"]).expect_success();
     assert!(list.contains("split") && list.contains("A cut heals.\n"), "{list}");
 }
 
@@ -23,24 +23,24 @@ fn all_scenario_files_are_valid() {
 
 #[test]
 fn list_reports_invalid_files_and_folders() {
-    let place = ScenarioDir::with(SPLIT);
+    let dir = ScenarioDir::with(SPLIT);
     let nowhere = |args: &[&str]| {
         let mut command = Command::new(chisme_sim());
-        clean(&mut command).args(args).current_dir(place.0.path());
+        clean(&mut command).args(args).current_dir(dir.0.path());
         Run::of(&mut command)
     };
     nowhere(&["list", "--dir", "not-there"]).expect_refused(&["not-there", "--dir"]);
     nowhere(&["run", "crash-onne"]).expect_refused(&["crash-onne", "`chisme-sim list`"]);
     let there = ["run", "crash-one", "--dir", "not-there"];
     nowhere(&there).expect_refused(&["crash-one", "not-there", "--dir"]);
-    place.sim(&["run", "crash-one"]).expect_refused(&["crash-one", "list --dir"]);
-    std::fs::write(place.file("bad.toml"), "nonsense = 1").expect("written");
-    let run = place.sim(&["list"]);
+    dir.sim(&["run", "crash-one"]).expect_refused(&["crash-one", "list --dir"]);
+    std::fs::write(dir.file("bad.toml"), "nonsense = 1").expect("written");
+    let run = dir.sim(&["list"]);
     assert!(run.status == Some(2) && run.stderr.contains("bad.toml"), "{run}");
     assert!(run.stdout.contains("split"), "{run}");
     for file in ["bad.toml", "split.toml"] {
-        std::fs::remove_file(place.file(file)).expect("it is there");
+        std::fs::remove_file(dir.file(file)).expect("it is there");
     }
-    let run = place.sim(&["list"]);
+    let run = dir.sim(&["list"]);
     assert!(run.status == Some(0) && run.stderr.contains("no scenario in"), "{run}");
 }

@@ -9,12 +9,12 @@
 mod harness {
     #[cfg(unix)]
     pub(crate) mod browser;
+    pub(crate) mod cpu_lock;
     #[cfg(unix)]
     pub(crate) mod needs;
     #[cfg(unix)]
     pub(crate) mod program;
     pub(crate) mod run;
-    pub(crate) mod turn;
     pub(crate) mod wait;
 }
 
@@ -32,6 +32,6 @@ mod unix;
 /// Returns the path of the binary under test. The simulator uses every core, so this first waits
 /// for other CPU-heavy tests to finish.
 fn chisme_sim() -> &'static str {
-    harness::turn::take();
+    harness::cpu_lock::acquire();
     env!("CARGO_BIN_EXE_chisme-sim")
 }

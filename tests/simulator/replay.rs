@@ -6,52 +6,52 @@ use super::fixtures::{MISSED, SPLIT, ScenarioDir};
 
 #[test]
 fn replay_repeats_run_in_detail() {
-    let place = ScenarioDir::with(SPLIT);
-    let replay = || place.sim(&["replay", "split", "--seed", "2", "-v"]).expect_success();
+    let dir = ScenarioDir::with(SPLIT);
+    let replay = || dir.sim(&["replay", "split", "--seed", "2", "-v"]).expect_success();
     let (first, second) = (replay(), replay());
     assert_eq!(first, second);
     assert!(first.contains("n0: down n4: no response for "), "{first}");
     assert!(first.contains("(reported by n") && !first.contains("@sim"), "{first}");
     assert!(first.contains("seed 2: passed"), "{first}");
-    let other = place.sim(&["replay", "split", "--seed", "2", "--set", "nodes.count=6", "-v"]);
+    let other = dir.sim(&["replay", "split", "--seed", "2", "--set", "nodes.count=6", "-v"]);
     assert!(!other.expect_success().contains("n7"));
     let acquainted = ["replay", "split", "--seed", "2", "--set", "nodes.acquainted=true", "-v"];
-    let told = place.sim(&acquainted).expect_success();
-    let before = told.split("fault: ").next().unwrap_or_default();
-    assert!(before.ends_with("0.000000 s  8 nodes begin acquainted\n    5.000000 s  "), "{told}");
-    assert!(told.contains("n0: alive n4"), "when the cut heals: {told}");
+    let output = dir.sim(&acquainted).expect_success();
+    let before = output.split("fault: ").next().unwrap_or_default();
+    assert!(before.ends_with("0.000000 s  8 nodes begin acquainted\n    5.000000 s  "), "{output}");
+    assert!(output.contains("n0: alive n4"), "when the cut heals: {output}");
 }
 
 #[test]
 fn replay_uses_first_point_of_grid() {
     let grid = "\n[grid]\n\"nodes.count\" = [5, 7]\n";
-    let place = ScenarioDir::with(&format!("{SPLIT}{grid}"));
-    let run = place.sim(&["replay", "split", "--seed", "1"]);
+    let dir = ScenarioDir::with(&format!("{SPLIT}{grid}"));
+    let run = dir.sim(&["replay", "split", "--seed", "1"]);
     assert!(
         run.status == Some(0) && run.stderr.contains("first grid point, nodes.count=5:"),
         "{run}"
     );
-    let run = place.sim(&["replay", "split", "--seed", "1", "--set", "nodes.count=7"]);
+    let run = dir.sim(&["replay", "split", "--seed", "1", "--set", "nodes.count=7"]);
     assert!(run.status == Some(0) && !run.stderr.contains("first grid point"), "{run}");
-    place.sim(&["run", "split", "split"]).expect_refused(&["two of the selected", "\"split\""]);
-    let json = place.sim(&["run", "split", "--json"]).expect_success();
+    dir.sim(&["run", "split", "split"]).expect_refused(&["two of the selected", "\"split\""]);
+    let json = dir.sim(&["run", "split", "--json"]).expect_success();
     let json: Value = serde_json::from_str(&json).expect("it is JSON");
     assert_eq!(json["interrupted"], false);
 }
 
 #[test]
 fn shrunk_scenario_is_printed_and_replayable() {
-    let place = ScenarioDir::with(&format!("{SPLIT}{MISSED}"));
-    let run = place.sim(&["run", "split", "--seeds", "1", "--shrink", "--json"]);
+    let dir = ScenarioDir::with(&format!("{SPLIT}{MISSED}"));
+    let run = dir.sim(&["run", "split", "--seeds", "1", "--shrink", "--json"]);
     let json: Value = serde_json::from_str(&run.stdout).expect("one document");
     assert_eq!((run.status, &json["shrunk"]["seed"]), (Some(1), &1.into()), "{run}");
-    let smaller = place.file("smaller.toml");
+    let smaller = dir.file("smaller.toml");
     std::fs::write(&smaller, json["shrunk"]["toml"].as_str().expect("text")).expect("written");
-    let replay = place.sim(&["replay", smaller.to_str().expect("text"), "--seed", "1"]);
+    let replay = dir.sim(&["replay", smaller.to_str().expect("text"), "--seed", "1"]);
     assert_eq!(replay.status, Some(1), "{replay}");
     let command = "chisme-sim replay split-shrunk.toml --seed 1";
     assert!(run.stderr.contains(command), "{run}");
-    let text = place.sim(&["run", "split", "--seeds", "1", "--shrink"]);
+    let text = dir.sim(&["run", "split", "--seeds", "1", "--shrink"]);
     assert!(text.stdout.contains("\n# seed 1\n"), "{text}");
     let none = ScenarioDir::with(SPLIT).sim(&["run", "split", "--seeds", "1", "--shrink"]);
     assert!(none.status == Some(0) && none.stderr.contains("nothing to shrink"), "{none}");
@@ -67,14 +67,14 @@ mod unix {
 
     #[test]
     fn printed_command_reproduces_failure() {
-        let place = ScenarioDir::with(SPLIT);
-        let odd = place.file("an odd' file.toml");
+        let dir = ScenarioDir::with(SPLIT);
+        let odd = dir.file("an odd' file.toml");
         std::fs::write(&odd, SPLIT).expect("written");
         let odd = odd.to_str().expect("text");
         let changes =
             ["--seeds", "3", "--set", "expect.converged_within=1ms", "--set", "nodes.count=6"];
         for word in ["split", odd] {
-            let run = place.sim(&[&["run", word][..], &changes].concat());
+            let run = dir.sim(&[&["run", word][..], &changes].concat());
             assert_eq!(run.status, Some(1), "{run}");
             let repeated = run_printed_command(&run.stderr);
             assert_eq!(repeated.status, Some(1), "{repeated}");
@@ -85,12 +85,12 @@ mod unix {
                 "a replay says it too"
             );
         }
-        let page = place.file("r.html");
+        let page = dir.file("r.html");
         let report = ["--report", page.to_str().expect("text")];
-        place.sim(&[&["run", "split"][..], &changes, &report].concat());
+        dir.sim(&[&["run", "split"][..], &changes, &report].concat());
         let page = std::fs::read_to_string(&page).expect("a page");
         assert!(page.contains("--set expect.converged_within=1ms --set nodes.count=6"));
-        assert!(page.contains(&format!("--dir {}", place.0.path().display())));
+        assert!(page.contains(&format!("--dir {}", dir.0.path().display())));
         // The printed command must also work when a grid overrides the scenario's values.
         let grid = ScenarioDir::with(&format!("{SPLIT}{MISSED}\n[grid]\n'nodes.count' = [4]\n"));
         let run = grid.sim(&["run", "split", "--seeds", "1"]);

@@ -9,12 +9,12 @@ use crate::harness::wait::until_some;
 
 #[test]
 fn run_prints_table_or_json() {
-    let place = ScenarioDir::with(SPLIT);
-    let table = place.sim(&["run", "split"]).expect_success();
+    let dir = ScenarioDir::with(SPLIT);
+    let table = dir.sim(&["run", "split"]).expect_success();
     let row = table.lines().find(|line| line.contains("split")).expect("a row").to_owned();
     let words: Vec<&str> = row.split_whitespace().collect();
     assert_eq!(words[..3], ["split", "3", "0"], "three runs, none failed: {row}");
-    let json = place.sim(&["run", "split", "--seeds", "1..2", "--json"]).expect_success();
+    let json = dir.sim(&["run", "split", "--seeds", "1..2", "--json"]).expect_success();
     let json: Value = serde_json::from_str(&json).expect("it is JSON");
     assert_eq!(json["version"], 2);
     assert_eq!(json["runs"].as_array().map(Vec::len), Some(2));
@@ -24,13 +24,13 @@ fn run_prints_table_or_json() {
 fn baseline_is_compared_but_never_fails() {
     // foca accepts any report that a node is down, so the baseline misses this expectation. Both
     // detectors share a row of the table.
-    let place = ScenarioDir::with(&format!("{SPLIT}\n[expect]\nfalse_downs = 0\n"));
+    let dir = ScenarioDir::with(&format!("{SPLIT}\n[expect]\nfalse_downs = 0\n"));
     let both = ["run", "split", "--seeds", "1..2", "--baseline"];
-    let table = place.sim(&both).expect_success();
+    let table = dir.sim(&both).expect_success();
     let rows: Vec<&str> = table.lines().filter(|line| line.starts_with("split  ")).collect();
     assert!(rows.len() == 1 && rows[0].contains(" s ("), "{table}");
     assert!(table.contains("In brackets: foca alone"), "{table}");
-    let json = place.sim(&[&both[..], &["--json"]].concat()).expect_success();
+    let json = dir.sim(&[&both[..], &["--json"]].concat()).expect_success();
     let json: Value = serde_json::from_str(&json).expect("it is JSON");
     let beside = &json["points"][0];
     assert_eq!((&beside["chisme"]["runs"], &beside["baseline"]["runs"]), (&2.into(), &2.into()));
@@ -40,7 +40,7 @@ fn baseline_is_compared_but_never_fails() {
     let grid = ScenarioDir::with(&format!("{SPLIT}\n[grid]\ndetector = ['chisme', 'baseline']\n"));
     let table = grid.sim(&["run", "split", "--seeds", "1..2"]).expect_success();
     assert!(table.contains("In brackets: foca alone"), "{table}");
-    let alone = place.sim(&["replay", "split", "--seed", "1", "--set", "detector=baseline"]);
+    let alone = dir.sim(&["replay", "split", "--seed", "1", "--set", "detector=baseline"]);
     assert!(alone.expect_success().contains("seed 1: "));
 }
 
@@ -71,34 +71,34 @@ fn safety_violation_takes_precedence_over_missed_expectation() {
         "\n[config]\nprobe_period = \"10ms\"\nprobe_timeout = \"5ms\"\nindirect_probes = 90\n";
     let cut = SPLIT.replace("count = 8", "count = 90\nacquainted = true");
     let cut = cut.replace("at = \"5s\"", "at = \"1s\"").replace("for = \"20s\"", "for = \"2s\"");
-    let place = ScenarioDir::with(&format!("{cut}{storm}"));
-    std::fs::write(place.file("missed.toml"), format!("{SPLIT}{MISSED}")).expect("written");
-    let run = place.sim(&["run", "missed", "split", "--seeds", "1"]);
+    let dir = ScenarioDir::with(&format!("{cut}{storm}"));
+    std::fs::write(dir.file("missed.toml"), format!("{SPLIT}{MISSED}")).expect("written");
+    let run = dir.sim(&["run", "missed", "split", "--seeds", "1"]);
     assert_eq!(run.status, Some(1), "{run}");
     assert!(run.stderr.contains("split, seed 1: unsafe: "), "{run}");
     assert!(run.stderr.contains("sends more than 4720 datagrams in one second"), "{run}");
-    let replay = place.sim(&["replay", "split", "--seed", "1"]);
+    let replay = dir.sim(&["replay", "split", "--seed", "1"]);
     assert_eq!(replay.status, Some(1), "{replay}");
 }
 
 #[test]
 fn scenario_errors_quote_line_and_key() {
-    let place = ScenarioDir::with(&SPLIT.replace("half", "haf"));
-    place.sim(&["run", "split"]).expect_refused(&["split.toml", "line 13", "\"haf\""]);
-    let place = ScenarioDir::with(SPLIT);
-    place.sim(&["run", "split", "nothing"]).expect_refused(&["\"nothing\"", "chisme-sim list"]);
-    place.sim(&["run", "split", "--set", "network.los=1"]).expect_refused(&["los", "loss"]);
-    place.sim(&["run", "split", "--set", "loss"]).expect_refused(&["\"loss\"", "network.loss=0.2"]);
-    place.sim(&["run", "split", "--seeds", "5..1"]).expect_refused(&["5..1", "1..1000"]);
+    let dir = ScenarioDir::with(&SPLIT.replace("half", "haf"));
+    dir.sim(&["run", "split"]).expect_refused(&["split.toml", "line 13", "\"haf\""]);
+    let dir = ScenarioDir::with(SPLIT);
+    dir.sim(&["run", "split", "nothing"]).expect_refused(&["\"nothing\"", "chisme-sim list"]);
+    dir.sim(&["run", "split", "--set", "network.los=1"]).expect_refused(&["los", "loss"]);
+    dir.sim(&["run", "split", "--set", "loss"]).expect_refused(&["\"loss\"", "network.loss=0.2"]);
+    dir.sim(&["run", "split", "--seeds", "5..1"]).expect_refused(&["5..1", "1..1000"]);
 }
 
 #[test]
 fn report_is_a_self_contained_page() {
-    let place = ScenarioDir::with(SPLIT);
-    let page = place.file("r.html");
-    let nowhere = place.file("no/such/folder.html");
+    let dir = ScenarioDir::with(SPLIT);
+    let page = dir.file("r.html");
+    let nowhere = dir.file("no/such/folder.html");
     for what in [&["run", "split"][..], &["replay", "split", "--seed", "2"]] {
-        let report = |path: &str| place.sim(&[what, &["--report", path]].concat());
+        let report = |path: &str| dir.sim(&[what, &["--report", path]].concat());
         report(page.to_str().expect("text")).expect_success();
         let text = std::fs::read_to_string(&page).expect("a page");
         assert!(text.starts_with("<!doctype html>") && text.contains("chisme-sim replay split"));
@@ -111,9 +111,9 @@ fn report_is_a_self_contained_page() {
 
 #[test]
 fn closed_stdout_changes_no_result() {
-    let place = ScenarioDir::with(&format!("{SPLIT}{MISSED}"));
-    let page = place.file("r.html");
-    let mut command = place.command(&["run", "split", "--report", page.to_str().expect("text")]);
+    let dir = ScenarioDir::with(&format!("{SPLIT}{MISSED}"));
+    let page = dir.file("r.html");
+    let mut command = dir.command(&["run", "split", "--report", page.to_str().expect("text")]);
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("starts");
     drop(child.stdout.take());
     let status = until_some("it has ended", || child.try_wait().expect("our child"));
@@ -123,9 +123,9 @@ fn closed_stdout_changes_no_result() {
 
 #[test]
 fn excessive_numbers_are_rejected() {
-    let place = ScenarioDir::with(SPLIT);
+    let dir = ScenarioDir::with(SPLIT);
     let refused = |args: &[&str], quote: &str| {
-        place.sim(&[&["run", "split"][..], args].concat()).expect_refused(&[quote]);
+        dir.sim(&[&["run", "split"][..], args].concat()).expect_refused(&[quote]);
     };
     refused(&["--seeds", "1..18446744073709551615"], "1000000");
     refused(&["--seeds", "1..===3"], "1..1000");
@@ -141,8 +141,8 @@ mod linux {
 
     #[test]
     fn failed_write_is_an_error() {
-        let place = ScenarioDir::with(SPLIT);
-        let full = place.sim(&["run", "split", "--seeds", "1", "--report", "/dev/full"]);
+        let dir = ScenarioDir::with(SPLIT);
+        let full = dir.sim(&["run", "split", "--seeds", "1", "--report", "/dev/full"]);
         assert!(full.status == Some(1) && full.stderr.contains("/dev/full"), "{full}");
     }
 }

@@ -12,17 +12,17 @@ use crate::harness::run::{Run, clean};
 fn swarm_scenario_can_be_run_and_replayed() {
     const SWARM: &str = "why = 'a'\nexpected = 'b'\nsource = 'c'\nliveness = '180s'\n\
         [swarm]\nnodes = '4..6'\nfaults = '1..2'\nbegin_within = '5s'\nlast_at_most = '5s'\n";
-    let place = ScenarioDir::with(SWARM);
-    assert!(place.sim(&["list"]).expect_success().contains("4-6"));
-    let json = place.sim(&["run", "split", "--seeds", "1..6", "--json"]).expect_success();
+    let dir = ScenarioDir::with(SWARM);
+    assert!(dir.sim(&["list"]).expect_success().contains("4-6"));
+    let json = dir.sim(&["run", "split", "--seeds", "1..6", "--json"]).expect_success();
     let json: Value = serde_json::from_str(&json).expect("it is JSON");
     let runs = json["runs"].as_array().expect("a list");
     let marks = |run: &Value| run["marks"].as_object().map(|marks| marks.keys().cloned().collect());
     let drawn: std::collections::BTreeSet<Option<Vec<String>>> = runs.iter().map(marks).collect();
     assert!(runs.len() == 6 && drawn.len() > 3, "each seed draws other faults: {drawn:?}");
-    let replay = place.sim(&["replay", "split", "--seed", "3"]).expect_success();
+    let replay = dir.sim(&["replay", "split", "--seed", "3"]).expect_success();
     assert!(replay.contains(&format!("hash {}", runs[2]["hash"].as_str().expect("text"))));
-    let swarm = place.sim(&["swarm", "split", "--for", "500ms"]).expect_success();
+    let swarm = dir.sim(&["swarm", "split", "--for", "500ms"]).expect_success();
     assert!(swarm.ends_with(" scenarios, 0 failed\n"), "{swarm}");
     let both = ScenarioDir::with(&format!("{SWARM}[nodes]\ncount = 5\n"));
     both.sim(&["run", "split"]).expect_refused(&["nodes", "[swarm]"]);
@@ -47,11 +47,11 @@ mod unix {
 
     #[test]
     fn swarm_failure_is_printed_if_unwritable() {
-        let place = ScenarioDir::with(FAILING_SWARM);
-        let folder = place.file("f f");
+        let dir = ScenarioDir::with(FAILING_SWARM);
+        let folder = dir.file("f f");
         let swarm = ["swarm", "split", "--jobs", "1", "--failures"];
         let here = |folder: &std::path::Path| {
-            place.sim(&[&swarm[..], &[folder.to_str().expect("text")]].concat())
+            dir.sim(&[&swarm[..], &[folder.to_str().expect("text")]].concat())
         };
         let run = here(&folder);
         assert_eq!(
@@ -70,6 +70,6 @@ mod unix {
             run.stderr.contains("cannot write") && run.stderr.contains("--from-seed "),
             "{run}"
         );
-        here(&place.file("split.toml/x")).expect_refused(&["split.toml/x"]);
+        here(&dir.file("split.toml/x")).expect_refused(&["split.toml/x"]);
     }
 }

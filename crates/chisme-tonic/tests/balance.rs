@@ -15,7 +15,7 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
 /// A generous timeout that only a hung test should reach.
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 async fn node(name: &str, cookie: &Cookie) -> Cluster {
     let addr = "127.0.0.1:0".parse().expect("an address");
@@ -102,7 +102,7 @@ async fn draining_loses_no_request() {
     let mut health = HealthClient::new(chisme_tonic::channel(&client, "health"));
     let (first, stop_first) = serve(&a, Server::builder()).await;
     let (_second, _stop_second) = serve(&b, Server::builder()).await;
-    client.wait_for_services(&["health"], SOON).await.expect("it is known");
+    client.wait_for_services(&["health"], TIMEOUT).await.expect("it is known");
     let mut instances = client.watch("health");
     while instances.next().await.expect("it runs").len() < 2 {}
     let (counter, mut calls) = watch::channel(0);
@@ -148,7 +148,7 @@ async fn requests_to_a_frozen_server_end_when_it_is_down() {
             std::future::pending::<()>().await;
         });
     });
-    client.wait_for_services(&["health"], SOON).await.expect("it is known");
+    client.wait_for_services(&["health"], TIMEOUT).await.expect("it is known");
     let mut health = HealthClient::new(chisme_tonic::channel(&client, "health"));
     let mut hasty = HealthClient::new(chisme_tonic::channel_with(&client, "health", |addr| {
         Ok(Endpoint::from_shared(format!("http://{addr}"))?.timeout(Duration::from_millis(100)))
@@ -165,7 +165,7 @@ async fn requests_to_a_frozen_server_end_when_it_is_down() {
     // declared down.
     let silence = async { server.block(vec![seed]).await.expect("it runs") };
     let ended = async { tokio::join!(call(&mut health), stream.message(), silence) };
-    let (called, streamed, ()) = tokio::time::timeout(SOON, ended).await.expect("they end");
+    let (called, streamed, ()) = tokio::time::timeout(TIMEOUT, ended).await.expect("they end");
     let error = called.expect_err("it is frozen");
     assert_eq!(
         (error.code(), error.message()),
@@ -175,8 +175,8 @@ async fn requests_to_a_frozen_server_end_when_it_is_down() {
 
     thaw.send(()).expect("it runs");
     server.block(Vec::new()).await.expect("it runs");
-    client.wait_for_members(2, SOON).await.expect("it is back");
-    client.wait_for_services(&["health"], SOON).await.expect("it is back");
+    client.wait_for_members(2, TIMEOUT).await.expect("it is back");
+    client.wait_for_services(&["health"], TIMEOUT).await.expect("it is back");
     call(&mut health).await.expect("the connection is new");
 }
 
@@ -188,7 +188,7 @@ async fn refused_requests_are_retried_on_another_instance() {
     // Use port 1 as the closed port, because another test could bind a freed ephemeral port.
     dead.register(Service::new("health", 1)).await.expect("it is free").keep();
     let mut health = HealthClient::new(chisme_tonic::channel(&good, "health"));
-    good.wait_for_services(&["health"], SOON).await.expect("it is known");
+    good.wait_for_services(&["health"], TIMEOUT).await.expect("it is known");
     let error = call(&mut health).await.expect_err("nobody listens");
     assert_eq!(error.code(), Code::Unavailable, "{error}");
     assert!(error.message().contains("refused"), "{error}");

@@ -8,7 +8,7 @@ use chisme::{Cluster, Cookie};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 
 /// The timeout for every wait. Deliberately generous, since it only guards against hangs.
-const SOON: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 async fn started(name: &str, cookie: &Cookie) -> Cluster {
     let addr = "127.0.0.1:0".parse().expect("an address");
@@ -28,7 +28,7 @@ async fn node_reports_members_and_traffic() {
     stranger.send_to(b"junk", a.local_addrs()[0]).expect("it is sent");
     b.ping("a@h").await.expect("it answers after it has read the junk");
     for node in [&a, &b] {
-        node.wait_for_members(2, SOON).await.expect("they have met");
+        node.wait_for_members(2, TIMEOUT).await.expect("they have met");
         // Use a status request as a barrier: the node replies only after it has updated its
         // metrics.
         node.status().await.expect("it runs");

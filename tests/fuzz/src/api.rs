@@ -118,16 +118,16 @@ impl Api {
         let mut headers = String::new();
         for parameter in &operation.parameters {
             let name = parameter["name"].as_str().expect("a parameter has a name");
-            let place = parameter["in"].as_str().expect("a parameter has a place");
-            if place != "path" && !input.arbitrary::<bool>()? {
+            let location = parameter["in"].as_str().expect("a parameter has a location");
+            if location != "path" && !input.arbitrary::<bool>()? {
                 continue;
             }
             let value = percent_encode(&text(input)?);
-            match place {
+            match location {
                 "path" => path = path.replace(&format!("{{{name}}}"), &value),
                 "query" => query += &format!("{name}={value}&"),
                 "header" => headers += &format!("{name}: {value}\r\n"),
-                _ => panic!("a parameter in {place} is not supported"),
+                _ => panic!("a parameter in {location} is not supported"),
             }
         }
         let body = match &operation.body {

@@ -2,11 +2,11 @@
 //! `chisme-proto`, following protocol.md.
 
 pub mod api;
+mod command;
 mod detector;
 mod samples;
 #[cfg(test)]
 mod tests;
-mod wish;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -24,9 +24,9 @@ use hkdf::Hkdf;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
 
+pub use self::command::FuzzCommand;
 pub use self::detector::{Claim, DetectorMessage, Route, Swim};
 pub use self::samples::Sample;
-pub use self::wish::Wish;
 
 /// The initial number of peers. Kept small, so that random inputs often hit the same member.
 const PEERS: u8 = 5;
@@ -49,7 +49,7 @@ pub enum Step {
     /// An unauthenticated datagram arrives.
     Garbage(Vec<u8>),
     /// The application issues a command.
-    Command(Wish),
+    Command(FuzzCommand),
     /// Repeats the previous step up to 32 times, which helps the fuzzer reach limits.
     Again(u8),
     /// A member or a newcomer sends a valid body of any kind, or a mutation of it.
@@ -103,10 +103,10 @@ pub struct Member {
     down: BTreeSet<NodeName>,
     is_leaving: bool,
     secrets: Secrets,
-    last_question: Option<ProbeId>,
+    last_probe: Option<ProbeId>,
     last_lifeline: Option<LifelineId>,
     /// Handler coverage. Only tests record it, because it slows the fuzzer down.
-    reach: Option<Reach>,
+    coverage: Option<Coverage>,
 }
 
 /// Random values captured from the node's latest handshakes and probes, in wire format. Valid
@@ -120,7 +120,7 @@ struct Secrets {
 
 /// The datagram kinds, commands and inputs that have reached the node's handlers.
 #[derive(Default)]
-struct Reach {
+struct Coverage {
     kinds: BTreeSet<Kind>,
     commands: BTreeSet<String>,
     inputs: BTreeSet<String>,
@@ -144,7 +144,7 @@ fn first_word(text: &str) -> &str {
 }
 
 /// Returns a distinct cookie for each `number`. Cookie 0 is the cluster's initial cookie.
-fn a_cookie(number: u8) -> Cookie {
+fn numbered_cookie(number: u8) -> Cookie {
     Cookie::new(&format!("{:02x}", 0x5a + number).repeat(32)).expect("valid")
 }
 
@@ -183,7 +183,7 @@ impl Member {
     /// # Panics
     /// If the node violates an invariant. The same applies to all other methods.
     pub fn start() -> Self {
-        let cookie = StretchedCookie::stretch(&a_cookie(0));
+        let cookie = StretchedCookie::stretch(&numbered_cookie(0));
         let mut config = Config::new(KeyRing::new(&cookie, &ClusterName::default()));
         config.max_members = MAX_MEMBERS;
         let now = Instant::default();
@@ -197,9 +197,9 @@ impl Member {
             down: BTreeSet::new(),
             is_leaving: false,
             secrets: Secrets::default(),
-            last_question: None,
+            last_probe: None,
             last_lifeline: None,
-            reach: None,
+            coverage: None,
         };
         member.input(Input::Command(Command::Assume((1..=PEERS).map(identity).collect())));
         member
@@ -216,13 +216,13 @@ impl Member {
     }
 
     /// Delivers an authenticated datagram from a peer.
-    pub fn hear(&mut self, from: u8, kind: u8, body: &[u8]) {
+    pub fn receive(&mut self, from: u8, kind: u8, body: &[u8]) {
         let from = from % PEERS + 1;
-        self.hear_sections(from, kind, &sections(from, kind, body));
+        self.receive_sections(from, kind, &sections(from, kind, body));
     }
 
     /// Delivers an authenticated datagram with arbitrary sections. `from` is any node number.
-    pub fn hear_sections(&mut self, from: u8, kind: u8, sections: &[u8]) {
+    pub fn receive_sections(&mut self, from: u8, kind: u8, sections: &[u8]) {
         let bytes = self.seal(from, kind, sections);
         let accepted = self.node.status().counters.datagrams_accepted;
         self.input(Input::Datagram { from: addr(from), bytes: &bytes });
@@ -234,8 +234,8 @@ impl Member {
             Kind::LeavingAck => self.is_leaving,
             _ => !self.is_leaving,
         };
-        if is_handled && let Some(reach) = &mut self.reach {
-            reach.kinds.insert(kind);
+        if is_handled && let Some(coverage) = &mut self.coverage {
+            coverage.kinds.insert(kind);
         }
     }
 
@@ -244,8 +244,8 @@ impl Member {
         let bytes = self.seal(from, kind as u8, &sections(from, kind as u8, body));
         let is_kept = self.node.accept_lifeline(addr(from), &bytes, self.now);
         self.check_outputs();
-        if is_kept && let Some(reach) = &mut self.reach {
-            reach.kinds.insert(kind);
+        if is_kept && let Some(coverage) = &mut self.coverage {
+            coverage.kinds.insert(kind);
         }
     }
 
@@ -274,13 +274,13 @@ impl Member {
     }
 
     /// Runs up to 200 steps, and then advances the clock by two seconds.
-    pub fn live_through(&mut self, steps: &[Step]) {
+    pub fn run_steps(&mut self, steps: &[Step]) {
         let mut last = &Step::Wait(0);
         for step in steps.iter().take(200) {
             match step {
-                Step::Again(times) => (0..=times % 32).for_each(|_| self.take(last)),
+                Step::Again(times) => (0..=times % 32).for_each(|_| self.run_step(last)),
                 step => {
-                    self.take(step);
+                    self.run_step(step);
                     last = step;
                 }
             }
@@ -288,38 +288,42 @@ impl Member {
         self.wait(Duration::from_secs(2));
     }
 
-    fn take(&mut self, step: &Step) {
+    fn run_step(&mut self, step: &Step) {
         match step {
             Step::Wait(times) => self.wait(Duration::from_millis(50) * u32::from(*times)),
             Step::Body(from, kind, body) => {
-                self.hear(*from, *pick(Kind::ALL, *kind) as u8, body);
+                self.receive(*from, *pick(Kind::ALL, *kind) as u8, body);
             }
             Step::Detector(from, route, message) => {
                 let sender = from % PEERS + 1;
                 let (kind, body) =
                     message.encode(*route, sender, self.node.session(), self.secrets.token);
-                self.hear(*from, kind as u8, &body);
+                self.receive(*from, kind as u8, &body);
             }
             Step::Updates(from, claims) => {
-                self.hear(*from, Kind::Updates as u8, &detector::updates(claims));
+                self.receive(*from, Kind::Updates as u8, &detector::updates(claims));
             }
             Step::Garbage(bytes) => self.input(Input::Datagram { from: addr(1), bytes }),
-            Step::Command(wish) => {
+            Step::Command(command) => {
                 self.requests += 1;
-                self.is_leaving |= matches!(wish, Wish::Leave);
-                self.input(Input::Command(wish.command(RequestId(self.requests))));
+                self.is_leaving |= matches!(command, FuzzCommand::Leave);
+                self.input(Input::Command(command.to_command(RequestId(self.requests))));
             }
             Step::Again(_) => {}
             Step::Sample(from, sample) => {
                 let from = any_member(*from);
                 let kind = sample.kind() as u8;
-                self.hear_sections(from, kind, &sections(from, kind, &sample.body(&self.secrets)));
+                self.receive_sections(
+                    from,
+                    kind,
+                    &sections(from, kind, &sample.body(&self.secrets)),
+                );
             }
             Step::Connection(from, sample) => {
                 self.accept(any_member(*from), sample.kind(), &sample.body(&self.secrets));
             }
             Step::Message(from, fragment) => {
-                self.hear(*from, Kind::Transfer as u8, &fragment.to_bytes())
+                self.receive(*from, Kind::Transfer as u8, &fragment.to_bytes())
             }
             Step::Report(report) => {
                 if let Some(input) = self.input_of(report) {
@@ -332,8 +336,8 @@ impl Member {
     /// Converts a report to an input. Returns `None` if there is no probe or lifeline to report on.
     fn input_of(&self, report: &Report) -> Option<Input<'static>> {
         Some(match *report {
-            Report::Refused => Input::Refused(self.last_question?),
-            Report::HostAnswered => Input::HostAnswered(self.last_question?),
+            Report::Refused => Input::Refused(self.last_probe?),
+            Report::HostAnswered => Input::HostAnswered(self.last_probe?),
             Report::LifelineEnded(was_open) => {
                 Input::LifelineEnded { lifeline: self.last_lifeline?, was_open }
             }
@@ -359,17 +363,17 @@ impl Member {
 
     fn input(&mut self, input: Input<'_>) {
         if !self.is_leaving || matches!(input, Input::Command(Command::Leave)) {
-            self.note_input(&input);
+            self.record_coverage(&input);
         }
         self.node.handle_input(input, self.now);
         self.check_outputs();
     }
 
-    fn note_input(&mut self, input: &Input<'_>) {
-        let Some(reach) = &mut self.reach else { return };
-        reach.inputs.insert(first_word(&format!("{input:?}")).to_owned());
+    fn record_coverage(&mut self, input: &Input<'_>) {
+        let Some(coverage) = &mut self.coverage else { return };
+        coverage.inputs.insert(first_word(&format!("{input:?}")).to_owned());
         if let Input::Command(command) = input {
-            reach.commands.insert(first_word(&format!("{command:?}")).to_owned());
+            coverage.commands.insert(first_word(&format!("{command:?}")).to_owned());
         }
     }
 
@@ -380,13 +384,13 @@ impl Member {
                 Output::Transmit { bytes, probe, .. } => {
                     assert!(bytes.len() <= chisme_proto::MAX_DATAGRAM);
                     self.secrets.read(&bytes);
-                    self.last_question = probe.or(self.last_question);
+                    self.last_probe = probe.or(self.last_probe);
                 }
-                Output::ProbeHost { probe, .. } => self.last_question = Some(probe),
+                Output::ProbeHost { probe, .. } => self.last_probe = Some(probe),
                 Output::OpenLifeline { lifeline, .. } => self.last_lifeline = Some(lifeline),
                 Output::Received(Received::Message(message)) if message.from != name(0) => {
-                    if let Some(reach) = &mut self.reach {
-                        reach.has_delivered = true;
+                    if let Some(coverage) = &mut self.coverage {
+                        coverage.has_delivered = true;
                     }
                 }
                 Output::Event(Event::Up(member)) => {

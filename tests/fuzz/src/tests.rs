@@ -40,25 +40,25 @@ fn variants<'a>(source: &'a str, declaration: &str) -> Vec<&'a str> {
 fn node_target_reaches_every_kind_command_and_input() {
     let inputs =
         std::env::var("CHISME_FUZZ_INPUTS").map_or(INPUTS, |n| n.parse().expect("a number"));
-    let mut reach = Reach::default();
+    let mut coverage = Coverage::default();
     for seed in 0..inputs {
         println!("input {seed}");
         let mut member = Member::start();
-        member.reach = Some(reach);
-        member.live_through(&random_steps(seed));
-        reach = member.reach.expect("it was set");
+        member.coverage = Some(coverage);
+        member.run_steps(&random_steps(seed));
+        coverage = member.coverage.expect("it was set");
     }
 
     for kind in Kind::ALL {
-        assert!(reach.kinds.contains(kind), "no datagram of kind {kind} reached its handler");
+        assert!(coverage.kinds.contains(kind), "no datagram of kind {kind} reached its handler");
     }
     let commands = include_str!("../../../crates/chisme-proto/src/io/command.rs");
     for command in variants(commands, "pub enum Command {") {
-        assert!(reach.commands.contains(command), "add Command::{command} to `Wish`");
+        assert!(coverage.commands.contains(command), "add Command::{command} to `FuzzCommand`");
     }
     let inputs = include_str!("../../../crates/chisme-proto/src/io/input.rs");
     for input in variants(inputs, "pub enum Input<'a> {") {
-        assert!(reach.inputs.contains(input), "add Input::{input} to `Step`");
+        assert!(coverage.inputs.contains(input), "add Input::{input} to `Step`");
     }
-    assert!(reach.has_delivered, "no message of another member was delivered");
+    assert!(coverage.has_delivered, "no message of another member was delivered");
 }

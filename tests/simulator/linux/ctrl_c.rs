@@ -9,8 +9,8 @@ use crate::harness::wait::until_some;
 
 #[test]
 fn ctrl_c_prints_results_so_far() {
-    let place = ScenarioDir::with(SPLIT);
-    let mut command = place.command(&["run", "split", "--seeds", "1..1000000"]);
+    let dir = ScenarioDir::with(SPLIT);
+    let mut command = dir.command(&["run", "split", "--seeds", "1..1000000"]);
     let mut child =
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
     // Wait for 2 s of CPU time, which is enough for some runs to finish.
@@ -26,8 +26,8 @@ fn ctrl_c_prints_results_so_far() {
     assert_eq!(status.code(), Some(130));
     let table = std::io::read_to_string(child.stdout.take().expect("piped")).expect("text");
     assert!(table.contains("split") && table.contains("RUNS"), "{table}");
-    let told = std::io::read_to_string(child.stderr.take().expect("piped")).expect("text");
-    assert!(told.contains("interrupted"), "{told}");
+    let output = std::io::read_to_string(child.stderr.take().expect("piped")).expect("text");
+    assert!(output.contains("interrupted"), "{output}");
 }
 
 /// Starts a command, and sends SIGINT once it has installed a handler. Returns the exit code and
@@ -52,12 +52,12 @@ fn interrupted(mut command: Command) -> (Option<i32>, String) {
 #[test]
 fn ctrl_c_interrupts_every_command() {
     let long = SPLIT.replace("for = \"20s\"", "for = \"700h\"");
-    let place = ScenarioDir::with(&long);
-    let page = place.file("r.html");
+    let dir = ScenarioDir::with(&long);
+    let page = dir.file("r.html");
     let page = page.to_str().expect("text");
-    let (status, err) = interrupted(place.command(&["replay", "split", "--seed", "1"]));
+    let (status, err) = interrupted(dir.command(&["replay", "split", "--seed", "1"]));
     assert!(status == Some(130) && err.contains("interrupted"), "{status:?} {err}");
-    let (status, err) = interrupted(place.command(&["run", "split", "--report", page]));
+    let (status, err) = interrupted(dir.command(&["run", "split", "--report", page]));
     assert!(status == Some(130) && err.contains("no report was written"), "{status:?} {err}");
     // Ctrl-C also interrupts a slow run with 1,000 nodes.
     let short = ScenarioDir::with(SPLIT);

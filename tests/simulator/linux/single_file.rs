@@ -34,8 +34,8 @@ fn copied_link_repeats_a_partition_in_the_file_and_natively() {
     first.page.allow_clipboard();
     first.press("Copy link");
     let clipboard = "navigator.clipboard.readText()";
-    until("the link is copied", || first.page.ask(clipboard) != "");
-    let link = first.page.ask(clipboard).as_str().expect("text").to_owned();
+    until("the link is copied", || first.page.eval(clipboard) != "");
+    let link = first.page.eval(clipboard).as_str().expect("text").to_owned();
     let shown = wait_for_partition(&mut first);
     first.finish();
 
@@ -131,9 +131,9 @@ fn wait_for_partition(playground: &mut Playground) -> Value {
     // Wait two animation frames, so that the canvas is up to date.
     playground
         .page
-        .ask("new Promise(drawn => requestAnimationFrame(() => requestAnimationFrame(drawn)))");
-    let map = playground.page.ask("document.querySelector('#runs canvas').toDataURL()");
-    json!([playground.time(), playground.page.ask(STORY), map])
+        .eval("new Promise(drawn => requestAnimationFrame(() => requestAnimationFrame(drawn)))");
+    let map = playground.page.eval("document.querySelector('#runs canvas').toDataURL()");
+    json!([playground.time(), playground.page.eval(STORY), map])
 }
 
 fn download_report(mut playground: Playground) -> String {
@@ -148,7 +148,7 @@ fn download_report(mut playground: Playground) -> String {
 /// Hooks the page's next worker request to define `send(path, body)`, which lets the test call the
 /// same worker and WebAssembly module.
 fn expose_worker(playground: &mut Playground) {
-    playground.page.ask(
+    playground.page.eval(
         "{ const post = Worker.prototype.postMessage; \
            Worker.prototype.postMessage = function (message, ports) { \
              window.send = (path, body) => new Promise(resolve => { \
@@ -164,7 +164,7 @@ fn expose_worker(playground: &mut Playground) {
 }
 
 fn request_in_page(playground: &mut Playground, path: &str, body: &Value) -> String {
-    let response = playground.page.ask(&format!("send({path:?}, {})", json!(body.to_string())));
+    let response = playground.page.eval(&format!("send({path:?}, {})", json!(body.to_string())));
     response.as_str().expect("text").to_owned()
 }
 

@@ -19,7 +19,7 @@ fn figure(all: &mut Playground, label: &str) -> f64 {
         "parseFloat([...document.querySelectorAll('#runs dt')] \
          .find(one => one.innerText.startsWith({label:?}))?.nextSibling.innerText.replace(',', ''))"
     );
-    until_some(label, || all.page.ask(&script).as_f64())
+    until_some(label, || all.page.eval(&script).as_f64())
 }
 
 fn seek(all: &mut Playground, seconds: f64) {
@@ -82,7 +82,7 @@ fn shorter_down_after_detects_a_paused_host_sooner_with_more_traffic() {
     ]);
     let Some(mut all) = Playground::open_at_25_seconds(&faults) else { return };
     assert!(figure(&mut all, "Host pause detected") > 3.0);
-    assert_eq!(all.page.ask(CONTROLS), "4 s,10 s");
+    assert_eq!(all.page.eval(CONTROLS), "4 s,10 s");
     let traffic = figure(&mut all, "Traffic");
     all.set("down-after", "500000");
     until("the pause is replayed", || figure(&mut all, "Host pause detected") < 1.0);
@@ -98,11 +98,11 @@ fn shorter_down_after_detects_a_paused_host_sooner_with_more_traffic() {
 fn settings_stay_valid_and_survive_sharing() {
     let own = ["config.down_after='1500ms'", "config.max_freeze='3s'"];
     let Some(mut all) = Playground::open(&own) else { return };
-    assert_eq!(all.page.ask(CONTROLS), "1.5 s,3 s");
-    all.page.ask("document.querySelector('#detectors [value=down-30s]').click()");
+    assert_eq!(all.page.eval(CONTROLS), "1.5 s,3 s");
+    all.page.eval("document.querySelector('#detectors [value=down-30s]').click()");
     until("there are two cards", || all.is("document.querySelectorAll('.run').length === 2"));
     all.set("down-after", "4000000");
-    assert_eq!(all.page.ask(CONTROLS), "4 s,4 s");
+    assert_eq!(all.page.eval(CONTROLS), "4 s,4 s");
 
     let files = TempDir::new().expect("made");
     all.page.save_files_in(files.path());
@@ -112,9 +112,9 @@ fn settings_stay_valid_and_survive_sharing() {
     {
         assert!(scenario.contains(text), "{scenario}");
     }
-    let link = all.page.ask("location.href");
+    let link = all.page.eval("location.href");
     all.page = Browser::open(Command::new("sh"), link.as_str().expect("text")).expect("installed");
     all.page.expect("All views are correct");
-    assert_eq!(all.page.ask(CONTROLS), "4 s,4 s");
+    assert_eq!(all.page.eval(CONTROLS), "4 s,4 s");
     all.finish();
 }

@@ -54,13 +54,13 @@ impl Playground {
     pub(crate) fn press(&mut self, text: &str) {
         let found =
             format!("[...document.querySelectorAll('button')].find(b => b.innerText === {text:?})");
-        assert_eq!(self.page.ask(&format!("{found}.disabled")), false, "{text}");
-        self.page.ask(&format!("{found}.click()"));
+        assert_eq!(self.page.eval(&format!("{found}.disabled")), false, "{text}");
+        self.page.eval(&format!("{found}.click()"));
     }
 
     /// Sets an input's value, and fires the same events as a user's edit.
     pub(crate) fn set(&mut self, id: &str, value: &str) {
-        self.page.ask(&format!(
+        self.page.eval(&format!(
             "{{ const input = document.getElementById({id:?}); input.value = {value:?}; \
              for (const kind of ['input', 'change']) input.dispatchEvent(new Event(kind, {{ bubbles: true }})); }}"
         ));
@@ -68,7 +68,7 @@ impl Playground {
 
     /// Returns the virtual time in seconds.
     pub(crate) fn time(&mut self) -> f64 {
-        let shown = self.page.ask("document.getElementById('now').textContent");
+        let shown = self.page.eval("document.getElementById('now').textContent");
         let number = shown.as_str().and_then(|text| text.strip_suffix(" s"));
         number.and_then(|number| number.parse().ok()).expect("a time")
     }
@@ -83,12 +83,12 @@ impl Playground {
 
     /// Returns whether `script` evaluates to `true` in the page.
     pub(crate) fn is(&mut self, script: &str) -> bool {
-        self.page.ask(script) == json!(true)
+        self.page.eval(script) == json!(true)
     }
 
     #[track_caller]
     pub(crate) fn finish(mut self) {
-        assert_eq!(self.page.ask("document.getElementById('problem').innerText"), "");
+        assert_eq!(self.page.eval("document.getElementById('problem').innerText"), "");
         assert_eq!(self.page.errors(), [Value::Null; 0]);
     }
 }

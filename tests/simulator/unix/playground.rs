@@ -53,7 +53,7 @@ fn playground_buttons_inject_faults() {
     // n5 has exited, so the actions that need a running process are disabled.
     let disabled = "[...document.querySelectorAll('[data-act]:disabled')].map(b => b.innerText)";
     assert_eq!(
-        all.page.ask(disabled),
+        all.page.eval(disabled),
         json!(["Kill", "Freeze", "Pause host", "Leave", "Send message"])
     );
     all.finish();
@@ -68,7 +68,7 @@ fn playground_explains_wrong_views() {
     let Some(mut all) = Playground::open_at_25_seconds(&faults) else { return };
     all.page.expect("n6 (frozen) down. Reason");
     all.page.expect(": frozen for ");
-    let story = all.page.ask(STORY);
+    let story = all.page.eval(STORY);
     let story = story.as_str().expect("text");
     assert!(story.contains("n1 (cut off) down.") && !story.contains("it is running"), "{story}");
     // The partitioned nodes suspect n6 before the majority does, which must not read as unanimous.
@@ -114,7 +114,7 @@ fn playground_works_by_keyboard() {
         ("l", "n2 leaving"),
     ] {
         all.page.press_key(key);
-        let newest = all.page.ask("document.querySelector('#faults li').innerText");
+        let newest = all.page.eval("document.querySelector('#faults li').innerText");
         assert!(newest.as_str().is_some_and(|text| text.starts_with(fault)), "{key}: {newest}");
     }
     let drawn = "(() => { const canvas = document.querySelector('#stage canvas'); \
@@ -128,17 +128,17 @@ fn playground_works_by_keyboard() {
     );
     // Key auto-repeat must not inject another fault.
     let held = "document.body.dispatchEvent(new KeyboardEvent('keydown', { key: 'c', repeat: true, bubbles: true }))";
-    all.page.ask(held);
+    all.page.eval(held);
     assert!(!all.is("document.querySelector('#faults li').innerText.startsWith('n2 cut off')"));
     // Space pauses playback even while the slider has focus.
-    all.page.ask("document.getElementById('scrub').focus()");
+    all.page.eval("document.getElementById('scrub').focus()");
     all.page.press_key(" ");
-    assert_eq!(all.page.ask("document.getElementById('play').innerText"), "Play");
+    assert_eq!(all.page.eval("document.getElementById('play').innerText"), "Play");
     let paused = all.time();
     all.page.press_key(".");
     until("it makes a step", || all.time() > paused);
     // Arrow keys move through the view matrix, and the page describes the selected cell.
-    all.page.ask("document.querySelector('#runs canvas').focus()");
+    all.page.eval("document.querySelector('#runs canvas').focus()");
     for key in ["ArrowDown", "ArrowDown", "ArrowUp", "ArrowRight", "ArrowLeft"] {
         all.page.press_key(key);
     }
@@ -153,16 +153,16 @@ fn playground_supports_phones_and_dark_mode() {
     let kill = "document.querySelector('[data-act=kill]')";
     for (button, count) in [("Half", 4), ("All", 8), ("None", 0)] {
         all.press(button);
-        assert_eq!(all.page.ask(pressed), count, "{button}");
-        assert_eq!(all.page.ask(&format!("{kill}.disabled")), count != 4, "{button}");
+        assert_eq!(all.page.eval(pressed), count, "{button}");
+        assert_eq!(all.page.eval(&format!("{kill}.disabled")), count != 4, "{button}");
     }
     let background = "getComputedStyle(document.body).backgroundColor";
-    let light = all.page.ask(background);
-    all.page.become_dark();
-    assert_ne!(all.page.ask(background), light);
+    let light = all.page.eval(background);
+    all.page.emulate_dark_mode();
+    assert_ne!(all.page.eval(background), light);
     all.page.allow_clipboard();
     // The button only shows "Copied" briefly, so use an observer instead of polling.
-    all.page.ask(
+    all.page.eval(
         "new MutationObserver(() => window.wasCopied ||= document.getElementById('link').textContent === 'Copied') \
          .observe(document.getElementById('link'), { childList: true })",
     );
@@ -170,10 +170,10 @@ fn playground_supports_phones_and_dark_mode() {
     until("the button confirms it", || all.is("window.wasCopied"));
     assert!(all.is("navigator.clipboard.readText().then(text => text === location.href)"));
 
-    all.page.become_phone();
+    all.page.emulate_phone();
     all.set("count", "64");
     let count = "document.querySelectorAll('.node').length";
-    until("the cluster has 64 nodes", || all.page.ask(count) == 64);
+    until("the cluster has 64 nodes", || all.page.eval(count) == 64);
     // Each button must be large enough to tap, and its centre must not be covered.
     let reachable = "(button => { const { left, top, width, height } = button.getBoundingClientRect(); \
          return width >= 24 && height >= 24 && button.contains(document.elementFromPoint(left + width / 2, top + height / 2)); })";
@@ -190,7 +190,7 @@ fn playground_supports_phones_and_dark_mode() {
          return Math.abs(word.getBoundingClientRect().bottom - colour.getBoundingClientRect().bottom) < 9; }); })"
     ));
     // Tapping the view matrix describes the cell.
-    all.page.ask(
+    all.page.eval(
         "document.querySelector('#runs canvas').dispatchEvent(new PointerEvent('pointerdown', { pointerType: 'touch' }))",
     );
     all.page.expect("This is n0 itself.");
@@ -211,12 +211,12 @@ fn playground_supports_rewind_and_undo() {
     until("a step takes half a second", || (all.time() - paused - 0.5).abs() < 0.01);
     all.set("scrub", "1000");
     until("the page shows the past", || all.time() < 0.01);
-    assert_eq!(all.page.ask(STORY), "Nothing yet: all nodes see each other.");
+    assert_eq!(all.page.eval(STORY), "Nothing yet: all nodes see each other.");
     // Undo removes the kill from the history.
     all.press("Undo");
     all.press("Play");
     until("the time passes", || all.time() > paused);
-    let story = all.page.ask(STORY);
+    let story = all.page.eval(STORY);
     assert!(!story.as_str().expect("text").contains("n3"), "{story}");
     // The URL captures the whole session, so it replays even on a server with different settings.
     all.press("Kill");
@@ -226,16 +226,16 @@ fn playground_supports_rewind_and_undo() {
     // Compare the view matrix and the event log, which cover all views and event times.
     let shown = "[document.querySelector('#runs canvas').toDataURL(), \
          ...['story', 'loss-is'].map(id => document.getElementById(id).innerText)]";
-    let before = all.page.ask(shown);
+    let before = all.page.eval(shown);
     assert_eq!(before[2], "2 %");
-    let state = all.page.ask("location.hash");
+    let state = all.page.eval("location.hash");
     let (server, address) = serve(&["network.loss=0.3"]);
     let address = format!("{address}{}", state.as_str().expect("text"));
     let page = Browser::open(Command::new("sh"), &address).expect("it is installed");
     all = Playground { page, _server: Some(server) };
     all.page.expect("n3 is killed.");
     assert!((all.time() - paused).abs() < 0.01);
-    assert_eq!(all.page.ask(shown), before);
+    assert_eq!(all.page.eval(shown), before);
     all.finish();
 }
 
@@ -256,7 +256,7 @@ fn playground_shows_how_a_message_spreads() {
     all.step();
     all.page.expect("All others have the message of n3");
     until("each node is marked", || {
-        all.page.ask("document.querySelectorAll('.node.informed').length") == json!(8)
+        all.page.eval("document.querySelectorAll('.node.informed').length") == json!(8)
     });
     all.finish();
 }
@@ -268,12 +268,12 @@ fn playground_compares_detectors_and_saves_what_happened() {
     all.page.save_files_in(files.path());
     all.set("seed", "7");
     for detector in ["down-500ms", "down-1s", "down-30s", "foca"] {
-        all.page.ask(&format!("document.querySelector('#detectors [value={detector}]').click()"));
+        all.page.eval(&format!("document.querySelector('#detectors [value={detector}]').click()"));
     }
     let titles = "[...document.querySelectorAll('#runs h2')].map(title => title.innerText)";
     let expected =
         ["chisme", "down after 500 ms", "down after 1 s", "down after 30 s", "foca alone"];
-    until("each detector has a card", || all.page.ask(titles) == json!(expected));
+    until("each detector has a card", || all.page.eval(titles) == json!(expected));
     all.press("Pause");
     all.press("n3");
     all.press("Kill");
@@ -282,7 +282,7 @@ fn playground_compares_detectors_and_saves_what_happened() {
     // foca alone has not detected the crash yet.
     all.press("foca alone");
     all.page.expect("What happens: foca alone");
-    let story = all.page.ask(STORY);
+    let story = all.page.eval(STORY);
     assert!(!story.as_str().expect("text").contains("All others know"), "{story}");
     all.press("Save as scenario");
     let scenario = saved(&files.path().join("playground.toml"));
@@ -295,7 +295,7 @@ fn playground_compares_detectors_and_saves_what_happened() {
     let report = files.path().join("playground.html");
     saved(&report);
     let mut page = open_report(&report).expect("it is installed");
-    until("the report has all detectors", || page.ask(titles) == json!(expected));
+    until("the report has all detectors", || page.eval(titles) == json!(expected));
     all.finish();
 }
 
@@ -317,13 +317,13 @@ fn report_shows_the_history_of_a_run() {
     page.expect("Cut off half.");
     page.expect("64 of 66 nodes are shown");
     page.expect("chisme-sim replay split-half-heal --seed 1");
-    assert_eq!(page.ask("document.getElementById('now').textContent"), "5.000 s");
+    assert_eq!(page.eval("document.getElementById('now').textContent"), "5.000 s");
     // A report is read-only: it has no fault controls, and ignores their keyboard shortcuts.
     let controls = "[...document.querySelectorAll('button:not(.node), select')] \
          .filter(one => one.checkVisibility()).map(one => one.id).join()";
-    assert_eq!(page.ask(controls), ",play,step,speed");
+    assert_eq!(page.eval(controls), ",play,step,speed");
     page.press_key("e");
-    page.ask(
+    page.eval(
         "{ const scrub = document.getElementById('scrub'); scrub.value = 30e6; \
          scrub.dispatchEvent(new Event('input', { bubbles: true })); }",
     );
@@ -332,9 +332,9 @@ fn report_shows_the_history_of_a_run() {
     page.expect("All nodes have detected the partition");
     page.press_key(" ");
     page.expect("Pause");
-    page.become_phone();
+    page.emulate_phone();
     until("it fits on a phone", || {
-        page.ask("document.documentElement.scrollWidth <= 360") == json!(true)
+        page.eval("document.documentElement.scrollWidth <= 360") == json!(true)
     });
     assert_eq!(page.errors(), [Value::Null; 0]);
 }
@@ -355,13 +355,13 @@ fn playground_adds_faults_on_top_of_a_scenario() {
     ));
     all.set("scenario", "wan");
     all.page.expect("20 ms to 150 ms");
-    assert_eq!(all.page.ask("document.getElementById('loss-is').innerText"), "2 %");
+    assert_eq!(all.page.eval("document.getElementById('loss-is').innerText"), "2 %");
     all.set("loss", "30");
     all.set("latency", "50");
     all.page.expect("Network: 30 % loss, 50 ms latency");
     // Losses compound: 28.57 % on top of the scenario's 2 % gives 30 % in total.
     let added = "JSON.parse(decodeURIComponent(location.hash.slice(1))).faults[0].is.loss";
-    assert_eq!(all.page.ask(added), 0.285_714);
+    assert_eq!(all.page.eval(added), 0.285_714);
     // The loss setting must reach the simulation: 50 % loss causes false suspicions.
     all.set("loss", "50");
     let suspicions = "[...document.querySelectorAll('#runs dd')][3].innerText !== '0'";

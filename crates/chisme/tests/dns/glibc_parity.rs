@@ -124,9 +124,9 @@ fn compare_all() {
     std::fs::create_dir_all(&dir).expect("a directory");
     let resolv_conf = dir.join("resolv.conf");
     let hosts = dir.join("hosts");
-    for (file, place) in [(&resolv_conf, "/etc/resolv.conf"), (&hosts, "/etc/hosts")] {
+    for (file, mount_point) in [(&resolv_conf, "/etc/resolv.conf"), (&hosts, "/etc/hosts")] {
         std::fs::write(file, "").expect("written");
-        run("mount", &["--bind", file.to_str().expect("plain"), place]);
+        run("mount", &["--bind", file.to_str().expect("plain"), mount_point]);
     }
     run("ip", &["link", "set", "lo", "up"]);
     run("ip", &["link", "add", "link0", "type", "veth", "peer", "name", "link1"]);

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, UdpSocket};
 use chisme::status::ContactResult;
 use chisme::{Event, StartError};
 
-use super::{SOON, join, node, node_at, not_joined, port, started, unused_addr};
+use super::{TIMEOUT, join, node, node_at, not_joined, port, started, unused_addr};
 
 #[tokio::test]
 async fn nodes_join_over_ipv4() {
@@ -25,7 +25,7 @@ async fn nodes_join_over_ipv6() {
     let b = node("b@h", "::1").start().await.expect("it starts");
     join(&b, &a).await;
     assert_eq!(a.snapshot().others().next().expect("a peer").endpoints.v4, None);
-    assert!(b.ping("a@h").await.expect("it answers") < SOON);
+    assert!(b.ping("a@h").await.expect("it answers") < TIMEOUT);
 }
 
 #[tokio::test]
@@ -41,7 +41,7 @@ async fn one_dual_stack_socket_serves_both_families() {
     let at = |ip: &str| format!("{ip}:{}", port(&both));
     assert!(v4.connect(&at("127.0.0.1")).await.expect("an address").joined());
     assert!(v6.connect(&at("[::1]")).await.expect("an address").joined());
-    let seen = both.wait_for_members(3, SOON).await.expect("both came");
+    let seen = both.wait_for_members(3, TIMEOUT).await.expect("both came");
     assert_eq!(seen.live(), 3);
     assert!(v4.ping("both@h").await.is_ok() && v6.ping("both@h").await.is_ok());
 }
@@ -54,7 +54,7 @@ async fn one_socket_per_family_serves_both() {
     let v4 = started("v4@h").await;
     assert!(v4.connect(&both.local_addrs()[0].to_string()).await.expect("an address").joined());
     assert!(v6.connect(&both.local_addrs()[1].to_string()).await.expect("an address").joined());
-    both.wait_for_members(3, SOON).await.expect("both came");
+    both.wait_for_members(3, TIMEOUT).await.expect("both came");
 }
 
 #[tokio::test]
@@ -67,7 +67,7 @@ async fn unspecified_address_is_advertised_as_configured() {
     let b = started("b@h").await;
     let report = b.connect(&format!("127.0.0.1:{}", port(&a))).await.expect("an address");
     assert!(report.joined());
-    let seen = b.wait_for_members(2, SOON).await.expect("it sees the other");
+    let seen = b.wait_for_members(2, TIMEOUT).await.expect("it sees the other");
     assert_eq!(
         seen.others().next().expect("a peer").endpoints.to_string(),
         format!("127.0.0.1:{}", port(&a))
@@ -90,7 +90,7 @@ async fn unreached_advertised_address_is_reported() {
             }
         }
     };
-    let reported = tokio::time::timeout(SOON, reported).await;
+    let reported = tokio::time::timeout(TIMEOUT, reported).await;
     assert_eq!(reported.expect("a report"), advertised);
     assert_eq!(a.snapshot().live(), 2);
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use chisme::{Cluster, Member, MemberState};
 
-use super::{NEVER, SOON, join, node, unused_addr};
+use super::{NEVER, TIMEOUT, join, node, unused_addr};
 
 async fn started(name: &str, ip: &str) -> Cluster {
     node(name, ip).start().await.expect("it starts")
@@ -25,7 +25,7 @@ async fn lifelines_opened(cluster: &Cluster, count: u64) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(SOON, opened).await.expect("it opens lifelines");
+    tokio::time::timeout(TIMEOUT, opened).await.expect("it opens lifelines");
 }
 
 /// Waits until `cluster` lists `name` as departed, and returns the member's state.
@@ -40,7 +40,7 @@ async fn gone(cluster: &Cluster, name: &str) -> MemberState {
             events.next().await;
         }
     };
-    let Ok(state) = tokio::time::timeout(SOON, gone).await else {
+    let Ok(state) = tokio::time::timeout(TIMEOUT, gone).await else {
         panic!("{name} is still up: {:#?}\n{:#?}", cluster.members(), cluster.status().await);
     };
     state
@@ -104,7 +104,7 @@ async fn crash_is_detected_by_all_nodes_without_a_timeout() {
         }
     }
     for node in &nodes {
-        node.wait_for_members(6, SOON).await.expect("all see all");
+        node.wait_for_members(6, TIMEOUT).await.expect("all see all");
         lifelines_opened(node, 3).await;
     }
     drop(nodes.remove(3));
@@ -138,7 +138,7 @@ async fn icmp_errors_do_not_affect_healthy_members() {
 /// Opens a connection, sends `first`, and waits until the node closes it.
 fn expect_closed(node: &Cluster, first: &[u8]) {
     let mut stream = TcpStream::connect(node.local_addrs()[0]).expect("it listens");
-    stream.set_read_timeout(Some(SOON)).expect("not zero");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("not zero");
     stream.write_all(first).expect("it is open");
     match stream.read_to_end(&mut Vec::new()) {
         Ok(chisme_proto::Greeting::LEN) => {}

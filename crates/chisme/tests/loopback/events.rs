@@ -3,12 +3,12 @@
 use chisme::{Event, Events, MemberState};
 use tokio::time::timeout;
 
-use super::{SOON, join, started};
+use super::{TIMEOUT, join, started};
 
 /// Returns the next event. Skips suspicions, which a busy machine can cause at any time.
 async fn next(events: &mut Events) -> Event {
     loop {
-        let event = timeout(SOON, events.next()).await.expect("in time").expect("the node runs");
+        let event = timeout(TIMEOUT, events.next()).await.expect("in time").expect("the node runs");
         if !matches!(event, Event::Suspect(_) | Event::Busy(_) | Event::Recovered(_)) {
             return event;
         }
@@ -75,7 +75,7 @@ async fn the_stream_ends_with_the_node() {
     a.leave().await;
     assert!(matches!(next(&mut events).await, Event::Stopped(chisme::StopReason::Left)));
     drop(a);
-    assert!(timeout(SOON, events.next()).await.expect("in time").is_none());
+    assert!(timeout(TIMEOUT, events.next()).await.expect("in time").is_none());
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use chisme::Cluster;
 
-use super::{SOON, join, node, started, until};
+use super::{TIMEOUT, join, node, started, until};
 
 /// Starts a node with the default `down_after`, which also determines how soon the node considers
 /// itself isolated.
@@ -37,7 +37,7 @@ async fn health_counts_members_and_remembers_contact() {
     assert_eq!((alone.alive, alone.state.has_joined(), alone.last_heard), (1, false, None));
     let before = Instant::now();
     join(&b, &a).await;
-    b.wait_for_members(2, SOON).await.expect("they have met");
+    b.wait_for_members(2, TIMEOUT).await.expect("they have met");
     let health = a.health();
     assert_eq!((health.alive, health.state), (2, chisme::NodeState::Joined));
     assert!(health.last_heard.is_some_and(|since| since <= before.elapsed()));

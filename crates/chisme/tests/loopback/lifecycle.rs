@@ -9,7 +9,7 @@ use chisme::{
     WaitError, select,
 };
 
-use super::{SOON, cookie, impatient, join, node, node_at, not_joined, started};
+use super::{TIMEOUT, cookie, impatient, join, node, node_at, not_joined, started};
 
 #[tokio::test]
 async fn start_rejects_invalid_settings() {
@@ -75,12 +75,12 @@ async fn leaving_node_is_left_dropped_is_down() {
     let (a, b, c) = (started("a@h").await, started("b@h").await, started("c@h").await);
     join(&b, &a).await;
     join(&c, &a).await;
-    a.wait_for_members(3, SOON).await.expect("all came");
+    a.wait_for_members(3, TIMEOUT).await.expect("all came");
     b.leave().await;
     let port = c.local_addrs()[0];
     drop(c);
     let mut events = a.events();
-    let gone = tokio::time::timeout(SOON, async {
+    let gone = tokio::time::timeout(TIMEOUT, async {
         while a.snapshot().departed().len() < 2 {
             events.next().await;
         }
@@ -114,7 +114,7 @@ async fn blocked_runtime_does_not_stop_the_node() {
     // The test blocks its runtime from here on, so the node can only detect the crash if it runs on
     // another thread.
     drop(b);
-    let end = Instant::now() + SOON;
+    let end = Instant::now() + TIMEOUT;
     while a.snapshot().live() > 1 {
         assert!(Instant::now() < end, "the node does not run");
         std::thread::sleep(Duration::from_millis(10));
@@ -161,7 +161,7 @@ async fn stopped_node_owns_no_keys() {
         assert!(select::owner(&a.members(), "key").is_none(), "{ending}");
         assert!(a.snapshot().oldest().is_none() && !a.is_ready(), "{ending}");
         assert_eq!((watch.next().await, watch.next().await), (Some(Vec::new()), None));
-        assert_eq!(a.wait_for_members(1, SOON).await, Err(WaitError::Stopped(Stopped)));
+        assert_eq!(a.wait_for_members(1, TIMEOUT).await, Err(WaitError::Stopped(Stopped)));
     }
 }
 
@@ -187,12 +187,12 @@ async fn blocked_peers_go_down_and_recover() {
             events.next().await;
         }
     };
-    tokio::time::timeout(SOON, async { (alone(&a).await, alone(&b).await) })
+    tokio::time::timeout(TIMEOUT, async { (alone(&a).await, alone(&b).await) })
         .await
         .expect("in time");
     a.block(Vec::new()).await.expect("it runs");
-    a.wait_for_members(2, SOON).await.expect("it comes back");
-    b.wait_for_members(2, SOON).await.expect("it comes back");
+    a.wait_for_members(2, TIMEOUT).await.expect("it comes back");
+    b.wait_for_members(2, TIMEOUT).await.expect("it comes back");
     assert!(a.status().await.expect("it runs").blocked > 0);
 }
 

@@ -1,13 +1,13 @@
 //! Integration tests that run nodes on real loopback sockets.
 
 mod addresses;
+mod coexistence;
 mod crashes;
 mod events;
 mod health;
 mod hung_runtime;
 mod lifecycle;
 mod messages;
-mod neighbours;
 mod ports;
 mod services;
 #[cfg(feature = "tower")]
@@ -22,7 +22,7 @@ use chisme::{Builder, Cluster, ConnectError, Cookie};
 use self::ports::unused_addr;
 
 /// The timeout for every wait. Deliberately generous, since it only guards against hangs.
-pub(crate) const SOON: Duration = Duration::from_secs(120);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Returns a cookie of 64 hex digits, which skips key stretching.
 pub(crate) fn cookie() -> Cookie {
@@ -74,8 +74,8 @@ pub(crate) async fn not_joined(from: &Cluster, to: &str) -> ContactResult {
 pub(crate) async fn join(from: &Cluster, to: &Cluster) {
     let report = from.connect(&to.local_addrs()[0].to_string()).await.expect("an address");
     assert!(report.joined(), "{report:?}");
-    from.wait_for_members(2, SOON).await.expect("it sees the other");
-    to.wait_for_members(2, SOON).await.expect("the other sees it");
+    from.wait_for_members(2, TIMEOUT).await.expect("it sees the other");
+    to.wait_for_members(2, TIMEOUT).await.expect("the other sees it");
 }
 
 /// Waits until `holds` returns true, checking again after each event.
@@ -86,5 +86,5 @@ pub(crate) async fn until(cluster: &Cluster, holds: impl Fn(&Cluster) -> bool) {
             events.next().await.expect("the node runs");
         }
     };
-    tokio::time::timeout(SOON, seen).await.expect("in time");
+    tokio::time::timeout(TIMEOUT, seen).await.expect("in time");
 }

@@ -3,10 +3,10 @@
 use chisme::{Cluster, Cookie, Messages, NodeState, PublishError, Received};
 use tokio::time::timeout;
 
-use super::{SOON, impatient, join, started};
+use super::{TIMEOUT, impatient, join, started};
 
 async fn next_received(messages: &mut Messages) -> Received {
-    timeout(SOON, messages.next()).await.expect("in time").expect("the node runs")
+    timeout(TIMEOUT, messages.next()).await.expect("in time").expect("the node runs")
 }
 
 /// Returns the next message's sender and text. Skips `Missed`, which a membership change can cause
@@ -42,7 +42,7 @@ async fn subscribers_receive_messages_in_order() {
         assert_eq!(next(&mut there).await, message);
     }
     a.leave().await;
-    assert!(timeout(SOON, here.next()).await.expect("in time").is_none());
+    assert!(timeout(TIMEOUT, here.next()).await.expect("in time").is_none());
     assert_eq!(a.publish("cache", "late").await, Err(PublishError::Stopped));
 }
 
@@ -87,7 +87,7 @@ async fn partitioned_member_catches_up() {
     join(&b, &a).await;
     c.connect(&a.local_addrs()[0].to_string()).await.expect("an address");
     for node in [&a, &b, &c] {
-        node.wait_for_members(3, SOON).await.expect("all see each other");
+        node.wait_for_members(3, TIMEOUT).await.expect("all see each other");
     }
     let mut messages = c.subscribe("cache");
     a.publish("cache", "first").await.expect("b and c have it");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use chisme::{ChangeError, Cluster, Event, RecordError, Service, ServiceStatus};
 use tokio::time::timeout;
 
-use super::{SOON, join, node, started, until};
+use super::{TIMEOUT, join, node, started, until};
 
 fn nodes(cluster: &Cluster, service: &str) -> Vec<String> {
     cluster.instances(service).iter().map(|instance| instance.member.name.to_string()).collect()
@@ -33,7 +33,7 @@ async fn tags_reach_own_snapshot_and_peers() {
         {
         }
     };
-    timeout(SOON, updated).await.expect("an Updated");
+    timeout(TIMEOUT, updated).await.expect("an Updated");
     a.remove_tags(["zone"]).await.expect("a tag");
     until(&b, |b| tag_of_a(b, "zone").is_none()).await;
     assert_eq!(tag_of_a(&b, "rack").as_deref(), Some("b7"));
@@ -51,9 +51,9 @@ async fn service_is_found_while_registered_and_running() {
     let mut watch = b.watch("billing");
     assert_eq!(watch.next().await, Some(Vec::new()));
     registration.set_status(ServiceStatus::Running).await.expect("it is registered");
-    let found = timeout(SOON, watch.next()).await.expect("in time").expect("the node runs");
+    let found = timeout(TIMEOUT, watch.next()).await.expect("in time").expect("the node runs");
     assert_eq!(found[0].addr(), Some("127.0.0.1:8080".parse().expect("an address")));
-    b.wait_for_services(&["billing"], SOON).await.expect("it runs");
+    b.wait_for_services(&["billing"], TIMEOUT).await.expect("it runs");
 
     let second = b.register(Service::new("billing", 9090)).await.expect("another node");
     assert_eq!(nodes(&b, "billing"), ["b@h", "a@h"], "the local one first");
@@ -99,7 +99,7 @@ async fn leaving_member_removes_its_instances() {
     let a = node("a@h", "127.0.0.1").service(service).start().await.expect("it starts");
     let b = started("b@h").await;
     join(&b, &a).await;
-    b.wait_for_services(&["billing"], SOON).await.expect("it runs");
+    b.wait_for_services(&["billing"], TIMEOUT).await.expect("it runs");
     a.leave().await;
     until(&b, |b| b.snapshot().live() == 1).await;
     assert_eq!(nodes(&b, "billing"), [""; 0]);

@@ -32,8 +32,8 @@ async fn instances_stay_available_and_balanced_under_packet_loss() {
             assert!(!instances.is_empty(), "seed {seed}");
             smallest = smallest.min(instances.len());
             for instance in &instances {
-                let place = HOSTS.iter().position(|host| *host == instance.member.name.host());
-                load[place.expect("a server")] += 1.0 / instances.len() as f64;
+                let index = HOSTS.iter().position(|host| *host == instance.member.name.host());
+                load[index.expect("a server")] += 1.0 / instances.len() as f64;
             }
             sleep(millis(100)).await;
         }

@@ -6,6 +6,6 @@ use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {
     if let [kind, body @ ..] = bytes {
-        Member::start().hear(0, *kind, body);
+        Member::start().receive(0, *kind, body);
     }
 });

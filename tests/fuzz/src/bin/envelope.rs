@@ -9,6 +9,6 @@ fuzz_target!(|bytes: &[u8]| {
     let mut member = Member::start();
     member.expect_silence(bytes);
     if let [kind, sections @ ..] = bytes {
-        member.hear_sections(1, *kind, sections);
+        member.receive_sections(1, *kind, sections);
     }
 });

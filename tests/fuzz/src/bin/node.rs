@@ -4,4 +4,4 @@
 use chisme_fuzz::{Member, Step};
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|steps: Vec<Step>| Member::start().live_through(&steps));
+fuzz_target!(|steps: Vec<Step>| Member::start().run_steps(&steps));

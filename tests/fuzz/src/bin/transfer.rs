@@ -4,4 +4,4 @@
 use chisme_fuzz::Member;
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|bytes: &[u8]| Member::start().hear(0, chisme_proto::Kind::Transfer as u8, bytes));
+fuzz_target!(|bytes: &[u8]| Member::start().receive(0, chisme_proto::Kind::Transfer as u8, bytes));

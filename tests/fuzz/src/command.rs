@@ -8,11 +8,11 @@ use chisme_proto::{
     KeyRing, LeaseTime, RecordEdit, RequestId, Service, ServiceStatus, Sibling, StretchedCookie,
 };
 
-use crate::{NAMES, a_cookie, addr, contact, identity, name, pick};
+use crate::{NAMES, addr, contact, identity, name, numbered_cookie, pick};
 
 /// A fuzzer-generated [`Command`]. A test checks that every `Command` variant is covered.
 #[derive(Arbitrary, Clone, Debug)]
-pub enum Wish {
+pub enum FuzzCommand {
     /// Connect to a member.
     Connect(u8),
     /// Ping a member.
@@ -55,8 +55,8 @@ pub enum Wish {
     Candidacy(bool, u8),
 }
 
-impl Wish {
-    pub(crate) fn command(&self, request: RequestId) -> Command {
+impl FuzzCommand {
+    pub(crate) fn to_command(&self, request: RequestId) -> Command {
         match *self {
             Self::Connect(to) => Command::Connect { request, contacts: vec![contact(to)] },
             Self::Ping(number) => Command::Ping { request, name: name(number % NAMES) },
@@ -99,7 +99,7 @@ fn length(number: u16) -> usize {
 }
 
 fn stretched(cookie: u8) -> StretchedCookie {
-    StretchedCookie::stretch(&a_cookie(cookie % 4))
+    StretchedCookie::stretch(&numbered_cookie(cookie % 4))
 }
 
 fn key_ring(cookie: u8) -> KeyRing {

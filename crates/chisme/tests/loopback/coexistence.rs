@@ -12,7 +12,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::timeout;
 
 use super::ports::unused_addr;
-use super::{SOON, cookie, join, node, node_at, started, until};
+use super::{TIMEOUT, cookie, join, node, node_at, started, until};
 
 /// A seed source that blocks its thread until the test drops the sender of `release`.
 struct Blocking {
@@ -40,7 +40,7 @@ async fn node_answers_while_its_seed_source_blocks() {
     let (_release, release) = mpsc::channel();
     let source = Blocking { entered, release: release.into() };
     let a = node("a@h", "127.0.0.1").seed_source(source).start().await.expect("it starts");
-    timeout(SOON, has_entered.recv()).await.expect("the source is called");
+    timeout(TIMEOUT, has_entered.recv()).await.expect("the source is called");
     let b = started("b@h").await;
     join(&b, &a).await;
     a.leave().await;
@@ -60,10 +60,10 @@ async fn peers_do_not_connect_to_another_server_on_the_gossip_port() {
     join(&c, &a).await;
     let has_lifeline = async {
         while b.status().await.expect("it runs").node.counters.lifelines_opened == 0 {
-            tokio::time::sleep(SOON / 10_000).await;
+            tokio::time::sleep(TIMEOUT / 10_000).await;
         }
     };
-    timeout(SOON, has_lifeline).await.expect("b connects to c");
+    timeout(TIMEOUT, has_lifeline).await.expect("b connects to c");
     assert_eq!(server.accept().map(drop).map_err(|error| error.kind()), Err(ErrorKind::WouldBlock));
 }
 

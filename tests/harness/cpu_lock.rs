@@ -6,7 +6,7 @@
 use std::cell::OnceCell;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-static TURN: Mutex<()> = Mutex::new(());
+static LOCK: Mutex<()> = Mutex::new(());
 
 thread_local! {
     /// Holds the lock until the test's thread exits, by which time its processes have stopped.
@@ -16,9 +16,9 @@ thread_local! {
 /// Waits until no other CPU-heavy test is running, and holds the lock until this test ends.
 ///
 /// Must be called on the test's own thread. Repeated calls return immediately.
-pub(crate) fn take() {
+pub(crate) fn acquire() {
     HELD.with(|held| {
         // Ignore poisoning, so that one failed test does not fail the rest.
-        held.get_or_init(|| TURN.lock().unwrap_or_else(PoisonError::into_inner));
+        held.get_or_init(|| LOCK.lock().unwrap_or_else(PoisonError::into_inner));
     });
 }
