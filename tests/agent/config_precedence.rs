@@ -22,7 +22,7 @@ fn flag_overrides_environment_and_file() {
         "name = 'file@chisme.test'\nconnect = ['none']\nbind = ['{at}']\ncookie = 'only in this file'\n"
     );
     write(&path, &keys);
-    let with_file = Spec::plain("?").args(&["--config", path.to_str().expect("text")]);
+    let with_file = Spec::plain("?").args(&["--config", path.to_str().expect("valid UTF-8")]);
     assert_eq!(name(&with_file.start_ready()), "file@chisme.test");
     let with_env = with_file.env("CHISME_NAME", "env@chisme.test");
     assert_eq!(name(&with_env.start_ready()), "env@chisme.test");
@@ -65,12 +65,12 @@ fn empty_variable_counts_as_unset() {
 /// `chisme check` shows whether each value came from the file, the environment or a flag.
 #[test]
 fn check_shows_settings_with_their_origins() {
-    let dir = tempfile::tempdir().expect("made");
+    let dir = tempfile::tempdir().expect("create a temp dir");
     let config = dir.path().join("agent.toml");
-    std::fs::write(&config, "cluster = 'red'\nmax_members = 7\n").expect("written");
+    std::fs::write(&config, "cluster = 'red'\nmax_members = 7\n").expect("write the file");
     let mut check = Command::new(CHISME);
     clean(&mut check).env("CHISME_COOKIE", "a cookie of the tests").env("CHISME_MAX_MEMBERS", "8");
-    check.args(["check", "--sname", "n1@a", "--config", config.to_str().expect("text")]);
+    check.args(["check", "--sname", "n1@a", "--config", config.to_str().expect("valid UTF-8")]);
     let shown = Run::of(&mut check).expect_success();
     let has =
         |words: &[&str]| shown.lines().any(|line| words.iter().all(|word| line.contains(word)));

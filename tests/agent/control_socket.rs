@@ -23,24 +23,24 @@ fn misbehaving_client_does_not_affect_others() {
     let agent = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(dir.path());
     let mut agent = agent.start_ready();
     let socket = socket_in(dir.path());
-    let mode = socket.metadata().expect("it is there").permissions().mode() & 0o777;
+    let mode = socket.metadata().expect("read the metadata").permissions().mode() & 0o777;
     assert_eq!(mode, 0o600, "only its owner may talk to an agent");
     let works = || chisme(dir.path(), &["status"]).succeeded();
 
     for garbage in [&b"\0\xff\xfegarbage\r\n\r\n"[..], &[b'A'; 100_000], b"GET"] {
-        let mut client = UnixStream::connect(&socket).expect("it listens");
+        let mut client = UnixStream::connect(&socket).expect("connect");
         let _ = client.write_all(garbage);
         assert!(works(), "others are served while {:?}... is there", &garbage[..3]);
     }
-    let mut half = UnixStream::connect(&socket).expect("it listens");
+    let mut half = UnixStream::connect(&socket).expect("connect");
     half.write_all(b"POST /v1/connect HTTP/1.1\r\nHost: x\r\nContent-Length: 50\r\n\r\nhalf")
-        .expect("taken");
+        .expect("write");
     assert!(works(), "others are served while half a request waits");
 
     let crowd: Vec<_> = (0..200).filter_map(|_| UnixStream::connect(&socket).ok()).collect();
     until("others are served although many clients connect and send nothing", works);
     drop(crowd);
-    until("and still when they are gone", works);
+    until("clients are served after the idle connections close", works);
     assert!(agent.is_running());
     assert!(agent.changes().len() == 1, "none of that is an event: {agent:?}");
 }
@@ -54,8 +54,8 @@ fn client_that_never_reads_blocks_nothing() {
     let socket = socket_in(dir.path());
     let deaf: Vec<_> = (0..4)
         .map(|_| {
-            let mut client = UnixStream::connect(&socket).expect("it listens");
-            client.write_all(b"GET /v1/events HTTP/1.1\r\nHost: x\r\n\r\n").expect("taken");
+            let mut client = UnixStream::connect(&socket).expect("connect");
+            client.write_all(b"GET /v1/events HTTP/1.1\r\nHost: x\r\n\r\n").expect("write");
             client
         })
         .collect();
@@ -64,7 +64,7 @@ fn client_that_never_reads_blocks_nothing() {
         let mut two = two.start_ready();
         until(&format!("visit {round} is seen"), || agent.count("up", &two.name) == round + 1);
         two.leave();
-        until("its end is seen", || agent.count("left", &two.name) == round + 1);
+        until("the leave is reported", || agent.count("left", &two.name) == round + 1);
     }
     assert!(chisme(dir.path(), &["nodes"]).expect_success().is_empty());
     drop(deaf);
@@ -82,7 +82,7 @@ fn agent_replaces_stale_socket_after_a_crash() {
     let mut agent = spec.start_ready();
     assert!(chisme(dir.path(), &["nodes"]).succeeded());
     agent.leave();
-    let left = std::fs::read_dir(dir.path()).expect("there").flatten();
+    let left = std::fs::read_dir(dir.path()).expect("list the directory").flatten();
     let left: Vec<_> = left.map(|entry| entry.file_name()).filter(|name| name != ".lock").collect();
     assert!(left.is_empty(), "nothing is left behind: {left:?}");
 }
@@ -97,10 +97,10 @@ fn second_agent_with_same_name_is_rejected() {
     assert!(!run.succeeded() && run.stderr.contains("n1@chisme.test"), "{run}");
     assert!(first.is_running() && first.run(&["status"]).succeeded());
     let mut answer = String::new();
-    let mut client = UnixStream::connect(socket_in(dir.path())).expect("it listens");
+    let mut client = UnixStream::connect(socket_in(dir.path())).expect("connect");
     client
         .write_all(b"GET /nowhere HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
-        .expect("taken");
+        .expect("write");
     client.read_to_string(&mut answer).expect("an answer");
     assert!(answer.starts_with("HTTP/1.1 404"), "{answer}");
 }

@@ -70,9 +70,9 @@ fn observe(agent: &Agent) -> Vec<u64> {
 /// separate thread.
 pub(crate) fn main_thread_sleeps(process: Pid) -> bool {
     let path = format!("/proc/{}/status", process.as_raw_nonzero());
-    let before = field(&fs::read_to_string(&path).expect("it runs"), SLEEPS);
+    let before = field(&fs::read_to_string(&path).expect("read the file"), SLEEPS);
     std::thread::sleep(OBSERVATION);
-    before == field(&fs::read_to_string(&path).expect("it runs"), SLEEPS)
+    before == field(&fs::read_to_string(&path).expect("read the file"), SLEEPS)
 }
 
 /// Returns the number of protocol events so far that justify a wake-up.
@@ -118,7 +118,7 @@ fn idle_agent_polls_neither_files_nor_addresses() {
     let guessing = Spec::named("n1").on(host).no_seeds().bind("0.0.0.0:4747").start_ready();
     let following = Spec::named("n2").on(host).no_seeds().bind("127.0.0.1:0");
     let following = following.args(&["--advertise", "127.0.0.0/8"]).start_ready();
-    until("they read nothing, and n2 sleeps", || {
+    until("the agents read nothing, and n2 sleeps", || {
         let before = [reads(&guessing), reads(&following)];
         // Wake n1 with a datagram, because a node checks its addresses only when it is already
         // awake.
@@ -136,13 +136,13 @@ fn idle_agent_detects_runtime_directory_changes() {
     let (loopback, dir) = (Loopback::with_own_addresses(), TempDir::new().expect("a directory"));
     let run = dir.path().join("run");
     let first = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(&run).start_ready();
-    until("it sleeps", || main_thread_sleeps(first.pid()));
-    fs::rename(&run, dir.path().join("gone")).expect("it is there");
+    until("the agent sleeps", || main_thread_sleeps(first.pid()));
+    fs::rename(&run, dir.path().join("gone")).expect("rename the file");
     before_next_poll("it has a new socket", || chisme(&run, &["status"]).succeeded());
 
     // Check that n1 also watches the new directory: it must give a caller the port of a sibling
     // agent that starts later.
-    until("it sleeps again", || main_thread_sleeps(first.pid()));
+    until("the agent sleeps again", || main_thread_sleeps(first.pid()));
     let name = format!("n2@{}", loopback.ip(1));
     let sibling =
         Spec::plain(&name).args(&["--name", &name]).cookie("a cookie that only the tests know");

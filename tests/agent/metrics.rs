@@ -47,8 +47,8 @@ fn metrics_pass_promtool_and_cover_the_dashboard() {
         }
     }
     let Some(promtool) = needs::tool("promtool") else { return };
-    let metrics = NamedTempFile::new().expect("made");
-    std::fs::write(metrics.path(), api.get("/metrics").body).expect("written");
+    let metrics = NamedTempFile::new().expect("create a temp file");
+    std::fs::write(metrics.path(), api.get("/metrics").body).expect("write the file");
     let mut check = Command::new("sh");
     check.args(["-c", r#""$0" check metrics <"$1""#]).arg(promtool).arg(metrics.path());
     Run::of(&mut check).expect_success();

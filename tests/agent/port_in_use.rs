@@ -17,7 +17,7 @@ fn with_cookie(arguments: &[&str]) -> Spec {
 #[test]
 fn requested_port_in_use_is_an_error() {
     let loopback = Loopback::new();
-    let _taken = UdpSocket::bind(loopback.at(1)).expect("loopback");
+    let _taken = UdpSocket::bind(loopback.at(1)).expect("bind the socket");
     let run = with_cookie(&["--sname", "n1", "--bind", &loopback.at(1), "--connect", "none"]).run();
     assert!(!run.succeeded() && run.status.is_some(), "{run}");
     assert!(run.stderr.contains(&loopback.at(1)), "{run}");

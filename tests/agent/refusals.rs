@@ -21,7 +21,7 @@ fn refusals_are_in_the_status_the_metrics_and_the_log() {
     assert_eq!(api.get("/v1/kv/config").status, 501);
     let client = UdpSocket::bind("127.0.0.1:0").expect("a port");
     let query = b"\0\x01\0\0\0\x01\0\0\0\0\0\0\x03web\x07service\x06consul\0\0\x01\0\x01";
-    client.send_to(query, &dns).expect("it is sent");
+    client.send_to(query, &dns).expect("send the datagram");
     n1.expect_log(&["DNS query"]);
 
     let status = n1.run(&["status"]).expect_success();
@@ -83,7 +83,7 @@ fn forget_and_leave_log_their_client() {
     n1.expect_view(&[&n2.name]);
     n2.crash();
     let body = format!(r#"{{"name": "{}"}}"#, n2.name);
-    until("it is forgotten", || api.send("POST", "/v1/forget", "", &body).status == 200);
+    until("the member is forgotten", || api.send("POST", "/v1/forget", "", &body).status == 200);
     n1.expect_log(&["forgetting n2@chisme.test: requested from 127."]);
     api.try_send("PUT", "/v1/agent/leave", "", "");
     n1.expect_log(&["leaving the cluster: requested from 127."]);

@@ -18,7 +18,8 @@ fn sighup_reloads_seeds() {
     let dir = TempDir::new().expect("a directory");
     let path = dir.path().join("chisme.toml");
     write(&path, &format!("bind = ['{}']\nconnect = ['none']\n", loopback.at(1)));
-    let one = Spec::named("n1").args(&["--config", path.to_str().expect("text")]).start_ready();
+    let one =
+        Spec::named("n1").args(&["--config", path.to_str().expect("valid UTF-8")]).start_ready();
     let two = Spec::named("n2").no_seeds().bind(&loopback.at(2)).start_ready();
     write(&path, &format!("bind = ['{}']\nconnect = ['{}']\n", loopback.at(1), loopback.at(2)));
     one.signal(Signal::HUP);
@@ -39,11 +40,11 @@ fn sighup_changes_cookie_without_losing_members() {
     let start = |host: u8| {
         let name = format!("n{host}@chisme.test");
         let spec = Spec::plain(&name).args(&["--name", &name, "--bind", &loopback.at(host)]);
-        let spec = spec.args(&["--cookie-file", path.to_str().expect("text")]);
+        let spec = spec.args(&["--cookie-file", path.to_str().expect("valid UTF-8")]);
         if host == 1 { spec.no_seeds() } else { spec.seeds(&[&loopback.at(1)]) }.start_ready()
     };
     let agents = [start(1), start(2), start(3)];
-    until("they see each other", || agents.iter().all(|agent| agent.view().len() == 2));
+    until("the agents see each other", || agents.iter().all(|agent| agent.view().len() == 2));
 
     // Switch all nodes at once. In production, they would first be configured to accept the new
     // cookie.
@@ -52,7 +53,7 @@ fn sighup_changes_cookie_without_losing_members() {
         agent.signal(Signal::HUP);
     }
     let newcomer = start(4);
-    until("the newcomer with the new cookie is in", || newcomer.view().len() == 3);
+    until("the agent with the new cookie has joined", || newcomer.view().len() == 3);
     for agent in &agents {
         assert!(!agent.changes().iter().any(|change| change.event == "down"), "{agent:?}");
         assert!(!agent.log().contains("the cookie of"), "{agent:?}");
@@ -74,7 +75,8 @@ fn sighup_rejects_a_truncated_file() {
     ];
     write(&path, &lines.concat());
     let name = "n1@chisme.test";
-    let spec = Spec::plain(name).args(&["--name", name, "--config", path.to_str().expect("text")]);
+    let spec =
+        Spec::plain(name).args(&["--name", name, "--config", path.to_str().expect("valid UTF-8")]);
     let agent = spec.start_ready();
     for (cut, lost) in [
         (lines[..3].concat(), "`encrypt`"),
@@ -106,7 +108,7 @@ fn sighup_waits_until_the_file_is_written() {
     // stalls the writer for nearly that long.
     let agent = until_some("the file is written without a long gap", || {
         write(&path, &format!("{first}{service}"));
-        let agent = Spec::named("n1").args(&["--config", path.to_str().expect("text")]);
+        let agent = Spec::named("n1").args(&["--config", path.to_str().expect("valid UTF-8")]);
         let agent = agent.start_ready();
         let mut last_write = Instant::now();
         write(&path, &second);
@@ -136,7 +138,8 @@ fn sighup_does_not_undo_a_key_rotation() {
     write(&further, "a cookie of another time");
     let lines = format!("bind = '{}'\nconnect = 'none'\n", loopback.at(1));
     write(&path, &lines);
-    let agent = Spec::named("n1").args(&["--config", path.to_str().expect("text")]).start_ready();
+    let agent =
+        Spec::named("n1").args(&["--config", path.to_str().expect("valid UTF-8")]).start_ready();
     let seals = || {
         let keys = agent.status()["keys"].as_array().cloned().expect("a list");
         let key = keys.into_iter().find(|key| key["seals"] == true).expect("one seals");
@@ -145,8 +148,10 @@ fn sighup_does_not_undo_a_key_rotation() {
     let before = seals();
     let next = dir.path().join("next");
     write(&next, &"e3".repeat(32));
-    agent.run(&["keys", "rotate", "--cookie-file", next.to_str().expect("text")]).expect_success();
-    until("it seals with the new key", || seals() != before);
+    agent
+        .run(&["keys", "rotate", "--cookie-file", next.to_str().expect("valid UTF-8")])
+        .expect_success();
+    until("the agent seals with the new key", || seals() != before);
     let new = seals();
     write(&path, &format!("accept_cookie_file = '{}'\n{lines}", further.display()));
     agent.signal(Signal::HUP);
@@ -159,12 +164,12 @@ fn sighup_applies_only_changed_entries() {
     let dir = TempDir::new().expect("a directory");
     let path = dir.path().join("chisme.toml");
     let write = |text: &str| {
-        fs::write(&path, text).expect("the directory is ours");
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("the file is ours");
+        fs::write(&path, text).expect("write the file");
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("set permissions");
     };
     let service = |name: &str, port: u16| format!("[[service]]\nname = '{name}'\nport = {port}\n");
     write(&format!("[tags]\nzone = 'a'\nrack = '1'\n{}", service("billing", 80)));
-    let pair = Pair::new(&["--config", path.to_str().expect("text")]);
+    let pair = Pair::new(&["--config", path.to_str().expect("valid UTF-8")]);
     assert!(chisme(pair.dir(0), &["tags", "set", "owner=me"]).succeeded());
     assert!(chisme(pair.dir(0), &["services", "register", "mail", "--port", "25"]).succeeded());
 
@@ -178,7 +183,7 @@ fn sighup_applies_only_changed_entries() {
         let services = row["services"].as_array().expect("a list").iter();
         services.map(|service| service["name"].as_str().expect("a name").to_owned()).collect()
     };
-    until("the other sees it", || {
+    until("the peer sees the change", || {
         let row = pair.observed();
         row["tags"] == json!({ "owner": "me", "rack": "2", "zone": "b" })
             && names(&row) == ["mail", "search"]

@@ -25,8 +25,9 @@ impl Directories {
         }
         let host = Self(TempDir::new().expect("a directory"));
         for (dir, mode) in [("tmp", 0o1777), ("run", 0o755)] {
-            fs::create_dir(host.path(dir)).expect("the directory is ours");
-            fs::set_permissions(host.path(dir), Permissions::from_mode(mode)).expect("it is ours");
+            fs::create_dir(host.path(dir)).expect("create the directory");
+            fs::set_permissions(host.path(dir), Permissions::from_mode(mode))
+                .expect("set permissions");
         }
         Some(host)
     }
@@ -77,18 +78,18 @@ fn foreign_directory_blocks_neither_agent_nor_commands() {
     // directory with root as its owner, which another user could not do.
     drop(traps);
     // The agent must stay reachable after the other user frees the default directory name.
-    fs::rename(host.path("tmp/chisme-0"), host.path("tmp/other")).expect("it is there");
+    fs::rename(host.path("tmp/chisme-0"), host.path("tmp/other")).expect("rename the file");
     assert!(host.status().expect_success().contains("own@"));
 }
 
 #[test]
 fn foreign_link_or_file_blocks_nothing() {
     let Some(host) = Directories::new() else { return };
-    fs::create_dir(host.path("victim")).expect("the directory is ours");
-    symlink(host.path("victim"), host.path("tmp/chisme-0")).expect("the directory is ours");
-    fs::write(host.path("tmp/chisme-0-00"), "").expect("the directory is ours");
+    fs::create_dir(host.path("victim")).expect("create the directory");
+    symlink(host.path("victim"), host.path("tmp/chisme-0")).expect("create the symlink");
+    fs::write(host.path("tmp/chisme-0-00"), "").expect("write the file");
     let _agent = host.start_agent();
-    assert_eq!(fs::read_dir(host.path("victim")).expect("it is there").count(), 0);
+    assert_eq!(fs::read_dir(host.path("victim")).expect("list the directory").count(), 0);
 }
 
 #[test]
@@ -106,9 +107,9 @@ fn root_finds_the_system_agent_despite_other_directories() {
 #[test]
 fn agent_moves_to_the_directory_of_a_new_login() {
     let Some(host) = Directories::new() else { return };
-    fs::create_dir(host.path("run/user")).expect("the directory is ours");
+    fs::create_dir(host.path("run/user")).expect("create the directory");
     let agent = host.start_agent();
-    until("it sleeps", || main_thread_sleeps(agent.pid()));
-    fs::create_dir(host.path("run/user/0")).expect("the directory is ours");
-    until("it has moved", || host.status().stdout.contains("/run/user/0/chisme/own@"));
+    until("the agent sleeps", || main_thread_sleeps(agent.pid()));
+    fs::create_dir(host.path("run/user/0")).expect("create the directory");
+    until("the socket has moved", || host.status().stdout.contains("/run/user/0/chisme/own@"));
 }

@@ -20,7 +20,7 @@ fn page_shows_a_partition_while_it_lasts() {
     browser.expect("n1@chisme.test (this node)");
     let has_alert = |browser: &mut Browser, text: &str| {
         let alerts = browser.eval("document.getElementById('alerts').textContent");
-        alerts.as_str().expect("text").contains(text)
+        alerts.as_str().expect("a string").contains(text)
     };
     let stranger = spec(4).cookie("a cookie of another cluster").start();
     until("the page marks the wrong cookie", || {
@@ -33,7 +33,7 @@ fn page_shows_a_partition_while_it_lasts() {
     browser.expect("n2@chisme.test is down: no response for ");
     until("the table says why", || {
         let members = browser.eval("document.getElementById('members').textContent");
-        members.as_str().expect("text").contains("down no response for ")
+        members.as_str().expect("a string").contains("down no response for ")
     });
     net.heal();
     browser.expect("a member answers this node again");

@@ -75,13 +75,13 @@ fn background_agent_outlives_its_shell_and_reloads() {
     );
     let has_logged = |text| std::fs::read_to_string(&log).is_ok_and(|log| log.contains(text));
     let mut terminal = Terminal::run(&command, &n1);
-    until("it has started", || has_logged("is listening on"));
+    until("the agent has started", || has_logged("is listening on"));
     terminal.press(b"\n");
-    until("it notices the exit of the shell", || has_logged("the terminal has closed"));
+    until("the agent notices the exit of the shell", || has_logged("the terminal has closed"));
     let status = chisme_json(n1.dir(), &["status", "--json", "--node", "n2"]);
     let pid = Pid::from_raw(status["pid"].to_string().parse().expect("a number"));
-    kill_process(pid.expect("not zero"), Signal::HUP).expect("it runs");
-    until("it has reloaded", || has_logged("SIGHUP: no changes"));
+    kill_process(pid.expect("not zero"), Signal::HUP).expect("send the signal");
+    until("the agent has reloaded", || has_logged("SIGHUP: no changes"));
     n1.run(&["leave", "--node", "n2"]).expect_success();
 }
 

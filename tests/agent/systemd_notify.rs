@@ -10,10 +10,10 @@ use crate::harness::{Loopback, Spec, until};
 #[test]
 fn agent_notifies_systemd_of_its_state() {
     let loopback = Loopback::new();
-    let dir = tempfile::tempdir().expect("made");
+    let dir = tempfile::tempdir().expect("create a temp dir");
     let path = dir.path().join("notify");
-    let socket = UnixDatagram::bind(&path).expect("bound");
-    socket.set_read_timeout(Some(DEADLINE)).expect("set");
+    let socket = UnixDatagram::bind(&path).expect("bind the socket");
+    socket.set_read_timeout(Some(DEADLINE)).expect("set the timeout");
     let next = || {
         let mut news = [0; 512];
         let len = socket.recv(&mut news).expect("the agent reports");
@@ -22,7 +22,7 @@ fn agent_notifies_systemd_of_its_state() {
     let mut agent = Spec::named("n1")
         .bind(&loopback.at(1))
         .no_seeds()
-        .env("NOTIFY_SOCKET", path.to_str().expect("text"))
+        .env("NOTIFY_SOCKET", path.to_str().expect("valid UTF-8"))
         .env("WATCHDOG_USEC", "300000")
         .start();
     assert_eq!(next(), "READY=1\n");

@@ -25,14 +25,14 @@ fn broken_pipe() -> std::io::PipeWriter {
 
 #[track_caller]
 fn end(mut child: Child) -> Option<i32> {
-    until_some("the command has ended", || child.try_wait().expect("our child")).code()
+    until_some("the command has ended", || child.try_wait().expect("wait for the child")).code()
 }
 
 #[test]
 fn closed_stderr_keeps_exit_status() {
     let dir = TempDir::new().expect("a directory");
     for (arguments, status) in [(&["nodes"][..], 1), (&["ping", "no name"], 2)] {
-        let child = command(dir.path(), arguments).stderr(broken_pipe()).spawn().expect("started");
+        let child = command(dir.path(), arguments).stderr(broken_pipe()).spawn().expect("spawn");
         assert_eq!(end(child), Some(status), "{arguments:?}");
     }
 }
@@ -45,7 +45,7 @@ fn follower_ends_when_reader_closes_pipe() {
     let _agent = agent.start_ready();
     for arguments in [&["events"][..], &["instances", "billing", "--watch"]] {
         let mut follower = command(dir.path(), arguments);
-        let mut follower = follower.stdout(Stdio::piped()).spawn().expect("started");
+        let mut follower = follower.stdout(Stdio::piped()).spawn().expect("spawn");
         let mut stdout = BufReader::new(follower.stdout.take().expect("piped"));
         stdout.read_line(&mut String::new()).expect("a first line");
         drop(stdout);
@@ -64,7 +64,7 @@ fn follower_ends_when_agent_stops() {
     let follow = |arguments: &[&str]| {
         let mut follower = command(dir.path(), arguments);
         let follower = follower.stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut follower = follower.spawn().expect("started");
+        let mut follower = follower.spawn().expect("spawn");
         let mut stdout = BufReader::new(follower.stdout.take().expect("piped"));
         stdout.read_line(&mut String::new()).expect("a first line");
         (follower, stdout)
@@ -75,7 +75,7 @@ fn follower_ends_when_agent_stops() {
         let mut stderr = follower.stderr.take().expect("piped");
         assert_eq!(end(follower), Some(1));
         let mut text = String::new();
-        stderr.read_to_string(&mut text).expect("text");
+        stderr.read_to_string(&mut text).expect("read the output");
         assert_eq!(text, "error: the agent has stopped\n");
     }
 }
@@ -85,11 +85,11 @@ fn demo_ends_quietly_if_stdout_closes() {
     let dir = TempDir::new().expect("a directory");
     let mut demo = command(dir.path(), &["demo"]);
     demo.env("TMPDIR", dir.path()).stdout(broken_pipe()).stderr(Stdio::piped());
-    let mut demo = demo.spawn().expect("started");
+    let mut demo = demo.spawn().expect("spawn");
     let mut stderr = demo.stderr.take().expect("piped");
     assert_eq!(end(demo), Some(1), "it has not shown everything");
     let mut text = String::new();
-    stderr.read_to_string(&mut text).expect("text");
+    stderr.read_to_string(&mut text).expect("read the output");
     assert_eq!(text, "");
 }
 
@@ -108,8 +108,8 @@ mod linux {
         let dir = TempDir::new().expect("a directory");
         let full = std::fs::File::options().write(true).open("/dev/full").expect("Linux has it");
         let mut shell = command(dir.path(), &["completions", "bash"]);
-        let child = shell.stdout(full).stderr(Stdio::piped()).spawn().expect("started");
-        let ended = child.wait_with_output().expect("our child");
+        let child = shell.stdout(full).stderr(Stdio::piped()).spawn().expect("spawn");
+        let ended = child.wait_with_output().expect("wait for the child");
         assert_eq!(ended.status.code(), Some(1));
         assert!(
             String::from_utf8_lossy(&ended.stderr).contains("cannot write to stdout"),

@@ -60,7 +60,7 @@ impl Running {
         let mut command = Command::new(CHISME);
         clean(&mut command).arg("demo").env("TMPDIR", dir.path());
         command.stdin(Stdio::null()).stdout(Stdio::piped());
-        let mut demo = command.spawn().expect("started");
+        let mut demo = command.spawn().expect("spawn");
         let mut stdout = BufReader::new(demo.stdout.take().expect("piped"));
         let mut lines = stdout.by_ref().lines().map(|line| line.expect("text"));
         let line = lines.find(|line| line.contains("Process IDs")).expect("the first step ends");
@@ -73,13 +73,13 @@ impl Running {
 
     fn signal(&self, signal: Signal) {
         let pid = Pid::from_raw(self.demo.id().cast_signed()).expect("a process");
-        kill_process(pid, signal).expect("it runs");
+        kill_process(pid, signal).expect("send the signal");
     }
 
     /// Waits for the demo and all its agents to exit.
     fn expect_end(mut self) -> ExitStatus {
         let status =
-            until_some("the demo has ended", || self.demo.try_wait().expect("it is our child"));
+            until_some("the demo has ended", || self.demo.try_wait().expect("wait for the child"));
         until("no agent is left", || !self.agents.iter().any(|&pid| is_alive(pid)));
         status
     }
@@ -119,6 +119,6 @@ fn killed_demo_leaves_no_agent() {
 fn demo_fails_if_agent_ends_unexpectedly() {
     let demo = Running::start();
     let victim = Pid::from_raw(demo.agents[0].cast_signed()).expect("a process");
-    kill_process(victim, Signal::KILL).expect("it runs");
+    kill_process(victim, Signal::KILL).expect("send the signal");
     assert_eq!(demo.expect_end().code(), Some(1));
 }

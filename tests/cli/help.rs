@@ -24,9 +24,9 @@ fn every_command_has_help() {
 
 #[test]
 fn each_command_has_manual_page() {
-    let dir = tempfile::tempdir().expect("made");
+    let dir = tempfile::tempdir().expect("create a temp dir");
     let target = dir.path().join("man1");
-    chisme(dir.path(), &["man", target.to_str().expect("text")]).expect_success();
+    chisme(dir.path(), &["man", target.to_str().expect("valid UTF-8")]).expect_success();
     for page in ["chisme.1", "chisme-agent.1", "chisme-services-register.1"] {
         let text = std::fs::read_to_string(target.join(page)).expect(page);
         assert!(text.contains(".SH SYNOPSIS") && !text.contains('\x1b'), "{page}: {text}");

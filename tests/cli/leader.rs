@@ -53,14 +53,19 @@ struct Election {
 impl Election {
     fn start(in_child: &str) -> Self {
         let loopback = Loopback::new();
-        let dir = TempDir::new().expect("made");
+        let dir = TempDir::new().expect("create a temp dir");
         let agents: Vec<Agent> = (1..=3).map(|number| agent(&loopback, number, &[]).0).collect();
         let mut commands = Vec::new();
         for (index, agent) in agents.iter().enumerate() {
             let run = "run --leader job --max-candidates 3 --stop-timeout 1s -- python3 -c";
             let mut arguments: Vec<&str> = run.split(' ').collect();
             let index = index.to_string();
-            arguments.extend([PROGRAM, dir.path().to_str().expect("text"), &index, in_child]);
+            arguments.extend([
+                PROGRAM,
+                dir.path().to_str().expect("valid UTF-8"),
+                &index,
+                in_child,
+            ]);
             commands.push(cli::start(agent.dir(), &arguments));
         }
         Self { commands, agents, dir, _loopback: loopback }
@@ -77,7 +82,7 @@ impl Election {
     }
 
     fn is_program_running(&self) -> bool {
-        File::open(self.dir.path().join("lock")).expect("it has run").try_lock().is_err()
+        File::open(self.dir.path().join("lock")).expect("open the file").try_lock().is_err()
     }
 }
 
@@ -151,7 +156,7 @@ fn command_propagates_the_program_exit_status() {
     let run =
         agent.run(&["run", "--leader", "job", "--max-candidates", "1", "--", "sh", "-c", "exit 7"]);
     assert_eq!(run.status, Some(7), "{run}");
-    until("it has resigned", || agent.run(&["leaders", "--json"]).stdout.trim() == "[]");
+    until("the leader has resigned", || agent.run(&["leaders", "--json"]).stdout.trim() == "[]");
     agent.run(&["run", "--leader", "job", "--", "true"]).expect_refused(&["--max-candidates"]);
     agent
         .run(&["run", "--leader", "job", "--max-candidates", "1", "--lease", "61s", "--", "true"])
@@ -183,7 +188,7 @@ fn terms_after(seen: usize, dir: &TempDir) -> Vec<u64> {
 fn program_of_a_hung_command_stops_and_later_gets_a_higher_term() {
     let loopback = Loopback::new();
     let (agent, _) = agent(&loopback, 1, &[]);
-    let dir = TempDir::new().expect("made");
+    let dir = TempDir::new().expect("create a temp dir");
     let script = "echo $$ >pid; exec sleep 600";
     let command = single_candidate(&agent, &dir, &[], script);
     until("the program runs, and its term is shown", || {
@@ -208,7 +213,7 @@ fn program_of_a_hung_command_stops_and_later_gets_a_higher_term() {
 fn leader_resigns_when_a_check_that_has_passed_fails() {
     let loopback = Loopback::new();
     let (agent, _) = agent(&loopback, 1, &[]);
-    let dir = TempDir::new().expect("made");
+    let dir = TempDir::new().expect("create a temp dir");
     let healthy = dir.path().join("healthy");
     let check = format!("exec:test -e {}", healthy.display());
     let flags = [&["--service", "db:5432", "--check", &check], FREQUENT_CHECK].concat();
@@ -216,13 +221,13 @@ fn leader_resigns_when_a_check_that_has_passed_fails() {
     let status_is = |status: &str| agent.run(&["services"]).stdout.contains(status);
     until("the check has not passed yet", || status_is("starting"));
 
-    std::fs::write(&healthy, "").expect("written");
+    std::fs::write(&healthy, "").expect("write the file");
     until("the check passes", || status_is("running"));
     assert!(!command.lines().iter().any(|line| line.contains("health check has failed")));
     // A failed check must end the term even if an operator has drained the service.
     agent.run(&["services", "drain", "db"]);
     let seen = terms_after(0, &dir).len();
-    std::fs::remove_file(&healthy).expect("removed");
+    std::fs::remove_file(&healthy).expect("remove the file");
     command.expect("the health check has failed");
     terms_after(seen, &dir);
 }
@@ -231,7 +236,7 @@ fn leader_resigns_when_a_check_that_has_passed_fails() {
 fn check_that_fails_during_a_graceful_stop_does_not_cut_it_short() {
     let loopback = Loopback::new();
     let (agent, _) = agent(&loopback, 1, &[]);
-    let dir = TempDir::new().expect("made");
+    let dir = TempDir::new().expect("create a temp dir");
     let check = format!("exec:test ! -e {}/stopping", dir.path().display());
     let flags =
         [&["--service", "db:5432", "--check", &check, "--drain", "0s"], FREQUENT_CHECK].concat();

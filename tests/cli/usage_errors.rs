@@ -112,7 +112,9 @@ fn invalid_configuration_file_is_rejected() {
         ("sname = 7\n", ["sname", "chisme.toml"]),
     ] {
         let path = config(text);
-        with_cookie(&["--config", path.to_str().expect("text")]).run().expect_refused(&quotes);
+        with_cookie(&["--config", path.to_str().expect("valid UTF-8")])
+            .run()
+            .expect_refused(&quotes);
     }
     with_cookie(&["--config", "/dev/zero"]).run().expect_refused(&["/dev/zero is not a file"]);
     with_cookie(&["--config", "/nowhere/chisme.toml"])
@@ -130,17 +132,17 @@ fn invalid_cookies_are_rejected() {
 
     let dir = TempDir::new().expect("a directory");
     let open = file(dir.path(), "open", "a secret that all can read", 0o644);
-    let run = bare(&["--sname", "n1", "--cookie-file", open.to_str().expect("text")]).run();
+    let run = bare(&["--sname", "n1", "--cookie-file", open.to_str().expect("valid UTF-8")]).run();
     run.expect_refused(&["0644", "chmod"]);
     assert!(!run.stderr.contains("a secret that"), "{run}");
     let empty = file(dir.path(), "empty", "\n", 0o400);
-    bare(&["--sname", "n1", "--cookie-file", empty.to_str().expect("text")])
+    bare(&["--sname", "n1", "--cookie-file", empty.to_str().expect("valid UTF-8")])
         .run()
         .expect_refused(&["empty"]);
     let pipe = dir.path().join("pipe");
     let made = std::process::Command::new("mkfifo").args(["-m", "600"]).arg(&pipe).status();
     assert!(made.expect("mkfifo").success());
-    bare(&["--sname", "n1", "--cookie-file", pipe.to_str().expect("text")])
+    bare(&["--sname", "n1", "--cookie-file", pipe.to_str().expect("valid UTF-8")])
         .run()
         .expect_refused(&["is not a file"]);
     bare(&["--sname", "n1", "--cookie-file", "/nowhere/cookie"])
@@ -152,10 +154,10 @@ fn invalid_cookies_are_rejected() {
 fn new_cookie_file_is_private_and_works() {
     let dir = TempDir::new().expect("a directory");
     let path = dir.path().join("cookie");
-    let path = path.to_str().expect("text");
+    let path = path.to_str().expect("valid UTF-8");
     let printed = chisme(dir.path(), &["cookie", "--output", path]).expect_success();
-    let text = fs::read_to_string(path).expect("it was made");
-    let mode = fs::metadata(path).expect("it is there").permissions().mode() & 0o777;
+    let text = fs::read_to_string(path).expect("read the file");
+    let mode = fs::metadata(path).expect("read the metadata").permissions().mode() & 0o777;
     assert_eq!(mode, 0o400);
     assert!(text.trim().len() >= 32 && !printed.contains(text.trim()), "{printed}");
     assert!(
@@ -185,14 +187,14 @@ fn missing_agent_is_an_error() {
 
 fn file(dir: &Path, name: &str, text: &str, mode: u32) -> PathBuf {
     let path = dir.join(name);
-    fs::write(&path, text).expect("the directory is ours");
-    fs::set_permissions(&path, fs::Permissions::from_mode(mode)).expect("the file is ours");
+    fs::write(&path, text).expect("write the file");
+    fs::set_permissions(&path, fs::Permissions::from_mode(mode)).expect("set permissions");
     path
 }
 
 #[test]
 fn simulator_commands_name_their_program() {
-    let dir = tempfile::tempdir().expect("made");
+    let dir = tempfile::tempdir().expect("create a temp dir");
     for arguments in [&["sim", "play"][..], &["sim"], &["sim", "run", "x", "--seeds", "1..3"]] {
         chisme(dir.path(), arguments).expect_refused(&["chisme-sim play"]);
     }

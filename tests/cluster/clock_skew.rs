@@ -5,7 +5,7 @@ use crate::harness::{Agent, Loopback, Spec, holds_for, needs, secs};
 /// Shifts the agent's wall clock by the offset `by`. Returns `None` if libfaketime is missing.
 fn with_clock_offset(spec: Spec, by: &str) -> Option<Spec> {
     let library = needs::faketime()?;
-    let spec = spec.env("LD_PRELOAD", library.to_str().expect("a plain path"));
+    let spec = spec.env("LD_PRELOAD", library.to_str().expect("valid UTF-8"));
     Some(spec.env("FAKETIME", by).env("FAKETIME_DONT_FAKE_MONOTONIC", "1"))
 }
 
@@ -23,7 +23,7 @@ fn node_rejoins_after_clock_was_set_back() {
     after.expect_view(&[&one.name]);
     expect_clock_in(&after, "a day ago");
     one.expect_view(&[&after.name]);
-    holds_for("the new one is the one that stays", secs(12), || {
+    holds_for("the new process stays up", secs(12), || {
         one.view().contains(&after.name) && after.view().contains(&one.name)
     });
 }

@@ -15,7 +15,7 @@ fn missing_name_server_only_delays_start() {
     for agent in cluster.agents_mut() {
         agent.expect_ready();
     }
-    holds_for("they are alone", secs(6), || {
+    holds_for("no agent has a peer", secs(6), || {
         cluster.agents().iter().all(|agent| agent.view().is_empty())
     });
     dns.resume();
@@ -36,8 +36,8 @@ fn nodes_join_when_dns_name_appears() {
     }
     let warnings =
         |log: &str| log.lines().filter(|line| line.contains(NAME) && line.contains("WARN")).count();
-    until("it is a warning", || warnings(&agents[0].log()) > 0);
-    holds_for("it is a warning, once", secs(5), || warnings(&agents[0].log()) == 1);
+    until("a warning is logged", || warnings(&agents[0].log()) > 0);
+    holds_for("only one warning is logged", secs(5), || warnings(&agents[0].log()) == 1);
     Cluster::publish(&net, &dns, &[1, 2]);
     Cluster::of(agents).expect_complete();
 }
@@ -64,7 +64,7 @@ fn wrong_dns_addresses_do_no_harm() {
         Cluster::of((1..=3).map(|number| Cluster::spec(&net, &dns, number).start()).collect());
     cluster.expect_complete();
     let marks = cluster.marks();
-    holds_for("lies change nothing", secs(6), || cluster.is_unchanged_since(&marks));
+    holds_for("wrong DNS answers change nothing", secs(6), || cluster.is_unchanged_since(&marks));
     assert!(
         stranger.view().is_empty(),
         "the node of the other cluster has no members: {stranger:?}"
@@ -95,7 +95,7 @@ fn unstable_name_server_does_no_harm() {
     let mut cluster = Cluster::from_dns(&net, &dns, 3);
     for _ in 0..5 {
         dns.stop();
-        holds_for("all run on", secs(1), || {
+        holds_for("all agents keep running", secs(1), || {
             cluster.agents_mut().iter_mut().all(|agent| agent.is_running())
         });
         dns.resume();

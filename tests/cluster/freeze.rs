@@ -14,7 +14,7 @@ fn frozen_node_stays_suspect_for_8_seconds() {
 
     let marks = cluster.marks();
     // Check that the cluster is stable before the freeze.
-    holds_for("nobody is down", secs(12), || cluster.is_unchanged_since(&marks));
+    holds_for("no member is down", secs(12), || cluster.is_unchanged_since(&marks));
     // Take new marks, to skip any suspicions that a busy machine has caused so far.
     let before_pause = cluster.marks();
     cluster[4].freeze();
@@ -24,7 +24,7 @@ fn frozen_node_stays_suspect_for_8_seconds() {
     assert!(members.lines().any(is_suspect), "{members}");
     cluster[4].thaw();
     cluster.expect_all("recovered", &sleeper, &before_pause);
-    holds_for("nobody is down", secs(3), || cluster.is_unchanged_since(&marks));
+    holds_for("no member is down", secs(3), || cluster.is_unchanged_since(&marks));
 
     // Only assert a lower bound on the detection time, which also holds on a slow machine.
     let frozen = Instant::now();
@@ -70,8 +70,8 @@ fn short_freeze_changes_nothing() {
     let marks = cluster.marks();
     for _ in 0..3 {
         cluster[2].freeze();
-        holds_for("nobody is down", secs(1), || cluster.is_unchanged_since(&marks));
+        holds_for("no member is down", secs(1), || cluster.is_unchanged_since(&marks));
         cluster[2].thaw();
-        holds_for("nobody is down", secs(2), || cluster.is_unchanged_since(&marks));
+        holds_for("no member is down", secs(2), || cluster.is_unchanged_since(&marks));
     }
 }

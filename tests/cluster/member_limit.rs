@@ -14,7 +14,7 @@ fn full_member_table_is_reported_by_status() {
     let two = join(2);
     one.expect_view(&[&two.name]);
     let three = join(3);
-    until("the third node is turned away", || one.counter("members_turned_away") > 0);
+    until("the third node is refused", || one.counter("members_turned_away") > 0);
     assert_eq!(one.view().len(), 1);
     let status = one.run(&["status"]).expect_success();
     assert!(status.contains("--max-members"), "{status}");

@@ -17,7 +17,7 @@ fn newcomer_with_name_in_use_is_rejected() {
     let claimant = Spec::named("wanted").seeds(&[&loopback.at(2)]).bind(&loopback.at(3));
     let claimant = claimant.start_ready();
     claimant.expect_log(&["wanted@chisme.test", "taken"]);
-    holds_for("the holder and the witness keep each other", secs(5), || {
+    holds_for("the holder and the witness stay connected", secs(5), || {
         holder.view().contains(&witness.name) && witness.view().contains(&holder.name)
     });
     assert!(claimant.view().is_empty(), "{claimant:?}");

@@ -114,7 +114,7 @@ fn expect_only_down_and_up(cluster: &Cluster, marks: &Marks, peer: &str) {
 #[track_caller]
 fn expect_stable(cluster: &Cluster) {
     let marks = cluster.marks();
-    holds_for("nobody comes or goes", secs(5), || {
+    holds_for("membership is stable", secs(5), || {
         let changes = cluster.changes_since(&marks);
         let mut lines = changes.iter().flat_map(|(_, lines)| lines);
         lines.all(|line| line.starts_with("updated"))

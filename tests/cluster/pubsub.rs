@@ -36,7 +36,7 @@ fn message_reaches_subscribers_of_other_agent() {
     let _two = again.start_ready();
     lines.expect(&["\"missed\""]);
     copies.expect(&["missed"]);
-    until("it has joined again", || one.count("up", "n2@chisme.test") == 2);
+    until("the agent has joined again", || one.count("up", "n2@chisme.test") == 2);
     chisme(here, &["publish", "my settings/50 %", "newer"]).expect_success();
     lines.expect(&["\"data\":\"newer\""]);
 

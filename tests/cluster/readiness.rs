@@ -18,7 +18,7 @@ fn agent_with_silent_seeds_is_first_unless_it_requires_them() {
     let spec = |host| Spec::named(&format!("n{host}")).bind(&loopback.at(host));
     let seed = loopback.at(9);
     // Keep the seed's TCP port open but silent. A closed port would prove that no node runs there.
-    let silent = TcpListener::bind(&seed).expect("the address is ours");
+    let silent = TcpListener::bind(&seed).expect("bind the socket");
     let strict = spec(1).seeds(&[&seed]).args(&["--require-seeds", "true"]).start_ready();
     let lenient = spec(2).seeds(&[&seed]).start_ready();
     until("the lenient agent is ready", || readiness(&lenient).0);
@@ -36,7 +36,7 @@ fn seed_with_a_closed_port_does_not_block_readiness() {
     let loopback = Loopback::new();
     let spec = Spec::named("n1").bind(&loopback.at(1)).seeds(&[&loopback.at(9)]);
     let agent = spec.args(&["--require-seeds", "true"]).start_ready();
-    until("it is ready", || readiness(&agent).0);
+    until("the agent is ready", || readiness(&agent).0);
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn agent_with_another_cookie_is_not_ready_and_says_why() {
     let _seed = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
     let spec = Spec::named("n2").cookie("another cookie").seeds(&[&loopback.at(1)]);
     let stranger = spec.bind(&loopback.at(2)).start_ready();
-    until("it names the cookie", || {
+    until("the reason mentions the cookie", || {
         let (is_ready, reason) = readiness(&stranger);
         assert!(!is_ready, "{reason}");
         reason.contains("check the cookie")
@@ -65,7 +65,7 @@ fn two_agents_with_the_same_wrong_cookie_stay_unready() {
     let bad = [2, 3].map(|host| spec(host).cookie("another cookie").start_ready());
     bad[0].expect_view(&[&bad[1].name]);
     for agent in &bad {
-        until("it names the cookie", || {
+        until("the reason mentions the cookie", || {
             let (is_ready, reason) = readiness(agent);
             assert!(!is_ready, "{reason}");
             reason.contains("check the cookie")
@@ -82,12 +82,12 @@ fn two_agents_with_the_same_wrong_cookie_stay_unready() {
 #[test]
 fn open_tcp_port_without_a_greeting_is_not_a_node() {
     let loopback = Loopback::new();
-    let _proxy = TcpListener::bind(loopback.at(2)).expect("the address is ours");
+    let _proxy = TcpListener::bind(loopback.at(2)).expect("bind the socket");
     let agent = Spec::named("n1").bind(&loopback.at(1)).seeds(&[&loopback.at(2)]).start_ready();
-    until("it is ready", || readiness(&agent).0);
-    until("it greets as ready", || {
+    until("the agent is ready", || readiness(&agent).0);
+    until("the agent greets as ready", || {
         let mut greeting = String::new();
-        let mut stream = TcpStream::connect(loopback.at(1)).expect("it listens");
+        let mut stream = TcpStream::connect(loopback.at(1)).expect("connect");
         stream.read_to_string(&mut greeting).is_ok() && greeting == "chisme ready\n"
     });
 }
@@ -97,19 +97,19 @@ fn open_tcp_port_without_a_greeting_is_not_a_node() {
 #[test]
 fn first_node_stays_ready_when_an_unresponsive_seed_is_added() {
     let loopback = Loopback::new();
-    let dir = tempfile::tempdir().expect("made");
+    let dir = tempfile::tempdir().expect("create a temp dir");
     let config = dir.path().join("agent.toml");
     let own = loopback.at(1);
-    std::fs::write(&config, format!("connect = ['{own}']\n")).expect("written");
-    let arguments = ["--require-seeds", "true", "--config", config.to_str().expect("text")];
+    std::fs::write(&config, format!("connect = ['{own}']\n")).expect("write the file");
+    let arguments = ["--require-seeds", "true", "--config", config.to_str().expect("valid UTF-8")];
     let founder = Spec::named("n1").bind(&own).args(&arguments).start_ready();
-    until("it is ready", || readiness(&founder).0);
+    until("the agent is ready", || readiness(&founder).0);
 
     std::fs::write(&config, format!("connect = ['{own}', '{}']\n", loopback.at(2)))
-        .expect("written");
+        .expect("write the file");
     founder.signal(rustix::process::Signal::HUP);
-    until("it knows both seeds", || founder.status()["seeds"][1]["last"] == "found");
-    holds_for("it stays ready", secs(1), || readiness(&founder).0);
+    until("the agent knows both seeds", || founder.status()["seeds"][1]["last"] == "found");
+    holds_for("the agent stays ready", secs(1), || readiness(&founder).0);
 }
 
 /// These tests need network namespaces.
@@ -124,7 +124,7 @@ mod linux {
         let seeds = ["10.77.0.1".to_owned(), format!("[{}]", net.host(1).ip6())];
         let spec = Spec::named("n1").on(net.host(1)).seeds(&[&seeds[0], &seeds[1]]);
         let agent = spec.bind("0.0.0.0:4747").args(&["--require-seeds", "true"]).start_ready();
-        until("it is ready", || readiness(&agent).0);
+        until("the agent is ready", || readiness(&agent).0);
     }
 
     #[test]
@@ -164,7 +164,9 @@ mod linux {
         let agent = spec.start_ready();
         assert!(agent.run(&["members"]).stdout.contains("10.77.0.8:5000"));
         publish([10, 77, 0, 9]);
-        until("it follows", || agent.run(&["members"]).stdout.contains("10.77.0.9:5000"));
+        until("the advertised address is updated", || {
+            agent.run(&["members"]).stdout.contains("10.77.0.9:5000")
+        });
     }
 
     #[test]

@@ -17,20 +17,20 @@ fn expect_failure(agent: &Agent, reason: &str) {
 
 #[test]
 fn agent_waits_for_its_seed_file() {
-    let (loopback, dir) = (Loopback::new(), tempfile::tempdir().expect("made"));
+    let (loopback, dir) = (Loopback::new(), tempfile::tempdir().expect("create a temp dir"));
     let path = dir.path().join("seeds");
     let first = start(&loopback, 1, "none");
     let second = start(&loopback, 2, &format!("file:{}", path.display()));
     expect_failure(&second, "No such file");
-    fs::write(&path, "<html>\n").expect("written");
+    fs::write(&path, "<html>\n").expect("write the file");
     expect_failure(&second, "is not a seed");
-    fs::write(&path, format!("# the first agent\n{}\n", loopback.at(1))).expect("written");
+    fs::write(&path, format!("# the first agent\n{}\n", loopback.at(1))).expect("write the file");
     second.expect_view(&[&first.name]);
 }
 
 #[test]
 fn command_registers_its_node_without_the_cookie_and_is_throttled() {
-    let (loopback, dir) = (Loopback::new(), tempfile::tempdir().expect("made"));
+    let (loopback, dir) = (Loopback::new(), tempfile::tempdir().expect("create a temp dir"));
     let command = format!(
         "exec:cd {}; echo $(date +%s),$CHISME_COOKIE >>$CHISME_NODE_NAME; \
          echo $CHISME_NODE_ADDRESS >>nodes; cat nodes",

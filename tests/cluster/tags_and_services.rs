@@ -16,14 +16,14 @@ use crate::harness::{Loopback, Spec, chisme, until};
 
 #[test]
 fn configured_service_outlives_chisme_run_with_the_same_name() {
-    let file = tempfile::NamedTempFile::new().expect("made");
-    let pair = Pair::new(&["--config", file.path().to_str().expect("text")]);
+    let file = tempfile::NamedTempFile::new().expect("create a temp file");
+    let pair = Pair::new(&["--config", file.path().to_str().expect("valid UTF-8")]);
     let run = ["run", "--service", "billing:80", "--check", "tcp://127.0.0.1:80", "--"];
-    let work = tempfile::NamedTempFile::new().expect("made").into_temp_path();
+    let work = tempfile::NamedTempFile::new().expect("create a temp file").into_temp_path();
     let program = format!("while [ -e {} ]; do sleep 0.1; done", work.display());
     let mut run = start(pair.dir(0), &[&run[..], &["sh", "-c", &program]].concat());
-    until("it is registered", || pair.observed()["services"][0]["name"] == "billing");
-    fs::write(file.path(), "[[service]]\nname = 'billing'\nport = 8080\n").expect("ours");
+    until("the service is registered", || pair.observed()["services"][0]["name"] == "billing");
+    fs::write(file.path(), "[[service]]\nname = 'billing'\nport = 8080\n").expect("write the file");
     pair.agents[0].signal(Signal::HUP);
     until("the file has it", || pair.observed()["services"][0]["port"] == 8080);
     work.close().expect("removed");
@@ -39,19 +39,19 @@ fn tags_reach_the_other_agent() {
     chisme(pair.dir(0), &["tags", "set", "zone=eu-1", "rack=b7"]).expect_success();
     let listed = chisme(pair.dir(0), &["tags", "list"]).expect_success();
     assert_eq!(listed, "rack=b7\nzone=eu-1\n");
-    until("the other sees them", || {
+    until("the peer sees the changes", || {
         pair.observed()["tags"] == json!({ "zone": "eu-1", "rack": "b7" })
     });
     let updated = format!("updated {}", pair.agents[0].name);
-    until("that is an event", || pair.agents[1].since(mark).contains(&updated));
-    until("its own agent tells it too", || pair.agents[0].since(0).contains(&updated));
+    until("the peer reports the update", || pair.agents[1].since(mark).contains(&updated));
+    until("the local agent reports the update", || pair.agents[0].since(0).contains(&updated));
 
     chisme(pair.dir(0), &["tags", "unset", "rack"]).expect_success();
-    until("one is gone", || pair.observed()["tags"] == json!({ "zone": "eu-1" }));
+    until("the tag is removed", || pair.observed()["tags"] == json!({ "zone": "eu-1" }));
     let tags = chisme_json(pair.dir(0), &["tags", "list", "--json"]);
     assert_eq!(tags, json!({ "zone": "eu-1" }));
     chisme(pair.dir(0), &["tags", "set", "--replace", "owner=me"]).expect_success();
-    until("it stands alone", || pair.observed()["tags"] == json!({ "owner": "me" }));
+    until("the tags are replaced", || pair.observed()["tags"] == json!({ "owner": "me" }));
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn register_drain_and_remove(pair: &Pair) {
     let register = [&register[..], &["--meta", "proto=grpc", "--weight", "3"]].concat();
     chisme(pair.dir(0), &register).expect_success();
     let host = pair.loopback.ip(1);
-    until("the other finds it", || pair.instances(1) == [format!("{host}:8080")]);
+    until("the peer finds the instance", || pair.instances(1) == [format!("{host}:8080")]);
     let rows = chisme_json(pair.dir(1), &["services", "--json"]);
     let service = json!({
         "name": "billing", "version": "2.3", "port": 8080, "status": "running", "weight": 3,
@@ -82,13 +82,13 @@ fn register_drain_and_remove(pair: &Pair) {
     chisme(pair.dir(1), &["services", "deregister", "billing"]).expect_success();
 
     chisme(pair.dir(0), &["services", "drain", "billing"]).expect_success();
-    until("it is not routed to", || pair.instances(1).is_empty());
+    until("the instance is excluded", || pair.instances(1).is_empty());
     let rows = chisme_json(pair.dir(1), &["services", "--json"]);
     assert_eq!(rows[0]["service"]["status"], "draining");
     chisme(pair.dir(0), &["services", "status", "billing", "running"]).expect_success();
-    until("it is again", || pair.instances(1).len() == 1);
+    until("the instance is included again", || pair.instances(1).len() == 1);
     chisme(pair.dir(0), &["services", "deregister", "billing"]).expect_success();
-    until("it is gone", || pair.observed()["services"] == json!([]));
+    until("the service is gone", || pair.observed()["services"] == json!([]));
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn instances_watch_reports_registration_and_leave() {
     let mut watch = Command::new(CHISME);
     clean(&mut watch).env("CHISME_RUNTIME_DIR", pair.dir(1)).stdin(Stdio::null());
     let watch = watch.args(["instances", "billing", "--watch", "--json"]).stdout(Stdio::piped());
-    let mut watch = watch.spawn().expect("started");
+    let mut watch = watch.spawn().expect("spawn");
     let mut lines = BufReader::new(watch.stdout.take().expect("piped")).lines();
     let mut next = || lines.next().expect("it goes on").expect("readable");
     assert_eq!(next(), "[]");
@@ -106,7 +106,7 @@ fn instances_watch_reports_registration_and_leave() {
     pair.agents[0].leave();
     assert_eq!(next(), "[]");
     pair.agents[1].leave();
-    assert_eq!(watch.wait().expect("our child").code(), Some(1));
+    assert_eq!(watch.wait().expect("wait for the child").code(), Some(1));
 }
 
 #[test]
@@ -114,13 +114,13 @@ fn configuration_file_sets_tags_and_services() {
     let dir = TempDir::new().expect("a directory");
     let config = dir.path().join("chisme.toml");
     let text = "[tags]\nzone = 'eu-1'\n[[service]]\nname = 'billing'\nport = 8080\nweight = 2\n";
-    fs::write(&config, text).expect("written");
+    fs::write(&config, text).expect("write the file");
     let pair = Pair::new(&["--config", config.to_str().expect("a path")]);
-    until("the other sees them", || {
+    until("the peer sees the changes", || {
         let seen = pair.observed();
         seen["tags"] == json!({ "zone": "eu-1" }) && seen["services"][0]["weight"] == 2
     });
-    fs::write(&config, "[tags]\n'two words' = 'x'\n").expect("written");
+    fs::write(&config, "[tags]\n'two words' = 'x'\n").expect("write the file");
     let spec = Spec::named("n3").no_seeds().args(&["--config", config.to_str().expect("a path")]);
     spec.run().expect_refused(&["`tags`", "\"two words\"", "chisme.toml"]);
 }
@@ -132,7 +132,7 @@ fn record_is_limited_to_64_kib() {
     for key in ["a", "b", "c", "d"] {
         chisme(pair.dir(0), &["tags", "set", &format!("{key}={value}")]).expect_success();
     }
-    until("all four are seen", || {
+    until("the peer sees all four tags", || {
         pair.observed()["tags"].as_object().is_some_and(|tags| tags.len() == 4)
     });
     let run = chisme(pair.dir(0), &["tags", "set", &format!("e={value}")]);
@@ -186,14 +186,15 @@ fn records_beyond_the_memory_limit_are_reported() {
     let first = Spec::named("n1").no_seeds().bind(&loopback.at(1));
     let first = first.args(&["--max-record-memory", "1"]).start_ready();
     // A record with 3,000 services takes about 0.7 MiB, so three records exceed the 1 MiB limit.
-    let config = tempfile::NamedTempFile::new().expect("made");
+    let config = tempfile::NamedTempFile::new().expect("create a temp file");
     let services = (0..3_000).map(|number| format!("[[service]]\nname = 's{number}'\nport = 1\n"));
-    fs::write(config.path(), services.collect::<String>()).expect("written");
+    fs::write(config.path(), services.collect::<String>()).expect("write the file");
     let mut others = Vec::new();
     for host in 2..=4 {
         let spec = Spec::named(&format!("n{host}")).seeds(&[&loopback.at(1)]);
         let spec = spec.bind(&loopback.at(host));
-        let other = spec.args(&["--config", config.path().to_str().expect("text")]).start_ready();
+        let other =
+            spec.args(&["--config", config.path().to_str().expect("valid UTF-8")]).start_ready();
         first.expect("up", &other.name);
         others.push(other);
     }

@@ -44,7 +44,7 @@ fn other_agents_follow_ttl_checks_and_maintenance() {
         expect_passing(&reader, passes);
     }
     put(&owner, "service/deregister/web-1", &Value::Null);
-    until("it is gone", || health(&reader, "web").is_empty());
+    until("the service is gone", || health(&reader, "web").is_empty());
     assert_eq!(owner.get("/v1/agent/checks").json(), json!({}));
 }
 
@@ -62,7 +62,8 @@ fn checks_survive_an_agent_crash() {
     let fixture = AgentFixture::new();
     let mut agent = fixture.start(&[]);
     let listener = TcpListener::bind(fixture.loopback.service(1)).expect("a free port");
-    let check = json!({ "TCP": listener.local_addr().expect("bound"), "Interval": "200ms" });
+    let check =
+        json!({ "TCP": listener.local_addr().expect("a local address"), "Interval": "200ms" });
     put(&Api::of(fixture.path()), "service/register", &web(&check));
     expect_passing(&Api::of(fixture.path()), true);
 

@@ -18,7 +18,7 @@ fn wrong_dns_settings_are_rejected() {
         spec.clone().args(&[flag, value]).run().expect_refused(&[flag, value]);
     }
     let at = loopback.dns(1).to_string();
-    let taken = UdpSocket::bind(&at).expect("the address is ours");
+    let taken = UdpSocket::bind(&at).expect("bind the socket");
     let run = spec.clone().args(&["--dns", &at]).run();
     assert_eq!(run.status, Some(1), "{run}");
     assert!(run.stderr.contains(&format!("cannot bind {at} (set by --dns)")), "{run}");
@@ -82,13 +82,13 @@ mod linux {
         fn instances(&self) -> u8 {
             let mut question = vec![0, 7, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
             for label in BILLING.split('.') {
-                question.push(u8::try_from(label.len()).expect("short"));
+                question.push(u8::try_from(label.len()).expect("the value fits"));
                 question.extend_from_slice(label.as_bytes());
             }
             question.extend_from_slice(&[0, 0, 1, 0, 1]);
             let client = UdpSocket::bind("127.0.0.1:0").expect("a free port");
             client.set_read_timeout(Some(DEADLINE)).expect("a time");
-            client.send_to(&question, (self.loopback.ip(1), self.port)).expect("sent");
+            client.send_to(&question, (self.loopback.ip(1), self.port)).expect("send the datagram");
             let mut answer = [0; 512];
             client.recv(&mut answer).expect("an answer");
             answer[7]
@@ -154,7 +154,7 @@ mod linux {
         let fixture = DnsFixture::start(53);
         let dir = TempDir::new().expect("a directory");
         let config = dir.path().join("resolv.conf");
-        fs::write(&config, format!("nameserver {}\n", fixture.ip(1))).expect("written");
+        fs::write(&config, format!("nameserver {}\n", fixture.ip(1))).expect("write the file");
         let script = "mount --bind \"$0\" /etc/resolv.conf && getent ahosts \"$1\"";
         let mut command = Command::new("unshare");
         command.args(["--mount", "sh", "-c", script]).arg(config).arg(BILLING);
@@ -169,7 +169,7 @@ mod linux {
         let fixture = DnsFixture::start(8600);
         for host in [2, 3] {
             let at = (fixture.loopback.ip(host), SERVICE_PORT);
-            let listener = TcpListener::bind(at).expect("the address is ours");
+            let listener = TcpListener::bind(at).expect("bind the socket");
             std::thread::spawn(move || {
                 for client in listener.incoming().flatten() {
                     let _ = (&client).write_all(&[host]);
@@ -177,7 +177,7 @@ mod linux {
             });
         }
         let guide = concat!(env!("CARGO_MANIFEST_DIR"), "/../chisme-book/src/how-to/proxies.md");
-        let guide = fs::read_to_string(guide).expect("it is there");
+        let guide = fs::read_to_string(guide).expect("read the file");
         let start = guide.find("resolvers chisme\n").expect("the recipe");
         let recipe = guide[start..].split("```").next().expect("its end");
         let recipe = recipe.replace("127.0.0.1:8600", &format!("{}:8600", fixture.ip(1)));
@@ -185,7 +185,7 @@ mod linux {
         let dir = TempDir::new().expect("a directory");
         let config = dir.path().join("haproxy.cfg");
         let defaults = "defaults\n    mode tcp\n    timeout connect 1s\n    timeout client 5s\n    timeout server 5s\n\n";
-        fs::write(&config, format!("{defaults}{recipe}")).expect("written");
+        fs::write(&config, format!("{defaults}{recipe}")).expect("write the file");
         let _haproxy = Program::start(Command::new(haproxy).arg("-db").arg("-f").arg(&config));
         // Connects through HAProxy, and returns the backend's host number.
         let call = || {

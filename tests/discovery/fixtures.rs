@@ -18,7 +18,7 @@ pub(crate) struct AgentFixture {
 
 impl AgentFixture {
     pub(crate) fn new() -> Self {
-        Self { loopback: Loopback::new(), dir: tempfile::tempdir().expect("made") }
+        Self { loopback: Loopback::new(), dir: tempfile::tempdir().expect("create a temp dir") }
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -34,7 +34,7 @@ impl AgentFixture {
     pub(crate) fn services(&self) -> Vec<String> {
         let rows = chisme_json(self.path(), &["services", "--json"]);
         let rows = rows.as_array().expect("a list").iter();
-        let text = |value: &Value| value.as_str().expect("text").to_owned();
+        let text = |value: &Value| value.as_str().expect("a string").to_owned();
         let line = |row: &Value| {
             let service = &row["service"];
             [&service["name"], &service["status"], &service["version"]].map(text).join(" ")

@@ -22,7 +22,7 @@ struct WebServer {
 impl WebServer {
     fn start(loopback: &Loopback) -> Self {
         let listener = TcpListener::bind((loopback.ip(1), 0)).expect("a free port");
-        let addr = listener.local_addr().expect("bound");
+        let addr = listener.local_addr().expect("a local address");
         let server = Self { addr, status: Arc::new(Mutex::new(200)), requests: Arc::default() };
         let (status, requests) = (Arc::clone(&server.status), Arc::clone(&server.requests));
         std::thread::spawn(move || {
@@ -102,8 +102,8 @@ fn http_checks_send_method_headers_and_body_without_leaking_them() {
          headers = {{ X_Token = 'hunter2', Host = 'app.example' }}\n",
         server.url("/file")
     );
-    fs::write(&config, text).expect("written");
-    let flags = ["--config", config.to_str().expect("text"), "--log", "trace"];
+    fs::write(&config, text).expect("write the file");
+    let flags = ["--config", config.to_str().expect("valid UTF-8"), "--log", "trace"];
     let mut agent = fixture.start(&flags);
     let api = Api::of(fixture.path());
     let headers = json!({ "X_Token": ["hunter2"], "Host": ["app.example"] });
@@ -234,15 +234,15 @@ mod linux {
         command.args(["--nofile=256:256", CHISME, "agent", "--sname=n1", "--connect=none"]);
         command.args(["--bind", &fixture.loopback.at(1), "--cookie", &"c0".repeat(32)]);
         let agent = Program::start(command.arg("--runtime-dir").arg(fixture.path()));
-        until("it answers", || chisme(fixture.path(), &["status"]).succeeded());
+        until("the agent responds", || chisme(fixture.path(), &["status"]).succeeded());
         let api = Api::of(fixture.path());
         let server = TcpListener::bind((fixture.loopback.ip(1), 0)).expect("a free port");
-        let url = format!("http://{}/", server.local_addr().expect("bound"));
+        let url = format!("http://{}/", server.local_addr().expect("a local address"));
         let offer = json!({ "port": 80, "checks": vec![check(&url); 300] }).to_string();
         assert_eq!(api.send("PUT", "/v1/services/web", "", &offer).status, 200);
         let descriptors = format!("/proc/{}/fd", agent.pid().as_raw_pid());
         holds_for("half of the descriptors are free", secs(2), || {
-            fs::read_dir(&descriptors).expect("it runs").count() < 128
+            fs::read_dir(&descriptors).expect("list the directory").count() < 128
         });
         assert_eq!(api.send("PUT", "/v1/tags", "", r#"{"zone": "a"}"#).status, 200);
     }
@@ -296,7 +296,7 @@ while True: print(server.accept()[0].close(), flush=True)
         }
         let count = |what: &str| {
             let path = format!("/proc/{}/{what}", agent.pid().as_raw_pid());
-            fs::read_dir(path).expect("it runs").count()
+            fs::read_dir(path).expect("list the directory").count()
         };
         holds_for("the agent stays small", secs(5), || count("task") < 32 && count("fd") < 400);
         expect_status(&api, "s99", "starting", "no response");

@@ -21,7 +21,9 @@ fn one_node_offers_several_instances_at_their_own_addresses() {
     run(&owner, "services register web --id web-1 --port 8001");
     run(&owner, "services register web --id web-2 --port 8002 --address 192.0.2.7");
     run(&owner, "services register db --port 5432 --address db.example.com");
-    until("all have arrived", || health(&api, "web").len() == 2 && health(&api, "db").len() == 1);
+    until("all instances are listed", || {
+        health(&api, "web").len() == 2 && health(&api, "db").len() == 1
+    });
 
     let addresses = [loopback.ip(2).to_string(), "192.0.2.7".to_owned()];
     assert_eq!(resolve(server, "web.service", "A").1, addresses);
@@ -49,7 +51,7 @@ fn tag_selects_the_same_instances_in_dns_and_in_the_api() {
     run(&standby, "tags set site=primary");
     run(&standby, "services register db --id standby --port 5432 --meta role=primary");
     run(&primary, "services register db --id main --port 5432 --tag primary");
-    until("both have arrived", || health(&api, "db").len() == 2);
+    until("both instances are listed", || health(&api, "db").len() == 2);
 
     assert_eq!(health(&api, "db?tag=primary"), [("main".to_owned(), true)]);
     assert_eq!(resolve(server, "primary.db.service", "A").1, [loopback.ip(2).to_string()]);

@@ -64,7 +64,7 @@ fn last_view_expires_after_the_stale_timeout() {
     let (agents, api) = cluster(&loopback, &["--stale-timeout", "1s"]);
     agents[1].freeze();
     agents[2].freeze();
-    until("both are critical", || health(&api, "web") == instances(false, false));
+    until("both instances are critical", || health(&api, "web") == instances(false, false));
 }
 
 #[test]
@@ -76,13 +76,13 @@ fn expect_critical_instance_after_crash(loopback: &Loopback) {
     let (mut agents, api) = cluster(loopback, &[]);
     agents[2].crash();
     agents[0].expect("down", &agents[2].name);
-    until("it is critical", || health(&api, "web") == instances(true, false));
+    until("the service is critical", || health(&api, "web") == instances(true, false));
     assert_eq!(health(&api, "web?passing"), [("n2".to_owned(), true)]);
     let targets = api.get("/v1/prometheus/web").body;
     assert!(targets.contains(&format!("{}:80", loopback.ip(3))), "{targets}");
 
     agents[0].run(&["forget", &agents[2].name]).expect_success();
-    until("it is gone", || health(&api, "web").len() == 1);
+    until("the service is gone", || health(&api, "web").len() == 1);
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn critical_instances_are_removed_after_the_down_retention() {
     let loopback = Loopback::new();
     let (mut agents, api) = cluster(&loopback, &["--down-retention", "1s"]);
     agents[2].crash();
-    until("it is gone", || health(&api, "web") == [("n2".to_owned(), true)]);
+    until("the service is gone", || health(&api, "web") == [("n2".to_owned(), true)]);
 }
 
 /// These tests need a separate loopback address for each agent.
@@ -110,7 +110,7 @@ mod linux {
         agents[0].expect_view(&[&agents[1].name, &agents[2].name]);
         agents[1].freeze();
         agents[2].freeze();
-        until("both are down", || {
+        until("both members are down", || {
             // One instance may drop out until both members are suspect, but the list must never be
             // empty.
             assert_ne!(health(&api, "web?passing"), [], "all instances were dropped");

@@ -24,7 +24,7 @@ fn targets(program: &Api) -> BTreeMap<String, Value> {
     let answer = answer.json();
     for target in answer["data"]["activeTargets"].as_array().expect("a list") {
         if target["health"] == "up" {
-            let addr = target["labels"]["instance"].as_str().expect("text");
+            let addr = target["labels"]["instance"].as_str().expect("a string");
             targets.insert(addr.to_owned(), target["labels"].clone());
         }
     }
@@ -47,13 +47,13 @@ fn follow_agents(program: &Path, way: &str, arguments: &[&str]) -> Value {
     let recipe = recipes.find(|text| text.contains(way)).expect("a recipe");
     let recipe =
         recipe.replace("127.0.0.1:4780", &loopback.http(1).to_string()).replace("5s", "1s");
-    let dir = TempDir::new().expect("made");
+    let dir = TempDir::new().expect("create a temp dir");
     let settings = format!("global: {{scrape_interval: 1s, scrape_timeout: 1s}}\n{recipe}");
-    std::fs::write(dir.path().join("scrape.yml"), settings).expect("written");
+    std::fs::write(dir.path().join("scrape.yml"), settings).expect("write the file");
     let addr = loopback.http(9).to_string();
     let mut command = Command::new(program);
     for argument in arguments {
-        let argument = argument.replace("DIR", dir.path().to_str().expect("text"));
+        let argument = argument.replace("DIR", dir.path().to_str().expect("valid UTF-8"));
         command.arg(argument.replace("ADDR", &addr));
     }
     let _running = Program::start(&mut command);

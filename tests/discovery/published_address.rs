@@ -40,7 +40,7 @@ fn https_check_verifies_the_certificate_and_honours_its_timeout() {
     let fixture = AgentFixture::new();
     let ip = fixture.loopback.ip(1).to_string();
     let port = fixture.loopback.service(1).port().to_string();
-    let dir = tempfile::tempdir().expect("made");
+    let dir = tempfile::tempdir().expect("create a temp dir");
     let arguments = format!(
         "req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -subj /CN=web \
          -addext subjectAltName=IP:{ip} -addext basicConstraints=CA:FALSE"
@@ -61,12 +61,12 @@ fn https_check_verifies_the_certificate_and_honours_its_timeout() {
     register(&agent, "");
     row_when(&agent, "it is refused", |row| row.to_string().contains("certificate"));
     register(&agent, "--tls-skip-verify");
-    until("it runs", || fixture.has(&["web running"]));
+    until("the service runs", || fixture.has(&["web running"]));
     agent.leave();
 
     let roots = dir.path().join("cert.pem");
     let spec = Spec::named("n2").bind(&fixture.loopback.at(1)).no_seeds();
-    let trusting = spec.env("SSL_CERT_FILE", roots.to_str().expect("text")).start_ready();
+    let trusting = spec.env("SSL_CERT_FILE", roots.to_str().expect("valid UTF-8")).start_ready();
     register(&trusting, "");
     row_when(&trusting, "it runs", |row| row["service"]["status"] == "running");
 }

@@ -65,7 +65,7 @@ fn conflicting_program_does_not_disturb_the_registered_service() {
     let serve = ["python3", "-m", "http.server", "--bind", "127.0.0.1", "19044"];
     let serve = [&["run", "--service", "web:19044", "--"], &serve[..]].concat();
     let mut first = start(n1.dir(), &serve);
-    until("it runs", || status() == "running");
+    until("the service runs", || status() == "running");
 
     let mut refused = start(
         n1.dir(),
@@ -89,7 +89,7 @@ fn conflicting_program_does_not_disturb_the_registered_service() {
 #[test]
 fn held_service_is_registered_again_after_an_agent_restart() {
     let loopback = Loopback::new();
-    let dir = tempfile::tempdir().expect("made");
+    let dir = tempfile::tempdir().expect("create a temp dir");
     let start_agent = |number: u8| {
         let spec = Spec::named(&format!("n{number}")).bind(&loopback.at(number)).no_seeds();
         spec.runtime_dir(dir.path()).start_ready()
@@ -100,12 +100,12 @@ fn held_service_is_registered_again_after_an_agent_restart() {
     };
     let mut n1 = start_agent(1);
     let hold = start(dir.path(), &["services", "register", "job", "--port", "80", "--hold"]);
-    until("it is registered", is_registered);
+    until("the service is registered", is_registered);
     let _n2 = start_agent(2);
     n1.crash();
     hold.expect("job is not registered: no agent");
     let _n1 = start_agent(1);
-    until("it is registered again", is_registered);
+    until("the service is registered again", is_registered);
 }
 
 #[test]
@@ -114,11 +114,11 @@ fn service_is_marked_failing_even_if_the_record_is_full() {
     let (n1, _) = agent(&loopback, 1, &[]);
     let api = Api::of(n1.dir());
     let status = || api.get("/v1/services").json()[0]["service"]["status"].clone();
-    let works = tempfile::NamedTempFile::new().expect("made").into_temp_path();
+    let works = tempfile::NamedTempFile::new().expect("create a temp file").into_temp_path();
     let check = json!({ "target": format!("exec:test -e {}", works.display()) });
     let offer = json!({ "port": 80, "check": check }).to_string();
     assert_eq!(api.send("PUT", "/v1/services/job", "", &offer).status, 200);
-    until("it runs", || status() == "running");
+    until("the service runs", || status() == "running");
     // Fill the record with tags, leaving no room for the check's failure reason.
     let (mut tags, mut size) = (0, 4096);
     while size > 0 {
@@ -129,7 +129,7 @@ fn service_is_marked_failing_even_if_the_record_is_full() {
         }
     }
     works.close().expect("removed");
-    until("the check takes it out", || status() == "failing");
+    until("the check fails the service", || status() == "failing");
 }
 
 #[test]
@@ -148,10 +148,10 @@ fn python_service_is_discovered_and_removed_when_killed() {
     });
     drop(first);
     let lines = second.lines().len();
-    until("it is gone from all nodes", || {
+    until("the service is gone from all nodes", || {
         (instances(&api), instances(&other)) == (Some(1), Some(1))
     });
-    until("the other instance goes on", || second.lines().len() > lines + 3);
+    until("the other instance keeps running", || second.lines().len() > lines + 3);
 }
 
 /// This test reads `/proc`.

@@ -65,14 +65,14 @@ fn signal_to_whole_group_arrives_once_after_drain() {
     let fixture = AgentFixture::new();
     let _agent = fixture.start(&[]);
     let Api::Unix(socket) = Api::of(fixture.path()) else { unreachable!("it is a path") };
-    let socket = socket.to_str().expect("text");
+    let socket = socket.to_str().expect("valid UTF-8");
     let run = ["run", "--service", "web:19064", "--", "python3", "-c", REPORTS_SIGNALS, socket];
     let mut command = Command::new(CHISME);
     std::os::unix::process::CommandExt::process_group(&mut command, 0);
     let program = Program::start(command.env("CHISME_RUNTIME_DIR", fixture.path()).args(run));
     program.expect("ready");
-    until("it runs", || fixture.has(&["web running"]));
-    kill_process_group(program.pid(), Signal::TERM).expect("it runs");
+    until("the service runs", || fixture.has(&["web running"]));
+    kill_process_group(program.pid(), Signal::TERM).expect("send the signal");
     program.expect("SIGTERM True");
     holds_for("there is one signal", secs(2), || {
         program.lines().iter().filter(|line| line.starts_with("SIGTERM")).count() == 1
@@ -89,7 +89,7 @@ fn program_started_by_a_shell_exits_with_chisme_run() {
         let script = format!("{}; echo ended", web("19065").join(" "));
         let run = ["run", "--service", "web:19065", "--", "sh", "-c", &script];
         let mut program = start(fixture.path(), &run);
-        until("it runs", || fixture.has(&["web running"]));
+        until("the service runs", || fixture.has(&["web running"]));
         program.signal(signal);
         program.expect_end();
         if signal == Signal::TERM {
@@ -112,7 +112,7 @@ server.serve_forever(); server.socket.close(); time.sleep(2)
 #[test]
 fn pod_termination_drops_no_requests() {
     let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/kubernetes/sidecar.yaml");
-    let manifest = fs::read_to_string(manifest).expect("it is there");
+    let manifest = fs::read_to_string(manifest).expect("read the file");
     let deployment = manifest.split("\n---\n").last().expect("a document");
     let deployment: Value = serde_yaml_ng::from_str(deployment).expect("YAML");
     let pod = &deployment["spec"]["template"]["spec"];
@@ -128,10 +128,10 @@ fn pod_termination_drops_no_requests() {
     let fixture = AgentFixture::new();
     let config = fixture.path().join("agent.toml");
     let text = "[[service]]\nname = 'billing'\nport = 19066\ncheck = { target = 'http://127.0.0.1:19066/' }\n";
-    fs::write(&config, text).expect("written");
+    fs::write(&config, text).expect("write the file");
     let service = Program::start(Command::new("python3").args(["-c", CLOSES_PORT]));
     service.expect("ready");
-    let _agent = fixture.start(&["--config", config.to_str().expect("text")]);
+    let _agent = fixture.start(&["--config", config.to_str().expect("valid UTF-8")]);
     let other = Spec::named("n2").bind(&fixture.loopback.at(2)).seeds(&[&fixture.loopback.at(1)]);
     let other = other.start_ready();
     let api = Api::of(other.dir());
@@ -148,7 +148,7 @@ fn pod_termination_drops_no_requests() {
         call();
         api.get("/v1/services").json()[0]["service"]["status"] == "draining"
     });
-    kill_process(service.pid(), Signal::TERM).expect("it runs");
+    kill_process(service.pid(), Signal::TERM).expect("send the signal");
     holds_for("no request is refused", secs(2), || !call());
 }
 
@@ -160,7 +160,7 @@ fn service_is_registered_while_a_command_runs() {
     let start = |args: &[&str]| start(n1.dir(), args);
     let mut hold =
         start(&["--node", "n1", "services", "register", "job", "--port", "80", "--hold"]);
-    until("it is registered", || status() == "running");
+    until("the service is registered", || status() == "running");
     // Deregistration must still work once a second agent shares the runtime directory.
     let second =
         Spec::named("n2").bind(&loopback.at(2)).runtime_dir(n1.dir()).no_seeds().start_ready();
@@ -172,12 +172,12 @@ fn service_is_registered_while_a_command_runs() {
     // Without `--check`, the service counts as running as soon as its port is open.
     let slow = r#"trap 'while [ -e "$0" ]; do sleep 0.1; done; kill $!; exit 3' TERM
         python3 -m http.server --bind 127.0.0.1 19043 & wait"#;
-    let open_request = tempfile::NamedTempFile::new().expect("made").into_temp_path();
-    let path = open_request.to_str().expect("a plain path");
+    let open_request = tempfile::NamedTempFile::new().expect("create a temp file").into_temp_path();
+    let path = open_request.to_str().expect("valid UTF-8");
     let mut run = start(&["run", "--service", "web:19043", "--", "sh", "-c", slow, path]);
-    until("it runs", || status() == "running");
+    until("the service runs", || status() == "running");
     run.signal(Signal::TERM);
-    until("it drains", || status() == "draining");
+    until("the service drains", || status() == "draining");
     open_request.close().expect("removed");
     assert_eq!(run.expect_end(), Some(3));
     assert_eq!(status(), Value::Null);
@@ -200,33 +200,32 @@ fn service_status_follows_the_program_health_check() {
     let (n1, api) = agent(&loopback, 1, &[]);
     let (n2, other) = agent(&loopback, 2, &[]);
     n1.expect("up", &n2.name);
-    let broken = tempfile::NamedTempFile::new().expect("made").into_temp_path();
+    let broken = tempfile::NamedTempFile::new().expect("create a temp file").into_temp_path();
     let server = loopback.service(1).to_string();
     let service = format!("billing:{}", loopback.service(1).port());
     let check = format!("http://{server}/");
     let options = ["run", "--service", &service, "--check", &check, "--interval", "1s", "--"];
-    let program =
-        ["python3", "-c", PYTHON_SERVICE, &server, broken.to_str().expect("a plain path")];
+    let program = ["python3", "-c", PYTHON_SERVICE, &server, broken.to_str().expect("valid UTF-8")];
     let status = || {
         let services = other.get("/v1/services").json();
         services[0]["service"]["status"].as_str().unwrap_or("none").to_owned()
     };
     let mut program = start(n1.dir(), &[&options[..], &program].concat());
     program.expect("serving");
-    until("it fails at first", || status() == "starting");
-    std::fs::remove_file(&broken).expect("it is there");
-    until("it runs", || status() == "running");
-    std::fs::write(&broken, "").expect("written");
-    until("the check takes it out, and tells why", || {
+    until("the service fails at first", || status() == "starting");
+    std::fs::remove_file(&broken).expect("remove the file");
+    until("the service runs", || status() == "running");
+    std::fs::write(&broken, "").expect("write the file");
+    until("the check fails the service with a reason", || {
         let services = chisme(n2.dir(), &["services"]).expect_success();
         services.contains("failing") && services.contains("HTTP status 503")
     });
-    std::fs::remove_file(&broken).expect("it is there");
-    until("it runs again", || status() == "running");
+    std::fs::remove_file(&broken).expect("remove the file");
+    until("the service runs again", || status() == "running");
 
     program.signal(Signal::TERM);
     assert_eq!(program.expect_end(), Some(7), "the status of the program");
-    until("it is gone from the other node", || status() == "none");
+    until("the service is gone from the other node", || status() == "none");
     assert_eq!(api.get("/v1/services").json(), json!([]));
 }
 
@@ -251,8 +250,8 @@ fn expect_each_signal_once(interrupts: &[Signal]) {
     let n1 = Spec::named("n1").bind(&loopback.at(1)).no_seeds().start_ready();
     let api = Api::of(n1.dir());
     let status = || api.get("/v1/services").json()[0]["service"]["status"].clone();
-    let script = NamedTempFile::new().expect("made");
-    std::fs::write(script.path(), SURVIVOR).expect("written");
+    let script = NamedTempFile::new().expect("create a temp file");
+    std::fs::write(script.path(), SURVIVOR).expect("write the file");
     let run = format!("{CHISME} run --service job:80 --check exec:true --fall 100");
     let run = format!("echo 'pid'=$$.; exec {run} -- python3 {}", script.path().display());
     let mut terminal = Terminal::run(&run, &n1);
@@ -269,24 +268,24 @@ fn expect_each_signal_once(interrupts: &[Signal]) {
     for signal in interrupts {
         // Wait first, because the kernel coalesces identical pending signals.
         until("`chisme run` has received the last signal", || !has_pending_signal(pid));
-        kill_process(pid, *signal).expect("it runs");
+        kill_process(pid, *signal).expect("send the signal");
         terminal.expect(words.next().expect("a word for each"));
         assert_eq!(status(), "draining");
     }
-    kill_process(pid, Signal::TERM).expect("it runs");
+    kill_process(pid, Signal::TERM).expect("send the signal");
     assert_eq!(terminal.expect_end(), Some(143));
     assert!(!terminal.expect("first").contains(words.next().expect("a word is left")));
 }
 
 /// Returns whether a process, or one of its descendants, has yet to handle a signal. Linux only.
 fn has_pending_signal(process: Pid) -> bool {
-    let status = fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
+    let status = fs::read_to_string(format!("/proc/{process}/status")).expect("read the file");
     let mask = status.lines().find_map(|line| line.strip_prefix("ShdPnd:")).expect("a mask");
     if u64::from_str_radix(mask.trim(), 16) != Ok(0) {
         return true;
     }
     let children = format!("/proc/{process}/task/{process}/children");
-    let children = fs::read_to_string(children).expect("it runs");
+    let children = fs::read_to_string(children).expect("read the file");
     children.split_whitespace().map(parse_pid).any(has_pending_signal)
 }
 
@@ -310,7 +309,7 @@ fn program_ends_when_its_supervisor_is_killed() {
         let mut run = start(agent.dir(), &[&["run"], role, &["--", "sh", "-c", &script]].concat());
         let supervisor = parse_pid(&run.expect("supervisor="));
         until("the server runs", || answers(port));
-        kill_process(supervisor, Signal::KILL).expect("it runs");
+        kill_process(supervisor, Signal::KILL).expect("send the signal");
         assert_eq!(run.expect_end(), Some(137));
         assert!(!answers(port), "the server has outlived `chisme run`");
     }
@@ -329,7 +328,7 @@ fn program_on_a_terminal_ends_when_chisme_run_is_killed() {
     let terminal = Terminal::run(&run, &agent);
     let run = parse_pid(&terminal.expect("pid="));
     until("the server runs", || answers(port));
-    kill_process(run, Signal::KILL).expect("it runs");
+    kill_process(run, Signal::KILL).expect("send the signal");
     until("the server has ended", || !answers(port));
 }
 
@@ -348,7 +347,7 @@ fn earlier_child_of_chisme_run_keeps_running() {
     let server = parse_pid(&run.expect("server="));
     assert_eq!(run.expect_end(), Some(0));
     until("the server answers", || answers(port));
-    kill_process(server, Signal::KILL).expect("it still runs");
+    kill_process(server, Signal::KILL).expect("send the signal");
 }
 
 /// `chisme run` needs Linux to find a process that has left the process group, and to distinguish
@@ -369,7 +368,7 @@ mod linux {
         let _agent = fixture.start(&[]);
         // The daemon exits when the test's directory is removed, so it cannot outlive the test.
         let daemon = r#"setsid sh -c 'while [ -e "$0" ]; do sleep 0.1; done' "$0" & exit 5"#;
-        let dir = fixture.path().to_str().expect("text");
+        let dir = fixture.path().to_str().expect("valid UTF-8");
         let run = ["run", "--service", "web:80", "--", "sh", "-c", daemon, dir];
         let mut program = start(fixture.path(), &run);
         program.expect("the program has moved to the background");

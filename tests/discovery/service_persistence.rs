@@ -23,8 +23,8 @@ fn agent_restarts_with_all_its_services() {
          check = {{ target = 'exec:test -e {}', rise = 9, fall = 100 }}\n",
         works.display()
     );
-    fs::write(&config, text).expect("written");
-    let config = ["--config", config.to_str().expect("text")];
+    fs::write(&config, text).expect("write the file");
+    let config = ["--config", config.to_str().expect("valid UTF-8")];
     let mut agent = fixture.start(&config);
     let run = |arguments: &[&str]| chisme(fixture.path(), arguments).expect_success();
     run(&["tags", "set", "rack=b7"]);
@@ -36,7 +36,7 @@ fn agent_restarts_with_all_its_services() {
         fixture.has(&["checked starting", "file draining", "mail running 2", "web running"])
     });
     run(&["services", "drain", "web"]);
-    fs::write(works, "").expect("written");
+    fs::write(works, "").expect("write the file");
     until("nine checks have succeeded", || {
         fixture.has(&["checked running", "file draining", "mail running 2", "web draining"])
     });
@@ -65,11 +65,11 @@ fn drain_ends_when_the_service_is_registered_again() {
         let check = "check = { target = 'exec:true', fall = 100 }";
         let text =
             format!("[[service]]\nname = 'web'\nport = 80\nversion = '{version}'\n{check}\n");
-        fs::write(&config, text).expect("written");
+        fs::write(&config, text).expect("write the file");
     };
     write(1);
-    let agent = fixture.start(&["--config", config.to_str().expect("text")]);
-    until("it runs", || fixture.has(&["web running 1"]));
+    let agent = fixture.start(&["--config", config.to_str().expect("valid UTF-8")]);
+    until("the service runs", || fixture.has(&["web running 1"]));
     let run = |arguments: &[&str]| chisme(fixture.path(), arguments).expect_success();
     run(&["services", "drain", "web"]);
     write(2);
@@ -93,8 +93,8 @@ fn agent_stays_reachable_after_logout() {
     let agent = fixture.start(&[]);
     let serve = [&["run", "--service", "web:19062", "--"][..], &web("19062")].concat();
     let _program = start(fixture.path(), &serve);
-    until("it runs", || fixture.has(&["web running"]));
-    fs::remove_dir_all(fixture.path()).expect("it is there");
+    until("the service runs", || fixture.has(&["web running"]));
+    fs::remove_dir_all(fixture.path()).expect("remove the directory");
     agent.expect_log(&["the control socket was deleted"]);
     // Wait longer than the service's 10 s lease, to prove that renewals still reach the agent.
     holds_for("the service is registered", secs(12), || fixture.has(&["web running"]));
@@ -118,9 +118,9 @@ fn leaving_agent_refuses_writes_and_keeps_its_services() {
     put(&agent, "/v1/agent/service/register", &with_ttl("web", "passing"));
     // Hold a leadership term to prolong the shutdown: the agent waits for its leaders to stop.
     let candidacy = || api.send("PUT", "/v1/leaders/job?owner=a", "", r#"{"max_candidates": 1}"#);
-    until("it leads", || candidacy().body.contains("leading"));
+    until("the candidate is elected", || candidacy().body.contains("leading"));
     agent.signal(Signal::TERM);
-    let refusal = until_some("it leaves", || {
+    let refusal = until_some("the agent is leaving", || {
         let answer = api.try_send("PUT", "/v1/agent/check/pass/service:web", "", "");
         answer.map_or(Some(None), |answer| (answer.status != 200).then_some(Some(answer)))
     });
@@ -150,13 +150,13 @@ fn first_record_after_a_restart_has_the_saved_results() {
     for end in [Agent::crash, Agent::leave] {
         other.expect_view(&[&agent.name]);
         end(&mut agent);
-        until("it is gone", || other.view().is_empty());
+        until("the agent has left", || other.view().is_empty());
         agent = Spec::named("n1")
             .bind(&fixture.loopback.at(1))
             .seeds(&[&fixture.loopback.at(2)])
             .runtime_dir(fixture.path())
             .start();
-        let status = until_some("it is back", || {
+        let status = until_some("the service is back", || {
             api.get("/v1/services").json()[0]["service"]["status"].as_str().map(str::to_owned)
         });
         assert_eq!(status, "failing");
@@ -170,7 +170,7 @@ fn failed_save_applies_the_change_reports_an_error_and_is_retried() {
     put(&agent, "/v1/agent/service/register", &with_ttl("web", "passing"));
     put(&agent, "/v1/agent/service/register", &with_ttl("job", "passing"));
     // Simulate a full disk: a directory at the temporary file's path makes every save fail.
-    fs::create_dir(fixture.path().join(UNFINISHED_FILE)).expect("made");
+    fs::create_dir(fixture.path().join(UNFINISHED_FILE)).expect("create the directory");
     for _repetition in 0..2 {
         let drain = agent.run(&["services", "drain", "web"]);
         assert!(drain.status == Some(1) && drain.stderr.contains("has taken effect"), "{drain}");
@@ -180,7 +180,7 @@ fn failed_save_applies_the_change_reports_an_error_and_is_retried() {
     let is_reported = |agent: &Agent| agent.status()["problems"].to_string().contains(STATE_FILE);
     assert!(is_reported(&agent));
 
-    fs::remove_dir(fixture.path().join(UNFINISHED_FILE)).expect("removed");
+    fs::remove_dir(fixture.path().join(UNFINISHED_FILE)).expect("remove the directory");
     until("the agent has tried again", || !is_reported(&agent));
     agent.crash();
     let _agent = fixture.start(&[]);
@@ -194,7 +194,7 @@ fn restart_on_a_full_disk_trusts_no_saved_result() {
     let api = Api::of(fixture.path());
     put(&agent, "/v1/agent/service/register", &with_ttl("web", "passing"));
     put(&agent, "/v1/agent/service/register", &with_ttl("old", "critical"));
-    fs::create_dir(fixture.path().join(UNFINISHED_FILE)).expect("made");
+    fs::create_dir(fixture.path().join(UNFINISHED_FILE)).expect("create the directory");
     for path in ["check/fail/service:web", "service/deregister/old", "service/deregister/old"] {
         assert_eq!(api.send("PUT", &format!("/v1/agent/{path}"), "", "").status, 507, "{path}");
     }
@@ -230,7 +230,7 @@ fn corrupt_entry_is_skipped_and_reported() {
     agent.leave();
     let path = fixture.path().join(STATE_FILE);
     let damaged = fs::read_to_string(&path).expect("saved").replace(":54321", ":54322");
-    fs::write(&path, damaged).expect("written");
+    fs::write(&path, damaged).expect("write the file");
 
     let agent = fixture.start(&[]);
     assert_eq!(fixture.services(), ["job running"]);
@@ -245,9 +245,9 @@ fn deleted_state_file_is_written_again_with_its_checks() {
     put(&agent, "/v1/agent/service/register", &with_ttl("web", "critical"));
     let path = fixture.path().join(STATE_FILE);
     fs::remove_file(&path).expect("saved");
-    until("it is back", || path.exists());
-    fs::remove_dir_all(fixture.path()).expect("it is there");
-    until("it is back with its directory", || path.exists());
+    until("the state file is recreated", || path.exists());
+    fs::remove_dir_all(fixture.path()).expect("remove the directory");
+    until("the state file and its directory are recreated", || path.exists());
     agent.crash();
     let _agent = fixture.start(&[]);
     assert_eq!(fixture.services(), ["web failing"]);
@@ -258,15 +258,15 @@ fn reload_preserves_maintenance_and_failing_checks() {
     let fixture = AgentFixture::new();
     let config = fixture.path().join("agent.toml");
     let service = |name: &str| format!("[[service]]\nname = '{name}'\nport = 80\n");
-    fs::write(&config, service("web") + "status = 'paused'\n").expect("written");
-    let agent = fixture.start(&["--config", config.to_str().expect("text")]);
+    fs::write(&config, service("web") + "status = 'paused'\n").expect("write the file");
+    let agent = fixture.start(&["--config", config.to_str().expect("valid UTF-8")]);
     put(
         &agent,
         "/v1/agent/check/register",
         &json!({ "Name": "c", "ServiceID": "web", "TTL": "1h" }),
     );
     put(&agent, "/v1/agent/maintenance?enable=true", &Value::Null);
-    fs::write(&config, service("web") + &service("new")).expect("written");
+    fs::write(&config, service("web") + &service("new")).expect("write the file");
     agent.signal(Signal::HUP);
     agent.expect_log(&["reloaded the tags and services"]);
     assert_eq!(fixture.services(), ["new paused", "web paused"]);
@@ -338,7 +338,7 @@ mod linux {
         count_writes(&watch);
 
         let started = Instant::now();
-        let listener = TcpListener::bind(server).expect("the address is ours");
+        let listener = TcpListener::bind(server).expect("bind the socket");
         std::thread::spawn(move || listener.incoming().for_each(drop));
         until("all checks pass", || count("passing") == 1_001);
         // On a slow machine the results trickle in, so allow one more write every 2 s.

@@ -19,9 +19,9 @@ fn first_tutorial_works() {
     let (Some(python), Some(_)) = (needs::python(9), needs::tool("dig")) else { return };
     // The tutorial uses the default port, so keep other tests off it.
     let _ports = default_port();
-    let dir = TempDir::new().expect("made");
+    let dir = TempDir::new().expect("create a temp dir");
     let programs = Path::new(CHISME).parent().expect("a folder").display();
-    let path = format!("{programs}:{}", std::env::var("PATH").expect("text"));
+    let path = format!("{programs}:{}", std::env::var("PATH").expect("the variable is set"));
     let mut command = Command::new(python);
     clean(&mut command)
         .args(["-c", include_str!("tutorial.py"), FIRST_TUTORIAL])
@@ -43,7 +43,7 @@ fn documented_requests_succeed() {
     let script = requests.join("\n").replace("curl ", "curl --fail --silent --show-error ");
     let mut shell = Command::new("sh");
     let program = Path::new(CHISME).parent().expect("a folder").display();
-    let path = format!("{program}:{}", std::env::var("PATH").expect("text"));
+    let path = format!("{program}:{}", std::env::var("PATH").expect("the variable is set"));
     shell.args(["-ec", &script]).env("PATH", path).env("CHISME_RUNTIME_DIR", n1.dir());
     let run = Run::of(&mut shell);
     let answers = run.expect_success();

@@ -39,7 +39,7 @@ fn job_moves_when_its_node_freezes() {
     let _port = default_port();
     let folder = TempDir::new().expect("a folder for the store");
     let store = folder.path().join("store");
-    let store = store.to_str().expect("a plain path");
+    let store = store.to_str().expect("valid UTF-8");
     let nodes = ["a@127.0.0.1", "b@127.0.0.1", "c@127.0.0.1"];
     let nodes = nodes.map(|name| example("singleton", &[store, name, FIRST]));
     // Waits for a fencing token above `old`, and returns the newest leader and its token.
@@ -173,7 +173,7 @@ fn cargo_run_finds_one_program() {
 fn cache_catches_up_after_a_freeze() {
     let _port = default_port();
     let folder = TempDir::new().expect("a folder for the store");
-    let folder = folder.path().to_str().expect("a plain path");
+    let folder = folder.path().to_str().expect("valid UTF-8");
     let nodes = ["a@127.0.0.1", "b@127.0.0.1", "c@127.0.0.1"];
     let [a, _b, c] = nodes.map(|name| example("cache", &[folder, name, FIRST]));
     c.expect("has 3 values, 0 outdated");
@@ -193,13 +193,13 @@ fn examples_leave_on_sigterm() {
     let agent = agent.args(&["--name", "n1@chisme.test"]).start_ready();
     let folder = TempDir::new().expect("a folder for the store");
     let store = folder.path().join("store");
-    let store = store.to_str().expect("a plain path");
+    let store = store.to_str().expect("valid UTF-8");
     for (name, arguments) in [
         ("billing", &["billing@127.0.0.1", "19031", FIRST][..]),
         ("http_service", &["http_service@127.0.0.1", "19032", FIRST]),
         ("shard_owner", &["shard_owner@127.0.0.1", FIRST]),
         ("singleton", &[store, "singleton@127.0.0.1", FIRST]),
-        ("cache", &[folder.path().to_str().expect("a plain path"), "cache@127.0.0.1", FIRST]),
+        ("cache", &[folder.path().to_str().expect("valid UTF-8"), "cache@127.0.0.1", FIRST]),
         ("custom_seed_source", &["custom_seed_source@127.0.0.1"]),
         ("calls", &["calls@127.0.0.1", "mail:19033", "billing", FIRST]),
     ] {

@@ -76,7 +76,7 @@ impl Agent {
     pub(crate) fn expect_ready(&mut self) {
         let end = Instant::now() + DEADLINE;
         while !self.changes().iter().any(|change| change.event == "ready") {
-            let ended = self.child.try_wait().expect("it is our child");
+            let ended = self.child.try_wait().expect("wait for the child");
             assert!(ended.is_none(), "{} ended with {ended:?}:\n{}", self.name, self.log());
             assert!(Instant::now() < end, "{} is not ready:\n{}", self.name, self.log());
             std::thread::park_timeout(Duration::from_millis(5));
@@ -217,7 +217,7 @@ impl Agent {
     #[track_caller]
     pub(crate) fn crash(&mut self) {
         self.child.kill().expect("the process is there");
-        self.child.wait().expect("it is our child");
+        self.child.wait().expect("wait for the child");
     }
 
     /// Sends SIGSTOP, and waits until every thread has stopped. Until then, a thread on another CPU
@@ -227,7 +227,7 @@ impl Agent {
         // `waitid` reports the stop only after the last thread has stopped.
         let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         until(&format!("{} has stopped", self.name), || {
-            waitid(WaitId::Pid(self.pid()), options).expect("it is our child").is_some()
+            waitid(WaitId::Pid(self.pid()), options).expect("wait for the child").is_some()
         });
     }
 
@@ -253,11 +253,11 @@ impl Agent {
     #[track_caller]
     pub(crate) fn ended(&mut self) -> ExitStatus {
         let what = format!("{} has ended", self.name);
-        until_some(&what, || self.child.try_wait().expect("it is our child"))
+        until_some(&what, || self.child.try_wait().expect("wait for the child"))
     }
 
     pub(crate) fn is_running(&mut self) -> bool {
-        self.child.try_wait().expect("it is our child").is_none()
+        self.child.try_wait().expect("wait for the child").is_none()
     }
 
     /// Returns the spec that the agent was started from.

@@ -90,7 +90,7 @@ impl Dns {
     #[track_caller]
     pub(crate) fn resume(&mut self) {
         let program = needs::tool("dnsmasq").expect("looked for before");
-        let program = program.to_str().expect("a plain path");
+        let program = program.to_str().expect("valid UTF-8");
         let mut command = match &self.host {
             Some(host) => host.command(program),
             None => Command::new(program),
@@ -115,7 +115,7 @@ impl Dns {
         let hosts = self.host.as_ref().map(|host| host.namespace.clone());
         let port = format!("{:04X}", self.at.port());
         until("dnsmasq listens", || {
-            let ended = process.try_wait().expect("it is our child");
+            let ended = process.try_wait().expect("wait for the child");
             assert!(ended.is_none(), "dnsmasq ended with {ended:?}");
             if hosts.is_none() {
                 return answers(self.at);
@@ -128,8 +128,8 @@ impl Dns {
 
     fn write_hosts(&self, text: &str) {
         let new = self.dir.path().join("new");
-        std::fs::write(&new, text).expect("the directory is ours");
-        std::fs::rename(new, self.hosts_file()).expect("the directory is ours");
+        std::fs::write(&new, text).expect("write the file");
+        std::fs::rename(new, self.hosts_file()).expect("rename the file");
     }
 
     fn hosts_file(&self) -> std::path::PathBuf {

@@ -74,7 +74,7 @@ pub(crate) fn raise_open_files() {
     let wanted = maximum.unwrap_or(OPEN_MAX).min(OPEN_MAX);
     if current.is_some_and(|current| current < wanted) {
         let limit = Rlimit { current: Some(wanted), maximum };
-        setrlimit(Resource::Nofile, limit).expect("it is allowed");
+        setrlimit(Resource::Nofile, limit).expect("set the limit");
     }
 }
 

@@ -30,7 +30,9 @@ impl Pair {
         let first = first.args(arguments).start_ready();
         let agents = [first, second.runtime_dir(dirs[1].path()).start_ready()];
         let pair = Self { dirs, agents, loopback };
-        until("they see each other", || pair.agents.iter().all(|agent| agent.view().len() == 1));
+        until("the agents see each other", || {
+            pair.agents.iter().all(|agent| agent.view().len() == 1)
+        });
         until("the second has joined", || pair.agents[1].status()["health"]["state"] == "joined");
         pair
     }

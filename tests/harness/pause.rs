@@ -22,9 +22,9 @@ pub(crate) fn run_with_pause(
 ) -> Run {
     let dir = TempDir::with_prefix("chisme").expect("a directory");
     let description = format!("{}.json", agent.name);
-    fs::copy(agent.dir().join(&description), dir.path().join(&description)).expect("it runs");
+    fs::copy(agent.dir().join(&description), dir.path().join(&description)).expect("copy the file");
     let socket = format!("{}.sock", agent.name);
-    let proxy = UnixListener::bind(dir.path().join(&socket)).expect("the directory is ours");
+    let proxy = UnixListener::bind(dir.path().join(&socket)).expect("bind the socket");
     proxy.set_nonblocking(true).expect("a socket");
 
     let mut fault = Some(fault);
@@ -42,7 +42,7 @@ pub(crate) fn run_with_pause(
                 fault();
             }
             // Connect only after the fault, because the agent times out idle connections.
-            let server = UnixStream::connect(agent.dir().join(&socket)).expect("it runs");
+            let server = UnixStream::connect(agent.dir().join(&socket)).expect("connect");
             forward(&request, &client, &server);
         }
         command.join().expect("the command ends")

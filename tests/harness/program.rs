@@ -35,7 +35,7 @@ impl Program {
 
     /// Returns the stdout and stderr lines so far.
     pub(crate) fn lines(&self) -> Vec<String> {
-        self.lines.lock().expect("no holder panics").clone()
+        self.lines.lock().expect("not poisoned").clone()
     }
 
     /// Waits for a line that contains `text`, and returns it. Skips the first `mark` lines.
@@ -56,7 +56,7 @@ impl Program {
     #[track_caller]
     pub(crate) fn expect_end(&mut self) -> Option<i32> {
         let status = until_some("the program has ended", || {
-            self.process.try_wait().expect("it is our child")
+            self.process.try_wait().expect("wait for the child")
         });
         status.code()
     }
@@ -66,7 +66,7 @@ impl Program {
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
-        kill_process(self.pid(), signal).expect("it still runs");
+        kill_process(self.pid(), signal).expect("send the signal");
     }
 }
 
@@ -85,7 +85,7 @@ fn read_lines(pipe: impl Read + Send + 'static, lines: &Arc<Mutex<Vec<String>>>)
     let lines = Arc::clone(lines);
     std::thread::spawn(move || {
         for line in BufReader::new(pipe).lines().map_while(Result::ok) {
-            lines.lock().expect("no holder panics").push(line);
+            lines.lock().expect("not poisoned").push(line);
         }
     });
 }

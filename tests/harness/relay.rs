@@ -57,7 +57,7 @@ impl Relay {
 
     /// Sends a datagram from the relay's address.
     pub(crate) fn send(&self, bytes: &[u8], to: &str) {
-        self.socket.send_to(bytes, to).expect("loopback takes it");
+        self.socket.send_to(bytes, to).expect("send the datagram");
     }
 }
 

@@ -32,7 +32,7 @@ impl Run {
         let stderr = read_to_end(child.stderr.take().expect("a pipe"));
         let end = std::time::Instant::now() + DEADLINE;
         let status = loop {
-            if let Some(status) = child.try_wait().expect("it is our child") {
+            if let Some(status) = child.try_wait().expect("wait for the child") {
                 break status;
             }
             if std::time::Instant::now() > end {

@@ -20,14 +20,14 @@ pub(crate) struct Terminal {
 impl Terminal {
     /// Runs a shell command under `terminal.py`, with the runtime directory of `agent`.
     pub(crate) fn run(command: &str, agent: &Agent) -> Self {
-        let screen = NamedTempFile::new().expect("made");
+        let screen = NamedTempFile::new().expect("create a temp file");
         let mut process = clean(&mut Command::new("python3"))
             .args(["-c", include_str!("terminal.py"), command])
             .env("CHISME_RUNTIME_DIR", agent.dir())
             .env("TERM", "xterm")
             .env_remove("NO_COLOR")
             .stdin(Stdio::piped())
-            .stdout(screen.reopen().expect("it is there"))
+            .stdout(screen.reopen().expect("open the file"))
             .spawn()
             .expect("Python starts");
         let keys = process.stdin.take().expect("a pipe");
@@ -38,19 +38,19 @@ impl Terminal {
     #[track_caller]
     pub(crate) fn expect(&self, text: &str) -> String {
         until_some(&format!("the terminal shows {text:?}"), || {
-            let all = std::fs::read(self.screen.path()).expect("it is there");
+            let all = std::fs::read(self.screen.path()).expect("read the file");
             let all = String::from_utf8_lossy(&all).into_owned();
             all.split_once(text).map(|(_, rest)| rest.to_owned())
         })
     }
 
     pub(crate) fn press(&mut self, keys: &[u8]) {
-        self.keys.write_all(keys).expect("written");
+        self.keys.write_all(keys).expect("write");
     }
 
     #[track_caller]
     pub(crate) fn expect_end(&mut self) -> Option<i32> {
-        let ended = || self.process.try_wait().expect("it is our child");
+        let ended = || self.process.try_wait().expect("wait for the child");
         until_some("the command has ended", ended).code()
     }
 }

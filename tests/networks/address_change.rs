@@ -65,10 +65,10 @@ fn lifelines_follow_an_address_change_in_both_directions() {
         connections(&format!("src {ip}:4747")) == 2
             && connections(&format!("src {ip} and dport 4747")) == 2
     };
-    until("it has its lifelines", || has_all_lifelines(net.host(3).ip()));
+    until("all lifelines are open", || has_all_lifelines(net.host(3).ip()));
 
     net.host(3).move_to(UNUSED_IP);
-    until("they have moved", || has_all_lifelines(UNUSED_IP));
+    until("the lifelines use the new address", || has_all_lifelines(UNUSED_IP));
 }
 
 #[test]

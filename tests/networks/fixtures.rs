@@ -27,7 +27,7 @@ pub(crate) fn agent(net: &Net, number: u8) -> Agent {
 #[track_caller]
 pub(crate) fn expect_no_down(cluster: &Cluster) {
     let names = cluster.names();
-    holds_for("nobody is down", LONG, || {
+    holds_for("no member is down", LONG, || {
         cluster.agents().iter().all(|agent| names.iter().all(|peer| agent.count("down", peer) == 0))
     });
     cluster.expect_views(&names);

@@ -57,7 +57,7 @@ fn containers_on_three_hosts_do_not_depend_on_the_seed() {
     cluster[1].crash();
     cluster[2].expect_view(&[&rest[1]]);
     cluster[3].expect_view(&[&rest[0]]);
-    holds_for("the others keep each other", LONG, || {
+    holds_for("the other members stay connected", LONG, || {
         cluster[2].count("down", &rest[1]) == 0 && cluster[3].count("down", &rest[0]) == 0
     });
 }

@@ -194,7 +194,7 @@ fn ipv6_address_is_offered_only_where_it_answers() {
         offered(&with_ipv6, &provider) == ["10.77.0.1:9002"]
     });
     net.host(2).nft("delete table ip6 f");
-    until("it is offered again", || offered(&with_ipv6, &provider).len() == 2);
+    until("both families are offered again", || offered(&with_ipv6, &provider).len() == 2);
 }
 
 #[test]
@@ -263,7 +263,7 @@ fn consul_node_name_resolves() {
     let caller = dns_agent(&net, 1, &[]);
     let provider = Spec::named("Web_2").on(net.host(2)).seeds(&["10.77.0.1"]).start_ready();
     let _server = serve(net.host(2), &provider);
-    let row = until_some("it is listed", || health(&caller, "").pop());
+    let row = until_some("the instance is listed", || health(&caller, "").pop());
     assert_eq!(row["Node"]["Node"], "web-2.chisme.test");
     assert_eq!(dig(net.host(1), &["web-2.chisme.test.node.chisme.internal"]), ["10.77.0.2"]);
     let node = Api::of(caller.dir()).get("/v1/catalog/node/web-2.chisme.test").json();

@@ -125,8 +125,9 @@ impl Node {
         let start = u64::try_from(since.duration_since(UNIX_EPOCH).expect("after 1970").as_nanos())
             .expect("before 2554");
         until_some(&format!("{} sees {event} {peer}", self.name()), || {
-            let log = Command::new("docker").args(["logs", &self.id]).output().expect("it runs");
-            let text = String::from_utf8(log.stdout).expect("text");
+            let log =
+                Command::new("docker").args(["logs", &self.id]).output().expect("run the command");
+            let text = String::from_utf8(log.stdout).expect("valid UTF-8");
             let mut lines = text.lines().map(|line| -> Value {
                 serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"))
             });
@@ -153,7 +154,7 @@ fn containers_form_cluster_and_survive_faults() {
     cpu_lock::acquire();
     let packaging = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging");
     build_image();
-    let file = packaging.join("compose.yaml").to_str().expect("text").to_owned();
+    let file = packaging.join("compose.yaml").to_str().expect("valid UTF-8").to_owned();
     let project = Project { name: format!("chisme-test-{}", std::process::id()), file };
 
     let started = Instant::now();
@@ -217,17 +218,17 @@ fn agent_reaps_orphans_as_pid_1() {
     if !needs::namespaces() {
         return;
     }
-    let folder = tempfile::tempdir().expect("made");
+    let folder = tempfile::tempdir().expect("create a temp dir");
     // Keep the name short, because the kernel truncates process names to 15 characters.
     let name = format!("orphan{}", std::process::id() % 10_000_000);
     let script = folder.path().join(&name);
-    std::fs::copy("/bin/sleep", &script).expect("it can be copied");
+    std::fs::copy("/bin/sleep", &script).expect("copy the file");
     let checks = folder.path().join("checks");
     let check = format!("exec:echo >>{}; {} 0.01 &", checks.display(), script.display());
     let config = folder.path().join("agent.toml");
     let service = "[[service]]\nname = \"billing\"\nport = 9002\n";
     let text = format!("{service}check = {{ target = {check:?}, interval = \"200ms\" }}\n");
-    std::fs::write(&config, text).expect("written");
+    std::fs::write(&config, text).expect("write the file");
     let mut command = Command::new("unshare");
     command.args(["--pid", "--fork", "--mount-proc", "--kill-child"]);
     command.arg(CHISME);
@@ -239,8 +240,9 @@ fn agent_reaps_orphans_as_pid_1() {
         std::fs::read_to_string(&checks).is_ok_and(|lines| lines.lines().count() >= 12)
     });
     // Allow for two recent zombies. Without reaping, there would be about a dozen by now.
-    until("the orphans are collected", || {
-        let processes = std::fs::read_dir("/proc").expect("there").filter_map(Result::ok);
+    until("the orphans are reaped", || {
+        let processes =
+            std::fs::read_dir("/proc").expect("list the directory").filter_map(Result::ok);
         let zombies = processes.filter(|entry| {
             let stat = std::fs::read_to_string(entry.path().join("stat")).unwrap_or_default();
             stat.contains(&format!("({name}) Z"))

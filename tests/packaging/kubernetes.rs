@@ -95,7 +95,7 @@ fn expect_agent_to_run(file: &str) {
     // Run the agent with the manifest's settings, replacing only addresses, seeds, paths and the
     // cookie.
     let loopback = Loopback::new();
-    let dir = tempfile::tempdir().expect("made");
+    let dir = tempfile::tempdir().expect("create a temp dir");
     let mut variables = variables(agent);
     let mut spec = Spec::plain(&variables["CHISME_NAME"]).no_seeds();
     let seed = &kind("Service").expect(file)["metadata"]["name"];
@@ -123,11 +123,12 @@ fn expect_agent_to_run(file: &str) {
         let mount = find(&agent["volumeMounts"], |one| one["name"] == volume["name"]);
         config_dir = mount["mountPath"].as_str();
         for (name, text) in config["data"].as_object().expect("files") {
-            std::fs::write(dir.path().join(name), text.as_str().expect("text")).expect("written");
+            std::fs::write(dir.path().join(name), text.as_str().expect("a string"))
+                .expect("write the file");
         }
     }
     for argument in &arguments {
-        let argument = argument.as_str().expect("text");
+        let argument = argument.as_str().expect("a string");
         let file = config_dir.and_then(|mount| argument.strip_prefix(mount));
         let file = file.map(|file| format!("{}{file}", dir.path().display()));
         spec = spec.args(&[file.as_deref().unwrap_or(argument)]);

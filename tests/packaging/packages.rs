@@ -11,12 +11,12 @@ use crate::harness::{Loopback, Program, Run, chisme, cpu_lock, needs};
 fn systemd_accepts_unit() {
     let Some(analyze) = needs::tool("systemd-analyze") else { return };
     // Rewrite the unit, so that it verifies without an installed binary or man page.
-    let dir = tempfile::tempdir().expect("made");
+    let dir = tempfile::tempdir().expect("create a temp dir");
     let unit = dir.path().join("chisme.service");
     let text = read("systemd/chisme.service").replace("/usr/bin/chisme", CHISME);
     std::fs::write(&unit, text.replace("Documentation=man:chisme-agent(1)\n", ""))
-        .expect("written");
-    let path = unit.to_str().expect("text");
+        .expect("write the file");
+    let path = unit.to_str().expect("valid UTF-8");
     let verification = Run::of(Command::new(&analyze).args(["verify", "--man=no", path]));
     assert!(verification.succeeded(), "{verification}");
     let rating = Run::of(Command::new(&analyze).args([
@@ -34,8 +34,8 @@ fn debian_package_runs_with_its_own_settings() {
         return;
     }
     let loopback = Loopback::new();
-    let dir = tempfile::tempdir().expect("made");
-    let path = |file: &str| dir.path().join(file).to_str().expect("text").to_owned();
+    let dir = tempfile::tempdir().expect("create a temp dir");
+    let path = |file: &str| dir.path().join(file).to_str().expect("valid UTF-8").to_owned();
     let mut build = build_script();
     build.args(["deb", &path("chisme.deb")]);
     // Skip compression, which would take a minute for the large test binary.
@@ -52,7 +52,7 @@ fn debian_package_runs_with_its_own_settings() {
     let example = std::fs::read_to_string(path("root/usr/share/doc/chisme/agent.toml"));
     let settings = example.expect("an example").replace("/etc/chisme/cookie", &path("cookie"));
     assert!(settings.contains("\nencrypt = true"), "{settings}");
-    std::fs::write(path("agent.toml"), settings).expect("written");
+    std::fs::write(path("agent.toml"), settings).expect("write the file");
     let words: Vec<String> = start
         .split(' ')
         .map(|word| match word {
@@ -78,9 +78,9 @@ fn python_wheel_installs_the_program() {
         return;
     }
     cpu_lock::acquire();
-    let dir = tempfile::tempdir().expect("made");
+    let dir = tempfile::tempdir().expect("create a temp dir");
     Run::of(build_script().arg("wheel").arg(dir.path())).expect_success();
-    let mut files = std::fs::read_dir(dir.path()).expect("it is there");
+    let mut files = std::fs::read_dir(dir.path()).expect("list the directory");
     let wheel = files.next().expect("a wheel").expect("readable").path();
     let target = dir.path().join("installed");
     let mut pip = Command::new("python3");

@@ -23,5 +23,5 @@ fn nodes_outside_of_allowed_networks_are_ignored() {
     let lost = lost.args(&["--allow", &only(9)]).start_ready();
     lost.expect_log(&["allowed networks exclude this node's own address"]);
     let reason = "outside of the networks that this node allows";
-    until("it says why it is alone", || lost.run(&["status"]).stdout.contains(reason));
+    until("the agent says why it is alone", || lost.run(&["status"]).stdout.contains(reason));
 }

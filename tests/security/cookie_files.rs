@@ -20,7 +20,7 @@ fn authenticates(cluster: &RotatingAgents, cookie: &str) -> bool {
 fn roles(agent: &Agent) -> Vec<String> {
     let status = agent.status();
     let keys = status["keys"].as_array().expect("a list");
-    keys.iter().map(|key| key["role"].as_str().expect("text").to_owned()).collect()
+    keys.iter().map(|key| key["role"].as_str().expect("a string").to_owned()).collect()
 }
 
 fn has_problem(agent: &Agent, text: &str) -> bool {
@@ -33,7 +33,7 @@ fn placeholder_never_replaces_a_generated_cookie() {
     let first = &cluster.agents[0];
     for placeholder in ["null", "<no value>", &"0d".repeat(16)] {
         write(&cluster.file(1), placeholder);
-        until("it reports the problem", || has_problem(first, "not 64 hexadecimal digits"));
+        until("the agent reports the problem", || has_problem(first, "not 64 hexadecimal digits"));
         // Also send SIGHUP, as a templating tool would after rewriting the file.
         let failed = first.log().matches("reload failed").count();
         first.signal(Signal::HUP);
@@ -53,14 +53,14 @@ fn cookie_that_never_became_primary_is_withdrawn_with_its_file() {
     let foreign = "e3".repeat(32);
     for next_content in ["0d".repeat(32), "null".to_owned(), String::new()] {
         write(&cluster.file(1), &foreign);
-        until("it accepts the new cookie", || roles(first) == ["primary", "configured"]);
+        until("the agent accepts the new cookie", || roles(first) == ["primary", "configured"]);
         write(&cluster.file(1), &next_content);
-        until("it withdraws the cookie", || roles(first) == ["primary"]);
+        until("the agent withdraws the cookie", || roles(first) == ["primary"]);
     }
     assert!(!authenticates(&cluster, &foreign));
     write(&cluster.file(1), &foreign);
-    until("it accepts the cookie again", || roles(first).len() == 2);
-    until("its holder gets an answer", || authenticates(&cluster, &foreign));
+    until("the agent accepts the cookie again", || roles(first).len() == 2);
+    until("the cookie authenticates", || authenticates(&cluster, &foreign));
 }
 
 #[test]
@@ -90,17 +90,17 @@ fn accepted_cookie_follows_its_file() {
     let file = cluster.dir.path().join("accepted");
     write(&file, &"e3".repeat(32));
     cluster.agents[0].leave();
-    let accept = ["--accept-cookie-file", file.to_str().expect("text")];
+    let accept = ["--accept-cookie-file", file.to_str().expect("valid UTF-8")];
     cluster.agents[0] = cluster.spec(1).args(&accept).start_ready();
     let first = &cluster.agents[0];
 
     write(&file, "null");
-    until("it reports the problem", || has_problem(first, "not accepting a cookie"));
+    until("the agent reports the problem", || has_problem(first, "not accepting a cookie"));
     assert_eq!(roles(first), ["primary"]);
     write(&file, &"e4".repeat(32));
-    until("it accepts the repaired file", || roles(first) == ["primary", "configured"]);
-    fs::remove_file(&file).expect("it is there");
-    until("it withdraws the cookie", || roles(first) == ["primary"]);
+    until("the agent accepts the repaired file", || roles(first) == ["primary", "configured"]);
+    fs::remove_file(&file).expect("remove the file");
+    until("the agent withdraws the cookie", || roles(first) == ["primary"]);
 }
 
 #[test]
@@ -112,10 +112,10 @@ fn leaked_cookie_is_replaced_as_the_guide_says() {
         write(&cluster.file(host), &"e3".repeat(32));
     }
     let has_switched = |agent: &Agent| roles(agent) == ["primary", "retired"];
-    until("all have switched", || cluster.agents.iter().all(has_switched));
+    until("all agents have switched cookies", || cluster.agents.iter().all(has_switched));
     let first = &cluster.agents[0];
     first.run(&["keys", "revoke", "--others"]).expect_refused(&["--cookie-file"]);
-    let keep = new.to_str().expect("text");
+    let keep = new.to_str().expect("valid UTF-8");
     first.run(&["keys", "revoke", "--others", "--cookie-file", keep]).expect_success();
     assert!(cluster.agents.iter().all(|agent| roles(agent) == ["primary"]));
 }
@@ -132,21 +132,21 @@ fn revocation_fails_if_an_attacker_rotated_the_key_first() {
     write(&stolen, &"ee".repeat(32));
     for (host, agent) in [(1, first), (2, second)] {
         write(&cluster.file(host), &operators);
-        until("it accepts the new cookie", || roles(agent).len() == 2);
+        until("the agent accepts the new cookie", || roles(agent).len() == 2);
     }
     thief
-        .run(&["keys", "rotate", "--cookie-file", stolen.to_str().expect("text")])
+        .run(&["keys", "rotate", "--cookie-file", stolen.to_str().expect("valid UTF-8")])
         .expect_success();
 
-    let keep = new.to_str().expect("text");
+    let keep = new.to_str().expect("valid UTF-8");
     let failed = first.run(&["keys", "revoke", "--others", "--cookie-file", keep]);
     assert!(failed.status == Some(1) && failed.stderr.contains("a different key"), "{failed}");
-    until("it reports the revocation", || has_problem(first, "revoked the new cookie"));
+    until("the agent reports the revocation", || has_problem(first, "revoked the new cookie"));
     first.signal(Signal::HUP);
     first.expect_log(&["SIGHUP"]);
     thief.run(&["keys", "rotate"]).expect_success();
     // The files must still hold the operator's cookie, so that a restart locks the attacker out.
     for host in [1, 2] {
-        assert_eq!(fs::read_to_string(cluster.file(host)).expect("it is there"), operators);
+        assert_eq!(fs::read_to_string(cluster.file(host)).expect("read the file"), operators);
     }
 }

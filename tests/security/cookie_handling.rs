@@ -24,7 +24,7 @@ fn at_home(home: &Path, arguments: &[&str]) -> Run {
 
 fn agent_at_home(home: &Path) -> Spec {
     let spec = Spec::plain("n1@chisme.test").args(&["--name", "n1@chisme.test"]);
-    spec.no_seeds().bind("127.0.0.1:0").env("HOME", home.to_str().expect("text"))
+    spec.no_seeds().bind("127.0.0.1:0").env("HOME", home.to_str().expect("valid UTF-8"))
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn long_password_gets_a_warning_wherever_it_is_read() {
     let capitals = at_home(home.path(), &["check", "--sname", "n1", "--cookie", &"AB".repeat(32)]);
     assert!(capitals.stderr.contains(WARNING), "{capitals}");
     write_private(&weak, "passwordpassword");
-    let weak = weak.to_str().expect("text");
+    let weak = weak.to_str().expect("valid UTF-8");
     let warning = format!("{weak}) {WARNING}");
     for flag in ["--cookie-file", "--accept-cookie-file"] {
         let checked = at_home(home.path(), &["check", "--sname", "n1", flag, weak]);
@@ -58,7 +58,8 @@ fn long_password_gets_a_warning_wherever_it_is_read() {
 
     let config = home.path().join("chisme.toml");
     write_private(&config, "\n");
-    let agent = agent_at_home(home.path()).args(&["--config", config.to_str().expect("text")]);
+    let agent =
+        agent_at_home(home.path()).args(&["--config", config.to_str().expect("valid UTF-8")]);
     let agent = agent.start_ready();
     write_private(&config, &format!("accept_cookie_file = '{weak}'\n"));
     agent.signal(Signal::HUP);
@@ -73,7 +74,7 @@ fn generated_and_rotated_cookies_get_no_warning() {
     at_home(home.path(), &["cookie"]).expect_success();
     let file = home.path().join(".chisme.cookie");
     for _ in 0..2 {
-        let before = fs::read_to_string(&file).expect("it is there");
+        let before = fs::read_to_string(&file).expect("read the file");
         let checked = at_home(home.path(), &["check", "--sname", "n1"]);
         assert!(checked.succeeded() && checked.stderr.is_empty(), "{checked}");
         let agent = agent_at_home(home.path()).start_ready();
@@ -81,7 +82,7 @@ fn generated_and_rotated_cookies_get_no_warning() {
         let rotated = agent.run(&["keys", "rotate"]);
         assert!(rotated.succeeded() && rotated.stderr.is_empty(), "{rotated}");
         assert!(!agent.log().contains(WARNING), "{agent:?}");
-        assert_ne!(fs::read_to_string(&file).expect("it is there"), before);
+        assert_ne!(fs::read_to_string(&file).expect("read the file"), before);
     }
 }
 
@@ -99,7 +100,7 @@ fn child_processes_do_not_inherit_the_cookie() {
         let inherited = until_some("the child has run", || fs::read_to_string(&seen).ok());
         assert!(inherited.contains("CHISME_RUNTIME_DIR="), "{arguments:?}: {inherited}");
         assert!(!inherited.contains("hunter2"), "{arguments:?} passes the cookie on");
-        fs::remove_file(&seen).expect("it is there");
+        fs::remove_file(&seen).expect("remove the file");
     }
 }
 
@@ -121,13 +122,13 @@ mod linux {
         let allow = |pid| {
             let limit = getrlimit(Resource::Core).maximum;
             prlimit(Some(pid), Resource::Core, Rlimit { current: limit, maximum: limit })
-                .expect("the process is ours");
+                .expect("set the limit");
         };
         let mut other =
             Command::new("sleep").arg("60").current_dir(&dir).spawn().expect("coreutils are there");
         allow(Pid::from_child(&other));
-        kill_process(Pid::from_child(&other), Signal::ABORT).expect("it runs");
-        if !other.wait().expect("it is our child").core_dumped() {
+        kill_process(Pid::from_child(&other), Signal::ABORT).expect("send the signal");
+        if !other.wait().expect("wait for the child").core_dumped() {
             return needs::say("skipped: this machine keeps no core dumps");
         }
         let mut agent = Spec::named("n1").no_seeds().bind("127.0.0.1:0").start_ready();

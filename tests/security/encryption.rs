@@ -12,10 +12,10 @@ fn encrypted_datagrams_hide_names() {
     let dir = tempfile::TempDir::new().expect("a directory");
     let path = dir.path().join("chisme.toml");
     let write = |encrypt: bool| {
-        std::fs::write(&path, format!("encrypt = {encrypt}\n")).expect("the directory is ours");
+        std::fs::write(&path, format!("encrypt = {encrypt}\n")).expect("write the file");
     };
     write(false);
-    let recorded = Recorded::start_with(&["--config", path.to_str().expect("text")]);
+    let recorded = Recorded::start_with(&["--config", path.to_str().expect("valid UTF-8")]);
     let has_name = |datagram: &Vec<u8>| datagram.windows(3).any(|bytes| bytes == b"n1@");
     assert!(recorded.datagrams.iter().all(has_name));
     for encrypt in [true, false] {
@@ -49,9 +49,9 @@ fn running_cluster_moves_to_required_encryption_without_downtime() {
     let agents = [1, 2, 3].map(|host| {
         let spec = Spec::named(&format!("n{host}")).bind(&loopback.at(host));
         let spec = spec.seeds(&[&loopback.at(1)]);
-        spec.args(&["--config", path.to_str().expect("text")]).start_ready()
+        spec.args(&["--config", path.to_str().expect("valid UTF-8")]).start_ready()
     });
-    until("they see each other", || agents.iter().all(|agent| agent.view().len() == 2));
+    until("the agents see each other", || agents.iter().all(|agent| agent.view().len() == 2));
     for (value, shown) in [("true", "true"), ("'required'", "required")] {
         write_private(&path, &format!("encrypt = {value}\n"));
         for agent in &agents {

@@ -29,7 +29,7 @@ impl Recorded {
         let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2));
         let two = two.args(&["--advertise", &loopback.at(9)]).args(arguments).start_ready();
         one.expect_view(&[&two.name]);
-        until("n1 has spoken to n2 through the relay", || relay.seen().len() > 5);
+        until("the relay has forwarded n1's datagrams", || relay.seen().len() > 5);
         let datagrams = relay.seen();
         Self { loopback, relay, one, two, datagrams }
     }
@@ -75,7 +75,7 @@ impl RotatingAgents {
             rotating.agents.push(rotating.spec(host).start_ready());
         }
         let sees_all = |agent: &Agent| agent.view().len() == 2;
-        until("they see each other", || rotating.agents.iter().all(sees_all));
+        until("the agents see each other", || rotating.agents.iter().all(sees_all));
         rotating
     }
 
@@ -86,7 +86,7 @@ impl RotatingAgents {
     pub(crate) fn spec(&self, host: u8) -> Spec {
         let (name, file) = (format!("n{host}@chisme.test"), self.file(host));
         let bind = self.loopback.at(host);
-        let file = file.to_str().expect("text");
+        let file = file.to_str().expect("valid UTF-8");
         let spec =
             Spec::plain(&name).args(&["--name", &name, "--cookie-file", file, "--bind", &bind]);
         if host == 1 { spec.no_seeds() } else { spec.seeds(&[&self.loopback.at(1)]) }

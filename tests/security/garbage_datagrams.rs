@@ -27,7 +27,7 @@ impl AttackedPair {
         let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start_ready();
         one.expect_view(&[&two.name]);
         two.expect_view(&[&one.name]);
-        let stranger = UdpSocket::bind(loopback.at(9)).expect("loopback");
+        let stranger = UdpSocket::bind(loopback.at(9)).expect("bind the socket");
         // Enlarge the send buffer, because the macOS default limits datagrams to 9,216 bytes.
         SockRef::from(&stranger).set_send_buffer_size(2 * LARGEST).expect("a size");
         stranger.set_read_timeout(Some(Duration::from_millis(300))).expect("a timeout");
@@ -43,7 +43,7 @@ impl AttackedPair {
             reasons.iter().map(|reason| counters[reason].as_u64().expect("a counter")).sum::<u64>()
         };
         let before = count();
-        self.stranger.send_to(bytes, self.loopback.at(1)).expect("loopback takes it");
+        self.stranger.send_to(bytes, self.loopback.at(1)).expect("send the datagram");
         let start: Vec<_> = bytes.iter().take(24).collect();
         let what = format!("{} bytes {start:02x?} are counted as {reasons:?}", bytes.len());
         until(&what, || count() > before);
@@ -81,7 +81,7 @@ fn garbage_is_counted_and_never_answered() {
     pair.expect_rejected(&[1; 1233], &["rejected_too_large"]);
     pair.expect_rejected(&[7; LARGEST], &["rejected_too_large"]);
     for seed in 1..50_u64 {
-        let len = usize::try_from(seed * 25).expect("small");
+        let len = usize::try_from(seed * 25).expect("the value fits");
         pair.expect_rejected(&noise(seed, len), &ANY);
     }
     pair.expect_unaffected();

@@ -38,11 +38,11 @@ impl Target {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a descriptor");
         socket.set_recv_buffer_size(16 * 1024).expect("a size");
         socket.bind(&SocketAddr::from((self.loopback.ip(host), 0)).into()).expect("a free port");
-        socket.connect(&self.loopback.http(1).into()).expect("it listens");
+        socket.connect(&self.loopback.http(1).into()).expect("connect");
         let mut stream = TcpStream::from(socket);
         stream.set_read_timeout(Some(DEADLINE)).expect("a time");
         let request = format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n");
-        stream.write_all(request.as_bytes()).expect("sent");
+        stream.write_all(request.as_bytes()).expect("write");
         stream
     }
 
@@ -84,7 +84,7 @@ fn duration_that_overflows_is_a_bad_request() {
 fn agent_freeze_does_not_time_out_a_health_check() {
     let target = Target::start(Loopback::new());
     let service = TcpListener::bind((target.loopback.ip(1), 0)).expect("a free port");
-    let url = format!("http://{}/", service.local_addr().expect("bound"));
+    let url = format!("http://{}/", service.local_addr().expect("a local address"));
     let check = json!({ "target": url, "interval": "6s", "timeout": "3s" });
     target.put("/v1/services/web", &json!({ "port": 80, "check": check }));
 
@@ -291,7 +291,7 @@ mod linux {
     fn srv_query(service: &str) -> Vec<u8> {
         let mut query = vec![0, 7, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
         for label in [service, "service", "chisme", "internal"] {
-            query.push(u8::try_from(label.len()).expect("short"));
+            query.push(u8::try_from(label.len()).expect("the value fits"));
             query.extend_from_slice(label.as_bytes());
         }
         query.extend_from_slice(&[0, 0, 33, 0, 1]);
@@ -299,9 +299,9 @@ mod linux {
     }
 
     fn query_over_tcp(server: SocketAddr, query: &[u8]) -> Vec<u8> {
-        let mut stream = TcpStream::connect(server).expect("it listens");
-        let mut length = u16::try_from(query.len()).expect("short").to_be_bytes();
-        stream.write_all(&[&length, query].concat()).expect("sent");
+        let mut stream = TcpStream::connect(server).expect("connect");
+        let mut length = u16::try_from(query.len()).expect("the value fits").to_be_bytes();
+        stream.write_all(&[&length, query].concat()).expect("write");
         stream.read_exact(&mut length).expect("a response");
         let mut response = vec![0; u16::from_be_bytes(length).into()];
         stream.read_exact(&mut response).expect("a response");

@@ -25,7 +25,7 @@ impl Protected {
         let dir = TempDir::new().expect("a directory");
         let file = dir.path().join("tokens");
         write(&file, &format!("{TOKEN}\n"));
-        let path = file.to_str().expect("text");
+        let path = file.to_str().expect("valid UTF-8");
         let (agent, api) =
             agent(loopback, 1, &["--http-write", may_write, "--http-token-file", path]);
         Self { agent, api, file, _dir: dir }
@@ -102,7 +102,7 @@ fn token_file_applies_at_once_and_fails_closed() {
         assert_eq!([protected.write_with(content), protected.write_with(SECOND_TOKEN)], [403, 403]);
         assert!(problems().contains("has no valid token"), "{}", problems());
     }
-    fs::remove_file(&protected.file).expect("it is there");
+    fs::remove_file(&protected.file).expect("remove the file");
     assert_eq!([protected.write_with(""), protected.write_with(SECOND_TOKEN)], [403, 403]);
     assert!(problems().contains("all writes on --http are refused"), "{}", problems());
     assert_eq!(protected.api.get("/ready").status, 200);

@@ -20,7 +20,7 @@ use crate::harness::{Agent, Loopback, Run, Spec, chisme, until, write_private as
 fn old_cookie_is_accepted_until_it_is_revoked() {
     let loopback = Loopback::new();
     let dir = TempDir::new().expect("a directory");
-    let file = |name: &str| dir.path().join(name).to_str().expect("text").to_owned();
+    let file = |name: &str| dir.path().join(name).to_str().expect("valid UTF-8").to_owned();
     write(Path::new(&file("old")), &"0d".repeat(32));
     write(Path::new(&file("new")), &"e3".repeat(32));
     let configure = |host: u8, cookie: &str, accepted: &str| {
@@ -36,7 +36,7 @@ fn old_cookie_is_accepted_until_it_is_revoked() {
         let spec = Spec::plain(&name).args(&["--name", &name, "--config", &config]);
         if host == 1 { spec.no_seeds() } else { spec.seeds(&[&loopback.at(1)]) }.start_ready()
     });
-    until("they see each other", || agents.iter().all(|agent| agent.view().len() == 2));
+    until("the agents see each other", || agents.iter().all(|agent| agent.view().len() == 2));
     let keys = |agent: &Agent| agent.status()["keys"].as_array().expect("a list").clone();
     let first = &agents[0];
     let old = keys(first)[0]["key"].as_str().expect("an id").to_owned();
@@ -105,7 +105,7 @@ fn old_cookie_is_accepted_until_it_is_revoked() {
 }
 
 fn revoke_others(keep: &Path) -> [&str; 5] {
-    ["keys", "revoke", "--others", "--cookie-file", keep.to_str().expect("text")]
+    ["keys", "revoke", "--others", "--cookie-file", keep.to_str().expect("valid UTF-8")]
 }
 
 /// Mimics Kubernetes updating a mounted Secret one pod at a time.
@@ -117,10 +117,10 @@ fn changed_cookie_files_are_used_once_all_agents_have_them() {
     for (host, agent) in (1..).zip(&rotating.agents) {
         assert!(rotating.agents.iter().all(|agent| keys(agent)[0]["key"] == old));
         write(&rotating.file(host), &"e3".repeat(32));
-        until("it accepts the new cookie", || keys(agent).len() == 2);
+        until("the agent accepts the new cookie", || keys(agent).len() == 2);
     }
     for agent in &rotating.agents {
-        until("it seals with the new cookie", || keys(agent)[0]["key"] != old);
+        until("the agent seals with the new cookie", || keys(agent)[0]["key"] != old);
         assert!(!agent.log().contains("failed authentication"), "{}", agent.log());
     }
 }
@@ -134,13 +134,13 @@ fn one_command_changes_the_cookie_of_all_agents() {
         assert!(printed.contains(&format!("all 2 members {step}")), "{printed}");
     }
     assert!(printed.contains("need the new cookie to rejoin: n3@chisme.test"), "{printed}");
-    let saved = |host| fs::read_to_string(rotating.file(host)).expect("it is there");
+    let saved = |host| fs::read_to_string(rotating.file(host)).expect("read the file");
     assert!(saved(1) != "0d".repeat(32) && saved(1) == saved(2));
 
     write(&rotating.file(1), &"0d".repeat(32));
     rotating.agents[0].signal(Signal::HUP);
     rotating.agents[0].expect_log(&["the cookie was revoked"]);
-    fs::copy(rotating.file(2), rotating.file(1)).expect("it is there");
+    fs::copy(rotating.file(2), rotating.file(1)).expect("copy the file");
     // A restarted agent rejoins with the cookie that it saved.
     rotating.agents[1].crash();
     let restarted = rotating.spec(2).start_ready();
@@ -153,7 +153,7 @@ fn one_command_changes_the_cookie_of_all_agents() {
         refused.status == Some(1) && refused.stderr.contains("this cookie was revoked")
     });
     drop(late);
-    fs::copy(rotating.file(1), rotating.file(3)).expect("it is there");
+    fs::copy(rotating.file(1), rotating.file(3)).expect("copy the file");
     rotating.spec(3).start_ready().expect_view(&["n1@chisme.test", "n2@chisme.test"]);
 }
 
@@ -164,19 +164,19 @@ fn default_cookie_file_gets_the_new_cookie() {
     let start = |host: u8| {
         let name = format!("n{host}@chisme.test");
         let spec = Spec::plain(&name).args(&["--name", &name]).no_seeds().bind(&loopback.at(host));
-        spec.env("HOME", home.path().to_str().expect("text")).start_ready()
+        spec.env("HOME", home.path().to_str().expect("valid UTF-8")).start_ready()
     };
     let old = "0d".repeat(32);
     let erlang = home.path().join(".erlang.cookie");
     write(&erlang, &old);
     let refused = start(1).run(&["keys", "rotate"]);
     assert!(refused.stderr.contains("keys rotate --cookie-file new-cookie"), "{refused}");
-    assert_eq!(fs::read_to_string(&erlang).expect("it is there"), old);
+    assert_eq!(fs::read_to_string(&erlang).expect("read the file"), old);
 
     let file = home.path().join(".chisme.cookie");
     write(&file, &old);
     start(2).run(&["keys", "rotate"]).expect_success();
-    assert_ne!(fs::read_to_string(&file).expect("it is there"), old);
+    assert_ne!(fs::read_to_string(&file).expect("read the file"), old);
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn member_that_returns_during_a_rotation_gets_the_new_cookie() {
         restarted = Some(rotating.spec(3).start_ready());
     });
     assert!(rotated.expect_success().contains("all 3 members reject all other keys"));
-    let saved = |host| fs::read_to_string(rotating.file(host)).expect("it is there");
+    let saved = |host| fs::read_to_string(rotating.file(host)).expect("read the file");
     assert_eq!(saved(3), saved(1));
 }
 
@@ -221,7 +221,7 @@ fn rotation_fails_if_a_restart_locks_a_member_out() {
     }
 
     // Follow the error's advice, and check that it recovers the member.
-    fs::copy(rotating.file(1), rotating.file(3)).expect("it is there");
+    fs::copy(rotating.file(1), rotating.file(3)).expect("copy the file");
     let _restarted = rotating.spec(3).start_ready();
     first.expect_view(&["n2@chisme.test", "n3@chisme.test"]);
     first.run(&revoke_others(&rotating.file(1))).expect_success();
@@ -242,7 +242,7 @@ fn member_that_missed_the_switch_can_complete_the_rotation() {
     });
     assert!(failed.stderr.contains("send with the new key; missing: n3"), "{failed}");
     block(&[]);
-    until("it is back", || rotating.agents.iter().all(|agent| agent.status()["up"] == 3));
+    until("the agent is back", || rotating.agents.iter().all(|agent| agent.status()["up"] == 3));
 
     let rotated = third.run(&["keys", "rotate"]);
     assert!(rotated.stderr.contains("interrupted rotation"), "{rotated}");
@@ -290,7 +290,7 @@ fn agent_that_has_not_joined_refuses_a_rotation() {
     let rotating = RotatingAgents { loopback, dir, agents: Vec::new() };
     write(&rotating.file(2), &"0d".repeat(32));
     let alone = rotating.spec(2).start_ready();
-    until("it has resolved its seed", || alone.status()["unanswered"] == 1);
+    until("the agent has resolved its seed", || alone.status()["unanswered"] == 1);
     let failed = alone.run(&["keys", "rotate"]);
     assert!(failed.status == Some(1) && failed.stderr.contains("no seed answers"), "{failed}");
     alone.run(&["keys", "rotate", "--without-missing"]).expect_success();
@@ -316,22 +316,22 @@ fn agent_that_cannot_save_a_cookie_is_named() {
         .bind(&rotating.loopback.at(4))
         .seeds(&[&rotating.loopback.at(1)])
         .start_ready();
-    until("it has joined", || extra.view().len() == 3);
+    until("the agent has joined", || extra.view().len() == 3);
     let refused = extra.run(&["keys", "rotate"]);
     assert!(refused.status == Some(1) && refused.stderr.contains("--cookie-file"), "{refused}");
 
     let new = rotating.dir.path().join("new");
-    let new = new.to_str().expect("text");
+    let new = new.to_str().expect("valid UTF-8");
     write(Path::new(new), "abc");
     let weak = extra.run(&["keys", "rotate", "--cookie-file", new]);
     assert!(weak.succeeded() && weak.stderr.contains("can be guessed"), "{weak}");
     write(Path::new(new), &cookie);
     // Delete n3's cookie directory, so that n3 only discovers the problem when it tries to save.
-    fs::remove_dir_all(rotating.file(3).parent().expect("a folder")).expect("it is there");
+    fs::remove_dir_all(rotating.file(3).parent().expect("a folder")).expect("remove the directory");
     let rotated = extra.run(&["keys", "rotate", "--cookie-file", new]);
     let unsaved = "cannot save the new cookie, and need it before they restart: n3@chisme.test n4@chisme.test\n";
     assert!(rotated.succeeded() && rotated.stderr.contains(unsaved), "{rotated}");
-    let saved = |host| fs::read_to_string(rotating.file(host)).expect("it is there");
+    let saved = |host| fs::read_to_string(rotating.file(host)).expect("read the file");
     assert!((1..=2).all(|host| saved(host).trim_end() == cookie));
 }
 
@@ -342,7 +342,7 @@ fn cookie_file_shared_by_two_clusters_is_not_replaced() {
     write(&file, &"0d".repeat(32));
     let start = |number: u8, cluster: &str| {
         let name = format!("n{number}@chisme.test");
-        let file = file.to_str().expect("text");
+        let file = file.to_str().expect("valid UTF-8");
         let spec = Spec::plain(&name).no_seeds().bind(&loopback.at(number));
         let spec = spec.args(&["--name", &name, "--cookie-file", file, "--cluster", cluster]);
         spec.runtime_dir(dir.path()).start_ready()
@@ -351,10 +351,10 @@ fn cookie_file_shared_by_two_clusters_is_not_replaced() {
     let refused = chisme(dir.path(), &["keys", "rotate", "--node", "n1"]);
     let why = "is also the cookie file of n2@chisme.test in cluster other";
     refused.expect_refused(&[why]);
-    assert_eq!(fs::read_to_string(&file).expect("it is there"), "0d".repeat(32));
+    assert_eq!(fs::read_to_string(&file).expect("read the file"), "0d".repeat(32));
     drop(other);
     chisme(dir.path(), &["keys", "rotate", "--node", "n1"]).expect_success();
-    assert_ne!(fs::read_to_string(&file).expect("it is there"), "0d".repeat(32));
+    assert_ne!(fs::read_to_string(&file).expect("read the file"), "0d".repeat(32));
 }
 
 #[test]
@@ -362,13 +362,13 @@ fn forgotten_member_does_not_block_a_rotation() {
     let mut rotating = RotatingAgents::start();
     rotating.agents[2].crash();
     let first = &rotating.agents[0];
-    until("it is down", || first.view().len() == 1);
+    until("the agent is down", || first.view().len() == 1);
     first.run(&["forget", "n2@chisme.test"]).expect_refused(&["n2@chisme.test is not down"]);
     let stopped = first.run(&["keys", "rotate", "--timeout", "1s"]);
     assert!(stopped.stderr.contains("chisme forget"), "{stopped}");
     first.run(&["forget", "n3@chisme.test"]).expect_success();
     first.expect("left", "n3@chisme.test");
-    until("the other one has heard of it", || {
+    until("the second agent sees the failure", || {
         let members = rotating.agents[1].run(&["members"]).expect_success();
         members.lines().any(|line| line.starts_with("n3") && line.contains("left"))
     });
@@ -431,11 +431,11 @@ mod linux {
         first.expect("down", &lost.name);
         let stopped = first.run(&["keys", "rotate", "--timeout", "1s"]);
         assert!(stopped.stderr.contains("missing: n3"), "it was down from the start: {stopped}");
-        let saved = || fs::read_to_string(rotating.file(1)).expect("it is there");
+        let saved = || fs::read_to_string(rotating.file(1)).expect("read the file");
         assert_eq!(saved(), "0d".repeat(32));
 
         lost.thaw();
-        until("it is back", || rotating.agents.iter().all(|agent| agent.view().len() == 2));
+        until("the agent is back", || rotating.agents.iter().all(|agent| agent.view().len() == 2));
         let printed = first.run(&["keys", "rotate"]).expect_success();
         assert!(printed.contains("all 3 members reject all other keys"), "{printed}");
 

@@ -41,7 +41,7 @@ fn recorded_datagrams_are_rejected_by_other_nodes() {
     let spec = recorded.two.spec().clone();
     recorded.two = spec.start_ready();
     recorded.two.expect_view(&[&recorded.one.name]);
-    until("n1 has taken the new one in", || recorded.one.count("up", &recorded.two.name) == 2);
+    until("n1 has admitted the new process", || recorded.one.count("up", &recorded.two.name) == 2);
     let (mark, other_mark) = (recorded.one.mark(), recorded.two.mark());
     recorded.expect_rejected(
         "the next process with that name rejects them",
@@ -66,7 +66,7 @@ fn other_cluster_with_the_same_cookie_gets_no_response() {
     let red = red.start_ready();
     let blue = Spec::named("blue").args(&["--cluster", "blue"]).seeds(&[&loopback.at(1)]);
     let blue = blue.bind(&loopback.at(2)).start_ready();
-    until("red has heard blue", || red.counter("rejected_unknown_key") > 1);
+    until("red has received blue's datagrams", || red.counter("rejected_unknown_key") > 1);
     assert!(red.view().is_empty() && blue.view().is_empty());
     assert_eq!(blue.counter("datagrams_received"), 0, "nothing was answered");
     red.expect_log(&["cookie", "cluster"]);

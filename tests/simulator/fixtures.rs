@@ -29,7 +29,7 @@ pub(crate) struct ScenarioDir(pub(crate) TempDir);
 impl ScenarioDir {
     pub(crate) fn with(text: &str) -> Self {
         let dir = TempDir::with_prefix("chisme").expect("a directory");
-        std::fs::write(dir.path().join("split.toml"), text).expect("written");
+        std::fs::write(dir.path().join("split.toml"), text).expect("write the file");
         Self(dir)
     }
 

@@ -34,12 +34,12 @@ fn list_reports_invalid_files_and_folders() {
     let there = ["run", "crash-one", "--dir", "not-there"];
     nowhere(&there).expect_refused(&["crash-one", "not-there", "--dir"]);
     dir.sim(&["run", "crash-one"]).expect_refused(&["crash-one", "list --dir"]);
-    std::fs::write(dir.file("bad.toml"), "nonsense = 1").expect("written");
+    std::fs::write(dir.file("bad.toml"), "nonsense = 1").expect("write the file");
     let run = dir.sim(&["list"]);
     assert!(run.status == Some(2) && run.stderr.contains("bad.toml"), "{run}");
     assert!(run.stdout.contains("split"), "{run}");
     for file in ["bad.toml", "split.toml"] {
-        std::fs::remove_file(dir.file(file)).expect("it is there");
+        std::fs::remove_file(dir.file(file)).expect("remove the file");
     }
     let run = dir.sim(&["list"]);
     assert!(run.status == Some(0) && run.stderr.contains("no scenario in"), "{run}");

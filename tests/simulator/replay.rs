@@ -46,8 +46,9 @@ fn shrunk_scenario_is_printed_and_replayable() {
     let json: Value = serde_json::from_str(&run.stdout).expect("one document");
     assert_eq!((run.status, &json["shrunk"]["seed"]), (Some(1), &1.into()), "{run}");
     let smaller = dir.file("smaller.toml");
-    std::fs::write(&smaller, json["shrunk"]["toml"].as_str().expect("text")).expect("written");
-    let replay = dir.sim(&["replay", smaller.to_str().expect("text"), "--seed", "1"]);
+    std::fs::write(&smaller, json["shrunk"]["toml"].as_str().expect("a string"))
+        .expect("write the file");
+    let replay = dir.sim(&["replay", smaller.to_str().expect("valid UTF-8"), "--seed", "1"]);
     assert_eq!(replay.status, Some(1), "{replay}");
     let command = "chisme-sim replay split-shrunk.toml --seed 1";
     assert!(run.stderr.contains(command), "{run}");
@@ -69,8 +70,8 @@ mod unix {
     fn printed_command_reproduces_failure() {
         let dir = ScenarioDir::with(SPLIT);
         let odd = dir.file("an odd' file.toml");
-        std::fs::write(&odd, SPLIT).expect("written");
-        let odd = odd.to_str().expect("text");
+        std::fs::write(&odd, SPLIT).expect("write the file");
+        let odd = odd.to_str().expect("valid UTF-8");
         let changes =
             ["--seeds", "3", "--set", "expect.converged_within=1ms", "--set", "nodes.count=6"];
         for word in ["split", odd] {
@@ -86,7 +87,7 @@ mod unix {
             );
         }
         let page = dir.file("r.html");
-        let report = ["--report", page.to_str().expect("text")];
+        let report = ["--report", page.to_str().expect("valid UTF-8")];
         dir.sim(&[&["run", "split"][..], &changes, &report].concat());
         let page = std::fs::read_to_string(&page).expect("a page");
         assert!(page.contains("--set expect.converged_within=1ms --set nodes.count=6"));

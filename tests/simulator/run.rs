@@ -72,7 +72,7 @@ fn safety_violation_takes_precedence_over_missed_expectation() {
     let cut = SPLIT.replace("count = 8", "count = 90\nacquainted = true");
     let cut = cut.replace("at = \"5s\"", "at = \"1s\"").replace("for = \"20s\"", "for = \"2s\"");
     let dir = ScenarioDir::with(&format!("{cut}{storm}"));
-    std::fs::write(dir.file("missed.toml"), format!("{SPLIT}{MISSED}")).expect("written");
+    std::fs::write(dir.file("missed.toml"), format!("{SPLIT}{MISSED}")).expect("write the file");
     let run = dir.sim(&["run", "missed", "split", "--seeds", "1"]);
     assert_eq!(run.status, Some(1), "{run}");
     assert!(run.stderr.contains("split, seed 1: unsafe: "), "{run}");
@@ -99,12 +99,12 @@ fn report_is_a_self_contained_page() {
     let nowhere = dir.file("no/such/folder.html");
     for what in [&["run", "split"][..], &["replay", "split", "--seed", "2"]] {
         let report = |path: &str| dir.sim(&[what, &["--report", path]].concat());
-        report(page.to_str().expect("text")).expect_success();
+        report(page.to_str().expect("valid UTF-8")).expect_success();
         let text = std::fs::read_to_string(&page).expect("a page");
         assert!(text.starts_with("<!doctype html>") && text.contains("chisme-sim replay split"));
         assert!(!text.contains("src="), "it loads nothing");
-        std::fs::remove_file(&page).expect("it was written");
-        report(nowhere.to_str().expect("text")).expect_refused(&["folder.html"]);
+        std::fs::remove_file(&page).expect("remove the file");
+        report(nowhere.to_str().expect("valid UTF-8")).expect_refused(&["folder.html"]);
         report("-").expect_refused(&["--report", "./-"]);
     }
 }
@@ -113,10 +113,12 @@ fn report_is_a_self_contained_page() {
 fn closed_stdout_changes_no_result() {
     let dir = ScenarioDir::with(&format!("{SPLIT}{MISSED}"));
     let page = dir.file("r.html");
-    let mut command = dir.command(&["run", "split", "--report", page.to_str().expect("text")]);
-    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("starts");
+    let mut command =
+        dir.command(&["run", "split", "--report", page.to_str().expect("valid UTF-8")]);
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("spawn");
     drop(child.stdout.take());
-    let status = until_some("it has ended", || child.try_wait().expect("our child"));
+    let status =
+        until_some("the simulator has ended", || child.try_wait().expect("wait for the child"));
     assert_eq!(status.code(), Some(1));
     assert!(page.is_file(), "the report is written");
 }

@@ -17,7 +17,7 @@ fn local_folder_replaces_built_in_scenarios() {
     };
     let written = sim(&["show", "crash-one"]).expect_success();
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../simulations/crashes/crash-one.toml");
-    assert_eq!(written, std::fs::read_to_string(file).expect("it is there"));
+    assert_eq!(written, std::fs::read_to_string(file).expect("read the file"));
     let table = sim(&["run", "crash-one", "--seeds", "1"]).expect_success();
     assert!(table.contains("\ncrash-one "), "{table}");
     let missed = ["run", "crash-one", "--seeds", "1", "--set", "expect.detection.p50=1ms"];
@@ -34,10 +34,10 @@ fn local_folder_replaces_built_in_scenarios() {
     };
     assert!(listed("crash-one ").is_some_and(|line| line.contains(" 32 ")));
     let folder = empty.path().join("simulations");
-    std::fs::create_dir(&folder).expect("it is made");
+    std::fs::create_dir(&folder).expect("create the directory");
     for name in ["crash-one", "mine"] {
         let smaller = written.replace("count = 32", "count = 7");
-        std::fs::write(folder.join(name).with_extension("toml"), smaller).expect("written");
+        std::fs::write(folder.join(name).with_extension("toml"), smaller).expect("write the file");
         assert!(listed(&format!("{name} ")).is_some_and(|line| line.contains(" 7 ")));
     }
     assert!(sim(&["show", "crash-one"]).expect_success().contains("count = 7"));
@@ -53,8 +53,9 @@ impl Workspace {
         let dir = TempDir::with_prefix("chisme").expect("a directory");
         for path in paths {
             let file = dir.path().join(format!("{path}.toml"));
-            std::fs::create_dir_all(file.parent().expect("a folder")).expect("it is made");
-            std::fs::write(file, SPLIT).expect("written");
+            std::fs::create_dir_all(file.parent().expect("a folder"))
+                .expect("create the directory");
+            std::fs::write(file, SPLIT).expect("write the file");
         }
         Self(dir)
     }
@@ -82,7 +83,7 @@ fn built_in_scenarios_are_found_by_name_path_and_folder() {
         assert_eq!(empty.sim(&format!("show {path}")).expect_success(), bridge);
     }
     // A local folder without scenarios must not shadow the built-in folder of the same name.
-    std::fs::create_dir(empty.0.path().join("security")).expect("it is made");
+    std::fs::create_dir(empty.0.path().join("security")).expect("create the directory");
     assert_eq!(empty.ran("security"), ["auth-hostile", "replay-after-restart"]);
     empty.sim("replay partitions --seed 1").expect_refused(&["is a folder", "list partitions"]);
 }

@@ -21,7 +21,7 @@ fn swarm_scenario_can_be_run_and_replayed() {
     let drawn: std::collections::BTreeSet<Option<Vec<String>>> = runs.iter().map(marks).collect();
     assert!(runs.len() == 6 && drawn.len() > 3, "each seed draws other faults: {drawn:?}");
     let replay = dir.sim(&["replay", "split", "--seed", "3"]).expect_success();
-    assert!(replay.contains(&format!("hash {}", runs[2]["hash"].as_str().expect("text"))));
+    assert!(replay.contains(&format!("hash {}", runs[2]["hash"].as_str().expect("a string"))));
     let swarm = dir.sim(&["swarm", "split", "--for", "500ms"]).expect_success();
     assert!(swarm.ends_with(" scenarios, 0 failed\n"), "{swarm}");
     let both = ScenarioDir::with(&format!("{SWARM}[nodes]\ncount = 5\n"));
@@ -51,7 +51,7 @@ mod unix {
         let folder = dir.file("f f");
         let swarm = ["swarm", "split", "--jobs", "1", "--failures"];
         let here = |folder: &std::path::Path| {
-            dir.sim(&[&swarm[..], &[folder.to_str().expect("text")]].concat())
+            dir.sim(&[&swarm[..], &[folder.to_str().expect("valid UTF-8")]].concat())
         };
         let run = here(&folder);
         assert_eq!(
@@ -59,10 +59,10 @@ mod unix {
             (Some(1), Some(1)),
             "{run}"
         );
-        let mut files = std::fs::read_dir(&folder).expect("it was made");
+        let mut files = std::fs::read_dir(&folder).expect("list the directory");
         let file = files.next().expect("a file").expect("read").path();
         assert!(files.next().is_none(), "only the failure");
-        std::fs::remove_file(&file).expect("it is there");
+        std::fs::remove_file(&file).expect("remove the file");
         std::fs::create_dir(&file).expect("a folder in its place");
         let run = here(&folder);
         assert!(run.status == Some(1) && run.stderr.contains(": not live: "), "{run}");

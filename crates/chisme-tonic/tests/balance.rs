@@ -22,14 +22,14 @@ async fn node(name: &str, cookie: &Cookie) -> Cluster {
     // Lower `max_freeze` from its default of 10 s, so that a frozen server is reported down sooner.
     let max_freeze = Duration::from_secs(4);
     let builder = Cluster::builder(name).cookie(cookie.clone()).bind(addr).max_freeze(max_freeze);
-    builder.start().await.expect("it starts")
+    builder.start().await.expect("start the node")
 }
 
 /// Starts a gRPC server and registers it with `cluster`. Sending on or dropping the returned sender
 /// shuts the server down gracefully.
 async fn serve(cluster: &Cluster, mut server: Server) -> (Registration, oneshot::Sender<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let port = listener.local_addr().expect("it is bound").port();
+    let port = listener.local_addr().expect("a local address").port();
     let (stop, stopped) = oneshot::channel::<()>();
     let (_, health) = tonic_health::server::health_reporter();
     let incoming = TcpIncoming::from(listener);
@@ -38,7 +38,7 @@ async fn serve(cluster: &Cluster, mut server: Server) -> (Registration, oneshot:
         let server = server.add_service(health);
         server.serve_with_incoming_shutdown(incoming, stopped).await.expect("it served");
     });
-    (cluster.register(Service::new("health", port)).await.expect("it is free"), stop)
+    (cluster.register(Service::new("health", port)).await.expect("register the service"), stop)
 }
 
 async fn call(client: &mut HealthClient<ServiceChannel>) -> Result<(), Status> {
@@ -60,10 +60,10 @@ async fn request_without_an_instance_fails_at_once() {
 async fn routed_request_reaches_its_instance_and_no_other() {
     let cookie = Cookie::random();
     let (a, b) = (node("a@h", &cookie).await, node("b@h", &cookie).await);
-    b.connect(&a.local_addrs()[0].to_string()).await.expect("it answers");
+    b.connect(&a.local_addrs()[0].to_string()).await.expect("connect");
     let _server = serve(&a, Server::builder()).await;
     // Register a closed port on b, so that a call succeeds only if it is routed to a.
-    let _closed = b.register(Service::new("health", 1)).await.expect("it is free");
+    let _closed = b.register(Service::new("health", 1)).await.expect("register the service");
     let mut instances = a.watch("health");
     while instances.next().await.expect("it runs").len() < 2 {}
     let channel = chisme_tonic::channel(&a, "health");
@@ -97,7 +97,7 @@ async fn draining_loses_no_request() {
     let (client, a, b) =
         (node("client@h", &cookie).await, node("a@h", &cookie).await, node("b@h", &cookie).await);
     for server in [&a, &b] {
-        server.connect(&client.local_addrs()[0].to_string()).await.expect("it answers");
+        server.connect(&client.local_addrs()[0].to_string()).await.expect("connect");
     }
     let mut health = HealthClient::new(chisme_tonic::channel(&client, "health"));
     let (first, stop_first) = serve(&a, Server::builder()).await;
@@ -113,7 +113,7 @@ async fn draining_loses_no_request() {
         }
     });
     more_calls(&mut calls, 50).await;
-    first.drain().await.expect("it is registered");
+    first.drain().await.expect("drain the service");
     while instances.next().await.expect("it runs").len() > 1 {}
     // One request to the drained server may still be in flight. Let it finish before stopping the
     // server.
@@ -132,7 +132,7 @@ async fn requests_to_a_frozen_server_end_when_it_is_down() {
     let client = node("client@h", &cookie).await;
     let seed = client.local_addrs()[0];
     let server = node("server@h", &cookie).await;
-    server.connect(&seed.to_string()).await.expect("it answers");
+    server.connect(&seed.to_string()).await.expect("connect");
     let (freeze, asked_to_freeze) = oneshot::channel();
     let (confirm, frozen) = oneshot::channel();
     let (thaw, asked_to_thaw) = mpsc::channel();
@@ -163,7 +163,7 @@ async fn requests_to_a_frozen_server_end_when_it_is_down() {
     assert_eq!(error.code(), Code::Cancelled, "{error}");
     // The server's node runs on its own thread and is not frozen, so block its traffic to get it
     // declared down.
-    let silence = async { server.block(vec![seed]).await.expect("it runs") };
+    let silence = async { server.block(vec![seed]).await.expect("block the peer") };
     let ended = async { tokio::join!(call(&mut health), stream.message(), silence) };
     let (called, streamed, ()) = tokio::time::timeout(TIMEOUT, ended).await.expect("they end");
     let error = called.expect_err("it is frozen");
@@ -174,7 +174,7 @@ async fn requests_to_a_frozen_server_end_when_it_is_down() {
     streamed.expect_err("it is frozen");
 
     thaw.send(()).expect("it runs");
-    server.block(Vec::new()).await.expect("it runs");
+    server.block(Vec::new()).await.expect("block the peer");
     client.wait_for_members(2, TIMEOUT).await.expect("it is back");
     client.wait_for_services(&["health"], TIMEOUT).await.expect("it is back");
     call(&mut health).await.expect("the connection is new");
@@ -184,9 +184,9 @@ async fn requests_to_a_frozen_server_end_when_it_is_down() {
 async fn refused_requests_are_retried_on_another_instance() {
     let cookie = Cookie::random();
     let (good, dead) = (node("good@h", &cookie).await, node("dead@h", &cookie).await);
-    dead.connect(&good.local_addrs()[0].to_string()).await.expect("it answers");
+    dead.connect(&good.local_addrs()[0].to_string()).await.expect("connect");
     // Use port 1 as the closed port, because another test could bind a freed ephemeral port.
-    dead.register(Service::new("health", 1)).await.expect("it is free").keep();
+    dead.register(Service::new("health", 1)).await.expect("register the service").keep();
     let mut health = HealthClient::new(chisme_tonic::channel(&good, "health"));
     good.wait_for_services(&["health"], TIMEOUT).await.expect("it is known");
     let error = call(&mut health).await.expect_err("nobody listens");
@@ -207,10 +207,10 @@ async fn channel_sees_status_changes_immediately() {
     let (registered, _stop) = serve(&cluster, Server::builder()).await;
     for round in 0..100 {
         call(&mut health).await.unwrap_or_else(|error| panic!("round {round}: {error}"));
-        registered.drain().await.expect("it is registered");
+        registered.drain().await.expect("drain the service");
         let error = call(&mut health).await.expect_err("it is draining");
         assert_eq!(error.code(), Code::Unavailable, "{error}");
-        registered.set_status(ServiceStatus::Running).await.expect("it is registered");
+        registered.set_status(ServiceStatus::Running).await.expect("set the status");
     }
 }
 

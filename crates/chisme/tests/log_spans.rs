@@ -33,7 +33,7 @@ async fn every_line_names_its_node() {
         let seed = nodes.first().map(|node: &Cluster| node.local_addrs()[0].to_string());
         let builder = Cluster::builder(name).cookie(cookie).bind(bind);
         let builder = seed.into_iter().fold(builder, |builder, seed| builder.seed(&seed));
-        nodes.push(builder.start().await.expect("it starts"));
+        nodes.push(builder.start().await.expect("start the node"));
     }
     for node in &nodes {
         node.wait_for_members(2, std::time::Duration::from_secs(120)).await.expect("both");
@@ -42,7 +42,7 @@ async fn every_line_names_its_node() {
         node.leave().await;
     }
     let text = log.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    let text = String::from_utf8(text).expect("text");
+    let text = String::from_utf8(text).expect("valid UTF-8");
     for (name, peer) in [("a@host", "b@host"), ("b@host", "a@host")] {
         let line = text.lines().find(|line| line.contains(&format!("peer={peer}")));
         let line = line.unwrap_or_else(|| panic!("nothing about {peer}: {text}"));

@@ -13,7 +13,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 async fn started(name: &str, cookie: &Cookie) -> Cluster {
     let addr = "127.0.0.1:0".parse().expect("an address");
     let builder = Cluster::builder(name).cookie(cookie.clone()).bind(addr);
-    builder.start().await.expect("it starts")
+    builder.start().await.expect("start the node")
 }
 
 #[tokio::test]
@@ -23,9 +23,9 @@ async fn node_reports_members_and_traffic() {
     recorder.install().expect("it is the only one");
     let cookie = Cookie::random();
     let (a, b) = (started("a@h", &cookie).await, started("b@h", &cookie).await);
-    b.connect(&a.local_addrs()[0].to_string()).await.expect("it answers");
+    b.connect(&a.local_addrs()[0].to_string()).await.expect("connect");
     let stranger = std::net::UdpSocket::bind("127.0.0.1:0").expect("a free port");
-    stranger.send_to(b"junk", a.local_addrs()[0]).expect("it is sent");
+    stranger.send_to(b"junk", a.local_addrs()[0]).expect("send the datagram");
     b.ping("a@h").await.expect("it answers after it has read the junk");
     for node in [&a, &b] {
         node.wait_for_members(2, TIMEOUT).await.expect("they have met");

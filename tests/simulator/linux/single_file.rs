@@ -35,7 +35,7 @@ fn copied_link_repeats_a_partition_in_the_file_and_natively() {
     first.press("Copy link");
     let clipboard = "navigator.clipboard.readText()";
     until("the link is copied", || first.page.eval(clipboard) != "");
-    let link = first.page.eval(clipboard).as_str().expect("text").to_owned();
+    let link = first.page.eval(clipboard).as_str().expect("a string").to_owned();
     let shown = wait_for_partition(&mut first);
     first.finish();
 
@@ -84,8 +84,8 @@ fn all_playable_scenarios_match_the_native_build() {
 #[test]
 fn page_reports_a_damaged_module_and_a_panic() {
     let Some(file) = built_file() else { return };
-    let html = fs::read_to_string(file).expect("it can be read");
-    let folder = TempDir::new().expect("made");
+    let html = fs::read_to_string(file).expect("read the file");
+    let folder = TempDir::new().expect("create a temp dir");
     let damaged = folder.path().join("damaged.html");
     for (intact, broken, messages) in [
         (r#"id="module">"#, r#"id="module">AAAA"#, ["The simulator cannot start", "complete file"]),
@@ -97,7 +97,7 @@ fn page_reports_a_damaged_module_and_a_panic() {
         ),
     ] {
         assert!(html.contains(intact), "{intact}");
-        fs::write(&damaged, html.replace(intact, broken)).expect("written");
+        fs::write(&damaged, html.replace(intact, broken)).expect("write the file");
         let Some(mut playground) = open_offline(&url_of(&damaged)) else { return };
         for message in messages {
             playground.page.expect(message);
@@ -137,7 +137,7 @@ fn wait_for_partition(playground: &mut Playground) -> Value {
 }
 
 fn download_report(mut playground: Playground) -> String {
-    let folder = TempDir::new().expect("made");
+    let folder = TempDir::new().expect("create a temp dir");
     playground.page.save_files_in(folder.path());
     playground.press("Report");
     let report = saved(&folder.path().join("playground.html"));
@@ -165,16 +165,16 @@ fn expose_worker(playground: &mut Playground) {
 
 fn request_in_page(playground: &mut Playground, path: &str, body: &Value) -> String {
     let response = playground.page.eval(&format!("send({path:?}, {})", json!(body.to_string())));
-    response.as_str().expect("text").to_owned()
+    response.as_str().expect("a string").to_owned()
 }
 
 /// Posts `body` to the native server at `url`, and returns the response body.
 fn request_natively(url: &str, path: &str, body: &Value) -> String {
     let address = url.trim_start_matches("http://").trim_end_matches('/');
-    let mut stream = TcpStream::connect(address).expect("it listens");
+    let mut stream = TcpStream::connect(address).expect("connect");
     let body = body.to_string();
     let request = format!("POST {path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-    stream.write_all(request.as_bytes()).expect("it is sent");
+    stream.write_all(request.as_bytes()).expect("write");
     let response = io::read_to_string(stream).expect("a response");
     let (head, content) = response.split_once("\r\n\r\n").expect("a head");
     assert!(head.starts_with("HTTP/1.0 200"), "{body}: {response}");

@@ -64,7 +64,7 @@ fn overlapping_one_way_cuts_are_partitions() {
 fn bridge_is_not_a_partition_until_its_relay_dies() {
     let bridge = "fault=[{ at = '1s', cut = { bridge = 'node[0]' } }]";
     let Some(mut all) = Playground::open(&[bridge]) else { return };
-    until("the cut has begun", || all.time() > 2.0);
+    until("the partition has begun", || all.time() > 2.0);
     seek(&mut all, 1.5);
     all.page.expect("All views are correct");
     all.press("n0");
@@ -104,7 +104,7 @@ fn settings_stay_valid_and_survive_sharing() {
     all.set("down-after", "4000000");
     assert_eq!(all.page.eval(CONTROLS), "4 s,4 s");
 
-    let files = TempDir::new().expect("made");
+    let files = TempDir::new().expect("create a temp dir");
     all.page.save_files_in(files.path());
     all.press("Save as scenario");
     let scenario = saved(&files.path().join("playground.toml"));
@@ -113,7 +113,8 @@ fn settings_stay_valid_and_survive_sharing() {
         assert!(scenario.contains(text), "{scenario}");
     }
     let link = all.page.eval("location.href");
-    all.page = Browser::open(Command::new("sh"), link.as_str().expect("text")).expect("installed");
+    all.page = Browser::open(Command::new("sh"), link.as_str().expect("a string"))
+        .expect("a browser is installed");
     all.page.expect("All views are correct");
     assert_eq!(all.page.eval(CONTROLS), "4 s,4 s");
     all.finish();

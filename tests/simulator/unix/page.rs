@@ -78,7 +78,7 @@ impl Playground {
     pub(crate) fn step(&mut self) {
         let before = self.time();
         self.press("Step");
-        until("the step is made", || self.time() > before);
+        until("the step completes", || self.time() > before);
     }
 
     /// Returns whether `script` evaluates to `true` in the page.

@@ -69,7 +69,7 @@ fn playground_explains_wrong_views() {
     all.page.expect("n6 (frozen) down. Reason");
     all.page.expect(": frozen for ");
     let story = all.page.eval(STORY);
-    let story = story.as_str().expect("text");
+    let story = story.as_str().expect("a string");
     assert!(story.contains("n1 (cut off) down.") && !story.contains("it is running"), "{story}");
     // The partitioned nodes suspect n6 before the majority does, which must not read as unanimous.
     assert!(!story.contains("All others suspect n6"), "{story}");
@@ -136,7 +136,7 @@ fn playground_works_by_keyboard() {
     assert_eq!(all.page.eval("document.getElementById('play').innerText"), "Play");
     let paused = all.time();
     all.page.press_key(".");
-    until("it makes a step", || all.time() > paused);
+    until("the simulation advances", || all.time() > paused);
     // Arrow keys move through the view matrix, and the page describes the selected cell.
     all.page.eval("document.querySelector('#runs canvas').focus()");
     for key in ["ArrowDown", "ArrowDown", "ArrowUp", "ArrowRight", "ArrowLeft"] {
@@ -177,7 +177,7 @@ fn playground_supports_phones_and_dark_mode() {
     // Each button must be large enough to tap, and its centre must not be covered.
     let reachable = "(button => { const { left, top, width, height } = button.getBoundingClientRect(); \
          return width >= 24 && height >= 24 && button.contains(document.elementFromPoint(left + width / 2, top + height / 2)); })";
-    until("all nodes have their place", || {
+    until("all nodes are laid out", || {
         all.is(&format!("[...document.querySelectorAll('.node')].every({reachable})"))
     });
     assert!(all.is(&format!("{reachable}({kill})")));
@@ -217,7 +217,7 @@ fn playground_supports_rewind_and_undo() {
     all.press("Play");
     until("the time passes", || all.time() > paused);
     let story = all.page.eval(STORY);
-    assert!(!story.as_str().expect("text").contains("n3"), "{story}");
+    assert!(!story.as_str().expect("a string").contains("n3"), "{story}");
     // The URL captures the whole session, so it replays even on a server with different settings.
     all.press("Kill");
     all.page.expect("n3 is killed.");
@@ -230,8 +230,8 @@ fn playground_supports_rewind_and_undo() {
     assert_eq!(before[2], "2 %");
     let state = all.page.eval("location.hash");
     let (server, address) = serve(&["network.loss=0.3"]);
-    let address = format!("{address}{}", state.as_str().expect("text"));
-    let page = Browser::open(Command::new("sh"), &address).expect("it is installed");
+    let address = format!("{address}{}", state.as_str().expect("a string"));
+    let page = Browser::open(Command::new("sh"), &address).expect("a browser is installed");
     all = Playground { page, _server: Some(server) };
     all.page.expect("n3 is killed.");
     assert!((all.time() - paused).abs() < 0.01);
@@ -264,7 +264,7 @@ fn playground_shows_how_a_message_spreads() {
 #[test]
 fn playground_compares_detectors_and_saves_what_happened() {
     let Some(mut all) = Playground::open(&[]) else { return };
-    let files = TempDir::new().expect("made");
+    let files = TempDir::new().expect("create a temp dir");
     all.page.save_files_in(files.path());
     all.set("seed", "7");
     for detector in ["down-500ms", "down-1s", "down-30s", "foca"] {
@@ -283,7 +283,7 @@ fn playground_compares_detectors_and_saves_what_happened() {
     all.press("foca alone");
     all.page.expect("What happens: foca alone");
     let story = all.page.eval(STORY);
-    assert!(!story.as_str().expect("text").contains("All others know"), "{story}");
+    assert!(!story.as_str().expect("a string").contains("All others know"), "{story}");
     all.press("Save as scenario");
     let scenario = saved(&files.path().join("playground.toml"));
     let with_foca = "# foca alone: chisme-sim run playground.toml --set 'detector=\"baseline\"'\n";
@@ -294,7 +294,7 @@ fn playground_compares_detectors_and_saves_what_happened() {
     all.press("Report");
     let report = files.path().join("playground.html");
     saved(&report);
-    let mut page = open_report(&report).expect("it is installed");
+    let mut page = open_report(&report).expect("a browser is installed");
     until("the report has all detectors", || page.eval(titles) == json!(expected));
     all.finish();
 }
@@ -306,7 +306,7 @@ fn open_report(path: &Path) -> Option<Browser> {
 
 #[test]
 fn report_shows_the_history_of_a_run() {
-    let files = TempDir::new().expect("made");
+    let files = TempDir::new().expect("create a temp dir");
     let path = files.path().join("report.html");
     let mut command = Command::new(chisme_sim());
     clean(&mut command).args(["run", "split-half-heal", "--seeds", "1"]);
@@ -333,7 +333,7 @@ fn report_shows_the_history_of_a_run() {
     page.press_key(" ");
     page.expect("Pause");
     page.emulate_phone();
-    until("it fits on a phone", || {
+    until("the page fits on a phone", || {
         page.eval("document.documentElement.scrollWidth <= 360") == json!(true)
     });
     assert_eq!(page.errors(), [Value::Null; 0]);

@@ -58,7 +58,7 @@ mod linux {
         let process = UdpSocket::bind((host, KERNEL_PORT)).await.expect("nobody else has it");
         let answers = tokio::spawn(host_responds(host, SocketAddr::new(host, 4747)));
         let (_, prober) = process.recv_from(&mut [0]).await.expect("a probe");
-        process.send_to(&[], prober).await.expect("it waits");
+        process.send_to(&[], prober).await.expect("send the datagram");
         assert!(!answers.await.expect("no panic"));
     }
 }

@@ -276,8 +276,8 @@ mod tests {
     /// Connects to `to` from the address 127.0.0.`host`.
     fn connect_from(host: u8, to: SocketAddr) -> std::net::TcpStream {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
-        socket.bind(&SocketAddr::from(([127, 0, 0, host], 0)).into()).expect("loopback");
-        socket.connect(&to.into()).expect("it listens");
+        socket.bind(&SocketAddr::from(([127, 0, 0, host], 0)).into()).expect("bind the socket");
+        socket.connect(&to.into()).expect("connect");
         socket.set_read_timeout(Some(Duration::from_secs(120))).expect("not zero");
         socket.into()
     }
@@ -286,7 +286,7 @@ mod tests {
     /// last one.
     async fn expect_only_last_refused(hosts: Vec<u8>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let addr = listener.local_addr().expect("it is bound");
+        let addr = listener.local_addr().expect("a local address");
         let (node, _first_bytes) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
         let (_sender, greeting) = watch::channel(Greeting::Ready);
         tokio::spawn(accept(Box::new(listener), Vec::new(), greeting, node));
@@ -325,7 +325,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn silent_client_is_disconnected_after_a_second() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let _stranger = connect_from(1, listener.local_addr().expect("it is bound"));
+        let _stranger = connect_from(1, listener.local_addr().expect("a local address"));
         let (stream, from) = listener.accept().await.expect("a connection");
         let (node, _first_bytes) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
         let accepted = Instant::now();

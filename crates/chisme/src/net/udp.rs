@@ -262,7 +262,7 @@ mod tests {
         let any = ["127.0.0.1:0", "[::1]:0"].map(|addr| addr.parse().expect("an address"));
         let mut sockets = Sockets::bind(&any).expect("both families");
         let [v4, v6] = sockets.local_addrs()[..] else { panic!("two sockets") };
-        let sender = |addr: SocketAddr| std::net::UdpSocket::bind(addr).expect("it binds");
+        let sender = |addr: SocketAddr| std::net::UdpSocket::bind(addr).expect("bind the socket");
         let (from_v4, from_v6) = (sender(any[0]), sender(any[1]));
         (0..100).for_each(|_| assert!(from_v4.send_to(b"flood", v4).is_ok()));
         assert!(from_v6.send_to(b"other", v6).is_ok());

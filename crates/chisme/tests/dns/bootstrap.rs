@@ -18,7 +18,7 @@ async fn node(name: &str, bind: &str, seed: &str, server: &NameServer) -> Cluste
         .resolver(ResolverSettings::with_nameservers(vec![server.addr()]))
         .start()
         .await
-        .expect("started")
+        .expect("start the node")
 }
 
 fn port(node: &Cluster) -> u16 {
@@ -131,7 +131,7 @@ async fn dead_addresses_do_not_hide_live_seed() {
     for seed in seeds {
         builder = builder.seed(seed);
     }
-    let b = builder.start().await.expect("started");
+    let b = builder.start().await.expect("start the node");
     b.wait_for_members(2, DEADLINE).await.expect("it finds the live seed");
 }
 
@@ -145,7 +145,7 @@ async fn require_seeds_delays_bootstrap_until_dns_lists_the_node() {
         .seed(seed)
         .require_seeds(true)
         .resolver(ResolverSettings::with_nameservers(vec![server.addr()]));
-    let strict = strict.start().await.expect("started");
+    let strict = strict.start().await.expect("start the node");
     let lenient = node("b@h", "127.0.0.1:0", "missing.test", &server).await;
     let until = async |holds: &dyn Fn() -> bool| {
         let mut polls = tokio::time::interval(Duration::from_millis(20));

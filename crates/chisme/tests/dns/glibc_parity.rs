@@ -112,7 +112,7 @@ fn seeds_are_found_whenever_getent_finds_them() {
         .env(INSIDE, std::process::id().to_string())
         .stderr(Stdio::inherit())
         .output()
-        .expect("started");
+        .expect("run the command");
     let stdout = String::from_utf8_lossy(&output.stdout);
     // Also check the test count, because a filter that matches no test exits successfully.
     assert!(output.status.success() && stdout.contains(" 1 passed"), "{stdout}");
@@ -125,8 +125,8 @@ fn compare_all() {
     let resolv_conf = dir.join("resolv.conf");
     let hosts = dir.join("hosts");
     for (file, mount_point) in [(&resolv_conf, "/etc/resolv.conf"), (&hosts, "/etc/hosts")] {
-        std::fs::write(file, "").expect("written");
-        run("mount", &["--bind", file.to_str().expect("plain"), mount_point]);
+        std::fs::write(file, "").expect("write the file");
+        run("mount", &["--bind", file.to_str().expect("valid UTF-8"), mount_point]);
     }
     run("ip", &["link", "set", "lo", "up"]);
     run("ip", &["link", "add", "link0", "type", "veth", "peer", "name", "link1"]);
@@ -145,16 +145,16 @@ fn compare_all() {
         serve("127.0.0.4", &["--local=/#/"]),
         serve("127.0.0.9", &["--local=/#/", "--server=/silent.test/127.0.0.5", &record]),
     ];
-    let _silent = UdpSocket::bind("127.0.0.5:53").expect("bound");
+    let _silent = UdpSocket::bind("127.0.0.5:53").expect("bind the socket");
     delay("127.0.0.7");
     delay("fe80::1%link1");
-    let _silent_over_udp = UdpSocket::bind("127.0.0.8:53").expect("bound");
+    let _silent_over_udp = UdpSocket::bind("127.0.0.8:53").expect("bind the socket");
     pass_on_over_tcp("127.0.0.8:53");
 
     let mut failures = Vec::new();
     for case in CASES {
-        std::fs::write(&resolv_conf, case.resolv_conf).expect("written");
-        std::fs::write(&hosts, case.hosts).expect("written");
+        std::fs::write(&resolv_conf, case.resolv_conf).expect("write the file");
+        std::fs::write(&hosts, case.hosts).expect("write the file");
         let start = Instant::now();
         let theirs = getent(case.host);
         let their_time = start.elapsed();
@@ -172,7 +172,7 @@ fn compare_all() {
             failures.push(result);
         }
     }
-    std::fs::remove_dir_all(&dir).expect("removed");
+    std::fs::remove_dir_all(&dir).expect("remove the directory");
     assert!(failures.is_empty(), "{failures:#?}");
 }
 
@@ -190,7 +190,7 @@ fn serve(ip: &str, options: &[&str]) -> Child {
         .args(options)
         .stderr(Stdio::null())
         .spawn()
-        .expect("started");
+        .expect("spawn");
     let deadline = Instant::now() + crate::DEADLINE;
     while UdpSocket::bind((ip, 53)).is_ok() {
         assert!(Instant::now() < deadline, "dnsmasq does not listen at {ip}");
@@ -202,16 +202,16 @@ fn serve(ip: &str, options: &[&str]) -> Child {
 /// Starts a UDP proxy that forwards queries to 127.0.0.2 after 600 ms.
 fn delay(ip: &str) {
     let addr = (ip, 53).to_socket_addrs().expect("an address").next().expect("one");
-    let socket = UdpSocket::bind(addr).expect("bound");
+    let socket = UdpSocket::bind(addr).expect("bind the socket");
     std::thread::spawn(move || {
         loop {
             let mut query = [0; 512];
             let (len, client) = socket.recv_from(&mut query).expect("a query");
-            let socket = socket.try_clone().expect("cloned");
+            let socket = socket.try_clone().expect("clone the handle");
             std::thread::spawn(move || {
                 std::thread::sleep(Duration::from_millis(600));
-                let upstream = UdpSocket::bind("127.0.0.1:0").expect("bound");
-                upstream.send_to(&query[..len], "127.0.0.2:53").expect("sent");
+                let upstream = UdpSocket::bind("127.0.0.1:0").expect("bind the socket");
+                upstream.send_to(&query[..len], "127.0.0.2:53").expect("send the datagram");
                 let mut answer = [0; 4096];
                 let len = upstream.recv(&mut answer).expect("an answer");
                 // Ignore errors: the client may have closed its socket by now.
@@ -223,14 +223,16 @@ fn delay(ip: &str) {
 
 /// Starts a TCP proxy that forwards connections to 127.0.0.2.
 fn pass_on_over_tcp(at: &str) {
-    let listener = TcpListener::bind(at).expect("bound");
+    let listener = TcpListener::bind(at).expect("bind the socket");
     std::thread::spawn(move || {
         for client in listener.incoming() {
             let (client, upstream) =
                 (client.expect("accepted"), TcpStream::connect("127.0.0.2:53"));
             let upstream = upstream.expect("connected");
-            let cloned =
-                (client.try_clone().expect("cloned"), upstream.try_clone().expect("cloned"));
+            let cloned = (
+                client.try_clone().expect("clone the handle"),
+                upstream.try_clone().expect("clone the handle"),
+            );
             copy(client, upstream);
             copy(cloned.1, cloned.0);
         }
@@ -243,14 +245,14 @@ fn copy(mut from: TcpStream, mut to: TcpStream) {
 }
 
 fn getent(host: &str) -> BTreeSet<IpAddr> {
-    let output = Command::new("getent").args(["ahosts", host]).output().expect("installed");
-    let text = String::from_utf8(output.stdout).expect("text");
+    let output = Command::new("getent").args(["ahosts", host]).output().expect("run the command");
+    let text = String::from_utf8(output.stdout).expect("valid UTF-8");
     let first_words = text.lines().filter_map(|line| line.split(' ').next());
     first_words.map(|ip| ip.parse().expect("an address")).collect()
 }
 
 fn look_up(host: &str) -> BTreeSet<IpAddr> {
-    let runtime = tokio::runtime::Runtime::new().expect("started");
+    let runtime = tokio::runtime::Runtime::new().expect("create a runtime");
     let seed = host.parse().expect("a seed");
     let found = runtime.block_on(Resolver::new(ResolverSettings::default()).contacts(&seed));
     found.unwrap_or_default().iter().map(|contact| contact.addr.ip()).collect()

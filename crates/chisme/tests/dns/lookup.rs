@@ -41,9 +41,12 @@ async fn host_resolves_to_both_families() {
     server.set("both.test.", ["10.0.0.1", "10.0.0.2", "fd00::1"].map(ip)).await;
     server.set("six.test.", ["fd00::1"].map(ip)).await;
     let all = ["10.0.0.1:4747", "10.0.0.2:4747", "[fd00::1]:4747"];
-    assert_eq!(look_up(&resolver, "both.test").await.expect("found"), all);
-    assert_eq!(look_up(&resolver, "dns+BOTH.test.:4747").await.expect("found"), all);
-    assert_eq!(look_up(&resolver, "six.test:80").await.expect("found"), ["[fd00::1]:80"]);
+    assert_eq!(look_up(&resolver, "both.test").await.expect("the lookup succeeds"), all);
+    assert_eq!(look_up(&resolver, "dns+BOTH.test.:4747").await.expect("the lookup succeeds"), all);
+    assert_eq!(
+        look_up(&resolver, "six.test:80").await.expect("the lookup succeeds"),
+        ["[fd00::1]:80"]
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -65,8 +68,8 @@ async fn srv_targets_keep_order_and_ports() {
     server.set("plain.test.", records).await;
     let all =
         ["10.0.0.2:4747", "10.0.0.1:7001", "[fd00::1]:7001", "10.0.0.2:7002", "10.0.0.2:7003"];
-    assert_eq!(look_up(&resolver, "_chisme._udp.test").await.expect("found"), all);
-    assert_eq!(look_up(&resolver, "dnssrv+plain.test").await.expect("found"), all);
+    assert_eq!(look_up(&resolver, "_chisme._udp.test").await.expect("the lookup succeeds"), all);
+    assert_eq!(look_up(&resolver, "dnssrv+plain.test").await.expect("the lookup succeeds"), all);
 }
 
 #[tokio::test]
@@ -80,10 +83,16 @@ async fn unresolved_srv_target_is_skipped() {
         server.fail("mute.test.", kind, Some(Fault::Silence));
         server.fail("sick.test.", kind, Some(Fault::Code(ResponseCode::ServFail)));
     }
-    assert_eq!(look_up(&resolver, "_x._udp.test").await.expect("found"), ["10.0.0.1:7000"]);
+    assert_eq!(
+        look_up(&resolver, "_x._udp.test").await.expect("the lookup succeeds"),
+        ["10.0.0.1:7000"]
+    );
     // The good target must still be found if the SRV query itself needs a retry.
     server.fail("_x._udp.test.", RecordType::SRV, Some(Fault::SilenceOnce));
-    assert_eq!(look_up(&resolver, "_x._udp.test").await.expect("found"), ["10.0.0.1:7000"]);
+    assert_eq!(
+        look_up(&resolver, "_x._udp.test").await.expect("the lookup succeeds"),
+        ["10.0.0.1:7000"]
+    );
 }
 
 #[tokio::test]
@@ -94,7 +103,7 @@ async fn timeout_for_one_family_still_returns_the_other() {
     for (silent, found) in [(RecordType::AAAA, "10.0.0.1:4747"), (RecordType::A, "[fd00::1]:4747")]
     {
         server.fail("x.test.", silent, Some(Fault::Silence));
-        assert_eq!(look_up(&resolver, "x.test").await.expect("found"), [found]);
+        assert_eq!(look_up(&resolver, "x.test").await.expect("the lookup succeeds"), [found]);
         server.fail("x.test.", silent, None);
     }
 }
@@ -107,7 +116,10 @@ async fn query_is_retried_without_edns() {
     for kind in [RecordType::A, RecordType::AAAA] {
         server.fail("old.test.", kind, Some(Fault::WithoutEdns));
     }
-    assert_eq!(look_up(&resolver, "old.test").await.expect("found"), ["10.0.0.1:4747"]);
+    assert_eq!(
+        look_up(&resolver, "old.test").await.expect("the lookup succeeds"),
+        ["10.0.0.1:4747"]
+    );
 }
 
 #[tokio::test]
@@ -116,7 +128,7 @@ async fn large_response_is_fetched_over_tcp() {
     let resolver = asking(server.addr());
     let many = (0..300).map(|n| ip(&format!("10.0.{}.{}", n / 200, n % 200)));
     server.set("many.test.", many).await;
-    let found = look_up(&resolver, "many.test").await.expect("found");
+    let found = look_up(&resolver, "many.test").await.expect("the lookup succeeds");
     assert_eq!(found.len(), chisme_proto::MAX_SEEDS);
     assert!(server.over_tcp() > 0);
 }
@@ -160,9 +172,9 @@ async fn lookup_ignores_ttl() {
     let resolver = asking(server.addr());
     assert_eq!(look_up(&resolver, "x.test").await, Err(SeedError::NoSuchName));
     server.set("x.test.", [ip("10.0.0.1")]).await;
-    assert_eq!(look_up(&resolver, "x.test").await.expect("found"), ["10.0.0.1:4747"]);
+    assert_eq!(look_up(&resolver, "x.test").await.expect("the lookup succeeds"), ["10.0.0.1:4747"]);
     server.set("x.test.", [ip("10.0.0.2")]).await;
-    assert_eq!(look_up(&resolver, "x.test").await.expect("found"), ["10.0.0.2:4747"]);
+    assert_eq!(look_up(&resolver, "x.test").await.expect("the lookup succeeds"), ["10.0.0.2:4747"]);
 }
 
 #[tokio::test]
@@ -197,8 +209,8 @@ async fn contacts_stay_in_use_after_failures() {
 /// Starts a server that answers every query with garbage: noise, the echoed query, half a header
 /// and an empty datagram.
 async fn liar() -> SocketAddr {
-    let socket = UdpSocket::bind("127.0.0.1:0").await.expect("bound");
-    let addr = socket.local_addr().expect("bound");
+    let socket = UdpSocket::bind("127.0.0.1:0").await.expect("bind the socket");
+    let addr = socket.local_addr().expect("a local address");
     tokio::spawn(async move {
         let mut query = [0; 1500];
         for n in 0_u8.. {
@@ -207,7 +219,7 @@ async fn liar() -> SocketAddr {
             noise[..2].copy_from_slice(&query[..2]);
             noise[2] |= 0x80;
             for lie in [&noise[..], &query[..len], &noise[..7], &[]] {
-                socket.send_to(lie, from).await.expect("sent");
+                socket.send_to(lie, from).await.expect("send the datagram");
             }
         }
     });
@@ -227,18 +239,18 @@ async fn invalid_answers_give_no_contacts() {
 async fn silent_first_server_causes_no_delay() {
     let _stopped = stop_clock();
     let server = NameServer::start().await;
-    let silent = UdpSocket::bind("127.0.0.1:0").await.expect("bound");
-    let servers = vec![silent.local_addr().expect("bound"), server.addr()];
+    let silent = UdpSocket::bind("127.0.0.1:0").await.expect("bind the socket");
+    let servers = vec![silent.local_addr().expect("a local address"), server.addr()];
     let resolver = Resolver::new(ResolverSettings::with_nameservers(servers));
     server.set("x.test.", ["10.0.0.1", "fd00::1"].map(ip)).await;
-    let found = look_up(&resolver, "x.test").await.expect("found");
+    let found = look_up(&resolver, "x.test").await.expect("the lookup succeeds");
     assert_eq!(found, ["10.0.0.1:4747", "[fd00::1]:4747"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn lookup_times_out_within_five_seconds() {
-    let silent = UdpSocket::bind("127.0.0.1:0").await.expect("bound");
-    let resolver = asking(silent.local_addr().expect("bound"));
+    let silent = UdpSocket::bind("127.0.0.1:0").await.expect("bind the socket");
+    let resolver = asking(silent.local_addr().expect("a local address"));
     for seed in ["x.test", "_x._udp.test"] {
         let start = Instant::now();
         assert_eq!(look_up(&resolver, seed).await, Err(SeedError::Timeout));
@@ -252,14 +264,18 @@ async fn node_name_covers_default_port_range() {
     let resolver = asking(server.addr());
     server.set("host.test.", [ip("10.0.0.1")]).await;
     for (seed, host) in [("n1@host.test", "10.0.0.1"), ("n1@127.0.0.1", "127.0.0.1")] {
-        let found = resolver.contacts(&seed.parse().expect("a seed")).await.expect("found");
+        let found =
+            resolver.contacts(&seed.parse().expect("a seed")).await.expect("the lookup succeeds");
         let all: Vec<String> = (4747..=4762).map(|port| format!("{host}:{port}")).collect();
         let addrs: Vec<String> = found.iter().map(|contact| contact.addr.to_string()).collect();
         assert_eq!(addrs, all);
         let asked = |name: &chisme::NodeName| name.as_str() == seed;
         assert!(found.iter().all(|contact| contact.wanted_name.as_ref().is_some_and(asked)));
     }
-    let one = resolver.contacts(&"n1@host.test:80".parse().expect("a seed")).await.expect("found");
+    let one = resolver
+        .contacts(&"n1@host.test:80".parse().expect("a seed"))
+        .await
+        .expect("the lookup succeeds");
     assert_eq!(one.len(), 1);
     assert_eq!(one[0].addr.to_string(), "10.0.0.1:80");
 }
@@ -269,20 +285,23 @@ async fn node_name_covers_default_port_range() {
 async fn truncated_answer_is_used_if_tcp_fails() {
     let server = NameServer::start().await;
     server.set("pods.test.", [ip("10.0.0.1")]).await;
-    let front = UdpSocket::bind("127.0.0.1:0").await.expect("bound");
-    let resolver = asking(front.local_addr().expect("bound"));
-    let upstream = UdpSocket::bind("127.0.0.1:0").await.expect("bound");
-    upstream.connect(server.addr()).await.expect("connected");
+    let front = UdpSocket::bind("127.0.0.1:0").await.expect("bind the socket");
+    let resolver = asking(front.local_addr().expect("a local address"));
+    let upstream = UdpSocket::bind("127.0.0.1:0").await.expect("bind the socket");
+    upstream.connect(server.addr()).await.expect("connect");
     tokio::spawn(async move {
         let mut message = [0; 1500];
         while let Ok((len, client)) = front.recv_from(&mut message).await {
             upstream.send(&message[..len]).await.expect("sent");
             let len = upstream.recv(&mut message).await.expect("an answer");
             message[2] |= 0x02;
-            front.send_to(&message[..len], client).await.expect("sent");
+            front.send_to(&message[..len], client).await.expect("send the datagram");
         }
     });
-    assert_eq!(look_up(&resolver, "pods.test").await.expect("found"), ["10.0.0.1:4747"]);
+    assert_eq!(
+        look_up(&resolver, "pods.test").await.expect("the lookup succeeds"),
+        ["10.0.0.1:4747"]
+    );
 }
 
 /// Unix only, because the test needs `uname`.
@@ -298,7 +317,7 @@ mod unix {
         let server = NameServer::start().await;
         let resolver = asking(server.addr());
         let uname = rustix::system::uname();
-        let host = uname.nodename().to_str().expect("text");
+        let host = uname.nodename().to_str().expect("valid UTF-8");
         let found = resolver.contacts(&format!("n1@{host}").parse().expect("a seed")).await;
         assert!(found.expect("found").len() >= 16);
         let missing = resolver.contacts(&"n1@missing.test".parse().expect("a seed")).await;

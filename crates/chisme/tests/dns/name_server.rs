@@ -90,7 +90,7 @@ impl NameServer {
     /// Starts serving. After a `stop`, reuses the previous port.
     pub(crate) async fn serve(&mut self) {
         let (udp, tcp) = bind(self.addr).await;
-        self.addr = udp.local_addr().expect("bound");
+        self.addr = udp.local_addr().expect("a local address");
         let mut catalog = Catalog::new();
         catalog.upsert(
             LowerName::from(ZONE.parse::<Name>().expect("a name")),
@@ -154,7 +154,7 @@ async fn bind(addr: SocketAddr) -> (UdpSocket, TcpListener) {
             }
         };
         // A free UDP port may be in use for TCP, in which case the loop retries.
-        match TcpListener::bind(udp.local_addr().expect("bound")).await {
+        match TcpListener::bind(udp.local_addr().expect("a local address")).await {
             Ok(tcp) => return (udp, tcp),
             Err(error) => last = Some(error),
         }

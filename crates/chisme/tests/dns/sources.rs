@@ -100,15 +100,15 @@ async fn file_is_reread_and_skips_bad_lines() {
     assert_eq!(seeds.resolve_all(SystemTime::now).await, []);
     assert!(matches!(seeds.status()[0].last, SeedOutcome::Failed(SeedError::Other(_))));
     std::fs::write(&file, "# ours\n\n10.0.0.1:1\nno seed\nmissing.test\nx.test:2\n")
-        .expect("written");
+        .expect("write the file");
     let mut found: Vec<SocketAddr> =
         seeds.resolve_all(SystemTime::now).await.iter().map(|c| c.addr).collect();
     found.sort_unstable();
     assert_eq!(found, [addr("10.0.0.1:1"), addr("10.0.0.2:2")]);
     assert!(matches!(seeds.status()[0].last, SeedOutcome::Failed(_)), "the list is not complete");
-    std::fs::write(&file, "10.0.0.3:3\n").expect("written");
+    std::fs::write(&file, "10.0.0.3:3\n").expect("write the file");
     assert_eq!(seeds.resolve_all(SystemTime::now).await, [contact(addr("10.0.0.3:3"))]);
-    std::fs::remove_file(&file).expect("removed");
+    std::fs::remove_file(&file).expect("remove the file");
     assert_eq!(seeds.resolve_all(SystemTime::now).await, [contact(addr("10.0.0.3:3"))], "kept");
 }
 
@@ -117,11 +117,11 @@ async fn seed_file_error_includes_the_path() {
     let dir = std::env::temp_dir();
     let resolver = Resolver::new(ResolverSettings::default());
     let long = dir.join(format!("chisme-long-{}", std::process::id()));
-    std::fs::write(&long, "10.0.0.7\n".repeat(10_000)).expect("written");
+    std::fs::write(&long, "10.0.0.7\n".repeat(10_000)).expect("write the file");
     for (path, says) in [(long.clone(), "longer than"), (dir, "not a regular file")] {
         let source = FileSeeds::new(path.clone(), resolver.clone());
         let error = source.contacts().await.expect_err(says).to_string();
         assert!(error.contains(says) && error.contains(&path.display().to_string()), "{error}");
     }
-    std::fs::remove_file(&long).expect("removed");
+    std::fs::remove_file(&long).expect("remove the file");
 }

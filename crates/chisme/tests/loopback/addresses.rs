@@ -21,11 +21,11 @@ async fn nodes_join_over_ipv4() {
 
 #[tokio::test]
 async fn nodes_join_over_ipv6() {
-    let a = node("a@h", "::1").start().await.expect("it starts");
-    let b = node("b@h", "::1").start().await.expect("it starts");
+    let a = node("a@h", "::1").start().await.expect("start the node");
+    let b = node("b@h", "::1").start().await.expect("start the node");
     join(&b, &a).await;
     assert_eq!(a.snapshot().others().next().expect("a peer").endpoints.v4, None);
-    assert!(b.ping("a@h").await.expect("it answers") < TIMEOUT);
+    assert!(b.ping("a@h").await.expect("the peer responds") < TIMEOUT);
 }
 
 #[tokio::test]
@@ -35,9 +35,9 @@ async fn one_dual_stack_socket_serves_both_families() {
         .advertise("[::1]:0".parse().expect("an address"))
         .start()
         .await
-        .expect("it starts");
+        .expect("start the node");
     let v4 = started("v4@h").await;
-    let v6 = node("v6@h", "::1").start().await.expect("it starts");
+    let v6 = node("v6@h", "::1").start().await.expect("start the node");
     let at = |ip: &str| format!("{ip}:{}", port(&both));
     assert!(v4.connect(&at("127.0.0.1")).await.expect("an address").joined());
     assert!(v6.connect(&at("[::1]")).await.expect("an address").joined());
@@ -49,8 +49,8 @@ async fn one_dual_stack_socket_serves_both_families() {
 #[tokio::test]
 async fn one_socket_per_family_serves_both() {
     let both =
-        node("both@h", "127.0.0.1").bind(unused_addr("::1")).start().await.expect("it starts");
-    let v6 = node("v6@h", "::1").start().await.expect("it starts");
+        node("both@h", "127.0.0.1").bind(unused_addr("::1")).start().await.expect("start the node");
+    let v6 = node("v6@h", "::1").start().await.expect("start the node");
     let v4 = started("v4@h").await;
     assert!(v4.connect(&both.local_addrs()[0].to_string()).await.expect("an address").joined());
     assert!(v6.connect(&both.local_addrs()[1].to_string()).await.expect("an address").joined());
@@ -63,7 +63,7 @@ async fn unspecified_address_is_advertised_as_configured() {
         .advertise("127.0.0.1:0".parse().expect("an address"))
         .start()
         .await
-        .expect("it starts");
+        .expect("start the node");
     let b = started("b@h").await;
     let report = b.connect(&format!("127.0.0.1:{}", port(&a))).await.expect("an address");
     assert!(report.joined());
@@ -77,7 +77,7 @@ async fn unspecified_address_is_advertised_as_configured() {
 #[tokio::test]
 async fn unreached_advertised_address_is_reported() {
     let silent = UdpSocket::bind("127.0.0.1:0").expect("a free port");
-    let advertised = silent.local_addr().expect("it is bound");
+    let advertised = silent.local_addr().expect("a local address");
     let wrong = node("wrong@h", "127.0.0.1").advertise(advertised).start().await;
     let wrong = wrong.expect("it starts");
     let mut events = wrong.events();
@@ -98,7 +98,7 @@ async fn unreached_advertised_address_is_reported() {
 #[tokio::test]
 async fn port_in_use_is_named_in_error() {
     let taken = UdpSocket::bind("127.0.0.1:0").expect("a free port");
-    let addr = taken.local_addr().expect("it is bound");
+    let addr = taken.local_addr().expect("a local address");
     let error = node_at("a@h", addr).start().await.expect_err("it is taken");
     assert!(matches!(&error, StartError::Bind { addr: at, .. } if *at == addr), "{error:?}");
     assert!(error.to_string().contains(&addr.to_string()), "{error}");

@@ -39,7 +39,7 @@ async fn node_answers_while_its_seed_source_blocks() {
     let (entered, mut has_entered) = unbounded_channel();
     let (_release, release) = mpsc::channel();
     let source = Blocking { entered, release: release.into() };
-    let a = node("a@h", "127.0.0.1").seed_source(source).start().await.expect("it starts");
+    let a = node("a@h", "127.0.0.1").seed_source(source).start().await.expect("start the node");
     timeout(TIMEOUT, has_entered.recv()).await.expect("the source is called");
     let b = started("b@h").await;
     join(&b, &a).await;
@@ -51,7 +51,7 @@ async fn node_answers_while_its_seed_source_blocks() {
 async fn peers_do_not_connect_to_another_server_on_the_gossip_port() {
     let addr = unused_addr("127.0.0.1");
     let server = TcpListener::bind(addr).expect("the port is free");
-    server.set_nonblocking(true).expect("it is a socket");
+    server.set_nonblocking(true).expect("set non-blocking mode");
     let a = node_at("a@h", addr).start().await.expect("it starts without the TCP port");
     let b = started("b@h").await;
     join(&b, &a).await;

@@ -10,7 +10,7 @@ use chisme::{Cluster, Member, MemberState};
 use super::{NEVER, TIMEOUT, join, node, unused_addr};
 
 async fn started(name: &str, ip: &str) -> Cluster {
-    node(name, ip).start().await.expect("it starts")
+    node(name, ip).start().await.expect("start the node")
 }
 
 async fn counter(cluster: &Cluster, wanted: &str) -> u64 {
@@ -78,7 +78,7 @@ async fn crash_is_detected_without_lifelines() {
 /// `max_freeze` if the member's kernel still responds.
 async fn pair(on: &str, max_freeze: Duration) -> (Cluster, Cluster) {
     let a = node("a@h", on).down_after(Duration::from_secs(2)).max_freeze(max_freeze);
-    let a = a.start().await.expect("it starts");
+    let a = a.start().await.expect("start the node");
     let b = started("b@h", on).await;
     join(&b, &a).await;
     (a, b)
@@ -87,7 +87,7 @@ async fn pair(on: &str, max_freeze: Duration) -> (Cluster, Cluster) {
 #[tokio::test]
 async fn blocked_member_looks_like_a_dead_host() {
     let (a, b) = pair("127.0.0.1", NEVER).await;
-    a.block(b.local_addrs().to_vec()).await.expect("it runs");
+    a.block(b.local_addrs().to_vec()).await.expect("block the peer");
     assert_eq!(gone(&a, "b@h").await, MemberState::Down);
 }
 
@@ -98,7 +98,7 @@ async fn crash_is_detected_by_all_nodes_without_a_timeout() {
     let mut nodes = Vec::new();
     for n in 0..6 {
         let builder = node(&format!("n{n}@h"), "127.0.0.1");
-        nodes.push(builder.start().await.expect("it starts"));
+        nodes.push(builder.start().await.expect("start the node"));
         if n > 0 {
             join(&nodes[n], &nodes[0]).await;
         }
@@ -125,7 +125,7 @@ async fn icmp_errors_do_not_affect_healthy_members() {
     let more = a.connect(&at_closed);
     let pings = async {
         for _ in 0..50 {
-            a.ping("b@h").await.expect("it answers");
+            a.ping("b@h").await.expect("the peer responds");
         }
     };
     let (_, _, ()) = tokio::join!(elsewhere, more, pings);
@@ -137,9 +137,9 @@ async fn icmp_errors_do_not_affect_healthy_members() {
 
 /// Opens a connection, sends `first`, and waits until the node closes it.
 fn expect_closed(node: &Cluster, first: &[u8]) {
-    let mut stream = TcpStream::connect(node.local_addrs()[0]).expect("it listens");
+    let mut stream = TcpStream::connect(node.local_addrs()[0]).expect("connect");
     stream.set_read_timeout(Some(TIMEOUT)).expect("not zero");
-    stream.write_all(first).expect("it is open");
+    stream.write_all(first).expect("write");
     match stream.read_to_end(&mut Vec::new()) {
         Ok(chisme_proto::Greeting::LEN) => {}
         Err(error) if error.kind() == ErrorKind::ConnectionReset => {}
@@ -181,7 +181,7 @@ mod linux {
         let (a, b) = pair(on, Duration::from_secs(4)).await;
         // Assert only a lower bound on the time, so that a slow machine cannot fail the test.
         let silent = Instant::now();
-        b.block(a.local_addrs().to_vec()).await.expect("it runs");
+        b.block(a.local_addrs().to_vec()).await.expect("block the peer");
         assert_eq!(gone(&a, "b@h").await, MemberState::Down);
         assert!(silent.elapsed() > Duration::from_secs(3), "{:?}", silent.elapsed());
     }
@@ -218,7 +218,7 @@ mod linux {
             (1..10).for_each(|_| drop(open()));
             open()
         });
-        a.ping("b@h").await.expect("it answers");
+        a.ping("b@h").await.expect("the peer responds");
         assert_eq!((a.snapshot().live(), b.snapshot().live()), (2, 2));
         assert_eq!(counter(&b, "lifelines_ended").await, 0);
     }

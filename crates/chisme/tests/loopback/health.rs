@@ -9,7 +9,11 @@ use super::{TIMEOUT, join, node, started, until};
 /// Starts a node with the default `down_after`, which also determines how soon the node considers
 /// itself isolated.
 async fn with_default_timeouts(name: &str) -> Cluster {
-    node(name, "127.0.0.1").down_after(Duration::from_secs(4)).start().await.expect("it starts")
+    node(name, "127.0.0.1")
+        .down_after(Duration::from_secs(4))
+        .start()
+        .await
+        .expect("start the node")
 }
 
 #[tokio::test]

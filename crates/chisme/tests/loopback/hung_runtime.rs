@@ -19,9 +19,9 @@ fn runtime() -> Runtime {
 async fn two_nodes() -> [Cluster; 2] {
     let builder =
         |name| Cluster::builder(name).cookie(testing::cookie()).bind(([127, 0, 0, 1], 0).into());
-    let first = builder("a@h").start().await.expect("it starts");
+    let first = builder("a@h").start().await.expect("start the node");
     let seed = first.local_addrs()[0].to_string();
-    [first, builder("b@h").seed(&seed).start().await.expect("it starts")]
+    [first, builder("b@h").seed(&seed).start().await.expect("start the node")]
 }
 
 async fn until(condition: impl Fn() -> bool) {

@@ -52,7 +52,7 @@ async fn connect_reports_result_of_each_contact() {
 async fn wrong_cookie_gets_no_response() {
     let a = started("a@h").await;
     let other = Cookie::new("another cookie than theirs").expect("valid");
-    let b = node("b@h", "127.0.0.1").cookie(other).start().await.expect("it starts");
+    let b = node("b@h", "127.0.0.1").cookie(other).start().await.expect("start the node");
     let to_a = a.local_addrs()[0].to_string();
     assert_eq!(not_joined(&b, &to_a).await, ContactResult::NoAnswer);
     let counters = a.status().await.expect("it runs").node.counters;
@@ -150,7 +150,7 @@ async fn port_is_free_after_a_drop_and_after_a_stop() {
 async fn stopped_node_owns_no_keys() {
     for ending in [StopReason::Left, StopReason::Stopped] {
         let a = started("a@h").await;
-        a.register(Service::new("shards", 1)).await.expect("it is free").keep();
+        a.register(Service::new("shards", 1)).await.expect("register the service").keep();
         let mut watch = a.watch("shards");
         assert_eq!(watch.next().await.map(|all| all.len()), Some(1));
         match ending {
@@ -170,7 +170,7 @@ async fn ping_measures_members_only() {
     let (a, b) = (started("a@h").await, started("b@h").await);
     join(&b, &a).await;
     let before = Instant::now();
-    let rtt = a.ping("b@h").await.expect("it answers");
+    let rtt = a.ping("b@h").await.expect("the peer responds");
     assert!(rtt > Duration::ZERO && rtt <= before.elapsed(), "{rtt:?}");
     assert!(matches!(a.ping("x@h").await, Err(ConnectError::NoAnswer(_))));
     assert!(matches!(a.ping("x").await, Err(ConnectError::Name(_))));
@@ -180,7 +180,7 @@ async fn ping_measures_members_only() {
 async fn blocked_peers_go_down_and_recover() {
     let (a, b) = (impatient("a@h").await, impatient("b@h").await);
     join(&b, &a).await;
-    a.block(b.local_addrs().to_vec()).await.expect("it runs");
+    a.block(b.local_addrs().to_vec()).await.expect("block the peer");
     let alone = async |cluster: &Cluster| {
         let mut events = cluster.events();
         while cluster.snapshot().live() > 1 {
@@ -190,7 +190,7 @@ async fn blocked_peers_go_down_and_recover() {
     tokio::time::timeout(TIMEOUT, async { (alone(&a).await, alone(&b).await) })
         .await
         .expect("in time");
-    a.block(Vec::new()).await.expect("it runs");
+    a.block(Vec::new()).await.expect("block the peer");
     a.wait_for_members(2, TIMEOUT).await.expect("it comes back");
     b.wait_for_members(2, TIMEOUT).await.expect("it comes back");
     assert!(a.status().await.expect("it runs").blocked > 0);
@@ -204,8 +204,8 @@ async fn cookie_rotation_keeps_members_connected() {
     for (node, cookies) in
         [(&a, (cookie(), vec![new.clone()])), (&b, (new.clone(), vec![cookie()]))]
     {
-        node.keys().set_cookie(cookies.0, cookies.1).await.expect("it runs");
+        node.keys().set_cookie(cookies.0, cookies.1).await.expect("set the cookie");
     }
-    a.keys().set_cookie(new, vec![cookie()]).await.expect("it runs");
+    a.keys().set_cookie(new, vec![cookie()]).await.expect("set the cookie");
     assert!(a.ping("b@h").await.is_ok() && b.ping("a@h").await.is_ok());
 }

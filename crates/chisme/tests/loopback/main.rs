@@ -50,12 +50,12 @@ pub(crate) fn node_at(name: &str, addr: SocketAddr) -> Builder {
 pub(crate) async fn impatient(name: &str) -> Cluster {
     let time = Duration::from_millis(800);
     // Shorten `max_freeze` too, because a silent member's kernel always responds on loopback.
-    node(name, "127.0.0.1").down_after(time).max_freeze(time).start().await.expect("it starts")
+    node(name, "127.0.0.1").down_after(time).max_freeze(time).start().await.expect("start the node")
 }
 
 /// Starts a node on a free port of 127.0.0.1.
 pub(crate) async fn started(name: &str) -> Cluster {
-    node(name, "127.0.0.1").start().await.expect("it starts")
+    node(name, "127.0.0.1").start().await.expect("start the node")
 }
 
 pub(crate) fn port(cluster: &Cluster) -> u16 {

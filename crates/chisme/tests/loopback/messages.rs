@@ -65,9 +65,9 @@ async fn slow_reader_gets_one_missed() {
 #[tokio::test]
 async fn node_that_has_not_joined_sends_nothing() {
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").expect("a free port");
-    let seed = silent.local_addr().expect("it is bound").to_string();
+    let seed = silent.local_addr().expect("a local address").to_string();
     let builder = Cluster::builder("a@h").cookie(Cookie::random()).seed(&seed);
-    let node = builder.bind(([127, 0, 0, 1], 0).into()).start().await.expect("it starts");
+    let node = builder.bind(([127, 0, 0, 1], 0).into()).start().await.expect("start the node");
     let error = node.publish("cache", "user:42").await.expect_err("nobody has it");
     assert_eq!((error, error.may_have_been_delivered()), (PublishError::NotJoined, false));
     assert_eq!(node.health().state, NodeState::Joining);
@@ -76,7 +76,7 @@ async fn node_that_has_not_joined_sends_nothing() {
 #[tokio::test]
 async fn long_message_is_refused() {
     let alone = started("a@h").await;
-    alone.publish("t", vec![0; 16 * 1024 - 1]).await.expect("it fits");
+    alone.publish("t", vec![0; 16 * 1024 - 1]).await.expect("publish");
     let error = alone.publish("t", vec![0; 16 * 1024]).await.expect_err("one byte more");
     assert!(error.to_string().contains("this one has 16385"), "{error}");
 }
@@ -95,14 +95,14 @@ async fn partitioned_member_catches_up() {
 
     let addrs =
         |nodes: &[&Cluster]| nodes.iter().flat_map(|node| node.local_addrs()).copied().collect();
-    a.block(addrs(&[&c])).await.expect("it runs");
-    b.block(addrs(&[&c])).await.expect("it runs");
-    c.block(addrs(&[&a, &b])).await.expect("it runs");
+    a.block(addrs(&[&c])).await.expect("block the peer");
+    b.block(addrs(&[&c])).await.expect("block the peer");
+    c.block(addrs(&[&a, &b])).await.expect("block the peer");
     for n in 0..100 {
         a.publish("cache", format!("user:{n}")).await.expect("b has it, and c is down soon");
     }
     for node in [&a, &b, &c] {
-        node.block(Vec::new()).await.expect("it runs");
+        node.block(Vec::new()).await.expect("block the peer");
     }
     for n in 0..100 {
         assert_eq!(next(&mut messages).await.1, format!("user:{n}"));

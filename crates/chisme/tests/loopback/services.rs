@@ -13,7 +13,7 @@ fn nodes(cluster: &Cluster, service: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn tags_reach_own_snapshot_and_peers() {
-    let a = node("a@h", "127.0.0.1").tag("zone", "eu-1").start().await.expect("it starts");
+    let a = node("a@h", "127.0.0.1").tag("zone", "eu-1").start().await.expect("start the node");
     let b = started("b@h").await;
     join(&b, &a).await;
     let tag_of_a = |cluster: &Cluster, key: &str| {
@@ -50,7 +50,7 @@ async fn service_is_found_while_registered_and_running() {
 
     let mut watch = b.watch("billing");
     assert_eq!(watch.next().await, Some(Vec::new()));
-    registration.set_status(ServiceStatus::Running).await.expect("it is registered");
+    registration.set_status(ServiceStatus::Running).await.expect("set the status");
     let found = timeout(TIMEOUT, watch.next()).await.expect("in time").expect("the node runs");
     assert_eq!(found[0].addr(), Some("127.0.0.1:8080".parse().expect("an address")));
     b.wait_for_services(&["billing"], TIMEOUT).await.expect("it runs");
@@ -67,7 +67,7 @@ async fn service_is_found_while_registered_and_running() {
 async fn stale_guard_does_not_affect_a_newer_registration() {
     let a = started("a@h").await;
     let old = a.register(Service::new("billing", 8080)).await.expect("a service");
-    a.deregister("billing").await.expect("it is registered");
+    a.deregister("billing").await.expect("deregister the service");
     let new = a.register(Service::new("billing", 9090)).await.expect("a service");
     let error = old.drain().await.expect_err("the service belongs to another guard");
     assert_eq!(error, ChangeError::Record(RecordError::NotRegistered("billing".to_owned())));
@@ -96,7 +96,7 @@ async fn cancelled_registration_leaves_no_service() {
 #[tokio::test]
 async fn leaving_member_removes_its_instances() {
     let service = Service::new("billing", 8080);
-    let a = node("a@h", "127.0.0.1").service(service).start().await.expect("it starts");
+    let a = node("a@h", "127.0.0.1").service(service).start().await.expect("start the node");
     let b = started("b@h").await;
     join(&b, &a).await;
     b.wait_for_services(&["billing"], TIMEOUT).await.expect("it runs");

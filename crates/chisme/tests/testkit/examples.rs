@@ -57,7 +57,7 @@ where
     let network = Network::new(1);
     let outputs: [Output; 3] = Default::default();
     for (name, output) in ["a", "b", "c"].into_iter().zip(&outputs) {
-        let cluster = node(name, network.host(name)).start().await.expect("it starts");
+        let cluster = node(name, network.host(name)).start().await.expect("start the node");
         tokio::spawn(service(cluster, output.say()));
     }
     sleep(secs(10)).await;
@@ -68,7 +68,7 @@ where
 fn folder(name: &str) -> PathBuf {
     let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
     _ = std::fs::remove_dir_all(&folder);
-    std::fs::create_dir_all(&folder).expect("it can be written");
+    std::fs::create_dir_all(&folder).expect("create the directory");
     folder
 }
 
@@ -138,10 +138,10 @@ async fn singleton_moves_to_the_majority() {
 #[tokio::test]
 async fn custom_seed_source_finds_a_peer() {
     let network = Network::new(1);
-    let first = node("a", network.host("a")).start().await.expect("it starts");
+    let first = node("a", network.host("a")).start().await.expect("start the node");
     let command = custom_seed_source::Command(format!("echo {}", first.local_addrs()[0]));
     let builder = Cluster::builder("web@b").cookie(testing::cookie()).seed_source(command);
-    let second = builder.run_on(network.host("b")).start().await.expect("it starts");
+    let second = builder.run_on(network.host("b")).start().await.expect("start the node");
     let peer = second.clone();
     let joined = async move { _ = peer.wait_for_members(2, secs(120)).await };
     let output = Output::default();

@@ -11,7 +11,7 @@ async fn start_all(network: &Network) -> Vec<Cluster> {
     let mut nodes = Vec::new();
     for host in HOSTS {
         let builder = node(host, network.host(host)).service(Service::new("web", 80));
-        nodes.push(builder.start().await.expect("it starts"));
+        nodes.push(builder.start().await.expect("start the node"));
     }
     sleep(secs(5)).await;
     nodes
@@ -22,7 +22,7 @@ async fn instances_stay_available_and_balanced_under_packet_loss() {
     for seed in seeds(5) {
         let network = Network::new(seed);
         let _servers = start_all(&network).await;
-        let client = node("client", network.host("client")).start().await.expect("it starts");
+        let client = node("client", network.host("client")).start().await.expect("start the node");
         sleep(secs(5)).await;
         network.loss(0.3);
         let mut load = [0.0; HOSTS.len()];
@@ -71,12 +71,12 @@ async fn preference_narrows_the_instances_and_moves_no_keys() {
     let network = Network::new(1);
     let nodes = start_all(&network).await;
     let builder = node("client", network.host("client")).tag("zone", "eu").prefer(["zone"]);
-    let client = builder.start().await.expect("it starts");
+    let client = builder.start().await.expect("start the node");
     sleep(secs(5)).await;
     let mut watch = client.watch("web");
     assert_eq!(watch.next().await.expect("it runs").len(), 5);
 
-    nodes[2].set_tags([("zone", "eu")]).await.expect("it fits");
+    nodes[2].set_tags([("zone", "eu")]).await.expect("set the tags");
     assert_eq!(watch.next().await.expect("it runs").len(), 1);
     assert_eq!(hosts(&client), "c");
     assert_eq!(client.running_instances("web").len(), 5);

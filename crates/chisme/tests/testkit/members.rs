@@ -16,7 +16,7 @@ fn database(network: &Network, host: &str) -> Builder {
 }
 
 async fn start(network: &Network, host: &str) -> Cluster {
-    database(network, host).start().await.expect("it starts")
+    database(network, host).start().await.expect("start the node")
 }
 
 fn rpc(member: &Member) -> Option<&str> {
@@ -56,7 +56,8 @@ async fn up_down_and_left_events_carry_the_initial_tags() {
 #[tokio::test(start_paused = true)]
 async fn departed_member_loses_its_record_after_the_retention_time() {
     let network = Network::new(1);
-    let a = database(&network, "a").record_retention(secs(100)).start().await.expect("it starts");
+    let a =
+        database(&network, "a").record_retention(secs(100)).start().await.expect("start the node");
     let b = start(&network, "b").await;
     sleep(secs(5)).await;
     b.leave().await;

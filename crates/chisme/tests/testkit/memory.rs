@@ -14,7 +14,7 @@ async fn formed(network: &Network) -> Vec<Cluster> {
     let mut nodes = Vec::new();
     for name in HOSTS {
         let builder = node(name, network.host(name)).service(Service::new("web", 80));
-        nodes.push(builder.start().await.expect("it starts"));
+        nodes.push(builder.start().await.expect("start the node"));
     }
     // Give the nodes time to open their lifelines.
     sleep(secs(10)).await;
@@ -69,7 +69,7 @@ async fn loss_drops_packets_until_it_heals() {
     network.loss(1.0);
     assert!(nodes[0].ping("web@b").await.is_err());
     network.heal();
-    assert_eq!(nodes[0].ping("web@b").await.expect("it answers"), millis(2));
+    assert_eq!(nodes[0].ping("web@b").await.expect("the peer responds"), millis(2));
 }
 
 #[tokio::test(start_paused = true)]

@@ -394,7 +394,7 @@ mod tests {
         let record = Record::default().with_tags([("zone".to_owned(), "eu-1".to_owned())].into());
         let billing = chisme_proto::Service::new("billing", 80).weight(3);
         member.record = Arc::new(record.with_service(billing.clone()));
-        let json = serde_json::to_string(&member).expect("it can be written");
+        let json = serde_json::to_string(&member).expect("serialize");
         assert_eq!(
             json,
             r#"{"name":"n1@host","state":"alive","busy":false,"addrs":["10.0.0.7:4747"],"#
@@ -410,7 +410,7 @@ mod tests {
         // Clear the record, because an instance's JSON omits the member's tags and services.
         member.record = Arc::default();
         let instance = crate::Instance::new(member, billing);
-        let json = serde_json::to_string(&instance).expect("it can be written");
+        let json = serde_json::to_string(&instance).expect("serialize");
         assert_eq!(serde_json::from_str::<crate::Instance>(&json).expect("valid"), instance);
     }
 
@@ -422,7 +422,7 @@ mod tests {
         busy.is_busy = true;
         down.state = MemberState::Down;
         let snapshot = crate::Snapshot::new(me, [busy, down]);
-        let json = serde_json::to_string(&snapshot).expect("it can be written");
+        let json = serde_json::to_string(&snapshot).expect("serialize");
         assert!(json.starts_with(r#"{"members":[{"name":"a@host","#), "{json}");
         assert_eq!(serde_json::from_str::<crate::Snapshot>(&json).expect("valid"), snapshot);
         let error = serde_json::from_str::<crate::Snapshot>(r#"{"members":[]}"#);
@@ -436,7 +436,7 @@ mod tests {
         let mut member = crate::Member::started("n1@host", 1);
         member.state = MemberState::Down;
         member.down_cause = Some(cause);
-        let json = serde_json::to_string(&member).expect("it can be written");
+        let json = serde_json::to_string(&member).expect("serialize");
         let expected = r#""down_cause":{"reason":"frozen","silence_ms":10000,"reported_by":"n2@host","text":""#;
         assert!(json.contains(expected), "{json}");
         assert_eq!(serde_json::from_str::<crate::Member>(&json).expect("valid"), member);
@@ -449,7 +449,7 @@ mod tests {
     #[test]
     fn error_names_the_invalid_field() {
         let member = crate::Member::started("n1@host", 1);
-        let json = serde_json::to_string(&member).expect("it can be written");
+        let json = serde_json::to_string(&member).expect("serialize");
         let error = serde_json::from_str::<crate::Member>(&json.replace("alive", "ill"));
         assert!(error.expect_err("no such state").to_string().contains("member state"));
     }

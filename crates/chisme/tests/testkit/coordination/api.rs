@@ -14,16 +14,16 @@ use super::lab::{End, Lab, Spec};
 use crate::node;
 
 async fn single_node() -> Cluster {
-    node("a", Network::new(1).host("a")).start().await.expect("it starts")
+    node("a", Network::new(1).host("a")).start().await.expect("start the node")
 }
 
 /// Sets up a leader on `a`, a vote-only witness on `b` and a waiting successor on `c`. The leader
 /// guard is the only handle to its node.
 async fn leader_with_successor() -> (Lab, Leader, Candidacy) {
     let mut lab = Lab::new(1);
-    let cluster = node("a", lab.network.host("a")).start().await.expect("it starts");
-    let voter = node("b", lab.network.host("b")).start().await.expect("it starts");
-    let witness = voter.candidacy("job", 3).await.expect("it is valid");
+    let cluster = node("a", lab.network.host("a")).start().await.expect("start the node");
+    let voter = node("b", lab.network.host("b")).start().await.expect("start the node");
+    let witness = voter.candidacy("job", 3).await.expect("valid arguments");
     let leader = cluster.lead("job", 3).await.expect("two are a majority");
     lab.start("c", &Spec::candidate(3)).await;
     sleep(secs(5)).await;
@@ -34,7 +34,7 @@ async fn leader_with_successor() -> (Lab, Leader, Candidacy) {
 async fn candidacy_is_elected_as_a_branch_of_a_select_loop() {
     // Simulate a server loop that waits `idle` for each request, and takes `busy` to handle it.
     for (idle, busy) in [(millis(5), millis(0)), (millis(1), secs(1))] {
-        let candidacy = single_node().await.candidacy("job", 1).await.expect("it is valid");
+        let candidacy = single_node().await.candidacy("job", 1).await.expect("valid arguments");
         let start = Instant::now();
         let leader = loop {
             assert!(start.elapsed() < secs(5), "it is not elected");
@@ -52,11 +52,11 @@ async fn candidacy_is_elected_as_a_branch_of_a_select_loop() {
 #[tokio::test(start_paused = true)]
 async fn unawaited_candidacy_still_votes() {
     let mut lab = Lab::of(1, 2, &Spec::candidate(3)).await;
-    let cluster = node("c", lab.network.host("c")).start().await.expect("it starts");
-    let witness = cluster.candidacy("job", 3).await.expect("it is valid");
+    let cluster = node("c", lab.network.host("c")).start().await.expect("start the node");
+    let witness = cluster.candidacy("job", 3).await.expect("valid arguments");
     assert!(timeout(secs(1), witness.elected()).await.is_err());
     lab.wait_for_leader().await;
-    lab.end(lab.leader().expect("one leads"), End::Crash).await;
+    lab.end(lab.leader().expect("a leader"), End::Crash).await;
     assert!(lab.wait_for_leader().await <= secs(3));
 }
 
@@ -66,8 +66,8 @@ async fn unclaimed_term_is_released() {
     let network = Network::new(1);
     let mut candidacies = Vec::new();
     for host in ["a", "b"] {
-        let cluster = node(host, network.host(host)).start().await.expect("it starts");
-        candidacies.push(cluster.candidacy("job", quorum).await.expect("it is valid"));
+        let cluster = node(host, network.host(host)).start().await.expect("start the node");
+        candidacies.push(cluster.candidacy("job", quorum).await.expect("valid arguments"));
     }
     sleep(secs(61)).await;
     assert!(timeout(millis(1), candidacies[0].elected()).await.is_err());
@@ -78,7 +78,7 @@ async fn unclaimed_term_is_released() {
 
 #[tokio::test(start_paused = true)]
 async fn reelection_skips_the_initial_lease_wait() {
-    let candidacy = single_node().await.candidacy("job", 1).await.expect("it is valid");
+    let candidacy = single_node().await.candidacy("job", 1).await.expect("valid arguments");
     let first = candidacy.elected().await.expect("the node runs");
     assert!(timeout(secs(10), candidacy.elected()).await.is_err(), "a term has one guard");
     let first_term = first.term();
@@ -127,7 +127,8 @@ async fn work_can_check_the_term_that_cancels_it() {
 #[tokio::test(start_paused = true)]
 async fn each_clone_of_owners_sees_a_change() {
     let cluster = single_node().await;
-    let owners = Arc::new(cluster.own_keys(Service::new("carts", 1), 1).await.expect("valid"));
+    let owners =
+        Arc::new(cluster.own_keys(Service::new("carts", 1), 1).await.expect("valid arguments"));
     let clone = (*owners).clone();
     sleep(secs(5)).await;
     assert!(owners.owns("ada"));
@@ -135,7 +136,7 @@ async fn each_clone_of_owners_sees_a_change() {
         one.changed().await.expect("the first call returns at once");
         assert!(timeout(secs(10), one.changed()).await.is_err(), "renewals are no change");
     }
-    owners.drain().await.expect("it is registered");
+    owners.drain().await.expect("drain the service");
     for one in [&*owners, &clone] {
         timeout(millis(1), one.changed()).await.expect("it has changed").expect("the node runs");
     }
@@ -164,7 +165,7 @@ async fn dropped_guard_hands_over_even_as_the_last_node_handle() {
 #[tokio::test(start_paused = true)]
 async fn waits_end_when_the_node_stops() {
     let cluster = single_node().await;
-    let candidacy = cluster.candidacy("job", 3).await.expect("it is valid");
+    let candidacy = cluster.candidacy("job", 3).await.expect("valid arguments");
     let (elected, ()) = tokio::join!(biased; candidacy.elected(), cluster.stop());
     assert_eq!(elected.err(), Some(Stopped));
     assert_eq!(cluster.lead("other", 1).await.err(), Some(Stopped.into()));
@@ -184,15 +185,17 @@ async fn elections_and_services_have_separate_namespaces() {
 #[tokio::test(start_paused = true)]
 async fn full_record_leaves_room_for_all_candidacies() {
     let network = Network::new(1);
-    let cluster = node("a", network.host("a")).start().await.expect("it starts");
-    let peer = node("b", network.host("b")).start().await.expect("it starts");
+    let cluster = node("a", network.host("a")).start().await.expect("start the node");
+    let peer = node("b", network.host("b")).start().await.expect("start the node");
     for key in ["1", "2", "3", "4"] {
         let service = Service::new(key, 1).metadata("filler", &"x".repeat(16_358));
         cluster.register(service).await.expect("it just fits").keep();
     }
     let mut candidacies = Vec::new();
     for number in 0..MAX_CANDIDACIES {
-        candidacies.push(cluster.candidacy(&format!("{number:0128}"), 256).await.expect("valid"));
+        candidacies.push(
+            cluster.candidacy(&format!("{number:0128}"), 256).await.expect("valid arguments"),
+        );
     }
     assert_eq!(cluster.lead("one-more", 1).await.err(), Some(CandidacyError::TooMany.into()));
     sleep(secs(5)).await;

@@ -172,12 +172,12 @@ impl Lab {
             builder = builder.seed(seed);
         }
         let builder = builder.run_on(self.network.host_with_clock_rate(host, spec.clock_rate));
-        let cluster = builder.cookie(testing::cookie()).start().await.expect("it starts");
+        let cluster = builder.cookie(testing::cookie()).start().await.expect("start the node");
 
         let (job, key_watcher, resign) = Default::default();
         let mut process = Process { cluster: cluster.clone(), job, key_watcher, resign };
         if let Some(service) = spec.service.clone() {
-            let owners = cluster.own_keys(service, spec.quorum).await.expect("it is valid");
+            let owners = cluster.own_keys(service, spec.quorum).await.expect("valid arguments");
             self.observed().owners.insert(host, owners.clone());
             let checker = self.checker.clone();
             process.key_watcher.spawn(async move {

@@ -29,7 +29,7 @@ fn successor_is_elected_in_time() {
         let gaps = for_seeds(3, async |seed| {
             let mut lab = Lab::with_leader(seed, 3, 3).await;
             sleep(millis(2_000 + seed % 100 * 10)).await;
-            let old = lab.leader().expect("one leads");
+            let old = lab.leader().expect("a leader");
             let start = Instant::now();
             lab.end(old, how).await;
             lab.wait_until("another leads", || lab.leader().is_some_and(|new| new != old)).await;
@@ -44,9 +44,9 @@ async fn failover_takes_one_lease_and_handover_does_not() {
     for lease in [secs(1), secs(60)] {
         let mut lab = Lab::with_leader(1, 5, Quorum::new(5).lease(lease)).await;
         sleep(lease).await;
-        lab.end(lab.leader().expect("one leads"), End::Graceful).await;
+        lab.end(lab.leader().expect("a leader"), End::Graceful).await;
         assert!(lab.wait_for_leader().await <= millis(200));
-        lab.end(lab.leader().expect("one leads"), End::Crash).await;
+        lab.end(lab.leader().expect("a leader"), End::Crash).await;
         let gap = lab.wait_for_leader().await;
         assert!(lease * 4 / 5 <= gap && gap <= lease + millis(500), "{gap:?} with {lease:?}");
     }
@@ -56,7 +56,7 @@ async fn failover_takes_one_lease_and_handover_does_not() {
 async fn leader_survives_an_outage_of_40_percent_of_the_lease() {
     for lease in [secs(1), millis(2_500), secs(10), secs(15), secs(60)] {
         let lab = Lab::with_leader(1, 3, Quorum::new(3).lease(lease)).await;
-        let leader = lab.leader().expect("one leads");
+        let leader = lab.leader().expect("a leader");
         // Start each outage at a different point in the lease renewal cycle.
         for step in 0..8 {
             sleep(lease * 2 + lease * step / 50).await;
@@ -85,10 +85,10 @@ async fn packet_loss_does_not_depose_the_leader() {
 #[tokio::test(start_paused = true)]
 async fn former_leader_does_not_take_the_job_back() {
     let mut lab = Lab::with_leader(1, 3, 3).await;
-    let old = lab.leader().expect("one leads");
+    let old = lab.leader().expect("a leader");
     lab.network.partition(&[old], &lab.others(old));
     sleep(secs(15)).await;
-    let new = lab.leader().expect("one leads");
+    let new = lab.leader().expect("a leader");
     assert_ne!(new, old);
 
     lab.network.heal();
@@ -106,12 +106,12 @@ async fn former_leader_does_not_take_the_job_back() {
 #[tokio::test(start_paused = true)]
 async fn dead_candidate_is_replaced_without_being_forgotten() {
     let mut lab = Lab::with_leader(1, 3, 3).await;
-    let leader = lab.leader().expect("one leads");
+    let leader = lab.leader().expect("a leader");
     lab.end(lab.others(leader)[0], End::Crash).await;
     lab.start("d", &Spec::candidate(3)).await;
     sleep(secs(20)).await;
     assert_eq!((lab.leader(), lab.observed().terms.len()), (Some(leader), 1));
-    lab.end(lab.leader().expect("one leads"), End::Kill).await;
+    lab.end(lab.leader().expect("a leader"), End::Kill).await;
     assert!(lab.wait_for_leader().await <= secs(3));
 }
 
@@ -122,7 +122,7 @@ async fn voter_crash_during_a_campaign_does_not_delay_the_election() {
         let spec = Spec { job: Some(JobApi::Candidacy), ..Spec::candidate(3) };
         let mut lab = Lab::of(1, 3, &spec).await;
         lab.wait_for_leader().await;
-        let old = lab.leader().expect("one leads");
+        let old = lab.leader().expect("a leader");
         let others = lab.others(old);
         lab.network.delay(&others[..1], &others[1..], millis(20));
         lab.network.delay(&[old], &others, millis(10));
@@ -139,10 +139,12 @@ async fn voter_crash_during_a_campaign_does_not_delay_the_election() {
 #[tokio::test(start_paused = true)]
 async fn term_ends_by_the_host_clock_and_not_by_timers() {
     let lab = Lab::new(1);
-    let cluster =
-        node("a", lab.network.host_with_clock_rate("a", 2.0)).start().await.expect("it starts");
-    let voter = node("b", lab.network.host("b")).start().await.expect("it starts");
-    let _witness = voter.candidacy("job", 3).await.expect("it is valid");
+    let cluster = node("a", lab.network.host_with_clock_rate("a", 2.0))
+        .start()
+        .await
+        .expect("start the node");
+    let voter = node("b", lab.network.host("b")).start().await.expect("start the node");
+    let _witness = voter.candidacy("job", 3).await.expect("valid arguments");
     let leader = cluster.lead("job", 3).await.expect("two are a majority");
     lab.network.partition(&["a"], &["b"]);
     sleep(secs(1)).await;
@@ -165,7 +167,7 @@ async fn poorly_connected_candidate_does_not_delay_the_election() {
 #[tokio::test(start_paused = true)]
 async fn leader_stays_when_the_majority_grows() {
     let mut lab = Lab::with_leader(1, 5, 5).await;
-    let follower = lab.others(lab.leader().expect("one leads"))[0];
+    let follower = lab.others(lab.leader().expect("a leader"))[0];
     lab.end(follower, End::Graceful).await;
     lab.start(follower, &Spec::candidate(7)).await;
     sleep(secs(20)).await;
@@ -198,7 +200,7 @@ async fn longest_lease_is_used_until_all_candidates_have_stopped() {
     lab.end("c", End::Graceful).await;
     lab.start("c", &Spec::candidate(3)).await;
     sleep(secs(20)).await;
-    lab.end(lab.leader().expect("one leads"), End::Kill).await;
+    lab.end(lab.leader().expect("a leader"), End::Kill).await;
     assert!(lab.wait_for_leader().await >= secs(8));
 
     for host in lab.others("") {
@@ -215,7 +217,7 @@ async fn longest_lease_is_used_until_all_candidates_have_stopped() {
 #[tokio::test(start_paused = true)]
 async fn non_candidates_neither_vote_nor_receive_extra_traffic() {
     let mut lab = Lab::new(1);
-    let bystander = node("e", lab.network.host("e")).start().await.expect("it starts");
+    let bystander = node("e", lab.network.host("e")).start().await.expect("start the node");
     lab.start("a", &Spec::candidate(3)).await;
     sleep(secs(30)).await;
     assert_eq!(bystander.members().len(), 2);

@@ -56,7 +56,7 @@ fn keys_move_in_time() {
 async fn drain_hands_keys_over_at_once_even_with_a_long_lease() {
     let lab = settled(1, 3, Quorum::new(3).lease(secs(60))).await;
     let drained = lab.owners_on(lab.owners_of(0)[0]);
-    drained.drain().await.expect("it is registered");
+    drained.drain().await.expect("drain the service");
     assert!(!drained.owns([0]));
     assert!(!drained.owner([0]).expect("it still knows the owners").member.is_local);
     assert!(lab.wait_for_owners().await <= millis(50));
@@ -90,7 +90,7 @@ async fn instance_that_becomes_running_waits_for_its_keys() {
             lab.network.partition(&["c"], &["a", "b"]);
         }
         let cluster = &lab.processes["c"].cluster;
-        cluster.set_status("carts", ServiceStatus::Running).await.expect("it is registered");
+        cluster.set_status("carts", ServiceStatus::Running).await.expect("set the status");
         sleep(secs(4)).await;
         assert_eq!(owns_keys(), !is_cut_off);
     }
@@ -141,8 +141,8 @@ async fn many_instances_divide_the_keys_under_packet_loss() {
     let mut all = Vec::new();
     for host in 'a'..='n' {
         let host = host.to_string();
-        let cluster = node(&host, network.host(&host)).start().await.expect("it starts");
-        all.push(cluster.own_keys(Service::new("carts", 80), 15).await.expect("it is valid"));
+        let cluster = node(&host, network.host(&host)).start().await.expect("start the node");
+        all.push(cluster.own_keys(Service::new("carts", 80), 15).await.expect("valid arguments"));
     }
     let owner_count = |key: u8| all.iter().filter(|owners| owners.owns([key])).count();
     for _ in 0..100 {

@@ -76,7 +76,7 @@ impl Run {
 
     async fn set_status(&self, host: &str, status: ServiceStatus) {
         if let Some(process) = self.lab.processes.get(host) {
-            process.cluster.set_status("carts", status).await.expect("it is registered");
+            process.cluster.set_status("carts", status).await.expect("set the status");
         }
     }
 
