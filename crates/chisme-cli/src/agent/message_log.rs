@@ -1,36 +1,17 @@
-//! A numbered log of recently received messages, which subscribers stream.
+//! Recently received messages, which subscribers stream.
 //!
-//! A client that reconnects sends the last ID it received, and the log replays the messages it
-//! missed. If the log no longer has them, the client gets a `missed` event.
+//! A client that cannot resume where it left off gets a `missed` event.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use chisme::{Cluster, Messages, Received};
-use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::watch;
 
+use super::replay_log::{Cursor, Entry, Lagged, ReplayLog};
 use crate::api::messages::{MessageEvent, MessageLine};
-
-/// Limits on the number and total size of retained messages, across all topics.
-const MAX_MESSAGES: usize = 1024;
-const MAX_BYTES: usize = 1024 * 1024;
 
 /// Recent messages from all topics.
 pub(crate) struct MessageLog {
-    session: String,
-    state: Mutex<State>,
-    /// Wakes the readers after each message.
-    added: watch::Sender<()>,
-}
-
-#[derive(Default)]
-struct State {
-    lines: VecDeque<MessageLine>,
-    bytes: usize,
-    /// The sequence number of the latest message.
-    last: u64,
-    has_ended: bool,
+    log: ReplayLog<MessageLine>,
 }
 
 impl MessageLog {
@@ -43,114 +24,61 @@ impl MessageLog {
     }
 
     fn new(session: String) -> Self {
-        Self { session, state: Mutex::default(), added: watch::Sender::new(()) }
+        Self { log: ReplayLog::new(session) }
     }
 
     async fn collect(self: Arc<Self>, mut messages: Messages) {
         while let Some(received) = messages.next().await {
             self.add(&received);
         }
-        self.lock().has_ended = true;
-        self.added.send_replace(());
+        self.log.close();
     }
 
     fn add(&self, received: &Received) {
-        let line = MessageLine::of(received);
-        let mut state = self.lock();
-        state.last += 1;
-        state.bytes += line.len();
-        state.lines.push_back(line);
-        while state.lines.len() > MAX_MESSAGES || state.bytes > MAX_BYTES {
-            let dropped = state.lines.pop_front().map_or(0, |line| line.len());
-            state.bytes -= dropped;
-        }
-        drop(state);
-        self.added.send_replace(());
+        self.log.push(MessageLine::of(received));
     }
 
     /// Returns a reader for `topic` that resumes after the message ID `after`. Without an ID, the
     /// reader starts with the next message to arrive.
-    pub(crate) fn read(self: &Arc<Self>, topic: String, after: Option<&str>) -> MessageReader {
-        let state = self.lock();
-        let position = after.and_then(|id| self.number(id)).filter(|number| *number <= state.last);
-        let first = (after.is_some() && position.is_none()).then(MessageLine::missed);
-        let known = position.unwrap_or(state.last);
-        drop(state);
-        MessageReader {
-            recent: Arc::clone(self),
-            topic,
-            first,
-            known,
-            added: self.added.subscribe(),
+    pub(crate) fn read(&self, topic: String, after: Option<&str>) -> MessageReader {
+        match after.and_then(|id| self.log.resume(id)) {
+            Some(cursor) => MessageReader { cursor, topic, has_gap: false },
+            None => MessageReader { cursor: self.log.tail(0), topic, has_gap: after.is_some() },
         }
-    }
-
-    /// Extracts the sequence number from a message ID. Returns `None` if the ID is malformed or
-    /// from another session.
-    fn number(&self, id: &str) -> Option<u64> {
-        let (session, number) = id.split_once('-')?;
-        if session == self.session { number.parse().ok() } else { None }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
     }
 }
 
-/// A subscriber's cursor into the message log.
+/// One subscriber's stream of messages.
 pub(crate) struct MessageReader {
-    recent: Arc<MessageLog>,
+    cursor: Cursor<MessageLine>,
     topic: String,
-    /// A `missed` event to deliver first, if the client tried to resume from an unknown ID.
-    first: Option<MessageLine>,
-    /// The sequence number of the last message that was delivered or skipped.
-    known: u64,
-    added: watch::Receiver<()>,
+    /// Whether a `missed` event is due, because the client tried to resume from an unknown ID.
+    has_gap: bool,
 }
 
 impl MessageReader {
     /// Waits for the topic's next message and its ID. Returns `None` once the node has stopped.
     /// Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<(String, MessageLine)> {
-        loop {
-            self.added.borrow_and_update();
-            // Read `has_ended` before checking for messages. Otherwise we could miss final messages
-            // that another thread appends between the two reads.
-            let has_ended = self.recent.lock().has_ended;
-            if let Some(line) = self.next_known() {
-                return Some((self.position(), line));
-            }
-            if has_ended {
-                return None;
-            }
-            self.added.changed().await.ok()?;
+        if std::mem::take(&mut self.has_gap) {
+            return Some((self.position(), MessageLine::missed()));
         }
+        let line = match self.cursor.next(|line| line.belongs_to(&self.topic)).await? {
+            Ok(line) => line,
+            Err(Lagged) => MessageLine::missed(),
+        };
+        Some((self.position(), line))
     }
 
     /// Returns the reader's position as an ID that a client can resume from.
     pub(crate) fn position(&self) -> String {
-        format!("{}-{}", self.recent.session, self.known)
+        self.cursor.id()
     }
+}
 
-    fn next_known(&mut self) -> Option<MessageLine> {
-        if let Some(line) = self.first.take() {
-            return Some(line);
-        }
-        let state = self.recent.lock();
-        let dropped = state.last - state.lines.len() as u64;
-        if self.known < dropped {
-            self.known = dropped;
-            return Some(MessageLine::missed());
-        }
-        while self.known < state.last {
-            let place = usize::try_from(self.known - dropped).expect("below MAX_MESSAGES");
-            let line = &state.lines[place];
-            self.known += 1;
-            if line.topic.as_ref().is_none_or(|topic| *topic == self.topic) {
-                return Some(line.clone());
-            }
-        }
-        None
+impl Entry for MessageLine {
+    fn payload_bytes(&self) -> usize {
+        self.data.as_ref().map_or(0, String::len)
     }
 }
 
@@ -167,9 +95,9 @@ impl MessageLine {
         }
     }
 
-    /// Returns the payload size in bytes.
-    fn len(&self) -> usize {
-        self.data.as_ref().map_or(0, String::len)
+    /// Returns whether subscribers of `topic` receive this line. All of them receive `missed`.
+    fn belongs_to(&self, topic: &str) -> bool {
+        self.topic.as_ref().is_none_or(|own| own == topic)
     }
 
     /// Creates a `missed` event. It has no sender or topic, because any message may have been lost.
@@ -181,6 +109,7 @@ impl MessageLine {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::agent::replay_log::MAX_ENTRIES;
 
     #[tokio::test]
     async fn reader_continues_after_its_last_message() {
@@ -189,21 +118,22 @@ mod tests {
         let mut reader = recent.read("cache".to_owned(), None);
         recent.add(&Received::Missed);
         recent.add(&Received::Missed);
-        let (id, line) = reader.next().await.expect("it runs");
+        let (id, line) = reader.next().await.expect("the log is open");
         assert_eq!((id.as_str(), line), ("5e55-2", MessageLine::missed()));
-        let (id, line) = recent.read("cache".to_owned(), Some(&id)).next().await.expect("it runs");
+        let (id, line) =
+            recent.read("cache".to_owned(), Some(&id)).next().await.expect("the log is open");
         assert_eq!((id.as_str(), line), ("5e55-3", MessageLine::missed()));
     }
 
     #[tokio::test]
     async fn unknown_position_starts_with_missed() {
         let recent = Arc::new(MessageLog::new("5e55".to_owned()));
-        for _ in 0..=MAX_MESSAGES {
+        for _ in 0..=MAX_ENTRIES {
             recent.add(&Received::Missed);
         }
         for known in ["start", "5e55-0", "5e55-999999", "0123-5", "nonsense"] {
             let mut reader = recent.read("cache".to_owned(), Some(known));
-            let (_, line) = reader.next().await.expect("it runs");
+            let (_, line) = reader.next().await.expect("the log is open");
             assert_eq!(line, MessageLine::missed(), "{known}");
         }
     }

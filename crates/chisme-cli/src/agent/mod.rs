@@ -4,19 +4,20 @@
 //! |---|---|
 //! | shared state, and the status report | `state` |
 //! | this node's tags, services and health checks, without I/O | `desired` |
-//! | publishing and saving that state, and running checks | `registry`, `checks`, `timeout` |
+//! | publishing and saving that state, and running checks | `registry`, `checks`, `clock` |
 //! | configuration reload | `reload` |
 //! | seeds from files and commands | `seed_sources`, `seed_command`, `shell` |
 //! | the service catalog for DNS and the API | `catalog` |
 //! | leader election for client programs | `candidacies` |
 //! | key rotation through cookie files | `cookies`, `cookie_watcher` |
 //! | the tokens that allow writes | `token_file` |
-//! | event and message streams | `event_log`, `member_diff`, `message_log` |
+//! | event and message streams | `event_log`, `member_diff`, `message_log`, `replay_log` |
 //! | monitoring | `notices`, `refusals`, `metrics` |
 
 pub(crate) mod candidacies;
 pub(crate) mod catalog;
 pub(crate) mod checks;
+mod clock;
 pub(crate) mod cookie_watcher;
 pub(crate) mod cookies;
 pub(crate) mod desired;
@@ -28,9 +29,9 @@ pub(crate) mod notices;
 pub(crate) mod refusals;
 pub(crate) mod registry;
 pub(crate) mod reload;
+mod replay_log;
 mod seed_command;
 pub(crate) mod seed_sources;
 mod shell;
 pub(crate) mod state;
-pub(crate) mod timeout;
 pub(crate) mod token_file;

@@ -8,8 +8,8 @@ use tokio::time::{Instant, MissedTickBehavior};
 use super::probe;
 use super::published::PublishedPort;
 use super::tcp::{Dialer, Failure, is_resource_exhaustion};
+use crate::agent::clock::within;
 use crate::agent::desired::check::{CheckResult, Health};
-use crate::agent::timeout::within;
 use crate::api::health_check::CheckPlan;
 
 /// [`CheckPlan::interval`] is clamped to this range.

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use chisme::Cluster;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::clock::RunClock;
 use super::locations::Locations;
 use super::probes::Probes;
 use super::store::Store;
 pub(crate) use super::task::RegistryError;
 use super::task::{Request, Task};
 use crate::agent::checks::tcp::Dialer;
+use crate::agent::clock::RunClock;
 use crate::agent::desired::change::Change;
 use crate::agent::desired::state::DesiredState;
 use crate::agent::desired::step::Revision;

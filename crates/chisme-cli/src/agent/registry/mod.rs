@@ -8,9 +8,7 @@
 //! | `probes` | keeps one task running for each probe |
 //! | `store` | the thread that writes the state file |
 //! | `locations` | detects services that run on the container's host |
-//! | `clock` | a clock that pauses while the agent is frozen |
 
-mod clock;
 pub(crate) mod handle;
 mod locations;
 mod probes;

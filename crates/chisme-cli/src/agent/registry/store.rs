@@ -18,9 +18,9 @@ use chisme_terminal::system;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use crate::agent::clock::within;
 use crate::agent::desired::state::DesiredState;
 use crate::agent::desired::step::Revision;
-use crate::agent::timeout::within;
 
 /// Bounds of the delay between writes, which doubles while changes keep arriving or writes fail. A
 /// single check result is saved immediately, while a burst causes only a few writes.

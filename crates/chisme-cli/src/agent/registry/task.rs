@@ -7,10 +7,10 @@ use chisme::{ChangeError, Cluster};
 use chisme_proto::RecordEdit;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::clock::RunClock;
 use super::locations::Locations;
 use super::probes::Probes;
 use super::store::{SaveError, Store};
+use crate::agent::clock::RunClock;
 use crate::agent::desired::change::{Change, Refusal};
 use crate::agent::desired::state::{Applied, DesiredState};
 use crate::agent::desired::step::{Revision, RunTime};
