@@ -11,11 +11,9 @@ use clap::FromArgMatches;
 use crate::api::messages::PublishRequest;
 use crate::api::services::StatusChange;
 use crate::client::commands::{
-    connect, events, keys, leaders, members, messages, ping, run, services, status, tags, wait,
-    watch,
+    connect, events, keys, leaders, members, messages, run, services, status, tags, wait, watch,
 };
-use crate::client::connection::find_agent;
-use crate::client::exit_status::changed;
+use crate::client::connection::{exit_status, find_agent};
 use crate::config::cookie::generate::generate;
 use crate::config::flags::{self, Cli, Command, KeysCommand, ServicesCommand, TagsCommand, Target};
 use crate::config::settings::origin::Sources;
@@ -103,10 +101,10 @@ async fn run_client_command(command: Command, target: &Target) -> anyhow::Result
             messages::publish(&agent, &topic, PublishRequest { data }).await
         }
         Command::Subscribe(args) => messages::subscribe(&agent, &args).await,
-        Command::Ping { name } => ping::ping(&agent, &name).await,
-        Command::Forget { name } => changed(agent.forget(&name).await),
-        Command::Leave => changed(agent.leave().await),
-        Command::Refresh => changed(agent.refresh().await),
+        Command::Ping { name } => members::ping(&agent, &name).await,
+        Command::Forget { name } => exit_status(agent.forget(&name).await),
+        Command::Leave => exit_status(agent.leave().await),
+        Command::Refresh => exit_status(agent.refresh().await),
         Command::Status { json } => status::status(&agent, json).await,
         Command::Keys { command: None, json } => keys::list::list(&agent, json).await,
         Command::Keys { command: Some(command), .. } => match command {
@@ -131,13 +129,15 @@ async fn run_client_command(command: Command, target: &Target) -> anyhow::Result
         Command::Services { command: Some(command), .. } => match command {
             ServicesCommand::Status { name, status } => {
                 let change = StatusChange { status, until_restart: false };
-                changed(agent.set_status(&name, &change, None).await)
+                exit_status(agent.set_status(&name, &change, None).await)
             }
             ServicesCommand::Drain { name, until_restart } => {
                 let change = StatusChange { status: ServiceStatus::Draining, until_restart };
-                changed(agent.set_status(&name, &change, None).await)
+                exit_status(agent.set_status(&name, &change, None).await)
             }
-            ServicesCommand::Deregister { name } => changed(agent.deregister(&name, None).await),
+            ServicesCommand::Deregister { name } => {
+                exit_status(agent.deregister(&name, None).await)
+            }
             ServicesCommand::Register(_) => unreachable!("handled above"),
         },
         Command::Instances { name, json, watch: false } => {

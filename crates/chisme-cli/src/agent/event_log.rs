@@ -13,7 +13,7 @@ use super::member_diff::MemberDiff;
 use super::notices;
 use super::replay_log::{Cursor, Entry, ReplayLog};
 use crate::api::events::{EventKind, EventLine};
-use crate::api::time::unix_nanos;
+use crate::api::formats::unix_nanos;
 
 /// Recent events, and the membership view that results from them.
 pub(crate) struct EventLog {

@@ -7,8 +7,8 @@ use chisme::status::Rejection;
 use chisme::{Encryption, Event, Snapshot};
 
 use crate::api::events::EventKind;
+use crate::api::formats::rfc3339;
 use crate::api::status::{Notice, StatusReport, UNENCRYPTED_HINT, WRONG_KEY_HINT};
-use crate::api::time::rfc3339;
 
 /// The maximum number of notices per kind. The oldest notice is evicted first.
 const MAX_NOTICES_PER_KIND: usize = 8;

@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 
 use super::notices::{NoticeText, Notices};
 use crate::api::events::EventKind;
+use crate::api::formats::rfc3339;
 use crate::api::status::Notice;
-use crate::api::time::rfc3339;
 use crate::listener::source::Source;
 
 const METRIC: &str = "chisme_requests_refused_total";

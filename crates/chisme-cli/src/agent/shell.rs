@@ -6,7 +6,7 @@ use std::process::{ExitStatus, Stdio};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::{Child, Command};
 
-use crate::config::secret_variables::remove_secrets;
+use crate::config::flags::remove_secrets;
 
 /// Builds an `sh -c` command that runs in its own process group, with secrets removed from its
 /// environment.

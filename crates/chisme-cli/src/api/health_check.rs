@@ -50,13 +50,13 @@ pub(crate) struct CheckPlan {
     /// The maximum time from a successful check to the end of the next check. A failure is detected
     /// within this time, even if the service hangs. A `timeout` of more than half the interval
     /// extends it.
-    #[serde(default = "two_seconds", with = "crate::api::duration")]
+    #[serde(default = "two_seconds", with = "super::formats::duration")]
     #[cfg_attr(test, schema(value_type = String, default = "2s"))]
     pub(crate) interval: Duration,
     /// A check that takes longer fails. Default: 1s, or half the interval if that is shorter.
     #[serde(
         default,
-        with = "crate::api::duration::optional",
+        with = "super::formats::duration::optional",
         skip_serializing_if = "Option::is_none"
     )]
     #[cfg_attr(test, schema(value_type = Option<String>, nullable = false))]

@@ -53,7 +53,7 @@ pub(crate) struct CandidacyRequest {
     /// The lease time of the job, from 1s to 60s. Default: 2500ms.
     #[serde(
         default,
-        with = "crate::api::duration::optional",
+        with = "super::formats::duration::optional",
         skip_serializing_if = "Option::is_none"
     )]
     #[cfg_attr(test, schema(value_type = Option<String>, nullable = false))]

@@ -3,18 +3,15 @@
 //!
 //! The field names are stable. `http` serves these types, and `client` sends them.
 
-pub(crate) mod as_text;
 pub(crate) mod cookie_text;
-pub(crate) mod duration;
 pub(crate) mod events;
+pub(crate) mod formats;
 pub(crate) mod health_check;
 pub(crate) mod http_request;
 pub(crate) mod keys;
 pub(crate) mod leaders;
 pub(crate) mod members;
 pub(crate) mod messages;
-pub(crate) mod problem;
 pub(crate) mod service_tags;
 pub(crate) mod services;
 pub(crate) mod status;
-pub(crate) mod time;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chisme::{Service, ServiceStatus};
 use serde::{Deserialize, Serialize};
 
-use super::as_text;
+use super::formats::as_text;
 use super::health_check::CheckPlan;
 
 /// A service to register: the body of `PUT /v1/services/{name}`.
@@ -50,7 +50,7 @@ pub(crate) struct Offer {
     /// within this time.
     #[serde(
         default,
-        with = "crate::api::duration::optional",
+        with = "super::formats::duration::optional",
         skip_serializing_if = "Option::is_none"
     )]
     #[cfg_attr(test, schema(value_type = Option<String>, nullable = false))]

@@ -1,4 +1,4 @@
-//! Response types for the agent's status and readiness.
+//! Response types for the agent's status and readiness, and for errors.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,7 +9,7 @@ use chisme::seed::{SeedError, SeedOutcome, SeedStatus};
 use serde::{Deserialize, Serialize};
 
 use super::events::EventKind;
-use super::time::rfc3339;
+use super::formats::rfc3339;
 
 /// The agent's readiness: the response of `/ready`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -197,3 +197,11 @@ pub(crate) const WRONG_KEY_HINT: &str = "different cookie or cluster name?";
 /// The hint shown when a node with `--encrypt required` receives unencrypted datagrams.
 pub(crate) const UNENCRYPTED_HINT: &str =
     "this agent has --encrypt required: set --encrypt true or required on the sender";
+
+/// The body of an error response.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(crate) struct Problem {
+    /// A human-readable error message.
+    pub(crate) error: String,
+}

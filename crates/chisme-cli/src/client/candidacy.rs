@@ -9,7 +9,7 @@ use chisme_terminal::UsageError;
 use tokio::time::{sleep, timeout};
 
 use super::connection::{Client, ClientError, find_agent};
-use super::notice::notice;
+use super::stdio::notice;
 use crate::api::leaders::{CandidacyRequest, Role};
 use crate::config::flags::Target;
 use crate::process::deadline::Deadline;

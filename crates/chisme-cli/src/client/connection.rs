@@ -3,9 +3,11 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chisme_terminal::UsageError;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::http::request;
@@ -17,7 +19,7 @@ use tokio::net::UnixStream;
 use tokio::time::{Instant, timeout_at};
 
 use crate::api::events::EventLine;
-use crate::api::problem::Problem;
+use crate::api::status::Problem;
 use crate::config::flags::Target;
 use crate::runtime_dir::directory::RuntimeDir;
 
@@ -240,6 +242,23 @@ pub(super) async fn next_events(
         new_events.push(event);
     }
     Ok(Some(new_events))
+}
+
+/// The error reported when the agent stops during a streaming command.
+pub(super) const AGENT_STOPPED: &str = "the agent has stopped";
+
+/// Converts the result of a write request into an exit status. An invalid request is a usage error.
+pub(crate) fn exit_status(result: Result<(), ClientError>) -> anyhow::Result<ExitCode> {
+    result.map_err(usage_error)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Maps an invalid request to a usage error, and passes other errors through.
+pub(super) fn usage_error(error: ClientError) -> anyhow::Error {
+    match error {
+        ClientError::Invalid(why) => UsageError::new(why).into(),
+        error => error.into(),
+    }
 }
 
 #[cfg(test)]

@@ -9,9 +9,8 @@ use chisme::{Record, Service, ServiceStatus};
 use chisme_terminal::UsageError;
 use tokio::time::{sleep, timeout};
 
-use super::connection::{Client, ClientError, find_agent};
-use super::exit_status::changed;
-use super::notice::notice;
+use super::connection::{Client, ClientError, exit_status, find_agent};
+use super::stdio::notice;
 use crate::api::services::{Offer, StatusChange};
 use crate::config::flags::Target;
 
@@ -91,7 +90,7 @@ impl<'a> Registration<'a> {
         match registered {
             // An unsaved lease is fine: if an agent restart loses it, the next renewal restores it.
             Err(ClientError::NotSaved(_)) if self.offer.ttl.is_some() => Ok(ExitCode::SUCCESS),
-            registered => changed(registered),
+            registered => exit_status(registered),
         }
     }
 

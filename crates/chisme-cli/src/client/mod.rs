@@ -5,12 +5,10 @@
 //! output.
 
 mod candidacy;
-mod closed_pipe;
 pub(crate) mod colours;
 pub(crate) mod commands;
 pub(crate) mod connection;
-pub(crate) mod exit_status;
 mod lease;
-mod notice;
 mod requests;
+mod stdio;
 mod tables;

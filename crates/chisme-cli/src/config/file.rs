@@ -11,9 +11,9 @@ use clap::{Arg, ArgAction};
 use serde::Deserialize;
 use toml::de::{DeTable, DeValue};
 
-use super::cookie::permissions::check_private;
+use super::cookie::read::check_private;
 use super::flags;
-use crate::api::as_text;
+use crate::api::formats::as_text;
 use crate::api::health_check::CheckPlan;
 use crate::api::services::{one, running};
 

@@ -10,7 +10,6 @@ mod file;
 pub(crate) mod flags;
 pub(crate) mod host_address;
 mod node_name;
-pub(crate) mod secret_variables;
 pub(crate) mod seed_setting;
 pub(crate) mod settings;
 pub(crate) mod tokens;

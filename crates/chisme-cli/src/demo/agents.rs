@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 
 use crate::api::events::EventLine;
 use crate::client::connection::Client;
-use crate::process::demo_child::PARENT_VARIABLE;
+use crate::process::signals::PARENT_VARIABLE;
 use crate::runtime_dir::directory::RuntimeDir;
 
 /// The number of log lines to show when an agent exits unexpectedly.

@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use self::environment::Environment;
-use crate::process::interrupt::interrupted;
+use crate::process::signals::interrupted;
 
 /// The timeout for the whole demo. Stopping the agents takes up to three more seconds.
 const DEMO_TIMEOUT: Duration = Duration::from_secs(85);

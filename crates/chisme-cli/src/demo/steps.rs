@@ -8,8 +8,8 @@ use anyhow::{Context, bail, ensure};
 use super::environment::{AGENTS, Environment, MOVED, ZONE};
 use super::table::print;
 use crate::api::events::{EventKind, EventLine};
+use crate::api::formats::unix_nanos;
 use crate::api::status::StatusReport;
-use crate::api::time::unix_nanos;
 
 /// How long to pause so that the user can read a step's title or result.
 const READING_TIME: Duration = Duration::from_secs(2);

@@ -11,17 +11,18 @@ use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::uri::Authority;
-use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
+use percent_encoding::percent_decode_str;
 
-use super::credentials::Credentials;
 use super::errors::problem;
 use super::server::Connection;
 use crate::agent::refusals::Reason;
 use crate::agent::state::AgentState;
 use crate::agent::token_file::TokenFile;
+use crate::config::tokens::Tokens;
 
 /// The path prefixes that are only allowed on the Unix socket.
 const OWNER_ONLY_PATHS: [&str; 2] = ["/v1/keys", "/v1/block"];
@@ -188,4 +189,42 @@ pub(crate) fn names_this_host(headers: &HeaderMap) -> bool {
     let Ok(host) = Authority::try_from(host.as_bytes()) else { return false };
     let host = host.host().trim_matches(['[', ']']);
     host == "localhost" || host.parse::<IpAddr>().is_ok()
+}
+
+/// The tokens from a request's `X-Consul-Token` header, bearer authorization and `token` parameter.
+/// One valid token is enough, because a proxy may add its own `Authorization` header.
+struct Credentials(Vec<Vec<u8>>);
+
+impl Credentials {
+    fn of(request: &Request) -> Self {
+        let headers = request.headers();
+        let mut tokens = Vec::new();
+        tokens.extend(headers.get("x-consul-token").map(|value| value.as_bytes().to_vec()));
+        tokens.extend(headers.get(header::AUTHORIZATION).and_then(bearer_token));
+        tokens.extend(request.uri().query().and_then(query_token));
+        // Drop empty tokens, which some clients send when no token is configured.
+        tokens.retain(|token| !token.is_empty());
+        Self(tokens)
+    }
+
+    const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns whether one of the presented tokens is valid.
+    fn are_in(&self, valid: &Tokens) -> bool {
+        self.0.iter().any(|token| valid.contains(token))
+    }
+}
+
+fn bearer_token(authorization: &HeaderValue) -> Option<Vec<u8>> {
+    let (scheme, token) = authorization.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim().into())
+}
+
+/// Extracts the `token` parameter. `+` is not decoded as a space, since tokens cannot contain
+/// spaces.
+fn query_token(query: &str) -> Option<Vec<u8>> {
+    let token = query.split('&').find_map(|parameter| parameter.strip_prefix("token="))?;
+    Some(percent_decode_str(token).collect())
 }

@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::agent::catalog::Unavailable;
 use crate::agent::desired::change::Refusal;
 use crate::agent::registry::handle::RegistryError;
-use crate::api::problem::Problem;
+use crate::api::status::Problem;
 use crate::process::panics::Panicked;
 
 /// Builds a JSON error response. The error is also attached as an extension, for `refusal_log`.

@@ -1,17 +1,15 @@
 //! The agent's HTTP API, served on the control socket and on the `--http` address.
 //!
-//! A request passes through `server`, `refusal_log`, `access` (with `credentials`),
-//! `request_limits` and `thread_selection`. Then `router` dispatches it to `handlers`, `consul` or
-//! `prometheus_sd`. `json_list` streams long responses, and `response_memory` estimates their
-//! memory use. `openapi` generates `openapi.json`.
+//! A request passes through `server`, `refusal_log`, `access`, `request_limits` and
+//! `thread_selection`. Then `router` dispatches it to `handlers`, `consul` or `prometheus_sd`.
+//! `json_list` streams long responses, and `response_memory` estimates their memory use. `openapi`
+//! generates `openapi.json`.
 
 pub(crate) mod access;
 mod consul;
-mod credentials;
 mod errors;
-mod handler_state;
+mod extract;
 mod handlers;
-mod json_body;
 mod json_list;
 #[cfg(test)]
 mod openapi;

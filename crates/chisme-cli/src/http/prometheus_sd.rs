@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use chisme::Instance;
 use serde::Serialize;
 
-use super::handler_state::HandlerState;
+use super::extract::HandlerState;
 use super::json_list::list;
 #[cfg(test)]
 use super::openapi::responses::Unavailable;

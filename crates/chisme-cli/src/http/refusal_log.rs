@@ -7,10 +7,10 @@ use axum::middleware::Next;
 use axum::response::Response;
 
 use super::consul::unsupported;
-use super::handler_state::HandlerState;
+use super::extract::HandlerState;
 use super::server::Connection;
 use crate::agent::refusals::Reason;
-use crate::api::problem::Problem;
+use crate::api::status::Problem;
 use crate::config::tokens::MIN_TOKEN_CHARS;
 
 const UNKNOWN_ROUTE: &str = "to an unknown path";

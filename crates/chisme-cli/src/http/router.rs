@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::http::{StatusCode, Uri, header};
-use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post, put};
+use axum::{Router, middleware};
 
 use super::access::{Access, authorize};
 use super::consul::{agent, catalog, health, unsupported};
 use super::errors::problem;
-use super::handler_state::HandlerState;
+use super::extract::HandlerState;
 use super::handlers::{events, keys, leaders, members, messages, services, status, tags};
 use super::prometheus_sd;
 use super::refusal_log::record_refusal;

@@ -1,9 +1,7 @@
 //! Process management: signals, child processes, panics and service managers.
 
 pub(crate) mod deadline;
-pub(crate) mod demo_child;
 pub(crate) mod home_dir;
-pub(crate) mod interrupt;
 pub(crate) mod orphans;
 pub(crate) mod os;
 pub(crate) mod panics;

@@ -1,4 +1,6 @@
-//! The agent's signal handling: SIGTERM and Ctrl-C trigger a graceful leave, and SIGHUP a reload.
+//! Signal handling for the agent, and for commands that must clean up before exiting.
+//!
+//! In the agent, SIGTERM and Ctrl-C trigger a graceful leave, and SIGHUP a reload.
 
 use std::io;
 use std::time::Duration;
@@ -6,6 +8,7 @@ use std::time::Duration;
 use rustix::fd::OwnedFd;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
+use rustix::process::Pid;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
@@ -107,4 +110,33 @@ fn is_terminal_gone() -> bool {
 fn open_terminal() -> Result<OwnedFd, Errno> {
     let flags = OFlags::RDONLY | OFlags::NOCTTY | OFlags::NONBLOCK | OFlags::CLOEXEC;
     rustix::fs::open("/dev/tty", flags, Mode::empty())
+}
+
+/// Returns a future that waits for SIGINT, SIGTERM or SIGHUP, and yields the matching exit status.
+pub(crate) fn interrupted() -> io::Result<impl Future<Output = u8>> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut hangup = signal(SignalKind::hangup())?;
+    Ok(async move {
+        tokio::select! {
+            _ = interrupt.recv() => 128 + 2,
+            _ = terminate.recv() => 128 + 15,
+            _ = hangup.recv() => 128 + 1,
+        }
+    })
+}
+
+/// The environment variable through which the demo passes its PID to its agents.
+pub(crate) const PARENT_VARIABLE: &str = "CHISME_DEMO_PARENT";
+
+/// Arranges for this process to be killed when its parent exits, if [`PARENT_VARIABLE`] is set.
+pub(crate) fn die_with_parent() {
+    if let Ok(parent) = std::env::var(PARENT_VARIABLE) {
+        let armed = os::signal_on_parent_exit(rustix::process::Signal::KILL);
+        // Check the parent's PID, in case the demo exited before the signal was set up.
+        let current_parent = rustix::process::getppid().map(Pid::as_raw_pid);
+        if armed.is_err() || current_parent != parent.parse().ok() {
+            std::process::exit(1);
+        }
+    }
 }

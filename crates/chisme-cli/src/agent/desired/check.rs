@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::step::{Revision, RunTime, Step};
-use crate::api::duration;
+use crate::api::formats::duration;
 use crate::api::health_check::CheckPlan;
 
 /// Consul's minimum for `DeregisterCriticalServiceAfter`, which gives a service time to start.

@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 use super::change::{MAX_LEASES, Refusal, StatusLifetime};
 use super::check::{Check, CheckDefinition, CheckKind, CheckResult, Health};
 use super::step::{Revision, RunTime, Step};
+use crate::api::formats::{as_text, duration};
 use crate::api::health_check::CheckPlan;
 use crate::api::services::{Offer, as_offer};
-use crate::api::{as_text, duration};
 
 /// Health checks, keyed by ID.
 pub(super) type Checks = BTreeMap<String, Check>;

@@ -7,10 +7,9 @@ use anyhow::bail;
 use chisme_terminal::{out, stdout_has_colours};
 
 use crate::api::events::EventLine;
-use crate::client::closed_pipe::stdout_closed;
 use crate::client::colours;
-use crate::client::connection::Client;
-use crate::client::exit_status::AGENT_STOPPED;
+use crate::client::connection::{AGENT_STOPPED, Client};
+use crate::client::stdio::stdout_closed;
 
 /// Runs `chisme events`.
 pub(crate) async fn events(agent: &Client, json: bool) -> anyhow::Result<ExitCode> {

@@ -9,11 +9,9 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::sleep;
 
 use crate::api::messages::{MessageEvent, MessageLine, PublishRequest};
-use crate::client::closed_pipe::stdout_closed;
-use crate::client::connection::{Client, ClientError};
-use crate::client::exit_status::changed;
-use crate::config::flags::SubscribeArgs;
-use crate::config::secret_variables;
+use crate::client::connection::{Client, ClientError, exit_status};
+use crate::client::stdio::stdout_closed;
+use crate::config::flags::{SubscribeArgs, remove_secrets};
 
 /// The delay between attempts to reconnect to the agent.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,7 +25,7 @@ pub(crate) async fn publish(
     if message.data == "-" {
         message.data = std::io::read_to_string(std::io::stdin()).context("cannot read stdin")?;
     }
-    changed(agent.publish(topic, &message).await)
+    exit_status(agent.publish(topic, &message).await)
 }
 
 /// Runs `chisme subscribe`.
@@ -86,7 +84,7 @@ fn print(line: &MessageLine) -> anyhow::Result<()> {
 /// handled in order.
 async fn run(command: &str, topic: &str, line: &MessageLine) -> anyhow::Result<()> {
     let mut shell = tokio::process::Command::new("sh");
-    secret_variables::remove_secrets(shell.as_std_mut());
+    remove_secrets(shell.as_std_mut());
     shell.args(["-c", command]).stdin(Stdio::piped()).kill_on_drop(true);
     shell.env("CHISME_EVENT", line.event.as_str()).env("CHISME_TOPIC", topic);
     shell.env("CHISME_FROM", line.from.as_deref().unwrap_or_default());

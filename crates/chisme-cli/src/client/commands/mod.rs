@@ -7,7 +7,6 @@ pub(crate) mod keys;
 pub(crate) mod leaders;
 pub(crate) mod members;
 pub(crate) mod messages;
-pub(crate) mod ping;
 pub(crate) mod run;
 pub(crate) mod services;
 pub(crate) mod status;

@@ -24,9 +24,8 @@ use crate::api::services::Offer;
 use crate::client::candidacy::{Candidacy, NOT_RENEWED, Term};
 use crate::client::connection::MAX_WAIT_TIMEOUT;
 use crate::client::lease::{LEASE_TTL, Registration, validate};
-use crate::client::notice::notice;
-use crate::config::flags::{RunArgs, Target};
-use crate::config::secret_variables;
+use crate::client::stdio::notice;
+use crate::config::flags::{RunArgs, Target, remove_secrets};
 use crate::process::deadline::DeadlineSender;
 use crate::process::orphans::Orphans;
 use crate::process::os;
@@ -258,7 +257,7 @@ fn start_supervisor(
     kind: Program,
     program: &[String],
 ) -> anyhow::Result<(Pid, Pid)> {
-    secret_variables::remove_secrets(&mut supervisor);
+    remove_secrets(&mut supervisor);
     supervisor.args(["guard", &std::process::id().to_string()]).args(kind.flags());
     supervisor.arg("--").args(program);
     let shares_group = kind.shares_terminal(Some(getpid()));

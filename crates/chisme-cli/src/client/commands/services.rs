@@ -8,10 +8,11 @@ use chisme::{Instance, shutdown_signal};
 use chisme_terminal::{out, stdout_has_colours};
 
 use crate::api::services::Offer;
-use crate::client::closed_pipe::stdout_closed;
-use crate::client::connection::{Client, ClientError, MAX_WAIT_TIMEOUT, next_events};
-use crate::client::exit_status::AGENT_STOPPED;
+use crate::client::connection::{
+    AGENT_STOPPED, Client, ClientError, MAX_WAIT_TIMEOUT, next_events,
+};
 use crate::client::lease::{LEASE_TTL, Registration, validate};
+use crate::client::stdio::stdout_closed;
 use crate::client::tables::service_table;
 use crate::config::flags::{RegisterArgs, Target};
 use crate::dns;

@@ -5,8 +5,7 @@ use std::process::ExitCode;
 use chisme_terminal::{UsageError, out, visible};
 
 use crate::api::services::TagChanges;
-use crate::client::connection::Client;
-use crate::client::exit_status::changed;
+use crate::client::connection::{Client, exit_status};
 use crate::config::flags::values::unique;
 
 /// Runs `chisme tags set`.
@@ -17,10 +16,10 @@ pub(crate) async fn set(
 ) -> anyhow::Result<ExitCode> {
     let tags = unique(tags)?;
     if replace {
-        return changed(agent.set_tags(&tags).await);
+        return exit_status(agent.set_tags(&tags).await);
     }
     let changes: TagChanges = tags.into_iter().map(|(key, value)| (key, Some(value))).collect();
-    changed(agent.change_tags(&changes).await)
+    exit_status(agent.change_tags(&changes).await)
 }
 
 /// `chisme tags unset`. A key that does not exist is a usage error.
@@ -36,7 +35,7 @@ pub(crate) async fn unset(agent: &Client, keys: &[String]) -> anyhow::Result<Exi
         }
         changes.insert(key.clone(), None);
     }
-    changed(agent.change_tags(&changes).await)
+    exit_status(agent.change_tags(&changes).await)
 }
 
 /// Runs `chisme tags list`.

@@ -14,10 +14,9 @@ use tokio::sync::oneshot;
 use crate::api::events::EventLine;
 use crate::api::status::StatusReport;
 use crate::client::colours;
-use crate::client::connection::{Client, ClientError, next_events};
-use crate::client::exit_status::AGENT_STOPPED;
+use crate::client::connection::{AGENT_STOPPED, Client, ClientError, next_events};
 use crate::client::tables::{age, member_table, service_table};
-use crate::process::interrupt::interrupted;
+use crate::process::signals::interrupted;
 
 /// How often to redraw when no events arrive, which keeps the displayed ages current.
 const REDRAW_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,5 +1,5 @@
-//! Defines the command line. `commands` lists the subcommands, and each command group has a module
-//! for its flags.
+//! Defines the command line. `commands` lists the subcommands, and the larger command groups have
+//! their own modules.
 //!
 //! `agent` defines the agent's settings, `parser` parses a command line, and `values` parses
 //! individual values.
@@ -12,13 +12,13 @@ mod parser;
 mod reference;
 mod run;
 mod services;
-mod tags;
 pub(crate) mod values;
 
 pub(crate) use self::agent::{AgentArgs, EventFormat, RELOADABLE_SETTINGS, settings};
-pub(crate) use self::commands::{Cli, Command, SubscribeArgs, Target};
+pub(crate) use self::commands::{Cli, Command, SubscribeArgs, TagsCommand, Target};
 pub(crate) use self::keys::KeysCommand;
-pub(crate) use self::parser::{definition, flag, is_set, is_typed, parse, variable, wrong_key};
+pub(crate) use self::parser::{
+    definition, flag, is_set, is_typed, parse, remove_secrets, variable, wrong_key,
+};
 pub(crate) use self::run::{RunArgs, WaitArgs};
 pub(crate) use self::services::{RegisterArgs, ServicesCommand};
-pub(crate) use self::tags::TagsCommand;

@@ -2,10 +2,12 @@
 
 use std::env;
 use std::ffi::OsString;
+use std::sync::LazyLock;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgMatches, CommandFactory};
 
+use super::agent::settings;
 use super::commands::Cli;
 
 /// Parses the command-line arguments, falling back to environment variables for absent flags.
@@ -106,6 +108,25 @@ pub(crate) fn wrong_key(error: &clap::Error) -> Option<String> {
     // clap formats the flag as `--max-members <N>`, so extract the bare name.
     let name = flag.split(' ').next()?.strip_prefix("--")?;
     Some(name.replace('-', "_"))
+}
+
+/// The environment variables of secret settings, which are those marked with `hide_env_values`.
+static SECRET_VARIABLES: LazyLock<Vec<String>> = LazyLock::new(|| {
+    let mut variables = Vec::new();
+    for setting in settings() {
+        if setting.is_hide_env_values_set() {
+            variables.push(variable(setting.get_id().as_str()));
+        }
+    }
+    variables
+});
+
+/// Prevents a child process from inheriting secrets such as `CHISME_COOKIE`, which would let it
+/// join the cluster.
+pub(crate) fn remove_secrets(command: &mut std::process::Command) {
+    for variable in SECRET_VARIABLES.iter() {
+        command.env_remove(variable);
+    }
 }
 
 #[cfg(test)]

@@ -20,8 +20,7 @@ use super::rows::{AgentConfig, AgentSelf, CheckRow, MemberRow, ServiceRow};
 use crate::agent::desired::change::{Change, OtherChecks, Scope};
 use crate::agent::state::AgentState;
 use crate::http::errors::problem;
-use crate::http::handler_state::HandlerState;
-use crate::http::json_body::JsonBody;
+use crate::http::extract::{HandlerState, JsonBody};
 use crate::http::json_list::list;
 
 /// The Consul version to report. Clients use it to decide which features and status codes to

@@ -14,7 +14,7 @@ use super::rows::{CatalogRow, NodeRow, ServiceRow};
 use crate::agent::catalog;
 use crate::api::service_tags::tags;
 use crate::dns::is_host_name_of;
-use crate::http::handler_state::HandlerState;
+use crate::http::extract::HandlerState;
 use crate::http::json_list::list;
 #[cfg(test)]
 use crate::http::openapi::responses::{BadQuery, Unavailable};

@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 use super::check_status::CheckStatus;
 use crate::agent::desired::change::{NewCheck, Scope};
 use crate::agent::desired::check::{self, CheckKind};
-use crate::api::duration;
+use crate::api::formats::duration;
 use crate::api::health_check::{Check, CheckPlan};
 use crate::api::http_request::{Body, Headers, HttpMethod};
 

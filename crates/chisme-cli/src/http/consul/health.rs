@@ -18,7 +18,7 @@ use super::rows::{CheckRow, HealthRow};
 use crate::agent::catalog;
 use crate::dns::{host_name, is_host_name_of};
 use crate::http::errors::problem;
-use crate::http::handler_state::HandlerState;
+use crate::http::extract::HandlerState;
 use crate::http::json_list::list;
 #[cfg(test)]
 use crate::http::openapi::responses::{BadQuery, Unavailable};

@@ -13,7 +13,7 @@ use chisme_terminal::parse_duration;
 use crate::api::service_tags::has_tag;
 use crate::dns::is_host_name_of;
 use crate::http::errors::problem;
-use crate::http::handler_state::HandlerState;
+use crate::http::extract::HandlerState;
 use crate::http::service_entries::{self, Entry};
 
 /// The maximum wait of a blocking query, which must stay below the API's 25 s response timeout.

@@ -9,7 +9,7 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 
 use crate::api::events::EventsStart;
-use crate::http::handler_state::HandlerState;
+use crate::http::extract::HandlerState;
 
 /// The keep-alive interval of an event stream, which lets both sides detect a broken connection.
 pub(super) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);

@@ -12,8 +12,7 @@ use zeroize::Zeroize;
 
 use crate::api::keys::{AddedKey, KeyStep, MemberKeysRow, NewKey};
 use crate::http::errors::{invalid, problem};
-use crate::http::handler_state::HandlerState;
-use crate::http::json_body::JsonBody;
+use crate::http::extract::{HandlerState, JsonBody};
 #[cfg(test)]
 use crate::http::openapi::responses::{Forbidden, Invalid, Malformed, Unavailable};
 

@@ -11,8 +11,7 @@ use crate::agent::candidacies::RenewError;
 use crate::api::leaders::Role;
 use crate::api::leaders::{CandidacyRequest, Candidate, Job};
 use crate::http::errors::{invalid, problem};
-use crate::http::handler_state::HandlerState;
-use crate::http::json_body::JsonBody;
+use crate::http::extract::{HandlerState, JsonBody};
 #[cfg(test)]
 use crate::http::openapi::responses::{Done, Forbidden, Held, Invalid, Malformed, Unavailable};
 

@@ -10,8 +10,7 @@ use crate::api::members::{
     BlockRequest, ConnectAnswer, ConnectRequest, ContactRow, ForgetRequest, PingAnswer, PingRequest,
 };
 use crate::http::errors::{invalid, or_stopped};
-use crate::http::handler_state::HandlerState;
-use crate::http::json_body::JsonBody;
+use crate::http::extract::{HandlerState, JsonBody};
 use crate::http::json_list::list;
 #[cfg(test)]
 use crate::http::openapi::responses::{Done, Forbidden, Invalid, Malformed, Unavailable};

@@ -15,8 +15,7 @@ use tokio::time::timeout;
 use super::events::KEEP_ALIVE_INTERVAL;
 use crate::api::messages::PublishRequest;
 use crate::http::errors::{invalid, problem};
-use crate::http::handler_state::HandlerState;
-use crate::http::json_body::JsonBody;
+use crate::http::extract::{HandlerState, JsonBody};
 #[cfg(test)]
 use crate::http::openapi::responses::{Done, Forbidden, Invalid, Malformed, Unavailable};
 

@@ -10,8 +10,7 @@ use crate::api::health_check::Check;
 use crate::api::services::{Offer, Owner, StatusChange};
 use crate::http::access::Access;
 use crate::http::errors::{changed, invalid, problem};
-use crate::http::handler_state::HandlerState;
-use crate::http::json_body::JsonBody;
+use crate::http::extract::{HandlerState, JsonBody};
 use crate::http::json_list::list;
 #[cfg(test)]
 use crate::http::openapi::responses::{

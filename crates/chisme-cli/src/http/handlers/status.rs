@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use crate::api::status::Readiness;
 use crate::http::access::Access;
 use crate::http::errors::or_stopped;
-use crate::http::handler_state::HandlerState;
+use crate::http::extract::HandlerState;
 #[cfg(test)]
 use crate::http::openapi::responses::Unavailable;
 use crate::process::panics::{self, Panicked};

@@ -9,8 +9,7 @@ use axum::response::{IntoResponse, Response};
 use crate::agent::desired::change::Change;
 use crate::api::services::TagChanges;
 use crate::http::errors::changed;
-use crate::http::handler_state::HandlerState;
-use crate::http::json_body::JsonBody;
+use crate::http::extract::{HandlerState, JsonBody};
 #[cfg(test)]
 use crate::http::openapi::responses::{Done, Forbidden, Invalid, Malformed, NotSaved, Unavailable};
 

@@ -13,7 +13,7 @@ use utoipa::OpenApi;
 use super::consul::{agent, catalog, health};
 use super::handlers::{events, keys, leaders, members, messages, services, status, tags};
 use super::{prometheus_sd, router};
-use crate::api::problem::Problem;
+use crate::api::status::Problem;
 
 #[derive(OpenApi)]
 #[openapi(

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use utoipa::IntoResponses;
 use utoipa::openapi::{Content, ObjectBuilder, RefOr, Response, ResponseBuilder, Type};
 
-use crate::api::problem::Problem;
+use crate::api::status::Problem;
 
 /// The response to a successful change. Implemented by hand, because utoipa cannot derive a schema
 /// for a `null` body.

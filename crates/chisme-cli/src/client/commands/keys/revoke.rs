@@ -12,8 +12,7 @@ use super::roster::Roster;
 use super::steps::{OnUnresponsive, seal_until_saved, take_step, without};
 use super::warnings::{NEED_COOKIE, names, report_away};
 use crate::api::keys::KeyStep;
-use crate::client::connection::Client;
-use crate::client::exit_status::usage_error;
+use crate::client::connection::{Client, usage_error};
 use crate::config::cookie::read::new_from;
 
 /// Runs `chisme keys revoke`.

@@ -20,8 +20,7 @@ use super::warnings::{NEED_COOKIE, names, report_away, warn_of_silent, warn_of_u
 use crate::api::cookie_text::CookieText;
 use crate::api::keys::{KeyStep, MemberKeysRow};
 use crate::api::status::KeyRow;
-use crate::client::connection::{Client, MAX_WAIT_TIMEOUT};
-use crate::client::exit_status::usage_error;
+use crate::client::connection::{Client, MAX_WAIT_TIMEOUT, usage_error};
 use crate::config::cookie::generate::weakness;
 use crate::config::cookie::read::new_from;
 

@@ -8,8 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::warnings::names;
 use crate::api::keys::{KeyStep, MemberKeysRow};
-use crate::client::connection::Client;
-use crate::client::exit_status::usage_error;
+use crate::client::connection::{Client, usage_error};
 
 /// The delay before a step is retried.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(200);

@@ -1,10 +1,32 @@
-//! Detects that the reader of stdout has closed the pipe.
+//! Protects long-running commands from a blocked stderr and a closed stdout.
 
 use std::io;
+use std::sync::LazyLock;
+use std::sync::mpsc::{SyncSender, sync_channel};
 
+use chisme_terminal::complain;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use tokio::sync::oneshot;
+
+/// The capacity of the message queue. Messages are dropped when the queue is full.
+const MAX_WAITING: usize = 64;
+
+static MESSAGES: LazyLock<SyncSender<String>> = LazyLock::new(|| {
+    let (sender, messages) = sync_channel::<String>(MAX_WAITING);
+    std::thread::spawn(move || {
+        for message in messages {
+            complain(&message);
+        }
+    });
+    sender
+});
+
+/// Prints a message to stderr without blocking, so that a full pipe cannot delay a lease renewal or
+/// the shutdown of a program.
+pub(super) fn notice(message: &str) {
+    _ = MESSAGES.try_send(message.to_owned());
+}
 
 /// Waits until the reader of stdout closes the pipe, so that an idle streaming command can exit.
 /// Never completes if the closure cannot be detected.
