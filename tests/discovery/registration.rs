@@ -1,4 +1,4 @@
-//! Service registration through the HTTP API, including leases and shared ownership.
+//! Service registration through the HTTP API, including leases with several holders.
 
 use std::time::Instant;
 
@@ -32,14 +32,15 @@ fn service_is_deregistered_when_its_lease_expires() {
     until("the service is gone from the other node", || count(&other) == Some(0));
 }
 
-/// Two owners register the same service. Neither can drain or remove it while the other is serving.
+/// Two holders register the same service. Neither can drain or remove it while the other is
+/// serving.
 #[test]
-fn service_stays_registered_until_its_last_owner_deregisters() {
+fn service_stays_registered_until_its_last_holder_deregisters() {
     let loopback = Loopback::new();
     let (n1, _) = agent(&loopback, 1, &[]);
     let api = Api::of(n1.dir());
-    let send = |method: &str, owner: &str, body: &str| {
-        api.send(method, &format!("/v1/services/job?owner={owner}"), "", body).status
+    let send = |method: &str, holder: &str, body: &str| {
+        api.send(method, &format!("/v1/services/job?holder={holder}"), "", body).status
     };
     let status = || api.get("/v1/services").json()[0]["service"]["status"].clone();
     let (offer, drain) = (r#"{"port": 80, "ttl": "1h"}"#, r#"{"status": "draining"}"#);

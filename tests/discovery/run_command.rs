@@ -78,7 +78,7 @@ fn signal_to_whole_group_arrives_once_after_drain() {
         program.lines().iter().filter(|line| line.starts_with("SIGTERM")).count() == 1
     });
     program.signal(Signal::KILL);
-    until("the guard has killed it", || !answers(19064));
+    until("the supervisor has killed it", || !answers(19064));
 }
 
 #[test]

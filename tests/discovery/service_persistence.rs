@@ -117,7 +117,7 @@ fn leaving_agent_refuses_writes_and_keeps_its_services() {
     put(&agent, "/v1/tags", &json!({ "zone": "a" }));
     put(&agent, "/v1/agent/service/register", &with_ttl("web", "passing"));
     // Hold a leadership term to prolong the shutdown: the agent waits for its leaders to stop.
-    let candidacy = || api.send("PUT", "/v1/leaders/job?owner=a", "", r#"{"max_candidates": 1}"#);
+    let candidacy = || api.send("PUT", "/v1/leaders/job?holder=a", "", r#"{"max_candidates": 1}"#);
     until("the candidate is elected", || candidacy().body.contains("leading"));
     agent.signal(Signal::TERM);
     let refusal = until_some("the agent is leaving", || {

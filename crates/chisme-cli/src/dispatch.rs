@@ -17,18 +17,18 @@ use crate::client::connection::{exit_status, find_agent};
 use crate::config::cookie::generate::generate;
 use crate::config::flags::{self, Cli, Command, KeysCommand, ServicesCommand, TagsCommand, Target};
 use crate::config::settings::origin::Sources;
-use crate::daemon::{check_config, start};
 use crate::demo;
+use crate::lifecycle::{check_config, start};
 use crate::process::pid1;
 use crate::process::supervisor::{self, Program};
 
 /// Runs the program with the arguments of this process.
 pub fn main() -> ExitCode {
-    let words: Vec<OsString> = std::env::args_os().collect();
-    let matches = match flags::parse(&words) {
+    let argv: Vec<OsString> = std::env::args_os().collect();
+    let matches = match flags::parse(&argv) {
         Ok(matches) => matches,
         Err(error) if flags::wrong_key(&error).is_some() => {
-            return exit_code(Err(Sources::new(&words).wrong_value(&error).into()));
+            return exit_code(Err(Sources::new(&argv).wrong_value(&error).into()));
         }
         Err(error) => error.exit(),
     };
@@ -39,18 +39,18 @@ pub fn main() -> ExitCode {
     {
         return status;
     }
-    exit_code(dispatch(command, &target, &words))
+    exit_code(dispatch(command, &target, &argv))
 }
 
-fn dispatch(command: Command, target: &Target, words: &[OsString]) -> anyhow::Result<ExitCode> {
+fn dispatch(command: Command, target: &Target, argv: &[OsString]) -> anyhow::Result<ExitCode> {
     match command {
-        Command::Agent(_) => start::run(words),
-        Command::Check(_) => check_config::check(words),
+        Command::Agent(_) => start::run(argv),
+        Command::Check(_) => check_config::check(argv),
         Command::Demo => demo::run(),
-        Command::Guard { parent, becomes, leader, command } => {
+        Command::Supervise { parent, exec, leader, command } => {
             let program = if leader { Program::Leader } else { Program::Service };
-            if becomes {
-                return supervisor::become_program(parent, program, &command);
+            if exec {
+                return supervisor::exec_program(parent, program, &command);
             }
             supervisor::supervise(parent, program, &command)
         }
@@ -149,7 +149,7 @@ async fn run_client_command(command: Command, target: &Target) -> anyhow::Result
         Command::Agent(_)
         | Command::Check(_)
         | Command::Demo
-        | Command::Guard { .. }
+        | Command::Supervise { .. }
         | Command::Cookie { .. }
         | Command::Completions { .. }
         | Command::Man { .. }

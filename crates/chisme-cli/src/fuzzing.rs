@@ -165,7 +165,7 @@ async fn start_node(dir: &Path) -> Arc<AgentState> {
 
 fn routers(state: &Arc<AgentState>) -> (axum::Router, axum::Router) {
     let network = Access::Network { may_write: true, is_local: true };
-    (router(Arc::clone(state), Access::Owner), router(Arc::clone(state), network))
+    (router(Arc::clone(state), Access::Full), router(Arc::clone(state), network))
 }
 
 async fn exchange(mut stream: DuplexStream, request: &[u8], limit: Duration) -> Option<u16> {

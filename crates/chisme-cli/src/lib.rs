@@ -27,10 +27,10 @@ mod client; // the connection to an agent, and the client commands
 mod http; // server, router, handlers, the Consul and Prometheus endpoints
 
 // Layer 7: the commands that assemble the parts.
-mod daemon; // `chisme agent`: start-up, control socket, shutdown
 mod demo; // `chisme demo`
 #[doc(hidden)]
 pub mod fuzzing; // an agent in this process, for the fuzz targets
+mod lifecycle; // `chisme agent`: start-up, control socket, shutdown
 
 // Layer 8: the entry point.
 mod dispatch; // runs the subcommand given on the command line

@@ -10,7 +10,7 @@ use anyhow::Context;
 /// # Errors
 /// If stdout cannot be written for any other reason, such as a full disk.
 pub fn out(text: &str) -> anyhow::Result<()> {
-    if !is_read(text)? {
+    if !write_stdout(text)? {
         std::process::exit(0);
     }
     Ok(())
@@ -22,11 +22,11 @@ pub fn out(text: &str) -> anyhow::Result<()> {
 /// # Errors
 /// If stdout cannot be written for any other reason, such as a full disk.
 pub fn out_if_read(text: &str) -> anyhow::Result<()> {
-    is_read(text).map(drop)
+    write_stdout(text).map(drop)
 }
 
 /// Writes to stdout. Returns false if the reader has closed the pipe.
-fn is_read(text: &str) -> anyhow::Result<bool> {
+fn write_stdout(text: &str) -> anyhow::Result<bool> {
     let mut stdout = io::stdout().lock();
     match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),

@@ -13,15 +13,15 @@ pub fn stdout_is_live() -> bool {
 
 /// Returns whether to use colours on stdout.
 pub fn stdout_has_colours() -> bool {
-    wanted() && std::io::stdout().is_terminal()
+    colours_enabled() && std::io::stdout().is_terminal()
 }
 
 /// Returns whether to use colours on stderr.
 pub fn stderr_has_colours() -> bool {
-    wanted() && std::io::stderr().is_terminal()
+    colours_enabled() && std::io::stderr().is_terminal()
 }
 
-fn wanted() -> bool {
+fn colours_enabled() -> bool {
     // Per https://no-color.org, only a non-empty value disables colours.
     let refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
     !refused && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
@@ -74,7 +74,7 @@ impl Table {
             if column > 0 {
                 self.text.push('\t');
             }
-            let shown = visible(&cell.text);
+            let shown = escape_controls(&cell.text);
             match cell.colour {
                 Some(colour) if self.has_colours => self.text.push_str(&colour.paint(&shown)),
                 _ => self.text.push_str(&shown),
@@ -121,7 +121,7 @@ impl From<&str> for Cell {
 }
 
 /// Returns `text` with its control characters escaped.
-pub fn visible(text: &str) -> String {
+pub fn escape_controls(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for character in text.chars() {
         if character.is_control() {

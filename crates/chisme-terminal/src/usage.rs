@@ -21,7 +21,7 @@ impl UsageError {
 }
 
 /// Formats an I/O error without the `(os error N)` suffix.
-pub fn system(error: &std::io::Error) -> String {
+pub fn io_message(error: &std::io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error").next().unwrap_or(&text).to_owned()
 }

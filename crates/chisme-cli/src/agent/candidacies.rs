@@ -33,7 +33,7 @@ struct State {
 /// A program that is a candidate for a job. Dropping this value releases the votes, so the
 /// program's work or the node must have stopped first.
 struct Client {
-    owner: String,
+    holder: String,
     quorum: Quorum,
     lease: LeaseTime,
     /// When the candidacy expires unless renewed. The program will have stopped working by then.
@@ -100,19 +100,19 @@ impl Candidacies {
     pub(crate) async fn renew(
         self: &Arc<Self>,
         job: &str,
-        owner: &str,
+        holder: &str,
         request: &CandidacyRequest,
         service: Option<Health>,
     ) -> Result<Role, RenewError> {
         let length = request.lease.unwrap_or(LeaseTime::DEFAULT.length());
         let lease = LeaseTime::new(length).ok_or(CoordinationError::Lease(length))?;
         let quorum = Quorum::new(request.max_candidates).lease(length);
-        if self.state.lock().client(job, owner)?.is_none() {
-            self.begin(job, owner, quorum, lease).await?;
+        if self.state.lock().client(job, holder)?.is_none() {
+            self.begin(job, holder, quorum, lease).await?;
         }
         let (candidacy, wait) = {
             let mut state = self.state.lock();
-            let Some(client) = state.client(job, owner)? else { return Ok(Role::Waiting) };
+            let Some(client) = state.client(job, holder)? else { return Ok(Role::Waiting) };
             if client.quorum != quorum {
                 return Err(RenewError::Changed);
             }
@@ -128,7 +128,7 @@ impl Candidacies {
         let leader = elected.map_err(|Stopped| RenewError::Closed)?;
         let mut state = self.state.lock();
         // Look the client up again, because it may have resigned while we were waiting.
-        let Some(client) = state.client(job, owner)? else { return Ok(Role::Waiting) };
+        let Some(client) = state.client(job, holder)? else { return Ok(Role::Waiting) };
         client.term = Some(CurrentTerm { leader, health: ServiceHealth::StillFailing });
         Ok(client.renew(service))
     }
@@ -136,7 +136,7 @@ impl Candidacies {
     async fn begin(
         self: &Arc<Self>,
         job: &str,
-        owner: &str,
+        holder: &str,
         quorum: Quorum,
         lease: LeaseTime,
     ) -> Result<(), RenewError> {
@@ -150,7 +150,7 @@ impl Candidacies {
         let mut expiry_task = JoinSet::new();
         expiry_task.spawn(expire(Arc::downgrade(self), job.to_owned(), expiry));
         let client = Client {
-            owner: owner.to_owned(),
+            holder: holder.to_owned(),
             quorum,
             lease,
             expiry,
@@ -165,11 +165,11 @@ impl Candidacies {
 
     /// Resigns from the given term, or ends the whole candidacy if `term` is `None`. Another
     /// candidate can take over immediately.
-    pub(crate) fn resign(&self, job: &str, owner: &str, term: Option<u64>) {
+    pub(crate) fn resign(&self, job: &str, holder: &str, term: Option<u64>) {
         let mut state = self.state.lock();
         let is_closed = state.is_closed;
         let Some(client) = state.by_job.get_mut(job) else { return };
-        if client.owner != owner {
+        if client.holder != holder {
             return;
         }
         client.term.take_if(|current| Some(current.leader.term().get()) == term);
@@ -193,13 +193,13 @@ impl Candidacies {
 }
 
 impl State {
-    /// Returns `owner`'s candidacy for `job`, or `None` if the job has no candidate on this agent.
-    fn client(&mut self, job: &str, owner: &str) -> Result<Option<&mut Client>, RenewError> {
+    /// Returns `holder`'s candidacy for `job`, or `None` if the job has no candidate on this agent.
+    fn client(&mut self, job: &str, holder: &str) -> Result<Option<&mut Client>, RenewError> {
         if self.is_closed {
             return Err(RenewError::Closed);
         }
         match self.by_job.get_mut(job) {
-            Some(client) if client.owner != owner => Err(RenewError::Held(job.to_owned())),
+            Some(client) if client.holder != holder => Err(RenewError::Held(job.to_owned())),
             client => Ok(client),
         }
     }

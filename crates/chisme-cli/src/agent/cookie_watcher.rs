@@ -117,12 +117,12 @@ impl CookieWatcher {
     }
 
     /// Allows weak cookies in any `--accept-cookie-file` added by a reload, just as at startup.
-    pub(crate) fn choose_new_files(&mut self, old: &Settings, new: &Settings) {
+    pub(crate) fn mark_new_files_explicit(&mut self, old: &Settings, new: &Settings) {
         for path in &new.args.accept_cookie_file {
             if !old.args.accept_cookie_file.contains(path)
                 && let Ok(found) = from_file(path)
             {
-                self.state.choose(found.cookie);
+                self.state.mark_explicit(found.cookie);
             }
         }
     }

@@ -170,7 +170,7 @@ mod tests {
         member
     }
 
-    fn said(changes: &[Change]) -> Vec<String> {
+    fn summaries(changes: &[Change]) -> Vec<String> {
         changes.iter().map(|c| format!("{} {} {}", c.event, c.peer.local(), c.n)).collect()
     }
 
@@ -178,18 +178,18 @@ mod tests {
     fn up_alternates_with_down_or_left() {
         let mut view = MemberDiff::default();
         let a = member("a@x", 1, MemberState::Alive);
-        assert_eq!(said(&view.apply(&Event::Up(a.clone()))), ["up a 2"]);
-        assert_eq!(said(&view.apply(&Event::Up(a.clone()))), [""; 0], "told already");
+        assert_eq!(summaries(&view.apply(&Event::Up(a.clone()))), ["up a 2"]);
+        assert_eq!(summaries(&view.apply(&Event::Up(a.clone()))), [""; 0], "already reported");
         let b = member("b@x", 1, MemberState::Alive);
-        assert_eq!(said(&view.apply(&Event::Up(b))), ["up b 3"]);
+        assert_eq!(summaries(&view.apply(&Event::Up(b))), ["up b 3"]);
         let suspect = member("a@x", 1, MemberState::Suspect);
-        assert_eq!(said(&view.apply(&Event::Suspect(suspect))), ["suspect a 3"]);
-        assert_eq!(said(&view.apply(&Event::Recovered(a))), ["recovered a 3"]);
+        assert_eq!(summaries(&view.apply(&Event::Suspect(suspect))), ["suspect a 3"]);
+        assert_eq!(summaries(&view.apply(&Event::Recovered(a))), ["recovered a 3"]);
         let down = Event::Down(member("a@x", 1, MemberState::Down));
-        assert_eq!(said(&view.apply(&down)), ["down a 2"]);
-        assert_eq!(said(&view.apply(&down)), [""; 0], "told already");
+        assert_eq!(summaries(&view.apply(&down)), ["down a 2"]);
+        assert_eq!(summaries(&view.apply(&down)), [""; 0], "already reported");
         let left = Event::Left(member("b@x", 1, MemberState::Left));
-        assert_eq!(said(&view.apply(&left)), ["left b 1"]);
+        assert_eq!(summaries(&view.apply(&left)), ["left b 1"]);
     }
 
     #[test]
@@ -198,21 +198,21 @@ mod tests {
         view.apply(&Event::Up(member("a@x", 1, MemberState::Alive)));
         view.apply(&Event::Down(member("a@x", 1, MemberState::Down)));
         let left = Event::Left(member("a@x", 1, MemberState::Left));
-        assert_eq!(said(&view.apply(&left)), ["left a 1"]);
+        assert_eq!(summaries(&view.apply(&left)), ["left a 1"]);
     }
 
     #[test]
     fn busy_follows_suspect() {
         let mut view = MemberDiff::default();
         let mut member = Member::started("a@x", 1);
-        assert_eq!(said(&view.apply(&Event::Up(member.clone()))), ["up a 2"]);
+        assert_eq!(summaries(&view.apply(&Event::Up(member.clone()))), ["up a 2"]);
         member.state = MemberState::Suspect;
-        assert_eq!(said(&view.apply(&Event::Suspect(member.clone()))), ["suspect a 2"]);
+        assert_eq!(summaries(&view.apply(&Event::Suspect(member.clone()))), ["suspect a 2"]);
         member.is_busy = true;
-        assert_eq!(said(&view.apply(&Event::Busy(member.clone()))), ["busy a 2"]);
-        assert_eq!(said(&view.apply(&Event::Busy(member))), [""; 0], "told already");
+        assert_eq!(summaries(&view.apply(&Event::Busy(member.clone()))), ["busy a 2"]);
+        assert_eq!(summaries(&view.apply(&Event::Busy(member))), [""; 0], "already reported");
         let member = Member::started("a@x", 1);
-        assert_eq!(said(&view.apply(&Event::Recovered(member))), ["recovered a 2"]);
+        assert_eq!(summaries(&view.apply(&Event::Recovered(member))), ["recovered a 2"]);
     }
 
     #[test]
@@ -220,9 +220,9 @@ mod tests {
         let mut view = MemberDiff::default();
         view.apply(&Event::Up(member("a@x", 2, MemberState::Alive)));
         let down = Event::Down(member("a@x", 1, MemberState::Down));
-        assert_eq!(said(&view.apply(&down)), [""; 0]);
+        assert_eq!(summaries(&view.apply(&down)), [""; 0]);
         let later = Event::Updated(member("a@x", 3, MemberState::Alive), Vec::new());
-        assert_eq!(said(&view.apply(&later)), ["updated a 2"]);
+        assert_eq!(summaries(&view.apply(&later)), ["updated a 2"]);
     }
 
     #[test]
@@ -254,9 +254,9 @@ mod tests {
         let snapshot = Snapshot::new(Member::started("me@x", 1), others);
         let snapshot = Event::Snapshot(Arc::new(snapshot));
         assert_eq!(
-            said(&view.apply(&snapshot)),
+            summaries(&view.apply(&snapshot)),
             ["down a 3", "left b 2", "updated c 2", "up d 3", "suspect d 3", "busy d 3"]
         );
-        assert_eq!(said(&view.apply(&snapshot)), [""; 0]);
+        assert_eq!(summaries(&view.apply(&snapshot)), [""; 0]);
     }
 }

@@ -59,7 +59,7 @@ impl Metrics {
     pub(crate) fn render(&self) -> String {
         let mut text = String::new();
         for (name, family) in &*self.0.lock() {
-            family.print(name, &mut text).expect("a string takes everything");
+            family.print(name, &mut text).expect("writing to a string cannot fail");
         }
         text
     }
@@ -77,7 +77,7 @@ impl Metrics {
             let value =
                 label.value().replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
             write!(labels, "{separator}{}=\"{value}\"", label.key())
-                .expect("a string takes everything");
+                .expect("writing to a string cannot fail");
         }
         let mut families = self.0.lock();
         let family = families.entry(key.name().to_owned()).or_default();

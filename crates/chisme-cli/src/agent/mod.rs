@@ -1,4 +1,4 @@
-//! The state of a running agent. `http` reads and changes it, and `daemon` starts it.
+//! The state of a running agent. `http` reads and changes it, and `lifecycle` starts it.
 //!
 //! | subject | modules |
 //! |---|---|

@@ -116,22 +116,22 @@ impl Notices {
         let mut of_kind = 0;
         let mut oldest = None;
         let mut replaced = None;
-        for (place, entry) in self.entries.iter().enumerate() {
+        for (index, entry) in self.entries.iter().enumerate() {
             if entry.described.kind != described.kind {
                 continue;
             }
             of_kind += 1;
-            oldest = oldest.or(Some(place));
+            oldest = oldest.or(Some(index));
             if entry.described.text == described.text {
-                replaced = Some(place);
+                replaced = Some(index);
                 count = count.saturating_add(entry.count);
             }
         }
         if replaced.is_none() && of_kind >= MAX_NOTICES_PER_KIND {
             replaced = oldest;
         }
-        if let Some(place) = replaced {
-            self.entries.remove(place);
+        if let Some(index) = replaced {
+            self.entries.remove(index);
         }
         self.entries.push_back(Entry { at, described, count });
     }

@@ -51,13 +51,13 @@ impl Reloader {
     }
 
     async fn try_reload(&mut self, state: &AgentState) -> anyhow::Result<()> {
-        let settings = Settings::load(&self.settings.sources.words)?;
+        let settings = Settings::load(&self.settings.sources.argv)?;
         if let Some(lost) = settings.sources.file.lost_since(&self.settings.sources.file) {
             bail!(
                 "the configuration file no longer has {lost}: fix the file, or restart the agent if this is intended"
             );
         }
-        self.cookies.choose_new_files(&self.settings, &settings);
+        self.cookies.mark_new_files_explicit(&self.settings, &settings);
         // An explicit reload switches to a new cookie without waiting for all members to accept it.
         let cookies = self.cookies.read(&settings, state).await?.switched();
         if let Some(problem) = cookies.problems.first() {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use chisme::Cluster;
 use chisme::seed::{Resolver, SeedError, SeedFuture, SeedSource};
-use chisme_terminal::system;
+use chisme_terminal::io_message;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
@@ -121,12 +121,12 @@ async fn run(command: &str, cluster: &Cluster) -> Outcome {
     shell.env("CHISME_NODE_ADDRESS", address.map(|addr| addr.to_string()).unwrap_or_default());
     shell.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut shell =
-        shell.spawn().map_err(|error| format!("cannot start sh: {}", system(&error)))?;
+        shell.spawn().map_err(|error| format!("cannot start sh: {}", io_message(&error)))?;
     let group = ProcessGroup::of(&shell);
-    let stdout = read(shell.stdout.take().expect("it is piped"));
-    let stderr = read(shell.stderr.take().expect("it is piped"));
+    let stdout = read(shell.stdout.take().expect("the stream is piped"));
+    let stderr = read(shell.stderr.take().expect("the stream is piped"));
     let (stdout, stderr) = tokio::try_join!(stdout, stderr)?;
-    let status = group.wait(&mut shell).await.map_err(|error| system(&error))?;
+    let status = group.wait(&mut shell).await.map_err(|error| io_message(&error))?;
     if status.success() {
         return Ok(stdout);
     }
@@ -139,7 +139,7 @@ async fn run(command: &str, cluster: &Cluster) -> Outcome {
 async fn read(pipe: impl AsyncRead + Unpin) -> Outcome {
     let mut bytes = Vec::new();
     let mut pipe = pipe.take(MAX_OUTPUT_BYTES + 1);
-    pipe.read_to_end(&mut bytes).await.map_err(|error| system(&error))?;
+    pipe.read_to_end(&mut bytes).await.map_err(|error| io_message(&error))?;
     if pipe.limit() == 0 {
         return Err(format!("the command has printed more than {MAX_OUTPUT_BYTES} bytes"));
     }

@@ -107,12 +107,16 @@ impl Origins {
     /// Returns a problem description if a retired weak cookie is still accepted. This can happen if
     /// the cookie file held a placeholder when the agent started.
     fn weak_retired_key(&self, keys: &[KeyUse]) -> Option<String> {
-        let mut retired = keys.iter().filter(|key| key.role == KeyRole::Retired);
-        let origin = retired.find_map(|key| self.keys.get(&key.id).filter(|one| one.is_weak))?;
-        Some(format!(
-            "an earlier weak cookie ({}) still lets strangers join: run `chisme keys revoke --others --cookie-file FILE` with the current cookie, or restart this agent",
-            origin.cookie
-        ))
+        for key in keys {
+            let Some(origin) = self.keys.get(&key.id) else { continue };
+            if key.role == KeyRole::Retired && origin.is_weak {
+                return Some(format!(
+                    "an earlier weak cookie ({}) still lets strangers join: run `chisme keys revoke --others --cookie-file FILE` with the current cookie, or restart this agent",
+                    origin.cookie
+                ));
+            }
+        }
+        None
     }
 
     /// Describes where a key's cookie came from.

@@ -42,7 +42,7 @@ pub(crate) struct EventLine {
     pub(crate) changes: Vec<ChangeRow>,
 }
 
-/// One change of a member.
+/// A change to a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Change))]
 pub(crate) struct ChangeRow {
@@ -51,7 +51,7 @@ pub(crate) struct ChangeRow {
     /// The key of the tag, or the id of the service.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) name: String,
-    /// A description for people, such as `service web: running -> draining`.
+    /// A human-readable description, such as `service web: running -> draining`.
     pub(crate) text: String,
 }
 

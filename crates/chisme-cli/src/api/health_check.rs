@@ -20,7 +20,7 @@ const MAX_GRPC_SERVICE_BYTES: usize = 127;
 /// The target of a health check. The `Debug` output redacts URL credentials.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub(crate) enum Check {
+pub(crate) enum CheckTarget {
     /// An HTTP request succeeds.
     Http(Uri),
     /// A TCP connection to the service's published address and port succeeds.
@@ -46,7 +46,7 @@ pub(crate) struct CheckPlan {
     /// `http(s)://HOST:PORT/PATH`, `tcp://HOST:PORT`, `grpc://HOST:PORT[/SERVICE]`, `port` or
     /// `exec:COMMAND`. The API accepts `exec:` on the Unix socket only.
     #[cfg_attr(test, schema(value_type = String))]
-    pub(crate) target: Check,
+    pub(crate) target: CheckTarget,
     /// The maximum time from a successful check to the end of the next check. A failure is detected
     /// within this time, even if the service hangs. A `timeout` of more than half the interval
     /// extends it.
@@ -98,8 +98,8 @@ const fn one_check() -> NonZeroU16 {
     NonZeroU16::MIN
 }
 
-impl From<Check> for CheckPlan {
-    fn from(target: Check) -> Self {
+impl From<CheckTarget> for CheckPlan {
+    fn from(target: CheckTarget) -> Self {
         Self {
             target,
             interval: two_seconds(),
@@ -117,7 +117,7 @@ impl From<Check> for CheckPlan {
 
 impl CheckPlan {
     /// Returns whether two checks send the same request, ignoring timing and thresholds.
-    pub(crate) fn sends_the_same(&self, other: &Self) -> bool {
+    pub(crate) fn sends_same_request(&self, other: &Self) -> bool {
         self.target == other.target
             && self.method == other.method
             && self.headers == other.headers
@@ -127,7 +127,7 @@ impl CheckPlan {
     /// Rejects a method, headers or a body on a non-HTTP check.
     pub(crate) fn validate(&self) -> Result<(), ParseCheckError> {
         let has_request = self.method.is_some() || !self.headers.is_empty() || self.body.is_some();
-        if has_request && !matches!(self.target, Check::Http(_)) {
+        if has_request && !matches!(self.target, CheckTarget::Http(_)) {
             return Err(ParseCheckError::NotHttp);
         }
         Ok(())
@@ -151,7 +151,7 @@ pub(crate) enum ParseCheckError {
     NotHttp,
 }
 
-impl FromStr for Check {
+impl FromStr for CheckTarget {
     type Err = ParseCheckError;
 
     fn from_str(text: &str) -> Result<Self, ParseCheckError> {
@@ -166,7 +166,7 @@ impl FromStr for Check {
     }
 }
 
-impl Check {
+impl CheckTarget {
     fn parse(text: &str) -> Result<Self, ParseCheckError> {
         if text == "port" {
             return Ok(Self::Port);
@@ -220,7 +220,7 @@ fn has_port(server: &str) -> bool {
     }
 }
 
-impl fmt::Display for Check {
+impl fmt::Display for CheckTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Http(uri) => write!(f, "{uri}"),
@@ -233,13 +233,13 @@ impl fmt::Display for Check {
     }
 }
 
-impl fmt::Debug for Check {
+impl fmt::Debug for CheckTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&without_password(&self.to_string()))
     }
 }
 
-impl TryFrom<String> for Check {
+impl TryFrom<String> for CheckTarget {
     type Error = ParseCheckError;
 
     fn try_from(text: String) -> Result<Self, ParseCheckError> {
@@ -247,8 +247,8 @@ impl TryFrom<String> for Check {
     }
 }
 
-impl From<Check> for String {
-    fn from(check: Check) -> Self {
+impl From<CheckTarget> for String {
+    fn from(check: CheckTarget) -> Self {
         check.to_string()
     }
 }
@@ -268,34 +268,34 @@ mod tests {
             "grpc://localhost:9002/billing.v1.Billing",
             "exec:test -e /run/ready",
         ] {
-            assert_eq!(text.parse::<Check>().expect(text).to_string(), text);
+            assert_eq!(text.parse::<CheckTarget>().expect(text).to_string(), text);
         }
         for text in
             ["", "ftp://a/", "http:", "tcp://a", "tcp://a:0", "tcp:a:1", "grpc://:1", "exec: "]
         {
-            assert!(text.parse::<Check>().is_err(), "{text}");
+            assert!(text.parse::<CheckTarget>().is_err(), "{text}");
         }
     }
 
     #[test]
     fn url_password_is_redacted() {
-        let error = "htp://me:hunter2@db/".parse::<Check>().expect_err("a typo").to_string();
+        let error = "htp://me:hunter2@db/".parse::<CheckTarget>().expect_err("a typo").to_string();
         assert!(error.starts_with("\"htp://(secret)@db/\""), "{error}");
-        let check = "http://me:hunter2@db/".parse::<Check>().expect("valid");
+        let check = "http://me:hunter2@db/".parse::<CheckTarget>().expect("valid");
         assert_eq!(format!("{check:?}"), "http://(secret)@db/");
     }
 
     #[test]
     fn url_is_rejected_if_its_saved_text_would_be_too_long() {
         let url = format!("http://db?{}", "x".repeat(MAX_CHECK_BYTES - "http://db?".len()));
-        assert!(matches!(url.parse::<Check>(), Err(ParseCheckError::TooLong(2049))));
+        assert!(matches!(url.parse::<CheckTarget>(), Err(ParseCheckError::TooLong(2049))));
     }
 
     #[test]
     fn long_check_is_rejected() {
         let longest = format!("exec:{}", "x".repeat(MAX_CHECK_BYTES - 5));
-        assert!(longest.parse::<Check>().is_ok());
-        let error = format!("{longest}x").parse::<Check>().expect_err("too long").to_string();
+        assert!(longest.parse::<CheckTarget>().is_ok());
+        let error = format!("{longest}x").parse::<CheckTarget>().expect_err("too long").to_string();
         assert!(error.contains("at most 2048"), "{error}");
     }
 }

@@ -77,7 +77,7 @@ pub(crate) enum Role {
         term: u64,
         /// How long the term lasts without a renewal. Count from when you sent the request.
         time_left_ms: u64,
-        /// How long the work may go on after the term has ended.
+        /// The grace period for stopping the work after the term has ended.
         stop_time_ms: u64,
     },
     /// Stop the work, and then resign from this term.
@@ -93,7 +93,7 @@ pub(crate) enum Role {
 #[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(crate) struct Candidate {
     /// A random string that distinguishes this program from other candidates on the same agent.
-    pub(crate) owner: Option<String>,
+    pub(crate) holder: Option<String>,
     /// For DELETE: resign only from this term, and stay a candidate.
     pub(crate) term: Option<u64>,
 }

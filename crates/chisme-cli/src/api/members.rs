@@ -60,7 +60,7 @@ pub(crate) struct ForgetRequest {
     pub(crate) name: String,
 }
 
-/// The round-trip time, or the reason why there is none.
+/// The result of a ping: the round-trip time or an error.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = RoundTrip))]
 pub(crate) struct PingAnswer {

@@ -13,7 +13,7 @@ use super::health_check::CheckPlan;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
-pub(crate) struct Offer {
+pub(crate) struct ServiceSpec {
     /// The service name. Default: the name in the path.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
@@ -72,7 +72,7 @@ pub(crate) const fn one() -> u16 {
     1
 }
 
-impl Offer {
+impl ServiceSpec {
     /// Creates a registration request for `service`, with no lease or checks.
     pub(crate) fn of(service: &Service) -> Self {
         Self {
@@ -110,30 +110,30 @@ impl Offer {
     }
 }
 
-/// Serializes a service as an [`Offer`], for `#[serde(with = "as_offer")]`.
-pub(crate) mod as_offer {
+/// Serializes a service as a [`ServiceSpec`], for `#[serde(with = "as_spec")]`.
+pub(crate) mod as_spec {
     use chisme::Service;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    use super::Offer;
+    use super::ServiceSpec;
 
     pub(crate) fn serialize<S: Serializer>(service: &Service, to: S) -> Result<S::Ok, S::Error> {
-        Offer::of(service).serialize(to)
+        ServiceSpec::of(service).serialize(to)
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Service, D::Error> {
-        Ok(Offer::deserialize(from)?.service(""))
+        Ok(ServiceSpec::deserialize(from)?.service(""))
     }
 }
 
 /// The query parameters of write requests to `/v1/services/{name}`.
 #[derive(Clone, Debug, Deserialize)]
 #[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
-pub(crate) struct Owner {
+pub(crate) struct Holder {
     /// A random string that distinguishes this program from others that hold a lease on the same
-    /// service. While one owner keeps the service registered, other owners cannot drain or
-    /// deregister it. Requests without an owner are exempt from this rule.
-    pub(crate) owner: Option<String>,
+    /// service. While one holder keeps the service registered, other holders cannot drain or
+    /// deregister it. Requests without a holder are exempt from this rule.
+    pub(crate) holder: Option<String>,
 }
 
 /// The body of `PATCH /v1/services/{name}`.

@@ -25,7 +25,7 @@ pub(super) struct Candidacy<'a> {
     is_stopping: &'a Cell<bool>,
     target: Target,
     /// A random ID that distinguishes this process from other candidates for the same job.
-    owner: String,
+    holder: String,
     /// The cached client for the agent. Cleared if the agent stops listening.
     agent: Option<Client>,
     /// The uptime at which the last request was sent.
@@ -52,7 +52,7 @@ impl<'a> Candidacy<'a> {
             request,
             is_stopping,
             target: target.clone(),
-            owner: format!("{:016x}", rand::random::<u64>()),
+            holder: format!("{:016x}", rand::random::<u64>()),
             agent: None,
             renewed: Duration::ZERO,
         }
@@ -96,7 +96,11 @@ impl<'a> Candidacy<'a> {
     }
 
     /// Renews `term` until it ends, and returns the reason. Passes each new deadline to `extend`.
-    pub(super) async fn deposed(&mut self, term: &mut Term, extend: impl Fn(Deadline)) -> String {
+    pub(super) async fn renew_until_lost(
+        &mut self,
+        term: &mut Term,
+        extend: impl Fn(Deadline),
+    ) -> String {
         loop {
             self.wait_for_next_request().await;
             let Ok(answer) = timeout(term.deadline.time_left(), self.renew()).await else {
@@ -121,7 +125,7 @@ impl<'a> Candidacy<'a> {
     pub(super) async fn resign(&self, term: Option<u64>) {
         if let Some(agent) = &self.agent {
             let wait = self.lease.min(LeaseTime::DEFAULT).length();
-            _ = timeout(wait, agent.resign(self.job, &self.owner, term)).await;
+            _ = timeout(wait, agent.resign(self.job, &self.holder, term)).await;
         }
     }
 
@@ -152,7 +156,7 @@ impl<'a> Candidacy<'a> {
         if self.is_stopping.get() {
             self.request.service = None;
         }
-        let role = agent.renew_candidacy(self.job, &self.owner, &self.request).await;
+        let role = agent.renew_candidacy(self.job, &self.holder, &self.request).await;
         if matches!(role, Err(ClientError::NoAgent { .. })) {
             // Look up the agent again next time, because its socket may have moved.
             self.agent = None;

@@ -271,9 +271,9 @@ mod tests {
 
     /// Starts a fake agent that responds to one request by writing each of `parts` in turn, and
     /// then closes the connection.
-    fn agent_that_says(dir: &Path, parts: &'static [&'static str]) -> Client {
+    fn fake_agent(dir: &Path, parts: &'static [&'static str]) -> Client {
         let socket = dir.join("agent.sock");
-        let listener = UnixListener::bind(&socket).expect("made");
+        let listener = UnixListener::bind(&socket).expect("bind the socket");
         tokio::spawn(async move {
             let (mut stream, _) = listener.accept().await.expect("a client");
             let mut request = [0; 4096];
@@ -288,7 +288,7 @@ mod tests {
 
     #[tokio::test]
     async fn missing_agent_error_names_socket() {
-        let dir = tempfile::tempdir().expect("made");
+        let dir = tempfile::tempdir().expect("create a temporary directory");
         let socket = dir.path().join("none.sock");
         let error = Client::open(&socket).nodes().await.expect_err("nobody").to_string();
         assert!(error.contains(&socket.display().to_string()), "{error}");
@@ -296,30 +296,30 @@ mod tests {
 
     #[tokio::test]
     async fn rejection_preserves_the_error_message() {
-        let dir = tempfile::tempdir().expect("made");
+        let dir = tempfile::tempdir().expect("create a temporary directory");
         let answer =
             &["HTTP/1.1 503 Busy\r\ncontent-length: 20\r\n\r\n", "{\"error\":\"too many\"}"];
-        let error = agent_that_says(dir.path(), answer).nodes().await.expect_err("refused");
+        let error = fake_agent(dir.path(), answer).nodes().await.expect_err("refused");
         assert_eq!(error.to_string(), "too many");
     }
 
     #[tokio::test]
     async fn truncated_answer_is_an_error() {
-        let dir = tempfile::tempdir().expect("made");
+        let dir = tempfile::tempdir().expect("create a temporary directory");
         let answer = &["HTTP/1.1 200 OK\r\ncontent-length: 20\r\n\r\n", "[\"n2@a\""];
-        let error = agent_that_says(dir.path(), answer).nodes().await.expect_err("cut short");
+        let error = fake_agent(dir.path(), answer).nodes().await.expect_err("cut short");
         assert!(matches!(error, ClientError::BadResponse(_)), "{error}");
     }
 
     #[tokio::test]
     async fn events_are_reassembled_from_fragments() {
-        let dir = tempfile::tempdir().expect("made");
+        let dir = tempfile::tempdir().expect("create a temporary directory");
         let answer = &[
             "HTTP/1.1 200 OK\r\n\r\nid: 5-1\nevent: up\ndata: {\"t\":1,\"node\":\"n1@a\",\"event\":\"up\",\"pe",
             "er\":\"n2@a\",\"n\":2}\n\n:\n\ndata: {\"t\":2,\"node\":\"n1@a\",\"event\":\"down\",\"peer\":\"n2@a\",\"n\":1}",
             "\n",
         ];
-        let mut events = agent_that_says(dir.path(), answer).events().await.expect("a stream");
+        let mut events = fake_agent(dir.path(), answer).events().await.expect("a stream");
         let up = events.next().await.expect("valid").expect("one");
         assert_eq!((up.event, up.peer.as_deref(), up.n), (EventKind::Up, Some("n2@a"), 2));
         let down = events.next().await.expect("valid").expect("two");

@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::connection::{Client, ClientError, exit_status, find_agent};
 use super::stdio::notice;
-use crate::api::services::{Offer, StatusChange};
+use crate::api::services::{ServiceSpec, StatusChange};
 use crate::config::flags::Target;
 
 /// If the command does not renew its lease within this time, the agent deregisters the service.
@@ -30,10 +30,10 @@ pub(super) fn validate(service: &Service) -> Result<(), UsageError> {
 /// A service registration held by this process.
 pub(super) struct Registration<'a> {
     name: &'a str,
-    offer: &'a Offer,
+    spec: &'a ServiceSpec,
     target: &'a Target,
     /// A random ID that distinguishes this process from other lease holders of the same service.
-    owner: String,
+    holder: String,
     /// The agent in use and its node name. The name identifies the agent if more agents start on
     /// this host later.
     agent: RefCell<Option<(Client, String)>>,
@@ -41,9 +41,9 @@ pub(super) struct Registration<'a> {
 }
 
 impl<'a> Registration<'a> {
-    pub(super) fn new(name: &'a str, offer: &'a Offer, target: &'a Target) -> Self {
-        let owner = format!("{:016x}", rand::random::<u64>());
-        Self { name, offer, target, owner, agent: RefCell::default(), dns_ttl: Cell::default() }
+    pub(super) fn new(name: &'a str, spec: &'a ServiceSpec, target: &'a Target) -> Self {
+        let holder = format!("{:016x}", rand::random::<u64>());
+        Self { name, spec, target, holder, agent: RefCell::default(), dns_ttl: Cell::default() }
     }
 
     /// Registers the service and renews its lease forever. Keeps retrying if no agent is running.
@@ -70,7 +70,7 @@ impl<'a> Registration<'a> {
     pub(super) async fn renew(&self) -> anyhow::Result<ExitCode> {
         let known = self.agent.borrow().clone();
         if let Some((agent, _)) = &known {
-            let registered = agent.register(self.name, self.offer, &self.owner).await;
+            let registered = agent.register(self.name, self.spec, &self.holder).await;
             if !matches!(registered, Err(ClientError::NoAgent { .. })) {
                 return self.outcome(registered);
             }
@@ -83,13 +83,13 @@ impl<'a> Registration<'a> {
         let status = agent.status().await?;
         self.dns_ttl.set(Duration::from_secs(status.dns_ttl_s));
         self.agent.replace(Some((agent.clone(), status.name)));
-        self.outcome(agent.register(self.name, self.offer, &self.owner).await)
+        self.outcome(agent.register(self.name, self.spec, &self.holder).await)
     }
 
     fn outcome(&self, registered: Result<(), ClientError>) -> anyhow::Result<ExitCode> {
         match registered {
             // An unsaved lease is fine: if an agent restart loses it, the next renewal restores it.
-            Err(ClientError::NotSaved(_)) if self.offer.ttl.is_some() => Ok(ExitCode::SUCCESS),
+            Err(ClientError::NotSaved(_)) if self.spec.ttl.is_some() => Ok(ExitCode::SUCCESS),
             registered => exit_status(registered),
         }
     }
@@ -109,7 +109,7 @@ impl<'a> Registration<'a> {
     pub(super) async fn drain(&self) -> bool {
         let Some(agent) = self.agent() else { return false };
         let change = StatusChange { status: ServiceStatus::Draining, until_restart: false };
-        let drained = agent.set_status(self.name, &change, Some(&self.owner));
+        let drained = agent.set_status(self.name, &change, Some(&self.holder));
         // Treat a timeout or a failed save as success, because the agent applies the drain before
         // writing to disk.
         let answer = timeout(DEREGISTER_TIMEOUT, drained).await;
@@ -120,7 +120,7 @@ impl<'a> Registration<'a> {
     pub(super) async fn end(&self) {
         if let Some(agent) = self.agent() {
             let _ =
-                timeout(DEREGISTER_TIMEOUT, agent.deregister(self.name, Some(&self.owner))).await;
+                timeout(DEREGISTER_TIMEOUT, agent.deregister(self.name, Some(&self.holder))).await;
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::api::members::{
     BlockRequest, ConnectAnswer, ConnectRequest, ForgetRequest, PingAnswer, PingRequest,
 };
 use crate::api::messages::PublishRequest;
-use crate::api::services::{Offer, StatusChange, TagChanges};
+use crate::api::services::{ServiceSpec, StatusChange, TagChanges};
 use crate::api::status::StatusReport;
 
 /// Percent-encodes everything except RFC 3986 unreserved characters and `/`, which names may
@@ -40,14 +40,14 @@ impl Client {
         self.call(Method::GET, &format!("/v1/instances/{}", escape(name)), &()).await
     }
 
-    /// Registers a local service, or renews `owner`'s lease. `name` must be valid.
+    /// Registers a local service, or renews `holder`'s lease. `name` must be valid.
     pub(crate) async fn register(
         &self,
         name: &str,
-        offer: &Offer,
-        owner: &str,
+        spec: &ServiceSpec,
+        holder: &str,
     ) -> Result<(), ClientError> {
-        self.call(Method::PUT, &service_path(name, Some(owner)), offer).await
+        self.call(Method::PUT, &service_path(name, Some(holder)), spec).await
     }
 
     /// Changes the status of a local service. `name` must be valid.
@@ -55,18 +55,18 @@ impl Client {
         &self,
         name: &str,
         change: &StatusChange,
-        owner: Option<&str>,
+        holder: Option<&str>,
     ) -> Result<(), ClientError> {
-        self.call(Method::PATCH, &service_path(name, owner), change).await
+        self.call(Method::PATCH, &service_path(name, holder), change).await
     }
 
     /// Deregisters a local service. `name` must be valid.
     pub(crate) async fn deregister(
         &self,
         name: &str,
-        owner: Option<&str>,
+        holder: Option<&str>,
     ) -> Result<(), ClientError> {
-        self.call(Method::DELETE, &service_path(name, owner), &()).await
+        self.call(Method::DELETE, &service_path(name, holder), &()).await
     }
 
     /// Returns the jobs that have candidates.
@@ -78,20 +78,20 @@ impl Client {
     pub(crate) async fn renew_candidacy(
         &self,
         job: &str,
-        owner: &str,
+        holder: &str,
         request: &CandidacyRequest,
     ) -> Result<Role, ClientError> {
-        self.call(Method::PUT, &job_path(job, owner), request).await
+        self.call(Method::PUT, &job_path(job, holder), request).await
     }
 
     /// Resigns from `term`, or ends the whole candidacy if `term` is `None`.
     pub(crate) async fn resign(
         &self,
         job: &str,
-        owner: &str,
+        holder: &str,
         term: Option<u64>,
     ) -> Result<(), ClientError> {
-        let mut path = job_path(job, owner);
+        let mut path = job_path(job, holder);
         if let Some(term) = term {
             path += &format!("&term={term}");
         }
@@ -189,7 +189,10 @@ impl Client {
     }
 
     /// Streams the agent's events, starting with up to `count` past events.
-    pub(crate) async fn events_after(&self, count: usize) -> Result<EventStream, ClientError> {
+    pub(crate) async fn events_with_history(
+        &self,
+        count: usize,
+    ) -> Result<EventStream, ClientError> {
         self.follow(&format!("/v1/events?past={count}")).await
     }
 
@@ -212,16 +215,16 @@ impl Client {
     }
 }
 
-fn service_path(name: &str, owner: Option<&str>) -> String {
+fn service_path(name: &str, holder: Option<&str>) -> String {
     let name = escape(name);
-    match owner {
-        Some(owner) => format!("/v1/services/{name}?owner={}", escape(owner)),
+    match holder {
+        Some(holder) => format!("/v1/services/{name}?holder={}", escape(holder)),
         None => format!("/v1/services/{name}"),
     }
 }
 
-fn job_path(job: &str, owner: &str) -> String {
-    format!("/v1/leaders/{}?owner={}", escape(job), escape(owner))
+fn job_path(job: &str, holder: &str) -> String {
+    format!("/v1/leaders/{}?holder={}", escape(job), escape(holder))
 }
 
 /// Returns the URL path for a topic, escaped because topics can contain arbitrary text.
@@ -240,6 +243,6 @@ mod tests {
     #[test]
     fn paths_keep_slashes_and_escape_the_rest() {
         assert_eq!(messages_path("a/b-c._~ ?#%é"), "/v1/messages/a/b-c._~%20%3F%23%25%C3%A9");
-        assert_eq!(service_path("shop/api", Some("a&b")), "/v1/services/shop/api?owner=a%26b");
+        assert_eq!(service_path("shop/api", Some("a&b")), "/v1/services/shop/api?holder=a%26b");
     }
 }

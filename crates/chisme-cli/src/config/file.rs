@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use chisme::{Encryption, ServiceStatus};
-use chisme_terminal::{UsageError, system};
+use chisme_terminal::{UsageError, io_message};
 use clap::{Arg, ArgAction};
 use serde::Deserialize;
 use toml::de::{DeTable, DeValue};
@@ -73,8 +73,9 @@ impl ConfigFile {
     /// Reads and parses the configuration file at `path`.
     pub(crate) fn read(path: &Path) -> Result<Self, UsageError> {
         let shown = path.display();
-        let metadata = std::fs::metadata(path)
-            .map_err(|error| UsageError::new(format!("config file {shown}: {}", system(&error))))?;
+        let metadata = std::fs::metadata(path).map_err(|error| {
+            UsageError::new(format!("config file {shown}: {}", io_message(&error)))
+        })?;
         if !metadata.is_file() {
             // Reject pipes and other special files, because SIGHUP has to read the file again.
             return Err(UsageError::new(format!("config file {shown} is not a file")));
@@ -85,8 +86,9 @@ impl ConfigFile {
                 metadata.len()
             )));
         }
-        let text = std::fs::read_to_string(path)
-            .map_err(|error| UsageError::new(format!("config file {shown}: {}", system(&error))))?;
+        let text = std::fs::read_to_string(path).map_err(|error| {
+            UsageError::new(format!("config file {shown}: {}", io_message(&error)))
+        })?;
         let mut file = Self::parse(&text)
             .map_err(|problem| UsageError::new(format!("config file {shown}, {problem}")))?;
         file.path = path.to_owned();

@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
 use chisme::{DEFAULT_PORT, IpNet};
-use chisme_terminal::system;
+use chisme_terminal::io_message;
 use if_addrs::Interface;
 
 /// An unresolved local address: either `IP:PORT`, or an interface or network with an optional port,
@@ -66,7 +66,7 @@ pub(crate) fn bind_error(
         io::ErrorKind::AddrInUse => {
             "the port is in use by another process; choose a different port".to_owned()
         }
-        _ => system(error),
+        _ => io_message(error),
     };
     anyhow::anyhow!("cannot bind {addr} (set by {origin}): {problem}")
 }
@@ -92,14 +92,14 @@ fn find(text: &str, default_port: u16) -> Vec<SocketAddr> {
 }
 
 fn find_among(interfaces: &[Interface], text: &str, default_port: u16) -> Vec<SocketAddr> {
-    let (place, port) = split(text, default_port);
-    let network: Option<IpNet> = place.parse().ok();
+    let (selector, port) = split(text, default_port);
+    let network: Option<IpNet> = selector.parse().ok();
     let mut found: Vec<SocketAddr> = Vec::new();
     for interface in interfaces {
         let ip = interface.ip();
         let is_there = match &network {
             Some(network) => network.contains(&ip),
-            None => interface.name == place,
+            None => interface.name == selector,
         };
         let is_first = !found.iter().any(|known| known.is_ipv4() == ip.is_ipv4());
         if is_there && is_first && !is_link_local(ip) {
@@ -111,9 +111,9 @@ fn find_among(interfaces: &[Interface], text: &str, default_port: u16) -> Vec<So
 
 /// Splits off an optional `:PORT` suffix. IPv6 addresses and networks are left intact.
 pub(super) fn split(text: &str, default_port: u16) -> (&str, u16) {
-    let Some((place, port)) = text.rsplit_once(':') else { return (text, default_port) };
+    let Some((selector, port)) = text.rsplit_once(':') else { return (text, default_port) };
     match port.parse() {
-        Ok(port) if !place.contains(':') => (place, port),
+        Ok(port) if !selector.contains(':') => (selector, port),
         _ => (text, default_port),
     }
 }

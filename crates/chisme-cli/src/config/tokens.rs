@@ -5,7 +5,7 @@ use std::io::Read;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
-use chisme_terminal::system;
+use chisme_terminal::io_message;
 use ring::digest::{Digest, SHA256, digest};
 use rustix::fs::OFlags;
 use subtle::{Choice, ConstantTimeEq};
@@ -114,14 +114,14 @@ fn read_file(path: &Path) -> Result<(Zeroizing<Vec<u8>>, u32), String> {
     // Use `O_NONBLOCK`, so that a named pipe is rejected below instead of blocking the open.
     let no_wait = OFlags::NONBLOCK.bits().cast_signed();
     let file = OpenOptions::new().read(true).custom_flags(no_wait).open(path);
-    let file = file.map_err(|error| system(&error))?;
-    let metadata = file.metadata().map_err(|error| system(&error))?;
+    let file = file.map_err(|error| io_message(&error))?;
+    let metadata = file.metadata().map_err(|error| io_message(&error))?;
     if !metadata.is_file() {
         return Err("it is not a file".to_owned());
     }
     let mut bytes = Zeroizing::new(Vec::with_capacity(MAX_TOKEN_FILE_BYTES + 1));
     let read = file.take(MAX_TOKEN_FILE_BYTES as u64 + 1).read_to_end(&mut bytes);
-    if read.map_err(|error| system(&error))? > MAX_TOKEN_FILE_BYTES {
+    if read.map_err(|error| io_message(&error))? > MAX_TOKEN_FILE_BYTES {
         return Err(format!("it has more than {MAX_TOKEN_FILE_BYTES} bytes"));
     }
     Ok((bytes, metadata.mode() & 0o7777))

@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
-use chisme_terminal::system;
+use chisme_terminal::io_message;
 use rand::RngExt;
 use tokio::sync::mpsc;
 
@@ -46,13 +46,13 @@ pub(super) struct Environment {
 impl Environment {
     /// Sets up the DNS server, directory and cookie, without starting any agents.
     pub(super) async fn set_up() -> anyhow::Result<Self> {
-        let net = Net::look()?;
+        let net = Net::find_free_ports()?;
         let dns = StaticZone::start(ZONE).await?;
         let dir = tempfile::TempDir::with_prefix("chisme-demo-").map_err(|error| {
             anyhow!(
                 "cannot create a directory for the agents in {}: {}; set TMPDIR to a writable directory",
                 std::env::temp_dir().display(),
-                system(&error)
+                io_message(&error)
             )
         })?;
         let mut rng = rand::rng();
@@ -72,9 +72,9 @@ impl Environment {
         Ok(Self { agents, dns, screen, events, outputs, output_sender, net, home })
     }
 
-    /// Starts agent `index` with the port offset `place`, which is either `index` or [`MOVED`].
-    pub(super) fn start(&mut self, index: usize, place: usize) -> anyhow::Result<()> {
-        let mut bind = self.net.addrs(place);
+    /// Starts agent `index` at a port `offset` that is either `index` or [`MOVED`].
+    pub(super) fn start(&mut self, index: usize, offset: usize) -> anyhow::Result<()> {
+        let mut bind = self.net.addrs(offset);
         if self.net.has_v6 && index + 1 == AGENTS {
             // The last agent uses only IPv6, so that it depends on AAAA records.
             bind.remove(0);
@@ -209,13 +209,13 @@ pub(super) struct Net {
 
 impl Net {
     /// Finds enough consecutive free ports for all agents, outside the ephemeral range.
-    fn look() -> anyhow::Result<Self> {
+    fn find_free_ports() -> anyhow::Result<Self> {
         const PORTS: std::ops::Range<u16> = 20_000..30_000;
         const TRIES: usize = 100;
         let has_v6 = UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
         for _ in 0..TRIES {
             let net = Self { port: rand::rng().random_range(PORTS), has_v6 };
-            let mut addrs = (0..AGENTS).chain([MOVED]).flat_map(|place| net.addrs(place));
+            let mut addrs = (0..AGENTS).chain([MOVED]).flat_map(|offset| net.addrs(offset));
             if addrs.all(|addr| UdpSocket::bind(addr).is_ok()) {
                 return Ok(net);
             }
@@ -223,10 +223,10 @@ impl Net {
         bail!("found no free UDP ports on loopback")
     }
 
-    /// Returns the addresses for the port offset `place`, IPv4 first. Agents differ by port rather
+    /// Returns the addresses for a port offset, IPv4 first. Agents differ by port rather
     /// than by IP, because macOS only has 127.0.0.1 and ::1 on loopback.
-    fn addrs(&self, place: usize) -> Vec<SocketAddr> {
-        let port = self.port + u16::try_from(place).expect("at most MOVED");
+    fn addrs(&self, offset: usize) -> Vec<SocketAddr> {
+        let port = self.port + u16::try_from(offset).expect("at most MOVED");
         let mut addrs = vec![(Ipv4Addr::LOCALHOST, port).into()];
         if self.has_v6 {
             addrs.push((Ipv6Addr::LOCALHOST, port).into());

@@ -42,7 +42,7 @@ async fn show() -> anyhow::Result<ExitCode> {
         Ok(status) => return Ok(status),
         Err(error) => error,
     };
-    if nobody_watches(&error) {
+    if is_broken_pipe(&error) {
         return Ok(ExitCode::FAILURE);
     }
     if ended_agents.is_empty() {
@@ -53,7 +53,7 @@ async fn show() -> anyhow::Result<ExitCode> {
 }
 
 /// Returns whether the error is a broken stdout pipe, which needs no error message.
-fn nobody_watches(error: &anyhow::Error) -> bool {
+fn is_broken_pipe(error: &anyhow::Error) -> bool {
     match error.root_cause().downcast_ref::<std::io::Error>() {
         Some(error) => error.kind() == std::io::ErrorKind::BrokenPipe,
         None => false,

@@ -69,7 +69,7 @@ async fn start(env: &mut Environment) -> anyhow::Result<()> {
     // Wait for each agent's first lookup to fail. The zone apex exists and yields "no data",
     // whereas the SRV name yields "no such name".
     until_status(env, |status| {
-        status.seeds.iter().any(|seed| seed.last == "no_such_name" || seed.last == "no_data")
+        status.seeds.iter().any(|seed| matches!(seed.last.as_str(), "no_such_name" | "no_data"))
     })
     .await?;
     end_step(env, &format!("Each agent is alone. Process IDs: {}.", pids.join(", "))).await

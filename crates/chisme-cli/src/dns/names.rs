@@ -93,9 +93,9 @@ pub(crate) fn notes<'a>(names: impl Iterator<Item = &'a str>) -> Vec<String> {
     let mut notes = Vec::new();
     for name in &names {
         let in_dns = of(name);
-        let owner = services[&in_dns];
-        if owner != name {
-            notes.push(format!("{name} is not in DNS, because {owner} has the same DNS name."));
+        let winner = services[&in_dns];
+        if winner != name {
+            notes.push(format!("{name} is not in DNS, because {winner} has the same DNS name."));
         } else if in_dns != *name {
             notes.push(format!("{name} is {in_dns} in DNS."));
         }

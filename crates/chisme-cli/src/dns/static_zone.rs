@@ -25,7 +25,7 @@ pub(crate) struct StaticZone {
     entries: Arc<Mutex<Vec<Entry>>>,
 }
 
-/// A record and its owner name.
+/// A record and its domain name.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     name: String,

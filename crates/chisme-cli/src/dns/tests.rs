@@ -253,10 +253,10 @@ fn first_instance_follows_weights() {
 #[test]
 fn long_answers_are_truncated_at_record_boundaries() {
     let responder = responder(0, crowd(2_000));
-    for (payload, most) in [(None, 28), (Some(4096), 73)] {
+    for (payload, max_answers) in [(None, 28), (Some(4096), 73)] {
         let answer = resolve(&responder, BILLING, RecordType::A, Transport::Udp, payload);
         assert!(answer.metadata.truncation);
-        assert_eq!(answer.answers.len(), most);
+        assert_eq!(answer.answers.len(), max_answers);
     }
     // Only 1,471 records fit, because hickory stops compressing names after the first 120.
     for (instances, expected) in [(1_400, 1_400), (2_000, 1_471)] {
@@ -279,8 +279,9 @@ fn part_of_targets(responder: &Responder) -> Vec<Name> {
             targets.push(srv.target.clone());
         }
     }
-    let owners: Vec<Name> = answer.additionals.iter().map(|one| one.name.clone()).collect();
-    assert_eq!(targets, owners, "each target has its address");
+    let additional_names: Vec<Name> =
+        answer.additionals.iter().map(|one| one.name.clone()).collect();
+    assert_eq!(targets, additional_names, "each target has its address");
     assert!(targets.len() > 500, "{}", targets.len());
     targets
 }
@@ -359,7 +360,7 @@ async fn oldest_connection_is_evicted_at_the_limit() {
     let framed = [&u16::try_from(query.len()).expect("short").to_be_bytes(), &query[..]].concat();
     let mut connections = Vec::new();
     for _ in 0..=MAX_CONNECTIONS {
-        let mut connection = TcpStream::connect(addr).await.expect("it listens");
+        let mut connection = TcpStream::connect(addr).await.expect("the server is listening");
         // Pipeline two queries in one write.
         connection.write_all(&[&framed[..], &framed[..]].concat()).await.expect("sent");
         for _ in 0..2 {
@@ -393,7 +394,7 @@ fn panic_fails_only_its_query() {
             assert_eq!(&answer, b"b");
 
             for (query, expected) in [(&b"\0\x01a"[..], &b""[..]), (b"\0\x02ab", b"\0\x01b")] {
-                let mut tcp = TcpStream::connect(addr).await.expect("it listens");
+                let mut tcp = TcpStream::connect(addr).await.expect("the server is listening");
                 tcp.write_all(query).await.expect("sent");
                 tcp.shutdown().await.expect("closed");
                 let mut answer = Vec::new();

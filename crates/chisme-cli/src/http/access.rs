@@ -25,7 +25,7 @@ use crate::agent::token_file::TokenFile;
 use crate::config::tokens::Tokens;
 
 /// The path prefixes that are only allowed on the Unix socket.
-const OWNER_ONLY_PATHS: [&str; 2] = ["/v1/keys", "/v1/block"];
+const SOCKET_ONLY_PATHS: [&str; 2] = ["/v1/keys", "/v1/block"];
 
 /// The path prefix of message subscriptions. Unlike other reads, they are subject to the token
 /// check, because messages may be confidential.
@@ -38,7 +38,7 @@ const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
     /// Full access. Used for the Unix socket, which only the agent's user can open.
-    Owner,
+    Full,
     /// Read access and optional write access. Used for `--http`.
     Network {
         /// Whether write requests are allowed. Even then, clients cannot run commands, manage keys
@@ -102,7 +102,7 @@ pub(super) async fn authorize(
         agent.refusals.note_unchecked_token(connection.source);
     }
 
-    if is_local && !names_this_host(request.headers()) {
+    if is_local && !is_allowed_host(request.headers()) {
         return Denied::ForeignHost.into_response();
     }
     let verdict = match operation {
@@ -158,7 +158,7 @@ async fn until_revoked(agent: Arc<AgentState>, credentials: Credentials) {
 impl Operation {
     fn of(request: &Request) -> Self {
         let path = request.uri().path();
-        if OWNER_ONLY_PATHS.iter().any(|prefix| path.starts_with(prefix)) {
+        if SOCKET_ONLY_PATHS.iter().any(|prefix| path.starts_with(prefix)) {
             return Self::Administer;
         }
         match *request.method() {
@@ -184,7 +184,7 @@ impl IntoResponse for Denied {
 
 /// Returns whether the `Host` header is absent, `localhost` or an IP address. This prevents DNS
 /// rebinding, where a web page points its own domain at this host to read the API.
-pub(crate) fn names_this_host(headers: &HeaderMap) -> bool {
+fn is_allowed_host(headers: &HeaderMap) -> bool {
     let Some(host) = headers.get(header::HOST) else { return true };
     let Ok(host) = Authority::try_from(host.as_bytes()) else { return false };
     let host = host.host().trim_matches(['[', ']']);

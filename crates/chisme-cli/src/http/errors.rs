@@ -48,7 +48,7 @@ const fn status_of(refusal: &Refusal) -> StatusCode {
     match refusal {
         Refusal::Held { .. }
         | Refusal::Permanent(_)
-        | Refusal::NotOnlyOwner(_)
+        | Refusal::NotOnlyHolder(_)
         | Refusal::TooManyLeases(_) => StatusCode::CONFLICT,
         Refusal::UnknownCheck(_) | Refusal::Record(RecordError::NotRegistered(_)) => {
             StatusCode::NOT_FOUND

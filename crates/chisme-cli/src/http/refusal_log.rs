@@ -78,8 +78,8 @@ fn route_of(request: &Request) -> String {
 fn without_values(error: &str) -> String {
     let unescaped = error.replace(r"\\", "?").replace(r#"\""#, "?");
     let mut safe = String::new();
-    for (place, part) in unescaped.split('"').enumerate() {
-        let is_quoted = place % 2 == 1;
+    for (index, part) in unescaped.split('"').enumerate() {
+        let is_quoted = index % 2 == 1;
         if !is_quoted {
             safe += part;
         } else if is_short_word(part) && !safe.ends_with("string ") {

@@ -171,7 +171,7 @@ pub(crate) fn bind_http(settings: &Settings) -> anyhow::Result<Option<Http>> {
     }
     let origin = settings.sources.origin("http");
     let listener = bound.map_err(|error| bind_error(addr, &origin, &error))?;
-    let connections = descriptors::affordable(MAX_CONNECTIONS);
+    let connections = descriptors::scale_to_limit(MAX_CONNECTIONS);
     if connections < MAX_CONNECTIONS {
         let wanted = descriptors::TARGET_LIMIT;
         tracing::warn!(

@@ -127,7 +127,7 @@ mod tests {
     }
 
     fn request(addr: SocketAddr, line: &str) -> String {
-        let mut stream = TcpStream::connect(addr).expect("it listens");
+        let mut stream = TcpStream::connect(addr).expect("the server is listening");
         stream.set_read_timeout(Some(std::time::Duration::from_secs(60))).expect("a time");
         stream.write_all(format!("{line} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes()).expect("sent");
         let mut response = String::new();

@@ -43,7 +43,7 @@ impl Clients {
     /// # Errors
     /// If the system cannot start a thread.
     pub(crate) fn new(name: &'static str, max_connections: usize) -> io::Result<Self> {
-        let connections = Connections::new(name, descriptors::affordable(max_connections));
+        let connections = Connections::new(name, descriptors::scale_to_limit(max_connections));
         Ok(Self { connections: Arc::new(Mutex::new(connections)), worker: Worker::start(name)? })
     }
 

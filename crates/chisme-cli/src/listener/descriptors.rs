@@ -20,9 +20,9 @@ pub(crate) fn raise_limit() {
 }
 
 /// Scales a connection limit down proportionally if the open file limit is below [`TARGET_LIMIT`].
-pub(crate) fn affordable(connections: usize) -> usize {
-    let affordable = connections as u64 * available() / TARGET_LIMIT;
-    usize::try_from(affordable).unwrap_or(connections).max(1)
+pub(crate) fn scale_to_limit(connections: usize) -> usize {
+    let scaled = connections as u64 * available() / TARGET_LIMIT;
+    usize::try_from(scaled).unwrap_or(connections).max(1)
 }
 
 fn available() -> u64 {

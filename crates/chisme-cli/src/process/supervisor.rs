@@ -1,4 +1,4 @@
-//! The supervisor process, `chisme guard`, which sits between `chisme run` and its program.
+//! The supervisor process, `chisme supervise`, which sits between `chisme run` and its program.
 //!
 //! `chisme run` may be killed, and its program may be a shell with children. The supervisor is
 //! therefore a separate process that forwards signals and terminates the program when `chisme run`
@@ -62,7 +62,7 @@ pub(crate) enum Program {
 }
 
 impl Program {
-    /// Returns the `chisme guard` flags that select this role.
+    /// Returns the `chisme supervise` flags that select this role.
     pub(crate) const fn flags(self) -> &'static [&'static str] {
         match self {
             Self::Service => &[],
@@ -124,7 +124,7 @@ pub(crate) fn supervise(
         return Ok(ExitCode::FAILURE);
     }
     let mut program = this_program()?;
-    program.args(["guard", "--become", &std::process::id().to_string()]).args(kind.flags());
+    program.args(["supervise", "--exec", &std::process::id().to_string()]).args(kind.flags());
     program.arg("--").args(command);
     if !kind.shares_terminal(parent) {
         os::set_program_group(&mut program);
@@ -168,7 +168,7 @@ pub(crate) fn supervise(
 
 /// Replaces this process with the program. On Linux, the program is signalled when `supervisor`
 /// exits.
-pub(crate) fn become_program(
+pub(crate) fn exec_program(
     supervisor: u32,
     kind: Program,
     command: &[String],
@@ -212,10 +212,10 @@ fn forward(mut received: SignalsInfo<WithOrigin>, program: Pid, parent: Option<P
         };
         let is_orphan = getppid() != parent;
         // Do not forward Ctrl-C, which the program gets directly from the terminal.
-        let is_typed = shares_terminal && os::is_from_terminal(&origin);
+        let is_on_command_line = shares_terminal && os::is_from_terminal(&origin);
         // Ignore senders other than `chisme run`. They may signal the whole process group, but the
         // service must drain before the program gets the signal.
-        if !is_orphan && (is_typed || !os::may_be_from(&origin, parent)) {
+        if !is_orphan && (is_on_command_line || !os::may_be_from(&origin, parent)) {
             continue;
         }
         if TERMINATING_SIGNALS.contains(&signal) {

@@ -93,7 +93,7 @@ impl Claim {
     }
 
     /// Returns whether this agent's node file exists.
-    pub(crate) fn is_described(&self) -> bool {
+    pub(crate) fn has_node_file(&self) -> bool {
         self.json.exists()
     }
 

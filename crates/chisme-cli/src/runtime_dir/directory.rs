@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::bail;
-use chisme_terminal::system;
+use chisme_terminal::io_message;
 use rustix::process::getuid;
 
 use super::location;
@@ -37,7 +37,7 @@ impl RuntimeDir {
                 let shown = path.display();
                 anyhow::anyhow!(
                     "cannot create the runtime directory {shown}: {}; {RUNTIME_DIR_ADVICE}",
-                    system(&e)
+                    io_message(&e)
                 )
             })?;
         }
@@ -49,7 +49,7 @@ impl RuntimeDir {
         let metadata = fs::symlink_metadata(&path).map_err(|e| {
             anyhow::anyhow!(
                 "cannot access the runtime directory {shown}: {}; {RUNTIME_DIR_ADVICE}",
-                system(&e)
+                io_message(&e)
             )
         })?;
         if !metadata.is_dir() {

@@ -28,13 +28,13 @@ fn node(text: &str, pid: u32) -> NodeFile {
 }
 
 fn runs(dir: &RuntimeDir, text: &str) -> (Claim, UnixListener) {
-    let (claim, listener) = dir.claim(&name(text)).expect("free");
+    let (claim, listener) = dir.claim(&name(text)).expect("the name is unclaimed");
     claim.publish(node(text, std::process::id())).expect("written");
     (claim, listener)
 }
 
 fn fresh() -> (tempfile::TempDir, RuntimeDir) {
-    let temp = tempfile::tempdir().expect("made");
+    let temp = tempfile::tempdir().expect("create a temporary directory");
     let dir = RuntimeDir::open(Some(&temp.path().join("run"))).expect("opened");
     (temp, dir)
 }
@@ -42,25 +42,25 @@ fn fresh() -> (tempfile::TempDir, RuntimeDir) {
 #[test]
 fn directory_must_be_private() {
     let (temp, dir) = fresh();
-    let mode = |path: &Path| fs::metadata(path).expect("there").mode() & 0o777;
+    let mode = |path: &Path| fs::metadata(path).expect("the path exists").mode() & 0o777;
     assert_eq!(mode(&dir.path), 0o700);
     let link = temp.path().join("link");
-    std::os::unix::fs::symlink(&dir.path, &link).expect("made");
+    std::os::unix::fs::symlink(&dir.path, &link).expect("create a symlink");
     let error = RuntimeDir::open(Some(&link)).expect_err("a link").to_string();
     assert!(error.contains("symbolic link"), "{error}");
-    fs::set_permissions(&dir.path, Permissions::from_mode(0o777)).expect("set");
+    fs::set_permissions(&dir.path, Permissions::from_mode(0o777)).expect("set permissions");
     let error = RuntimeDir::open(Some(&dir.path)).expect_err("open to all").to_string();
     assert!(error.contains("mode 0777") && error.contains("chmod 700"), "{error}");
 }
 
 #[test]
 fn find_does_not_create_directory() {
-    let temp = tempfile::tempdir().expect("made");
+    let temp = tempfile::tempdir().expect("create a temporary directory");
     let path = temp.path().join("run");
     let error = RuntimeDir::find(Some(&path)).expect_err("nobody").to_string();
     assert!(error.contains("no agent is running") && !path.exists(), "{error}");
-    RuntimeDir::open(Some(&path)).expect("made");
-    RuntimeDir::find(Some(&path)).expect("there");
+    RuntimeDir::open(Some(&path)).expect("create the directory");
+    RuntimeDir::find(Some(&path)).expect("the path exists");
     let error = RuntimeDir::open(Some(Path::new("/proc/none"))).expect_err("no").to_string();
     assert!(error.contains("--runtime-dir"), "{error}");
 }
@@ -93,8 +93,8 @@ fn agents_of_other_users_are_found() {
 fn name_is_claimed_once_and_released() {
     let (_temp, dir) = fresh();
     let (claim, listener) = runs(&dir, "n1@a");
-    assert_eq!(fs::metadata(&claim.socket).expect("there").mode() & 0o777, 0o600);
-    assert_eq!(fs::metadata(&claim.json).expect("there").mode() & 0o777, 0o600);
+    assert_eq!(fs::metadata(&claim.socket).expect("the path exists").mode() & 0o777, 0o600);
+    assert_eq!(fs::metadata(&claim.json).expect("the path exists").mode() & 0o777, 0o600);
     let error = dir.claim(&name("n1@a")).expect_err("held").to_string();
     assert!(error.contains(&format!("pid {}", std::process::id())), "{error}");
     assert_eq!(dir.nodes().len(), 1, "a refused claim leaves the holder's files alone");
@@ -106,7 +106,7 @@ fn name_is_claimed_once_and_released() {
 #[test]
 fn files_of_dead_agent_are_removed() {
     let (_temp, dir) = fresh();
-    let (claim, listener) = dir.claim(&name("n1@a")).expect("free");
+    let (claim, listener) = dir.claim(&name("n1@a")).expect("the name is unclaimed");
     // Use a PID that cannot exist: Linux allows at most 2^22.
     claim.publish(node("n1@a", 1 << 30)).expect("written");
     assert_eq!(dir.nodes().len(), 1, "its socket answers although its pid does not exist");
@@ -117,7 +117,7 @@ fn files_of_dead_agent_are_removed() {
     }
     std::mem::forget(claim);
     assert!(dir.nodes().is_empty());
-    assert_eq!(fs::read_dir(&dir.path).expect("there").count(), 0);
+    assert_eq!(fs::read_dir(&dir.path).expect("the path exists").count(), 0);
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn name_too_long_for_socket_is_hashed() {
 
 #[test]
 fn directory_too_long_for_socket_is_rejected() {
-    let temp = tempfile::tempdir().expect("made");
+    let temp = tempfile::tempdir().expect("create a temporary directory");
     let path = temp.path().join("d".repeat(120));
     let dir = RuntimeDir::open(Some(&path)).expect("opened");
     let error = dir.claim(&name("n1@a")).expect_err("too long").to_string();

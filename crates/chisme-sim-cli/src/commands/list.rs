@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use chisme_sim::scenario::Scenario;
-use chisme_terminal::{Cell, Table, complain, out_if_read, stdout_has_colours, visible};
+use chisme_terminal::{Cell, Table, complain, escape_controls, out_if_read, stdout_has_colours};
 use serde_json::{Value, json};
 
 use crate::args::ListArgs;
@@ -55,7 +55,7 @@ fn table(scenarios: &[Listed]) -> String {
     for (listed, row) in scenarios.iter().zip(rows) {
         if listed.folder != folder {
             folder = &listed.folder;
-            text += &format!("\n{}/\n", visible(folder));
+            text += &format!("\n{}/\n", escape_controls(folder));
         }
         text += &format!("{row}\n");
     }

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::Context;
 use chisme_sim::outcome::Outcome;
 use chisme_sim::scenario::Scenario;
-use chisme_terminal::{UsageError, system};
+use chisme_terminal::{UsageError, io_message};
 
 use crate::args::Report;
 use crate::scenarios::replay_command::ReplayCommand;
@@ -49,7 +49,7 @@ pub(crate) fn probe_folder(path: &Path) -> Result<(), UsageError> {
 }
 
 fn cannot_write(path: &Path, error: &io::Error) -> UsageError {
-    let why = system(error);
+    let why = io_message(error);
     UsageError::new(format!("cannot write {}: {why}; nothing was run", path.display()))
 }
 

@@ -4,14 +4,14 @@ use std::error::Error;
 use std::io;
 use std::process::Stdio;
 
-use chisme_terminal::system;
+use chisme_terminal::io_message;
 
 use super::http;
 use super::published::PublishedPort;
 use super::tcp::{Dialer, Failure};
 use crate::agent::desired::check::{CheckResult, Health};
 use crate::agent::shell::{self, ProcessGroup};
-use crate::api::health_check::{Check, CheckPlan};
+use crate::api::health_check::{CheckPlan, CheckTarget};
 
 /// Runs a check once. If `port` is given, also verifies the service's published addresses.
 ///
@@ -23,7 +23,7 @@ pub(super) async fn run(
     port: Option<&mut PublishedPort>,
 ) -> Result<CheckResult, Failure> {
     let Some(port) = port else { return run_target(plan, dialer).await };
-    if plan.target == Check::Port {
+    if plan.target == CheckTarget::Port {
         let address = port.connect(dialer).await?;
         return Ok(CheckResult { address, ..CheckResult::new(Health::Passing, "") });
     }
@@ -39,16 +39,18 @@ pub(super) async fn run(
 
 async fn run_target(plan: &CheckPlan, dialer: &Dialer) -> Result<CheckResult, Failure> {
     match &plan.target {
-        Check::Http(uri) => return http::check(dialer, uri, plan).await,
-        Check::Port => return Err("this check needs a service".into()),
-        Check::Tcp(server) => _ = dialer.connect(server).await?,
+        CheckTarget::Http(uri) => return http::check(dialer, uri, plan).await,
+        CheckTarget::Port => return Err("this check needs a service".into()),
+        CheckTarget::Tcp(server) => _ = dialer.connect(server).await?,
         #[cfg(feature = "grpc")]
-        Check::Grpc { server, service } => super::grpc::check(dialer, server, service).await?,
+        CheckTarget::Grpc { server, service } => {
+            super::grpc::check(dialer, server, service).await?
+        }
         #[cfg(not(feature = "grpc"))]
-        Check::Grpc { .. } => {
+        CheckTarget::Grpc { .. } => {
             return Err(crate::api::health_check::ParseCheckError::WithoutGrpc.into());
         }
-        Check::Command(command) => run_command(command).await?,
+        CheckTarget::Command(command) => run_command(command).await?,
     }
     Ok(CheckResult::new(Health::Passing, ""))
 }
@@ -62,7 +64,7 @@ async fn run_command(command: &str) -> Result<(), Failure> {
 /// Formats a check failure for the operator.
 pub(super) fn reason(error: &(dyn Error + 'static)) -> String {
     match error.downcast_ref::<io::Error>() {
-        Some(error) => system(error),
+        Some(error) => io_message(error),
         None => chisme_terminal::with_causes(error),
     }
 }
@@ -78,7 +80,7 @@ mod tests {
 
     #[tokio::test]
     async fn cancelled_command_is_killed_with_its_children() {
-        let dir = tempfile::tempdir().expect("made");
+        let dir = tempfile::tempdir().expect("create a temporary directory");
         let path = dir.path().join("pipe");
         let made = std::process::Command::new("mkfifo").arg(&path).status();
         assert!(made.expect("mkfifo starts").success());

@@ -6,13 +6,13 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use chisme::{Cluster, Instance, Service};
-use chisme_terminal::system;
+use chisme_terminal::io_message;
 
 use super::http;
 use super::location::translated_address;
 use super::tcp::{Dialer, Failure, is_resource_exhaustion};
 use crate::agent::desired::record::has_own_address;
-use crate::api::health_check::Check;
+use crate::api::health_check::CheckTarget;
 
 /// Verifies that a service's port is open on the addresses that this node publishes.
 pub(crate) struct PublishedPort {
@@ -43,7 +43,7 @@ impl PublishedPort {
     /// clutter the service's log.
     pub(super) async fn confirm(
         &mut self,
-        check: &Check,
+        check: &CheckTarget,
         earlier: Option<Verified>,
         dialer: &Dialer,
     ) -> Result<Option<IpAddr>, Failure> {
@@ -75,7 +75,9 @@ impl PublishedPort {
                 Err(error) if is_resource_exhaustion(&error) && open.is_empty() => {
                     return Err(error.into());
                 }
-                Err(error) => _ = failure.get_or_insert(format!("{server}: {}", system(&error))),
+                Err(error) => {
+                    _ = failure.get_or_insert(format!("{server}: {}", io_message(&error)))
+                }
             }
         }
         match (open.first(), failure) {
@@ -121,14 +123,16 @@ impl PublishedPort {
 }
 
 /// Returns the check's target port, or `None` if the check does not connect to loopback.
-fn loopback_port(check: &Check) -> Option<u16> {
+fn loopback_port(check: &CheckTarget) -> Option<u16> {
     let server = match check {
-        Check::Http(uri) => http::server(uri),
-        Check::Tcp(server) | Check::Grpc { server, .. } => server.clone(),
-        Check::Port | Check::Command(_) => return None,
+        CheckTarget::Http(uri) => http::server(uri),
+        CheckTarget::Tcp(server) | CheckTarget::Grpc { server, .. } => server.clone(),
+        CheckTarget::Port | CheckTarget::Command(_) => return None,
     };
     let (host, port) = server.rsplit_once(':')?;
-    let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    let is_loopback = host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback());
+    let is_loopback = match host.trim_matches(['[', ']']).parse::<IpAddr>() {
+        Ok(ip) => ip.is_loopback(),
+        Err(_) => host == "localhost",
+    };
     if is_loopback { port.parse().ok() } else { None }
 }

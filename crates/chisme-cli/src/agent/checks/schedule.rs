@@ -115,7 +115,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::api::health_check::Check;
+    use crate::api::health_check::CheckTarget;
 
     fn dialer() -> Dialer {
         Dialer::new(Resolver::new(ResolverSettings::default()))
@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn rise_and_fall_count_consecutive_results() {
-        let mut plan = CheckPlan::from(Check::Command("true".to_owned()));
+        let mut plan = CheckPlan::from(CheckTarget::Command("true".to_owned()));
         (plan.rise, plan.fall) = (2.try_into().expect("above 0"), 3.try_into().expect("above 0"));
         let mut streak = Streak::default();
         let mut changes = String::new();
@@ -149,7 +149,7 @@ mod tests {
     async fn checks_are_paced_by_the_interval() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("bound");
         let server = listener.local_addr().expect("bound").to_string();
-        let mut plan = CheckPlan::from(Check::Tcp(server));
+        let mut plan = CheckPlan::from(CheckTarget::Tcp(server));
         (plan.interval, plan.timeout) = (Duration::from_millis(400), Some(Duration::from_secs(1)));
         let started = Instant::now();
         let four_checks = async {
@@ -166,18 +166,19 @@ mod tests {
 
     #[tokio::test]
     async fn hanging_check_fails_after_the_configured_timeout() {
-        let works = tempfile::NamedTempFile::new().expect("made").into_temp_path();
+        let works =
+            tempfile::NamedTempFile::new().expect("create a temporary file").into_temp_path();
         let command = format!("test -e {} || sleep 30", works.display());
-        let mut plan = CheckPlan::from(Check::Command(command));
+        let mut plan = CheckPlan::from(CheckTarget::Command(command));
         plan.timeout = Some(Duration::from_millis(1_500));
-        let (tell, mut told) = tokio::sync::mpsc::unbounded_channel();
+        let (sender, mut results) = tokio::sync::mpsc::unbounded_channel();
         let watched =
-            repeat(plan, dialer(), None, async |result| tell.send(result).expect("it is open"));
+            repeat(plan, dialer(), None, async |result| sender.send(result).expect("it is open"));
         let expected = async {
             // Wait for the first pass, because early runs may time out on a busy machine.
-            while told.recv().await != Some(CheckResult::new(Health::Passing, "")) {}
+            while results.recv().await != Some(CheckResult::new(Health::Passing, "")) {}
             works.close().expect("removed");
-            let failed = timeout(Duration::from_secs(60), told.recv()).await;
+            let failed = timeout(Duration::from_secs(60), results.recv()).await;
             assert_eq!(failed, Ok(Some(critical("no response within 1s 500ms"))));
         };
         tokio::select! {

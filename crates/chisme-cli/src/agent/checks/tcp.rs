@@ -37,7 +37,7 @@ impl Dialer {
     pub(crate) fn new(resolver: Resolver) -> Self {
         Self {
             resolver,
-            running_checks: Arc::new(Semaphore::new(descriptors::affordable(MAX_CHECKS))),
+            running_checks: Arc::new(Semaphore::new(descriptors::scale_to_limit(MAX_CHECKS))),
             lookups: Arc::new(Semaphore::new(MAX_LOOKUPS)),
             last_addresses: Arc::default(),
         }

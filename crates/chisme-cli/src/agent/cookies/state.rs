@@ -15,7 +15,7 @@ use crate::config::cookie::read::LoadedCookie;
 const MIN_GENERATED_BYTES: usize = 20;
 
 /// How many operator-chosen cookies to remember: enough for two full configurations.
-const MAX_CHOSEN: usize = 2 * (MAX_ACCEPTED_KEYS + 1);
+const MAX_EXPLICIT: usize = 2 * (MAX_ACCEPTED_KEYS + 1);
 
 /// The result of reading all cookie files once.
 pub(crate) struct Reading {
@@ -50,7 +50,7 @@ pub(crate) struct CookieState {
     pub(crate) problems: Vec<String>,
     /// Cookies that the operator explicitly configured, at startup or by adding a file on reload.
     /// These cookies are allowed in an `--accept-cookie-file` even if they are weak.
-    chosen: Vec<Cookie>,
+    explicit: Vec<Cookie>,
     /// The last cookie that the node refused to switch to because it had been revoked.
     revoked: Option<Cookie>,
 }
@@ -58,16 +58,17 @@ pub(crate) struct CookieState {
 impl CookieState {
     /// Creates the initial state from the cookies read at startup.
     pub(crate) fn new(primary: LoadedCookie, accepted: Vec<LoadedCookie>) -> Self {
-        let chosen = accepted.iter().chain([&primary]).map(|found| found.cookie.clone()).collect();
-        Self { primary, pending: None, accepted, problems: Vec::new(), chosen, revoked: None }
+        let explicit =
+            accepted.iter().chain([&primary]).map(|found| found.cookie.clone()).collect();
+        Self { primary, pending: None, accepted, problems: Vec::new(), explicit, revoked: None }
     }
 
     /// Marks a cookie as explicitly configured, so that it is accepted even if it is weak.
-    pub(crate) fn choose(&mut self, cookie: Cookie) {
-        if self.chosen.len() == MAX_CHOSEN {
-            self.chosen.remove(0);
+    pub(crate) fn mark_explicit(&mut self, cookie: Cookie) {
+        if self.explicit.len() == MAX_EXPLICIT {
+            self.explicit.remove(0);
         }
-        self.chosen.push(cookie);
+        self.explicit.push(cookie);
     }
 
     /// Returns the next state after the files are re-read. A bad file affects only its own cookie.
@@ -137,7 +138,7 @@ impl CookieState {
         // Skip the strength check for known cookies, because a cluster migrating away from a weak
         // cookie has to keep accepting it for a while.
         let is_accepted = self.accepted.iter().any(|known| known.cookie == found.cookie);
-        if is_accepted || self.chosen.contains(&found.cookie) {
+        if is_accepted || self.explicit.contains(&found.cookie) {
             return Ok(found);
         }
         self.check_strength(found, node_key)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chisme::{RecordError, Service, ServiceStatus};
 
 use super::check::{CheckDefinition, Health};
-use crate::api::services::{Offer, TagChanges};
+use crate::api::services::{ServiceSpec, TagChanges};
 
 /// The maximum number of health checks per agent.
 pub(crate) const MAX_CHECKS: usize = 1_024;
@@ -21,7 +21,7 @@ pub(crate) enum Change {
     Configure {
         tags: BTreeMap<String, String>,
         /// The configured services, keyed by ID.
-        services: BTreeMap<String, Offer>,
+        services: BTreeMap<String, ServiceSpec>,
     },
     ReplaceTags(BTreeMap<String, String>),
     EditTags(TagChanges),
@@ -30,9 +30,9 @@ pub(crate) enum Change {
     /// Only a renewal preserves the requested status, so re-registering a service ends a drain.
     Register {
         id: String,
-        offer: Offer,
+        spec: ServiceSpec,
         /// Distinguishes programs that hold a lease on the same service.
-        owner: String,
+        holder: String,
     },
     /// Registers a service together with Consul-style checks, which each have an ID.
     RegisterWithChecks {
@@ -40,18 +40,18 @@ pub(crate) enum Change {
         checks: Vec<NewCheck>,
         others: OtherChecks,
     },
-    /// Sets a service's requested status. If `owner` is given, it must be the only lease holder.
+    /// Sets a service's requested status. If `holder` is given, it must be the only lease holder.
     SetStatus {
         id: String,
         status: ServiceStatus,
         lifetime: StatusLifetime,
-        owner: Option<String>,
+        holder: Option<String>,
     },
-    /// Removes a service. If `owner` is given, releases only that owner's lease, and removes the
+    /// Removes a service. If `holder` is given, releases only that holder's lease, and removes the
     /// service once no leases remain.
     Deregister {
         id: String,
-        owner: Option<String>,
+        holder: Option<String>,
     },
     /// Adds a check, or replaces the check with the same id.
     PutCheck(Scope, NewCheck),
@@ -117,8 +117,8 @@ pub(crate) enum Refusal {
         "{0} is registered on this node without a lease, by the configuration file or a request: deregister it first"
     )]
     Permanent(String),
-    #[error("{0} is not registered by this owner, or another program keeps it registered")]
-    NotOnlyOwner(String),
+    #[error("{0} is not registered by this holder, or another program keeps it registered")]
+    NotOnlyHolder(String),
     #[error(
         "{MAX_LEASES} programs already hold a lease on {0}: use --id to register another instance"
     )]

@@ -104,7 +104,7 @@ impl CheckKind {
     /// Returns whether both checks test the same thing, so that a result can be carried over.
     pub(super) fn tests_the_same(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Probe(plan), Self::Probe(other)) => plan.sends_the_same(other),
+            (Self::Probe(plan), Self::Probe(other)) => plan.sends_same_request(other),
             (Self::Ttl(_), Self::Ttl(_)) => true,
             _ => false,
         }

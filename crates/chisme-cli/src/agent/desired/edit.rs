@@ -7,11 +7,11 @@ use chisme::{Record, Service, ServiceStatus};
 
 use super::change::{Change, MAX_CHECKS, NewCheck, OtherChecks, Refusal, Scope, StatusLifetime};
 use super::check::{Check, CheckDefinition, CheckKind, CheckResult, Health};
-use super::service::{Checks, LocalService, NewProbes, Registration, Source, place};
+use super::service::{Checks, LocalService, NewProbes, Registration, Source, endpoint};
 use super::state::{DesiredState, Phase};
 use super::step::{Revision, Step};
 use crate::api::health_check::CheckPlan;
-use crate::api::services::{Offer, TagChanges};
+use crate::api::services::{ServiceSpec, TagChanges};
 
 impl DesiredState {
     /// Applies a change, and returns the revision that must be saved to make it durable. On error,
@@ -24,22 +24,22 @@ impl DesiredState {
             }
             Change::ReplaceTags(tags) => self.tags = tags,
             Change::EditTags(changes) => self.edit_tags(changes),
-            Change::Register { id, offer, owner } => {
-                let Some(ttl) = offer.ttl else {
-                    self.register(offer.service(&id), offer.plans(), step);
+            Change::Register { id, spec, holder } => {
+                let Some(ttl) = spec.ttl else {
+                    self.register(spec.service(&id), spec.plans(), step);
                     return Ok(step.revision);
                 };
-                let source = Source::Lease { owner, ttl, renewed_at: step.now };
-                let new = Registration::new(source, offer.service(&id), offer.plans(), step);
+                let source = Source::Lease { holder, ttl, renewed_at: step.now };
+                let new = Registration::new(source, spec.service(&id), spec.plans(), step);
                 return self.entry(&id).lease(new, step);
             }
             Change::RegisterWithChecks { service, checks, others } => {
                 self.register_with_checks(service, checks, others, step);
             }
-            Change::SetStatus { id, status, lifetime, owner } => {
-                self.set_status(&id, status, lifetime, owner.as_deref())?;
+            Change::SetStatus { id, status, lifetime, holder } => {
+                self.set_status(&id, status, lifetime, holder.as_deref())?;
             }
-            Change::Deregister { id, owner } => self.deregister(&id, owner.as_deref())?,
+            Change::Deregister { id, holder } => self.deregister(&id, holder.as_deref())?,
             Change::PutCheck(scope, check) => {
                 self.expect_registered(&scope)?;
                 self.put_check(&scope, check, NewProbes::Presumed, step);
@@ -74,7 +74,7 @@ impl DesiredState {
         self.configured_tags = tags;
     }
 
-    fn configure_services(&mut self, services: BTreeMap<String, Offer>, step: Step) {
+    fn configure_services(&mut self, services: BTreeMap<String, ServiceSpec>, step: Step) {
         let new_probes = match self.phase {
             Phase::Loading => NewProbes::Starting,
             Phase::Running | Phase::Leaving => NewProbes::Presumed,
@@ -84,10 +84,10 @@ impl DesiredState {
                 Arc::make_mut(service).unconfigure();
             }
         }
-        for (id, offer) in services {
+        for (id, spec) in services {
             let service = self.entry(&id);
-            if service.configured.as_ref() != Some(&offer) {
-                service.configure(&id, offer, new_probes, step);
+            if service.configured.as_ref() != Some(&spec) {
+                service.configure(&id, spec, new_probes, step);
             }
         }
     }
@@ -124,7 +124,7 @@ impl DesiredState {
             });
         }
         let active = self.entry(&definition.id).active();
-        let has_moved = active.is_none_or(|old| place(&old.definition) != place(&definition));
+        let has_moved = active.is_none_or(|old| endpoint(&old.definition) != endpoint(&definition));
         let new_probes = if has_moved { NewProbes::Starting } else { NewProbes::Presumed };
         let plans = match (active, others) {
             (Some(old), OtherChecks::Keep) => old.plans(),
@@ -141,11 +141,11 @@ impl DesiredState {
         id: &str,
         status: ServiceStatus,
         lifetime: StatusLifetime,
-        owner: Option<&str>,
+        holder: Option<&str>,
     ) -> Result<(), Refusal> {
         let service = self.entry(id);
-        if owner.is_some_and(|owner| !service.has_only_owner(owner)) {
-            return Err(Refusal::NotOnlyOwner(id.to_owned()));
+        if holder.is_some_and(|holder| !service.has_only_holder(holder)) {
+            return Err(Refusal::NotOnlyHolder(id.to_owned()));
         }
         if service.active().is_none() {
             return Err(Refusal::not_registered(id));
@@ -153,17 +153,17 @@ impl DesiredState {
         service.set_status(status, lifetime);
         // An operator who sets the status to running acknowledges any lost checks, so remove their
         // placeholders.
-        if owner.is_none() && status == ServiceStatus::Running {
+        if holder.is_none() && status == ServiceStatus::Running {
             service.checks.retain(|_, check| *check.kind() != CheckKind::Lost);
         }
         Ok(())
     }
 
-    fn deregister(&mut self, id: &str, owner: Option<&str>) -> Result<(), Refusal> {
+    fn deregister(&mut self, id: &str, holder: Option<&str>) -> Result<(), Refusal> {
         let service = self.entry(id);
-        if let Some(owner) = owner {
-            if !service.release(owner) {
-                return Err(Refusal::NotOnlyOwner(id.to_owned()));
+        if let Some(holder) = holder {
+            if !service.release(holder) {
+                return Err(Refusal::NotOnlyHolder(id.to_owned()));
             }
             return Ok(());
         }

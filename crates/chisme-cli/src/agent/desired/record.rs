@@ -118,6 +118,8 @@ fn add_details(
 
 /// Returns whether a service has an explicit address, rather than using its node's addresses.
 pub(crate) fn has_own_address(service: &Service) -> bool {
-    let address = &service.address;
-    !address.is_empty() && !address.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
+    match service.address.parse::<IpAddr>() {
+        Ok(ip) => !ip.is_unspecified(),
+        Err(_) => !service.address.is_empty(),
+    }
 }

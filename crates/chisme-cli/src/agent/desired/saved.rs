@@ -69,7 +69,7 @@ impl DesiredState {
 
         let mut file = String::new();
         for entry in entries {
-            let json = serde_json::to_string(&entry).expect("a plain structure");
+            let json = serde_json::to_string(&entry).expect("the type serializes to JSON");
             file += &format!("{} {json}\n\n", checksum(&json));
         }
         Some(file.into_bytes())

@@ -16,7 +16,7 @@ use super::check::{Check, CheckDefinition, CheckKind, CheckResult, Health};
 use super::step::{Revision, RunTime, Step};
 use crate::api::formats::{as_text, duration};
 use crate::api::health_check::CheckPlan;
-use crate::api::services::{Offer, as_offer};
+use crate::api::services::{ServiceSpec, as_spec};
 
 /// Health checks, keyed by ID.
 pub(super) type Checks = BTreeMap<String, Check>;
@@ -26,7 +26,7 @@ pub(super) type Checks = BTreeMap<String, Check>;
 pub(super) struct LocalService {
     /// The definition from the last applied configuration file. Kept after deregistration, so that
     /// a reload does not bring the service back.
-    pub(super) configured: Option<Offer>,
+    pub(super) configured: Option<ServiceSpec>,
     /// The current registrations, oldest first. Only leased registrations can coexist.
     pub(super) registrations: Vec<Registration>,
     /// Consul-style checks with an ID, including maintenance mode. These survive re-registration.
@@ -37,7 +37,7 @@ pub(super) struct LocalService {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Registration {
     pub(super) source: Source,
-    #[serde(with = "as_offer")]
+    #[serde(with = "as_spec")]
     pub(super) definition: Service,
     /// The requested status, initially taken from `definition`.
     #[serde(with = "as_text")]
@@ -57,9 +57,9 @@ pub(super) struct Registration {
 pub(super) enum Source {
     File,
     Request,
-    /// A registration that expires unless its owner renews it within `ttl`.
+    /// A registration that expires unless its holder renews it within `ttl`.
     Lease {
-        owner: String,
+        holder: String,
         #[serde(with = "duration")]
         ttl: Duration,
         #[serde(skip)]
@@ -100,8 +100,14 @@ impl LocalService {
     }
 
     /// Applies a new or changed definition from the configuration file.
-    pub(super) fn configure(&mut self, id: &str, offer: Offer, new_probes: NewProbes, step: Step) {
-        let mut new = Registration::new(Source::File, offer.service(id), offer.plans(), step);
+    pub(super) fn configure(
+        &mut self,
+        id: &str,
+        spec: ServiceSpec,
+        new_probes: NewProbes,
+        step: Step,
+    ) {
+        let mut new = Registration::new(Source::File, spec.service(id), spec.plans(), step);
         if let Some(old) = self.active() {
             new.inherit_results(old, new_probes, step);
             let status_before = match &self.configured {
@@ -110,13 +116,13 @@ impl LocalService {
                 None => old.definition.status,
             };
             // Preserve a runtime status such as a drain, unless the file changes the status.
-            if offer.status == status_before {
+            if spec.status == status_before {
                 new.status = old.status;
                 new.status_until_restart = old.status_until_restart;
             }
         }
         self.registrations = vec![new];
-        self.configured = Some(offer);
+        self.configured = Some(spec);
     }
 
     /// Handles the service's removal from the configuration file. The service stays registered if a
@@ -141,16 +147,16 @@ impl LocalService {
     pub(super) fn lease(&mut self, mut new: Registration, step: Step) -> Result<Revision, Refusal> {
         let id = new.definition.id.clone();
         if let Some(active) = self.active() {
-            if active.owner().is_none() {
+            if active.holder().is_none() {
                 return Err(Refusal::Permanent(id));
             }
             // Refuse a second instance at a different address or port, because only one instance
             // per ID can be published.
-            if place(&active.definition) != place(&new.definition) {
+            if endpoint(&active.definition) != endpoint(&new.definition) {
                 return Err(Refusal::Held { id, port: active.definition.port });
             }
         }
-        let own = self.registrations.iter_mut().find(|old| old.owner() == new.owner());
+        let own = self.registrations.iter_mut().find(|old| old.holder() == new.holder());
         if let Some(old) = own {
             if old.is_renewed_by(&new) {
                 old.source = new.source;
@@ -167,15 +173,15 @@ impl LocalService {
         Ok(step.revision)
     }
 
-    /// Returns whether `owner` is the only lease holder.
-    pub(super) fn has_only_owner(&self, owner: &str) -> bool {
-        matches!(&self.registrations[..], [only] if only.owner() == Some(owner))
+    /// Returns whether `holder` is the only lease holder.
+    pub(super) fn has_only_holder(&self, holder: &str) -> bool {
+        matches!(&self.registrations[..], [only] if only.holder() == Some(holder))
     }
 
     pub(super) fn set_status(&mut self, status: ServiceStatus, lifetime: StatusLifetime) {
         let is_checked = self.all_checks().any(Check::is_monitoring);
         for registration in &mut self.registrations {
-            let is_monitored = is_checked || registration.owner().is_some();
+            let is_monitored = is_checked || registration.holder().is_some();
             if lifetime == StatusLifetime::UntilRestart && is_monitored {
                 registration.status_until_restart = Some(status);
             } else {
@@ -185,9 +191,9 @@ impl LocalService {
         }
     }
 
-    /// Releases `owner`'s lease. Returns false if `owner` holds no lease.
-    pub(super) fn release(&mut self, owner: &str) -> bool {
-        let own = self.registrations.iter().position(|one| one.owner() == Some(owner));
+    /// Releases `holder`'s lease. Returns false if `holder` holds no lease.
+    pub(super) fn release(&mut self, holder: &str) -> bool {
+        let own = self.registrations.iter().position(|one| one.holder() == Some(holder));
         let Some(index) = own else { return false };
         self.registrations.remove(index);
         if self.registrations.is_empty() {
@@ -268,9 +274,9 @@ impl Registration {
         self.status_until_restart.unwrap_or(self.status)
     }
 
-    fn owner(&self) -> Option<&str> {
+    fn holder(&self) -> Option<&str> {
         match &self.source {
-            Source::Lease { owner, .. } => Some(owner),
+            Source::Lease { holder, .. } => Some(holder),
             Source::File | Source::Request => None,
         }
     }
@@ -301,7 +307,7 @@ impl Registration {
 
     /// Carries over check results from the registration being replaced.
     fn inherit_results(&mut self, old: &Self, new_probes: NewProbes, step: Step) {
-        if place(&self.definition) != place(&old.definition) {
+        if endpoint(&self.definition) != endpoint(&old.definition) {
             return;
         }
         let was_working = !old.checks.iter().any(|check| check.result.health.is_failing());
@@ -319,6 +325,6 @@ impl Registration {
 }
 
 /// Returns a service's address and port. Check results are valid only while both stay the same.
-pub(crate) fn place(service: &Service) -> (String, u16) {
+pub(crate) fn endpoint(service: &Service) -> (String, u16) {
     (service.address.clone(), service.port)
 }

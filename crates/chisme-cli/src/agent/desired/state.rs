@@ -97,7 +97,8 @@ impl DesiredState {
             return None;
         }
         let of_node = self.node_checks.values().filter_map(Check::ttl_deadline);
-        of_node.chain(self.services.values().filter_map(|service| service.next_deadline())).min()
+        let of_services = self.services.values().filter_map(|service| service.next_deadline());
+        of_node.chain(of_services).min()
     }
 
     /// Marks the node as started and publishing its record.

@@ -13,7 +13,7 @@ use super::change::{
 use super::check::{CheckDefinition, CheckKind, CheckResult, Health};
 use super::state::DesiredState;
 use super::step::RunTime;
-use crate::api::services::Offer;
+use crate::api::services::ServiceSpec;
 
 #[derive(Clone, Default)]
 struct Host {
@@ -32,7 +32,7 @@ impl Host {
     fn restarted(saved: &[u8]) -> (Self, Vec<String>) {
         let loaded = DesiredState::from_file(saved);
         let mut host = Self { state: loaded.state, now: RunTime::default() };
-        let services = [("file".to_owned(), offer(json!({ "port": 1 })))].into();
+        let services = [("file".to_owned(), spec(json!({ "port": 1 })))].into();
         host.apply(Change::Configure { tags: BTreeMap::new(), services });
         host.state.start();
         (host, loaded.lost)
@@ -48,13 +48,13 @@ impl Host {
         self.try_apply(change).expect("it is accepted");
     }
 
-    fn register(&mut self, id: &str, owner: &str, body: Value) -> Result<(), Refusal> {
-        self.try_apply(Change::Register { id: id.into(), offer: offer(body), owner: owner.into() })
+    fn register(&mut self, id: &str, holder: &str, body: Value) -> Result<(), Refusal> {
+        self.try_apply(Change::Register { id: id.into(), spec: spec(body), holder: holder.into() })
     }
 
     fn set_status(&mut self, id: &str, status: ServiceStatus) {
         let lifetime = StatusLifetime::Permanent;
-        self.apply(Change::SetStatus { id: id.to_owned(), status, lifetime, owner: None });
+        self.apply(Change::SetStatus { id: id.to_owned(), status, lifetime, holder: None });
     }
 
     /// Reports `health` for every probe whose target is `target`.
@@ -85,7 +85,7 @@ impl Host {
     }
 }
 
-fn offer(body: Value) -> Offer {
+fn spec(body: Value) -> ServiceSpec {
     serde_json::from_value(body).expect("valid")
 }
 
@@ -111,7 +111,7 @@ fn new_version_takes_over_when_its_check_passes() {
     host.report("exec:v2", Health::Passing);
     host.register("web", "old", version(1)).expect("a renewal");
     assert_eq!(host.services(), ["web running 2"]);
-    host.apply(Change::Deregister { id: "web".to_owned(), owner: Some("new".to_owned()) });
+    host.apply(Change::Deregister { id: "web".to_owned(), holder: Some("new".to_owned()) });
     assert_eq!(host.services(), ["web running 1"]);
 }
 
@@ -202,7 +202,7 @@ fn service_fails_if_another_service_reuses_its_check_id() {
 #[test]
 fn consul_registration_keeps_configured_checks() {
     let mut host = Host::new();
-    let web = offer(json!({ "port": 80, "check": { "target": "port" } }));
+    let web = spec(json!({ "port": 80, "check": { "target": "port" } }));
     host.apply(Change::Configure {
         tags: BTreeMap::new(),
         services: [("web".to_owned(), web)].into(),
@@ -236,8 +236,8 @@ fn checks_and_leases_are_limited() {
     host.apply(Change::StartMaintenance { scope: Scope::Node, reason: String::new() });
 
     let leased = json!({ "port": 81, "ttl": "10s" });
-    for owner in 0..MAX_LEASES {
-        host.register("db", &owner.to_string(), leased.clone()).expect("within the limit");
+    for holder in 0..MAX_LEASES {
+        host.register("db", &holder.to_string(), leased.clone()).expect("within the limit");
     }
     assert_eq!(host.register("db", "last", leased), Err(Refusal::TooManyLeases("db".to_owned())));
 }
@@ -270,7 +270,7 @@ impl Host {
     /// service.
     fn with_everything() -> Self {
         let mut host = Self::new();
-        let services = [("file".to_owned(), offer(json!({ "port": 1 })))].into();
+        let services = [("file".to_owned(), spec(json!({ "port": 1 })))].into();
         host.apply(Change::Configure { tags: BTreeMap::new(), services });
         host.set_status("file", ServiceStatus::Draining);
         host.apply(Change::ReplaceTags([("zone".to_owned(), "a".to_owned())].into()));
@@ -340,7 +340,7 @@ fn damaged_node_check_fails_all_services_until_it_is_replaced() {
 
 #[test]
 fn damaged_maintenance_outlasts_a_lease_renewal() {
-    let (mut host, lost) = Host::restarted(&damage(&Host::with_everything().file(), "owner"));
+    let (mut host, lost) = Host::restarted(&damage(&Host::with_everything().file(), "holder"));
     assert_eq!(lost, ["the service leased"]);
     host.register("leased", "a", json!({ "port": 3, "ttl": "10s" })).expect("accepted");
     assert_eq!(host.services(), ["file draining", "leased failing", "plain running"]);

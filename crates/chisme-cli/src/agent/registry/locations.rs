@@ -61,7 +61,7 @@ impl Locations {
 
     /// Waits until the location of a service has changed. Cancel safe.
     pub(super) async fn changed(&mut self) {
-        let (key, address) = self.reports.recv().await.expect("this has a sender");
+        let (key, address) = self.reports.recv().await.expect("`self` holds a sender");
         if let Some(location) = self.services.get_mut(&key) {
             location.address = address;
         }

@@ -11,7 +11,7 @@ use crate::agent::checks::schedule;
 use crate::agent::checks::tcp::Dialer;
 use crate::agent::desired::change::MAX_CHECKS;
 use crate::agent::desired::check::{CheckResult, ProbeId};
-use crate::agent::desired::service::place;
+use crate::agent::desired::service::endpoint;
 use crate::agent::desired::state::Probe;
 
 pub(super) type Report = (ProbeId, CheckResult);
@@ -26,7 +26,7 @@ pub(super) struct Probes {
 
 struct Running {
     /// The service's address and port. The probe is restarted if either changes.
-    place: Option<(String, u16)>,
+    endpoint: Option<(String, u16)>,
     /// The probe task, which is aborted on drop.
     _task: JoinSet<()>,
 }
@@ -42,7 +42,7 @@ impl Probes {
         let mut old = std::mem::take(&mut self.running);
         for probe in wanted {
             let running = match old.remove(&probe.id) {
-                Some(running) if running.place == probe.service.map(place) => running,
+                Some(running) if running.endpoint == probe.service.map(endpoint) => running,
                 _ => self.start(probe),
             };
             self.running.insert(probe.id, running);
@@ -63,6 +63,6 @@ impl Probes {
         let report = async move |result| _ = sender.send((id, result)).await;
         let mut task = JoinSet::new();
         task.spawn(schedule::repeat(plan.clone(), self.dialer.clone(), port, report));
-        Running { place: service.map(place), _task: task }
+        Running { endpoint: service.map(endpoint), _task: task }
     }
 }

@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 
 use anyhow::bail;
-use chisme_terminal::{UsageError, system};
+use chisme_terminal::{UsageError, io_message};
 
 use super::store::outdated_marker;
 use crate::agent::desired::change::Change;
@@ -56,7 +56,7 @@ pub(crate) fn restore(path: &Path, configuration: Change) -> anyhow::Result<Rest
         Err(error) => bail!(
             "cannot read the saved tags and services: {}: {}; repair the file, or delete it to start without them",
             path.display(),
-            system(&error)
+            io_message(&error)
         ),
     };
     let mut notices = Vec::new();

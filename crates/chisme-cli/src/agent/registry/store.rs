@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chisme_terminal::system;
+use chisme_terminal::io_message;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -144,7 +144,7 @@ impl Progress {
             }
             return;
         };
-        let error = SaveError::Write { path: written.path.clone(), reason: system(&error) };
+        let error = SaveError::Write { path: written.path.clone(), reason: io_message(&error) };
         if self.error.is_none() {
             tracing::error!("tags and services may not survive a restart, retrying: {error}");
         }
@@ -248,7 +248,7 @@ mod tests {
 
     #[tokio::test]
     async fn closed_store_does_not_overwrite_the_file() {
-        let dir = tempfile::tempdir().expect("made");
+        let dir = tempfile::tempdir().expect("create a temporary directory");
         let path = dir.path().join("state.saved");
         let change = Change::ReplaceTags([("zone".to_owned(), "a".to_owned())].into());
         let applied = DesiredState::default().apply(change, RunTime::default()).expect("valid");

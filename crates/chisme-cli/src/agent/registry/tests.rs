@@ -20,8 +20,8 @@ use crate::agent::desired::change::{Change, NewCheck, OtherChecks, Scope, Status
 use crate::agent::desired::check::{CheckDefinition, CheckKind, CheckResult, Health};
 use crate::agent::desired::state::DesiredState;
 use crate::agent::desired::step::{Revision, RunTime};
-use crate::api::health_check::{Check, CheckPlan};
-use crate::api::services::Offer;
+use crate::api::health_check::{CheckPlan, CheckTarget};
+use crate::api::services::ServiceSpec;
 
 /// The duration of every lease and TTL, in seconds.
 const TTL: u64 = 10;
@@ -465,18 +465,18 @@ fn change(request: &Request) -> Change {
         }
         Request::Register(id, definition) => Change::Register {
             id: id.to_owned(),
-            offer: offer(id, definition),
-            owner: String::new(),
+            spec: spec(id, definition),
+            holder: String::new(),
         },
         Request::Lease(id, definition) => {
-            let offer = Offer { ttl: Some(Duration::from_secs(TTL)), ..offer(id, definition) };
-            Change::Register { id: id.to_owned(), offer, owner: "program".to_owned() }
+            let spec = ServiceSpec { ttl: Some(Duration::from_secs(TTL)), ..spec(id, definition) };
+            Change::Register { id: id.to_owned(), spec, holder: "program".to_owned() }
         }
         Request::SetStatus(id, status) => {
             let lifetime = StatusLifetime::Permanent;
-            Change::SetStatus { id: id.to_owned(), status, lifetime, owner: None }
+            Change::SetStatus { id: id.to_owned(), status, lifetime, holder: None }
         }
-        Request::Deregister(id) => Change::Deregister { id: id.to_owned(), owner: None },
+        Request::Deregister(id) => Change::Deregister { id: id.to_owned(), holder: None },
         Request::RegisterWithTtl(id, version) => Change::RegisterWithChecks {
             service: Service::new(id, 80).version(&version.to_string()),
             checks: vec![ttl_check(id)],
@@ -494,17 +494,17 @@ fn change(request: &Request) -> Change {
             let tags = file.zone.map(|zone| ("zone".to_owned(), zone.to_string()));
             let mut services = BTreeMap::new();
             for (&id, &definition) in &file.services {
-                services.insert(id.to_owned(), offer(id, definition));
+                services.insert(id.to_owned(), spec(id, definition));
             }
             Change::Configure { tags: tags.into_iter().collect(), services }
         }
     }
 }
 
-fn offer(id: Id, definition: Definition) -> Offer {
+fn spec(id: Id, definition: Definition) -> ServiceSpec {
     let service = Service::new(id, 80).version(&definition.version.to_string());
-    let check = definition.has_probe.then(|| CheckPlan::from(Check::Port));
-    Offer { check, ..Offer::of(&service.status(definition.status)) }
+    let check = definition.has_probe.then(|| CheckPlan::from(CheckTarget::Port));
+    ServiceSpec { check, ..ServiceSpec::of(&service.status(definition.status)) }
 }
 
 fn scope(id: Id) -> Scope {

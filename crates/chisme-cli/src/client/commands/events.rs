@@ -43,8 +43,8 @@ fn event_text(event: &EventLine, has_colours: bool) -> String {
         line.push_str(": ");
         line.push_str(&cause.text);
     }
-    for (place, change) in event.changes.iter().enumerate() {
-        line.push_str(if place == 0 { ": " } else { "; " });
+    for (index, change) in event.changes.iter().enumerate() {
+        line.push_str(if index == 0 { ": " } else { "; " });
         line.push_str(&change.text);
     }
     format!("{line} ({} up)", event.n)

@@ -4,7 +4,7 @@ use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
 use anyhow::Context;
-use chisme_terminal::{complain, out, visible};
+use chisme_terminal::{complain, escape_controls, out};
 use tokio::io::AsyncWriteExt;
 use tokio::time::sleep;
 
@@ -74,7 +74,10 @@ fn print(line: &MessageLine) -> anyhow::Result<()> {
     match line.event {
         MessageEvent::Missed => complain("some messages may have been missed"),
         MessageEvent::Message => {
-            out(&format!("{from} {}\n", visible(line.data.as_deref().unwrap_or_default())))?;
+            out(&format!(
+                "{from} {}\n",
+                escape_controls(line.data.as_deref().unwrap_or_default())
+            ))?;
         }
     }
     Ok(())

@@ -18,9 +18,9 @@ use signal_hook::iterator::exfiltrator::WithOrigin;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::api::health_check::{Check, CheckPlan};
+use crate::api::health_check::{CheckPlan, CheckTarget};
 use crate::api::leaders::CandidacyRequest;
-use crate::api::services::Offer;
+use crate::api::services::ServiceSpec;
 use crate::client::candidacy::{Candidacy, NOT_RENEWED, Term};
 use crate::client::connection::MAX_WAIT_TIMEOUT;
 use crate::client::lease::{LEASE_TTL, Registration, validate};
@@ -55,8 +55,8 @@ const MAX_SIGNALS: usize = 16;
 
 /// Runs `chisme run`.
 pub(crate) async fn run(args: &RunArgs, target: &Target) -> anyhow::Result<ExitCode> {
-    let offer = offer(args)?;
-    let registration = offer.as_ref().map(|(id, offer)| Registration::new(id, offer, target));
+    let spec = spec(args)?;
+    let registration = spec.as_ref().map(|(id, spec)| Registration::new(id, spec, target));
     let kind = if args.leader.is_some() { Program::Leader } else { Program::Service };
     let is_stopping = &Cell::new(false);
     let mut runner = Runner {
@@ -68,7 +68,7 @@ pub(crate) async fn run(args: &RunArgs, target: &Target) -> anyhow::Result<ExitC
     };
     let status = match args.leader.as_deref().zip(args.max_candidates) {
         Some((job, max_candidates)) => {
-            let service = offer.as_ref().map(|(id, _)| id.clone());
+            let service = spec.as_ref().map(|(id, _)| id.clone());
             let request = CandidacyRequest { max_candidates, lease: args.lease, service };
             let mut candidacy = Candidacy::new(job, request, is_stopping, target);
             let status = runner.run_as_leader(&mut candidacy).await;
@@ -81,7 +81,7 @@ pub(crate) async fn run(args: &RunArgs, target: &Target) -> anyhow::Result<ExitC
 }
 
 /// Builds the service ID and registration request, or returns `None` without `--service`.
-fn offer(args: &RunArgs) -> anyhow::Result<Option<(String, Offer)>> {
+fn spec(args: &RunArgs) -> anyhow::Result<Option<(String, ServiceSpec)>> {
     let Some((name, port)) = &args.service else {
         if !args.check.plans().is_empty() {
             return Err(UsageError::new(
@@ -95,10 +95,10 @@ fn offer(args: &RunArgs) -> anyhow::Result<Option<(String, Offer)>> {
     validate(&service)?;
     let mut checks = args.check.plans();
     if checks.is_empty() {
-        checks.push(CheckPlan::from(Check::Port));
+        checks.push(CheckPlan::from(CheckTarget::Port));
     }
-    let offer = Offer { ttl: Some(LEASE_TTL), checks, ..Offer::of(&service) };
-    Ok(Some((service.id, offer)))
+    let spec = ServiceSpec { ttl: Some(LEASE_TTL), checks, ..ServiceSpec::of(&service) };
+    Ok(Some((service.id, spec)))
 }
 
 struct Runner<'a> {
@@ -128,7 +128,7 @@ impl Runner<'_> {
             // When running as PID 1 in a container, this also reaps orphaned processes.
             status = in_background(move || wait_for(supervisor)) => status,
             // Unlike a leader, a plain service has effectively no stop timeout.
-            () = self.attend(supervisor, MAX_WAIT_TIMEOUT) => 1,
+            () = self.manage_program(supervisor, MAX_WAIT_TIMEOUT) => 1,
         };
         self.deregister().await;
         if status > SIGNAL_EXIT_BASE {
@@ -191,11 +191,11 @@ impl Runner<'_> {
                     Outcome::Finished(status)
                 }
             }
-            () = self.attend(supervisor, self.args.stop_timeout) => {
+            () = self.manage_program(supervisor, self.args.stop_timeout) => {
                 os::kill_supervisor(supervisor);
                 Outcome::Finished(exit.await)
             }
-            why = candidacy.deposed(&mut term, |deadline| deadlines.extend(deadline)) => {
+            why = candidacy.renew_until_lost(&mut term, |deadline| deadlines.extend(deadline)) => {
                 deadlines.end_term();
                 // The supervisor should stop the program by the deadline. If the supervisor hangs,
                 // kill it.
@@ -212,7 +212,7 @@ impl Runner<'_> {
 
     /// Keeps the service registered and forwards signals, draining the service before termination.
     /// Completes once `stop_timeout` has elapsed since the termination signal was forwarded.
-    async fn attend(&mut self, supervisor: Pid, stop_timeout: Duration) {
+    async fn manage_program(&mut self, supervisor: Pid, stop_timeout: Duration) {
         let registration = self.registration.as_ref();
         let keep = async {
             match registration {
@@ -258,7 +258,7 @@ fn start_supervisor(
     program: &[String],
 ) -> anyhow::Result<(Pid, Pid)> {
     remove_secrets(&mut supervisor);
-    supervisor.args(["guard", &std::process::id().to_string()]).args(kind.flags());
+    supervisor.args(["supervise", &std::process::id().to_string()]).args(kind.flags());
     supervisor.arg("--").args(program);
     let shares_group = kind.shares_terminal(Some(getpid()));
     if !shares_group {

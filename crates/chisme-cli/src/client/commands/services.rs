@@ -7,7 +7,7 @@ use anyhow::bail;
 use chisme::{Instance, shutdown_signal};
 use chisme_terminal::{out, stdout_has_colours};
 
-use crate::api::services::Offer;
+use crate::api::services::ServiceSpec;
 use crate::client::connection::{
     AGENT_STOPPED, Client, ClientError, MAX_WAIT_TIMEOUT, next_events,
 };
@@ -37,8 +37,8 @@ pub(crate) async fn register(args: &RegisterArgs, target: &Target) -> anyhow::Re
     let service = service.status(args.status).weight(args.weight);
     validate(&service)?;
     let ttl = if args.hold { Some(LEASE_TTL) } else { None };
-    let offer = Offer { ttl, checks: args.check.plans(), ..Offer::of(&service) };
-    let registration = Registration::new(&service.id, &offer, target);
+    let spec = ServiceSpec { ttl, checks: args.check.plans(), ..ServiceSpec::of(&service) };
+    let registration = Registration::new(&service.id, &spec, target);
     let registered = registration.renew().await?;
     if service.has_loopback_address() {
         eprintln!(

@@ -103,14 +103,14 @@ fn seed_text(seed: &SeedRow, report: &StatusReport) -> String {
     if let Some(at) = &seed.answered {
         text += &format!("; last answered at {at}");
     } else if !seed.contacts.is_empty() {
-        let is_own = seed.contacts.iter().all(|addr| leads_back(*addr, report));
+        let is_own = seed.contacts.iter().all(|addr| is_own_address(*addr, report));
         text += if is_own { "; this node itself" } else { "; no node has answered" };
     }
     text
 }
 
 /// Returns whether `addr` is one of the agent's own addresses.
-fn leads_back(addr: SocketAddr, report: &StatusReport) -> bool {
+fn is_own_address(addr: SocketAddr, report: &StatusReport) -> bool {
     if report.bound.contains(&addr) || report.advertised.contains(&addr) {
         return true;
     }

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use chisme_terminal::{UsageError, out, visible};
+use chisme_terminal::{UsageError, escape_controls, out};
 
 use crate::api::services::TagChanges;
 use crate::client::connection::{Client, exit_status};
@@ -46,7 +46,7 @@ pub(crate) async fn list(agent: &Client, json: bool) -> anyhow::Result<ExitCode>
         return Ok(ExitCode::SUCCESS);
     }
     for (key, value) in &tags {
-        out(&format!("{}\n", visible(&format!("{key}={value}"))))?;
+        out(&format!("{}\n", escape_controls(&format!("{key}={value}"))))?;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::bail;
 use chisme::{Instance, Member, MemberState};
-use chisme_terminal::{UsageError, out, stdout_has_colours, stdout_is_live, visible};
+use chisme_terminal::{UsageError, escape_controls, out, stdout_has_colours, stdout_is_live};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use tokio::sync::oneshot;
 
@@ -107,7 +107,7 @@ async fn q_pressed() {
 
 /// Keeps redrawing the screen until the agent stops.
 async fn show(agent: &Client) -> anyhow::Result<ExitCode> {
-    let mut events = agent.events_after(MAX_EVENTS).await?;
+    let mut events = agent.events_with_history(MAX_EVENTS).await?;
     let mut latest = VecDeque::new();
     loop {
         let Some(new_events) = next_events(&mut events, REDRAW_INTERVAL).await? else {
@@ -157,7 +157,7 @@ fn lines(
         status.name, status.cluster, status.up, status.health.suspected, status.down, status.left
     )];
     for problem in &status.problems {
-        lines.push(visible(problem));
+        lines.push(escape_controls(problem));
     }
     lines.push(String::new());
     add_table(&mut lines, &member_table(&frame.members, now, has_colours), height / 2);
@@ -179,21 +179,21 @@ fn lines(
             "{:>8} ago  {} {}",
             age(now.duration_since(at).unwrap_or_default()),
             colours::event(&event.event, has_colours),
-            visible(&about)
+            escape_controls(&about)
         ));
     }
     lines.truncate(height);
     lines
 }
 
-/// Appends a table, truncated to `most` lines with a count of the omitted rows.
-fn add_table(lines: &mut Vec<String>, table: &str, most: usize) {
+/// Appends a table, truncated to `max_rows` lines with a count of the omitted rows.
+fn add_table(lines: &mut Vec<String>, table: &str, max_rows: usize) {
     let rows: Vec<&str> = table.lines().collect();
-    if rows.len() <= most {
+    if rows.len() <= max_rows {
         lines.extend(rows.into_iter().map(str::to_owned));
         return;
     }
-    let shown = most.saturating_sub(1);
+    let shown = max_rows.saturating_sub(1);
     lines.extend(rows[..shown].iter().map(|row| (*row).to_owned()));
     lines.push(format!("... and {} more", rows.len() - shown));
 }

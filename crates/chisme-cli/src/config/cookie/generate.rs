@@ -5,7 +5,7 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
-use chisme_terminal::{UsageError, system};
+use chisme_terminal::{UsageError, io_message};
 use rand::TryRng;
 
 use super::read::LoadedCookie;
@@ -50,7 +50,7 @@ pub(crate) fn generate(output: Option<PathBuf>) -> anyhow::Result<PathBuf> {
                 _ => anyhow::anyhow!(
                     "cannot create {}: {}; choose another path with --output FILE",
                     path.display(),
-                    system(&e)
+                    io_message(&e)
                 ),
             },
         )?;
@@ -60,7 +60,7 @@ pub(crate) fn generate(output: Option<PathBuf>) -> anyhow::Result<PathBuf> {
         // Remove the incomplete file: it would be read as a valid cookie, and would block the next
         // attempt.
         _ = std::fs::remove_file(&path);
-        anyhow::bail!("cannot write {}: {}", tilde(&path), system(&error));
+        anyhow::bail!("cannot write {}: {}", tilde(&path), io_message(&error));
     }
     Ok(path)
 }

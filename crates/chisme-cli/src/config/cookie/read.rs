@@ -7,7 +7,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
 use chisme::Cookie;
-use chisme_terminal::{UsageError, system};
+use chisme_terminal::{UsageError, io_message};
 use rustix::fs::OFlags;
 
 use crate::api::cookie_text::CookieText;
@@ -68,10 +68,11 @@ pub(super) fn read_file(what: &str, path: &Path) -> Result<CookieText, UsageErro
     // Use `O_NONBLOCK`, so that a named pipe is rejected below instead of blocking the open.
     let no_wait = OFlags::NONBLOCK.bits().cast_signed();
     let file = OpenOptions::new().read(true).custom_flags(no_wait).open(path);
-    let file = file.map_err(|error| UsageError::new(format!("{what}: {}", system(&error))))?;
+    let file = file.map_err(|error| UsageError::new(format!("{what}: {}", io_message(&error))))?;
     // Check the open file rather than the path, which may point to a different file by now.
-    let metadata =
-        file.metadata().map_err(|error| UsageError::new(format!("{what}: {}", system(&error))))?;
+    let metadata = file
+        .metadata()
+        .map_err(|error| UsageError::new(format!("{what}: {}", io_message(&error))))?;
     if !metadata.is_file() {
         return Err(UsageError::new(format!("{what} is not a file")));
     }
@@ -85,7 +86,7 @@ pub(super) fn read_text(what: &str, source: impl Read) -> Result<CookieText, Usa
     let read = source.take(MAX_COOKIE_FILE_BYTES + 1).read_to_string(&mut text.0);
     read.map_err(|error| match error.kind() {
         std::io::ErrorKind::InvalidData => UsageError::new(format!("{what} is not text (UTF-8)")),
-        _ => UsageError::new(format!("{what}: {}", system(&error))),
+        _ => UsageError::new(format!("{what}: {}", io_message(&error))),
     })?;
     // Strip the byte-order mark that some editors add. `Cookie::new` trims trailing whitespace.
     if text.0.starts_with('\u{feff}') {

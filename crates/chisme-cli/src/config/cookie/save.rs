@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use chisme::Cookie;
 use chisme_proto::ClusterName;
-use chisme_terminal::system;
+use chisme_terminal::io_message;
 
 use super::read::read_text;
 use super::sources::CookieSources;
@@ -104,7 +104,7 @@ impl CookieFile {
 
     /// Returns an error message if an agent in another cluster also uses this file. Overwriting the
     /// file would destroy that cluster's cookie.
-    pub(crate) fn other_use(&self) -> Option<String> {
+    pub(crate) fn sharing_conflict(&self) -> Option<String> {
         let path = self.path.as_ref()?;
         // Also search the default runtime directory, which other agents may be using.
         for dir in [self.runtime_dir.as_deref(), None] {
@@ -127,12 +127,12 @@ impl CookieFile {
     /// Fails if the file is not writable, is shared with another cluster, or holds a different new
     /// cookie.
     pub(crate) fn save(&mut self, cookie: &Cookie) -> Result<(), String> {
-        if let Some(why) = self.other_use() {
+        if let Some(why) = self.sharing_conflict() {
             return Err(why);
         }
         let path = self.path.as_ref().ok_or("this agent has no writable cookie file")?;
         let replaced = replace(path, cookie, self.cookie.as_ref());
-        replaced.map_err(|error| format!("{}: {}", path.display(), system(&error)))?;
+        replaced.map_err(|error| format!("{}: {}", path.display(), io_message(&error)))?;
         self.cookie = Some(cookie.clone());
         Ok(())
     }

@@ -106,8 +106,8 @@ pub(crate) struct AgentArgs {
     #[arg(long, value_name = "SEED", num_args = 1.., help_heading = "Network")]
     pub(crate) connect: Vec<SeedList>,
     /// Report ready only when a ready node has accepted the agent, or when it has tried its seeds
-    /// and none rejects it. While it reaches nobody, it also waits for silent seeds. Enable this if
-    /// the seeds list all running nodes, as on Kubernetes.
+    /// and none rejects it. An agent without peers also waits for unresponsive seeds. Enable this
+    /// if the seeds list all running nodes, as on Kubernetes.
     #[arg(long, value_name = "BOOL", action = ArgAction::Set, default_value_t = false, help_heading = "Network")]
     pub(crate) require_seeds: bool,
     /// DNS server for resolving seeds and health checks, instead of the system resolver
@@ -149,8 +149,8 @@ pub(crate) struct AgentArgs {
     pub(crate) forget_after: Option<Duration>,
 
     // Discovery
-    /// Tags that say which instances are near, nearest first, such as zone or node,zone,region.
-    /// Clients get only the nearest instances that work. `node` also matches this host. [default:
+    /// Locality tags, from most to least specific, such as zone or node,zone,region.
+    /// Clients get only the nearest healthy instances. `node` also matches this host. [default:
     /// no preference]
     #[arg(
         long,

@@ -118,14 +118,14 @@ pub(crate) enum Command {
         before the program receives the signal.")]
     Run(Box<RunArgs>),
     /// Supervise a program (used internally by `chisme run`).
-    #[command(hide = true, after_help = "Example:\n  chisme guard 4711 -- python3 billing.py")]
-    Guard {
+    #[command(hide = true, after_help = "Example:\n  chisme supervise 4711 -- python3 billing.py")]
+    Supervise {
         /// Process ID of `chisme run`.
         #[arg(value_name = "PID")]
         parent: u32,
         /// Replace this process with the program. PID is then the supervisor's process ID.
-        #[arg(long = "become")]
-        becomes: bool,
+        #[arg(long)]
+        exec: bool,
         /// The program is a leader, and must exit before its successor starts.
         #[arg(long)]
         leader: bool,

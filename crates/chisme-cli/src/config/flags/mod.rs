@@ -18,7 +18,7 @@ pub(crate) use self::agent::{AgentArgs, EventFormat, RELOADABLE_SETTINGS, settin
 pub(crate) use self::commands::{Cli, Command, SubscribeArgs, TagsCommand, Target};
 pub(crate) use self::keys::KeysCommand;
 pub(crate) use self::parser::{
-    definition, flag, is_set, is_typed, parse, remove_secrets, variable, wrong_key,
+    definition, flag, is_on_command_line, is_set, parse, remove_secrets, variable, wrong_key,
 };
 pub(crate) use self::run::{RunArgs, WaitArgs};
 pub(crate) use self::services::{RegisterArgs, ServicesCommand};

@@ -11,16 +11,16 @@ use super::agent::settings;
 use super::commands::Cli;
 
 /// Parses the command-line arguments, falling back to environment variables for absent flags.
-pub(crate) fn parse(words: &[OsString]) -> Result<ArgMatches, clap::Error> {
-    let mut words = words.to_vec();
-    if words.get(1).is_some_and(|word| word == "help") {
+pub(crate) fn parse(argv: &[OsString]) -> Result<ArgMatches, clap::Error> {
+    let mut argv = argv.to_vec();
+    if argv.get(1).is_some_and(|argument| argument == "help") {
         // Rewrite `chisme help members` as `chisme members --help`. clap's own `help` subcommand is
         // disabled, because it would appear in every command group.
-        words.remove(1);
-        words.push("--help".into());
+        argv.remove(1);
+        argv.push("--help".into());
     }
-    definition().try_get_matches_from(&words).map_err(|mut error| {
-        if let Some(tip) = tip(&error, &words) {
+    definition().try_get_matches_from(&argv).map_err(|mut error| {
+        if let Some(tip) = tip(&error, &argv) {
             error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
         }
         error
@@ -28,7 +28,7 @@ pub(crate) fn parse(words: &[OsString]) -> Result<ArgMatches, clap::Error> {
 }
 
 /// Suggests a fix for an unknown command or flag that users may know from similar tools.
-fn tip(error: &clap::Error, words: &[OsString]) -> Option<String> {
+fn tip(error: &clap::Error, argv: &[OsString]) -> Option<String> {
     if let Some(ContextValue::String(command)) = error.get(ContextKind::InvalidSubcommand) {
         return match command.as_str() {
             "sim" => Some("the simulator is a separate program: `chisme-sim play`".to_owned()),
@@ -43,13 +43,13 @@ fn tip(error: &clap::Error, words: &[OsString]) -> Option<String> {
         return None;
     }
     let Some(ContextValue::String(flag)) = error.get(ContextKind::InvalidArg) else { return None };
-    for word in words {
-        let word = word.to_string_lossy();
+    for argument in argv {
+        let argument = argument.to_string_lossy();
         // Look for an Erlang-style single-dash flag such as `-sname`, which clap reports as `-s`.
-        let Some(name) = word.strip_prefix('-') else { continue };
+        let Some(name) = argument.strip_prefix('-') else { continue };
         let is_word = name.len() > 1 && name.starts_with(|first: char| first.is_ascii_alphabetic());
-        if is_word && word.starts_with(flag.as_str()) {
-            let flag = if word == "-setcookie" { "-cookie" } else { &*word };
+        if is_word && argument.starts_with(flag.as_str()) {
+            let flag = if argument == "-setcookie" { "-cookie" } else { &*argument };
             return Some(format!("write -{flag}, with two dashes"));
         }
     }
@@ -95,10 +95,11 @@ pub(crate) fn is_set(variable: &str) -> bool {
 }
 
 /// Returns whether a flag is on the command line.
-pub(crate) fn is_typed(key: &str, words: &[OsString]) -> bool {
+pub(crate) fn is_on_command_line(key: &str, argv: &[OsString]) -> bool {
     let flag = flag(key);
     let with_value = format!("{flag}=");
-    words.iter().any(|word| *word == *flag || word.to_string_lossy().starts_with(&with_value))
+    argv.iter()
+        .any(|argument| *argument == *flag || argument.to_string_lossy().starts_with(&with_value))
 }
 
 /// Returns the key of the flag with an invalid value, or `None` for any other kind of error.
@@ -157,14 +158,14 @@ mod tests {
 
     #[test]
     fn node_flag_is_accepted_before_or_after_the_subcommand() {
-        for words in [
+        for argv in [
             ["chisme", "--node", "n1", "services", "drain", "web"],
             ["chisme", "services", "--node", "n1", "drain", "web"],
             ["chisme", "services", "drain", "web", "--node", "n1"],
         ] {
-            let matches = parse(&words.map(OsString::from)).expect("valid");
+            let matches = parse(&argv.map(OsString::from)).expect("valid");
             let cli = Cli::from_arg_matches(&matches).expect("valid");
-            assert_eq!(cli.target.node.as_deref(), Some("n1"), "{words:?}");
+            assert_eq!(cli.target.node.as_deref(), Some("n1"), "{argv:?}");
         }
     }
 }

@@ -8,7 +8,7 @@ use chisme_terminal::UsageError;
 use clap::{Args, Subcommand};
 
 use super::values;
-use crate::api::health_check::{Check, CheckPlan};
+use crate::api::health_check::{CheckPlan, CheckTarget};
 
 /// The subcommands of `chisme services`.
 #[derive(Debug, Subcommand)]
@@ -116,7 +116,7 @@ pub(crate) struct CheckArgs {
     /// grpc://HOST:PORT[/SERVICE], exec:COMMAND, or `port` for the published address. The instance
     /// is excluded from discovery while a check fails (repeatable).
     #[arg(long, value_name = "CHECK")]
-    check: Vec<Check>,
+    check: Vec<CheckTarget>,
     /// Time within which the health check detects a failed service, even if the service hangs.
     #[arg(long, value_name = "TIME", default_value = "2s", requires = "check")]
     #[arg(value_parser = values::duration)]

@@ -26,7 +26,7 @@ use super::file::ConfigFile;
 use super::flags::{self, AgentArgs, RELOADABLE_SETTINGS};
 use super::host_address::bound;
 use super::seed_setting::SeedSetting;
-use crate::api::services::Offer;
+use crate::api::services::ServiceSpec;
 use crate::process::home_dir::tilde;
 
 /// The seed used when neither `--connect` nor `CLUSTER_DNS_NAME` is set, as in Malla's guide.
@@ -53,7 +53,7 @@ pub(crate) struct Settings {
     /// The seeds. Empty for `--connect none`.
     pub(crate) seeds: Vec<SeedSetting>,
     /// The services defined in the configuration file, keyed by ID.
-    pub(crate) services: BTreeMap<String, Offer>,
+    pub(crate) services: BTreeMap<String, ServiceSpec>,
 }
 
 impl Settings {
@@ -61,13 +61,13 @@ impl Settings {
     ///
     /// # Errors
     /// Fails on the first invalid setting, reporting its origin and the allowed values.
-    pub(crate) fn load(words: &[OsString]) -> Result<Self, UsageError> {
-        let mut sources = Sources::new(words);
-        let (args, _) = parse(words, &sources)?;
+    pub(crate) fn load(argv: &[OsString]) -> Result<Self, UsageError> {
+        let mut sources = Sources::new(argv);
+        let (args, _) = parse(argv, &sources)?;
         if let Some(path) = &args.config {
             sources.file = ConfigFile::read(path)?;
         }
-        let (args, matches) = parse(&sources.all_words(), &sources)?;
+        let (args, matches) = parse(&sources.merged_argv(), &sources)?;
         if args.accept_cookie_file.len() > MAX_ACCEPTED_COOKIES {
             return Err(UsageError::new(format!(
                 "{}: at most {MAX_ACCEPTED_COOKIES} additional cookies are accepted",
@@ -145,8 +145,8 @@ impl Settings {
 }
 
 /// Parses a command line. An error reports where the invalid value came from.
-fn parse(words: &[OsString], sources: &Sources) -> Result<(AgentArgs, ArgMatches), UsageError> {
-    let matches = flags::parse(words).map_err(|error| sources.wrong_value(&error))?;
+fn parse(argv: &[OsString], sources: &Sources) -> Result<(AgentArgs, ArgMatches), UsageError> {
+    let matches = flags::parse(argv).map_err(|error| sources.wrong_value(&error))?;
     let (_, matches) = matches.subcommand().expect("`chisme agent` or `chisme check`");
     let args = AgentArgs::from_arg_matches(matches).expect("clap has parsed all values");
     Ok((args, matches.clone()))

@@ -20,7 +20,7 @@ const CLUSTER_DNS_NAME: &str = "CLUSTER_DNS_NAME";
 /// The sources of settings, other than the process environment.
 pub(crate) struct Sources {
     /// The command line.
-    pub(crate) words: Vec<OsString>,
+    pub(crate) argv: Vec<OsString>,
     /// The configuration file. Empty if there is none.
     pub(crate) file: ConfigFile,
 }
@@ -40,8 +40,8 @@ pub(crate) enum Origin {
 
 impl Sources {
     /// Creates the sources from a command line, with no configuration file yet.
-    pub(crate) fn new(words: &[OsString]) -> Self {
-        Self { words: words.to_vec(), file: ConfigFile::default() }
+    pub(crate) fn new(argv: &[OsString]) -> Self {
+        Self { argv: argv.to_vec(), file: ConfigFile::default() }
     }
 
     /// Turns a clap error into a one-line message that starts with the value's origin. clap itself
@@ -68,27 +68,27 @@ impl Sources {
 
     /// Returns the command line with the configuration file's settings appended as flags. Skips
     /// settings that a flag or environment variable overrides.
-    pub(super) fn all_words(&self) -> Vec<OsString> {
-        let mut words = self.words.clone();
+    pub(super) fn merged_argv(&self) -> Vec<OsString> {
+        let mut argv = self.argv.clone();
         for (key, values) in &self.file.settings {
             if !matches!(self.origin(key), Origin::File(..)) {
                 continue;
             }
             for value in values {
-                words.push(format!("{}={value}", flags::flag(key)).into());
+                argv.push(format!("{}={value}", flags::flag(key)).into());
             }
         }
         if self.origin("connect") == Origin::Variable(CLUSTER_DNS_NAME.to_owned()) {
-            let mut word = OsString::from("--connect=");
-            word.push(std::env::var_os(CLUSTER_DNS_NAME).unwrap_or_default());
-            words.push(word);
+            let mut argument = OsString::from("--connect=");
+            argument.push(std::env::var_os(CLUSTER_DNS_NAME).unwrap_or_default());
+            argv.push(argument);
         }
-        words
+        argv
     }
 
     /// Returns where the value of a setting comes from.
     pub(crate) fn origin(&self, key: &str) -> Origin {
-        if flags::is_typed(key, &self.words) {
+        if flags::is_on_command_line(key, &self.argv) {
             return Origin::Flag(flags::flag(key));
         }
         let variable = flags::variable(key);

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use chisme::Record;
 use chisme_terminal::UsageError;
 
-use crate::api::services::Offer;
+use crate::api::services::ServiceSpec;
 use crate::config::file::{ConfigFile, ServiceTable};
 use crate::process::home_dir::tilde;
 
 /// Validates the tags and services of `file`, and returns the services by id.
-pub(super) fn services(file: &ConfigFile) -> Result<BTreeMap<String, Offer>, UsageError> {
+pub(super) fn services(file: &ConfigFile) -> Result<BTreeMap<String, ServiceSpec>, UsageError> {
     let path = tilde(&file.path);
     let mut record = Record::default().with_tags((&file.tags).into());
     record.check().map_err(|problem| UsageError::new(format!("`tags` in {path}: {problem}")))?;
@@ -23,23 +23,23 @@ pub(super) fn services(file: &ConfigFile) -> Result<BTreeMap<String, Offer>, Usa
                 "`service` in {path}: {id:?} is defined twice: give each instance an `id`"
             )));
         }
-        let offer = offer(table);
-        record = record.with_service(offer.service(id));
+        let spec = spec(table);
+        record = record.with_service(spec.service(id));
         record
             .check()
             .map_err(|problem| UsageError::new(format!("`service` in {path}: {problem}")))?;
-        for plan in offer.plans() {
+        for plan in spec.plans() {
             plan.validate().map_err(|problem| {
                 UsageError::new(format!("`service` {id:?} in {path}: {problem}"))
             })?;
         }
-        services.insert(id.clone(), offer);
+        services.insert(id.clone(), spec);
     }
     Ok(services)
 }
 
-fn offer(table: &ServiceTable) -> Offer {
-    Offer {
+fn spec(table: &ServiceTable) -> ServiceSpec {
+    ServiceSpec {
         name: Some(table.name.clone()),
         id: table.id.clone(),
         address: table.address.clone(),
@@ -63,8 +63,8 @@ mod tests {
 
     use super::*;
 
-    fn of(text: &str) -> Result<BTreeMap<String, Offer>, String> {
-        let dir = tempfile::tempdir().expect("made");
+    fn of(text: &str) -> Result<BTreeMap<String, ServiceSpec>, String> {
+        let dir = tempfile::tempdir().expect("create a temporary directory");
         let path = dir.path().join("chisme.toml");
         std::fs::write(&path, text).expect("written");
         let file = ConfigFile::read(&path).map_err(|error| error.to_string())?;

@@ -9,9 +9,8 @@ use super::*;
 use crate::config::seed_setting::names;
 
 fn load(flags: &[&str]) -> Result<Settings, String> {
-    let words: Vec<OsString> =
-        ["chisme", "agent"].iter().chain(flags).map(OsString::from).collect();
-    Settings::load(&words).map_err(|error| error.to_string())
+    let argv: Vec<OsString> = ["chisme", "agent"].iter().chain(flags).map(OsString::from).collect();
+    Settings::load(&argv).map_err(|error| error.to_string())
 }
 
 fn valid(flags: &[&str]) -> Settings {
@@ -26,7 +25,7 @@ fn refused(flags: &[&str]) -> String {
 }
 
 fn config(content: &str) -> tempfile::TempPath {
-    let mut file = tempfile::NamedTempFile::new().expect("made");
+    let mut file = tempfile::NamedTempFile::new().expect("create a temporary file");
     file.write_all(content.as_bytes()).expect("written");
     file.into_temp_path()
 }

@@ -83,7 +83,10 @@ pub(crate) async fn peers(State(shared): State<HandlerState>) -> Json<Vec<String
 
 fn leader_address(agent: &AgentState) -> String {
     let own = agent.cluster.snapshot().local().endpoints.iter().next();
-    own.filter(|_| agent.cluster.is_ready()).map(|addr| addr.to_string()).unwrap_or_default()
+    match own {
+        Some(addr) if agent.cluster.is_ready() => addr.to_string(),
+        _ => String::new(),
+    }
 }
 
 pub(crate) async fn members(
@@ -96,8 +99,8 @@ pub(crate) async fn members(
     let is_wan = pool.wan.is_some_and(|wan| !matches!(wan.as_str(), "0" | "false"));
     let count = if is_wan { 0 } else { snapshot.members().len() + snapshot.departed().len() };
     let cluster_name = shared.agent.cluster_name.clone();
-    list(&shared.agent.cluster, snapshot, (0..count).collect(), move |snapshot, place| {
-        let member = snapshot.members().iter().chain(snapshot.departed()).nth(place)?;
+    list(&shared.agent.cluster, snapshot, (0..count).collect(), move |snapshot, index| {
+        let member = snapshot.members().iter().chain(snapshot.departed()).nth(index)?;
         Some(MemberRow::new(member, &cluster_name))
     })
 }
@@ -155,7 +158,7 @@ pub(crate) async fn deregister_service(
     State(shared): State<HandlerState>,
     Path(id): Path<String>,
 ) -> Response {
-    apply(&shared, Change::Deregister { id, owner: None }).await
+    apply(&shared, Change::Deregister { id, holder: None }).await
 }
 
 pub(crate) async fn register_check(

@@ -15,7 +15,7 @@ use super::check_status::CheckStatus;
 use crate::agent::desired::change::{NewCheck, Scope};
 use crate::agent::desired::check::{self, CheckKind};
 use crate::api::formats::duration;
-use crate::api::health_check::{Check, CheckPlan};
+use crate::api::health_check::{CheckPlan, CheckTarget};
 use crate::api::http_request::{Body, Headers, HttpMethod};
 
 /// The prefix of the metadata keys that store Consul-only service fields.
@@ -267,7 +267,7 @@ impl CheckDefinition {
         plan.interval = (interval + timeout.min(interval)).min(duration::MAX);
         plan.timeout = Some(timeout);
         // Like Consul, ignore the HTTP options in other check types. Some clients always send them.
-        if matches!(plan.target, Check::Http(_)) {
+        if matches!(plan.target, CheckTarget::Http(_)) {
             plan.method.clone_from(&self.method);
             plan.headers.clone_from(&self.header);
             plan.body.clone_from(&self.body);
@@ -279,7 +279,7 @@ impl CheckDefinition {
         Ok(CheckKind::Probe(plan))
     }
 
-    fn target(&self) -> Result<Check, String> {
+    fn target(&self) -> Result<CheckTarget, String> {
         let text = if !self.tcp.is_empty() {
             format!("tcp://{}", self.tcp)
         } else if !self.grpc.is_empty() {
@@ -293,7 +293,7 @@ impl CheckDefinition {
         };
         // Like Go, treat a missing host as localhost.
         text.replacen("://:", "://localhost:", 1)
-            .parse::<Check>()
+            .parse::<CheckTarget>()
             .map_err(|error| error.to_string())
     }
 }

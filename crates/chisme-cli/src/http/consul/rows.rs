@@ -66,7 +66,7 @@ pub(super) struct MemberRow {
 #[serde(rename_all = "PascalCase")]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = ConsulNode))]
 pub(super) struct NodeRow {
-    /// Traefik finds the checks of a service by the ids of its node and service.
+    /// Traefik matches checks to services by node ID and service ID.
     #[serde(rename = "ID")]
     id: String,
     node: String,

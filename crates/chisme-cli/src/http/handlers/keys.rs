@@ -69,7 +69,7 @@ pub(crate) async fn add_key(State(shared): State<HandlerState>, Secret(new): Sec
             // This agent must save the generated cookie, so check that it can overwrite its cookie
             // file.
             let file = shared.agent.cookie_file.lock();
-            if let Some(why) = file.other_use() {
+            if let Some(why) = file.sharing_conflict() {
                 return invalid(format!("{why}: use a separate file for each cluster"));
             }
             Cookie::random()

@@ -5,7 +5,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 
-use super::services::MAX_OWNER_BYTES;
+use super::services::MAX_HOLDER_BYTES;
 use crate::agent::candidacies::RenewError;
 #[cfg(test)]
 use crate::api::leaders::Role;
@@ -30,7 +30,7 @@ pub(crate) async fn jobs(State(shared): State<HandlerState>) -> Response {
 
 /// Become a candidate for a job, or renew the candidacy.
 ///
-/// `owner` is required. Repeat the same request every 200 ms, or every 80 ms for a lease of 1 s.
+/// `holder` is required. Repeat the same request every 200 ms, or every 80 ms for a lease of 1 s.
 /// While the candidate waits, the agent holds each request for that long. A waiting candidacy ends
 /// one lease after its last request, and after 2.5 s at the latest.
 ///
@@ -48,13 +48,13 @@ pub(crate) async fn jobs(State(shared): State<HandlerState>) -> Response {
 pub(crate) async fn renew(
     State(shared): State<HandlerState>,
     Path(job): Path<String>,
-    Query(Candidate { owner, .. }): Query<Candidate>,
+    Query(Candidate { holder, .. }): Query<Candidate>,
     JsonBody(request): JsonBody<CandidacyRequest>,
 ) -> Response {
-    let Some(owner) = valid(owner) else { return missing_owner() };
+    let Some(holder) = valid(holder) else { return missing_holder() };
     let service =
         request.service.as_ref().and_then(|id| shared.agent.registry.state().health_of(id));
-    match shared.agent.candidacies.renew(&job, &owner, &request, service).await {
+    match shared.agent.candidacies.renew(&job, &holder, &request, service).await {
         Ok(role) => Json(role).into_response(),
         Err(error @ RenewError::Held(_)) => problem(StatusCode::CONFLICT, error.to_string()),
         Err(error) if error.is_temporary() => {
@@ -73,19 +73,19 @@ pub(crate) async fn renew(
 pub(crate) async fn resign(
     State(shared): State<HandlerState>,
     Path(job): Path<String>,
-    Query(Candidate { owner, term }): Query<Candidate>,
+    Query(Candidate { holder, term }): Query<Candidate>,
 ) -> Response {
-    let Some(owner) = valid(owner) else { return missing_owner() };
-    shared.agent.candidacies.resign(&job, &owner, term);
+    let Some(holder) = valid(holder) else { return missing_holder() };
+    shared.agent.candidacies.resign(&job, &holder, term);
     Json(()).into_response()
 }
 
-fn valid(owner: Option<String>) -> Option<String> {
-    owner.filter(|owner| (1..=MAX_OWNER_BYTES).contains(&owner.len()))
+fn valid(holder: Option<String>) -> Option<String> {
+    holder.filter(|holder| (1..=MAX_HOLDER_BYTES).contains(&holder.len()))
 }
 
-fn missing_owner() -> Response {
+fn missing_holder() -> Response {
     invalid(format!(
-        "a candidate needs ?owner= with a random string of at most {MAX_OWNER_BYTES} bytes"
+        "a candidate needs ?holder= with a random string of at most {MAX_HOLDER_BYTES} bytes"
     ))
 }

@@ -6,8 +6,8 @@ use axum::response::{IntoResponse, Response};
 use rand::seq::SliceRandom;
 
 use crate::agent::desired::change::{Change, StatusLifetime};
-use crate::api::health_check::Check;
-use crate::api::services::{Offer, Owner, StatusChange};
+use crate::api::health_check::CheckTarget;
+use crate::api::services::{Holder, ServiceSpec, StatusChange};
 use crate::http::access::Access;
 use crate::http::errors::{changed, invalid, problem};
 use crate::http::extract::{HandlerState, JsonBody};
@@ -17,8 +17,8 @@ use crate::http::openapi::responses::{
     Done, Forbidden, Held, Invalid, Malformed, NotFound, NotSaved, Unavailable,
 };
 
-/// The maximum length of a lease's owner string, which the agent stores in its state file.
-pub(super) const MAX_OWNER_BYTES: usize = 256;
+/// The maximum length of a lease's holder string, which the agent stores in its state file.
+pub(super) const MAX_HOLDER_BYTES: usize = 256;
 
 /// List the service instances of all members in any status, including those of down members.
 ///
@@ -63,18 +63,18 @@ pub(crate) async fn instances(
 /// Repeating the request renews the lease.
 #[cfg_attr(test, utoipa::path(
     put, path = "/v1/services/{name}",
-    params(("name" = String, Path, description = "The name of the service. It may contain slashes."), Owner),
-    request_body = Offer,
+    params(("name" = String, Path, description = "The name of the service. It may contain slashes."), Holder),
+    request_body = ServiceSpec,
     responses(Done, Malformed, Forbidden, Held, Invalid, Unavailable, NotSaved),
 ))]
 pub(crate) async fn register(
     State(shared): State<HandlerState>,
     Path(name): Path<String>,
-    Query(Owner { owner }): Query<Owner>,
-    JsonBody(mut offer): JsonBody<Offer>,
+    Query(Holder { holder }): Query<Holder>,
+    JsonBody(mut spec): JsonBody<ServiceSpec>,
 ) -> Response {
-    for plan in offer.plans() {
-        if matches!(plan.target, Check::Command(_)) && shared.access != Access::Owner {
+    for plan in spec.plans() {
+        if matches!(plan.target, CheckTarget::Command(_)) && shared.access != Access::Full {
             let error = "exec: checks are allowed on the Unix socket only";
             return problem(StatusCode::FORBIDDEN, error);
         }
@@ -82,46 +82,46 @@ pub(crate) async fn register(
             return invalid(error);
         }
     }
-    let owner = owner.unwrap_or_default();
-    if owner.len() > MAX_OWNER_BYTES {
+    let holder = holder.unwrap_or_default();
+    if holder.len() > MAX_HOLDER_BYTES {
         return invalid(format!(
-            "the owner is too long: at most {MAX_OWNER_BYTES} bytes are allowed"
+            "the holder is too long: at most {MAX_HOLDER_BYTES} bytes are allowed"
         ));
     }
-    let id = offer.id.get_or_insert_with(|| name.clone()).clone();
-    offer.name.get_or_insert(name);
-    changed(shared.agent.registry.apply(Change::Register { id, offer, owner }).await)
+    let id = spec.id.get_or_insert_with(|| name.clone()).clone();
+    spec.name.get_or_insert(name);
+    changed(shared.agent.registry.apply(Change::Register { id, spec, holder }).await)
 }
 
 /// Change the status of a service, for example to draining.
 #[cfg_attr(test, utoipa::path(
     patch, path = "/v1/services/{name}",
-    params(("name" = String, Path, description = "The instance ID, which defaults to the service name. It may contain slashes."), Owner),
+    params(("name" = String, Path, description = "The instance ID, which defaults to the service name. It may contain slashes."), Holder),
     request_body = StatusChange,
     responses(Done, Malformed, Forbidden, NotFound, Held, Invalid, Unavailable, NotSaved),
 ))]
 pub(crate) async fn set_status(
     State(shared): State<HandlerState>,
     Path(name): Path<String>,
-    Query(Owner { owner }): Query<Owner>,
+    Query(Holder { holder }): Query<Holder>,
     JsonBody(change): JsonBody<StatusChange>,
 ) -> Response {
     let lifetime =
         if change.until_restart { StatusLifetime::UntilRestart } else { StatusLifetime::Permanent };
-    let change = Change::SetStatus { id: name, status: change.status, lifetime, owner };
+    let change = Change::SetStatus { id: name, status: change.status, lifetime, holder };
     changed(shared.agent.registry.apply(change).await)
 }
 
 /// Deregister a service.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/services/{name}",
-    params(("name" = String, Path, description = "The instance ID, which defaults to the service name. It may contain slashes."), Owner),
+    params(("name" = String, Path, description = "The instance ID, which defaults to the service name. It may contain slashes."), Holder),
     responses(Done, Forbidden, NotFound, Held, Unavailable, NotSaved),
 ))]
 pub(crate) async fn deregister(
     State(shared): State<HandlerState>,
     Path(name): Path<String>,
-    Query(Owner { owner }): Query<Owner>,
+    Query(Holder { holder }): Query<Holder>,
 ) -> Response {
-    changed(shared.agent.registry.apply(Change::Deregister { id: name, owner }).await)
+    changed(shared.agent.registry.apply(Change::Deregister { id: name, holder }).await)
 }

@@ -94,7 +94,7 @@ pub(crate) async fn status(State(shared): State<HandlerState>) -> Result<Respons
     let Some(Ok(report)) = task.join_next().await else { return Err(Panicked) };
     let mut report = report?;
     if let Ok(report) = &mut report
-        && access != Access::Owner
+        && access != Access::Full
     {
         // Hide key IDs from network clients, since they allow brute-forcing a weak cookie offline.
         report.keys.clear();

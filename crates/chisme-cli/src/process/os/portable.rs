@@ -151,7 +151,7 @@ fn run_ps() -> io::Result<String> {
     ps.args(["-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid=", "-o", "state="]);
     // Run `ps` in its own process group, so that Ctrl-C does not kill it.
     let mut ps = ps.process_group(0).stdout(Stdio::piped()).spawn()?;
-    let table = io::read_to_string(ps.stdout.take().expect("it is piped"));
+    let table = io::read_to_string(ps.stdout.take().expect("the stream is piped"));
     // Ignore errors, since the thread that waits for the supervisor may already have reaped `ps`.
     _ = ps.wait();
     table

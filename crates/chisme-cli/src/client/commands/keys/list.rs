@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use chisme_terminal::out;
 use serde::Serialize;
 
-use super::steps::{OnUnresponsive, without};
-use super::warnings::{names, warn_of_silent};
+use super::steps::{OnUnresponsive, pending_members};
+use super::warnings::{names, warn_of_unresponsive};
 use crate::api::keys::KeyStep;
 use crate::api::status::KeyRow;
 use crate::client::connection::Client;
@@ -43,7 +43,8 @@ pub(crate) async fn list(client: &Client, json: bool) -> anyhow::Result<ExitCode
         }
     }
     for line in lines.values_mut() {
-        line.missing = without(&members, KeyStep::Accept, &line.key, OnUnresponsive::Skipped);
+        line.missing =
+            pending_members(&members, KeyStep::Accept, &line.key, OnUnresponsive::Skipped);
     }
     for row in client.status().await?.keys {
         if let Some(line) = lines.get_mut(&row.key) {
@@ -59,7 +60,7 @@ pub(crate) async fn list(client: &Client, json: bool) -> anyhow::Result<ExitCode
             out(&as_text(line, members.len()))?;
         }
     }
-    warn_of_silent(&members);
+    warn_of_unresponsive(&members);
     Ok(ExitCode::SUCCESS)
 }
 

@@ -9,8 +9,8 @@ use chisme_proto::{ClusterName, KeyRing, StretchedCookie};
 use chisme_terminal::{complain, out};
 
 use super::roster::Roster;
-use super::steps::{OnUnresponsive, seal_until_saved, take_step, without};
-use super::warnings::{NEED_COOKIE, names, report_away};
+use super::steps::{OnUnresponsive, pending_members, seal_until_saved, take_step};
+use super::warnings::{NEED_COOKIE, names, report_absent_members};
 use crate::api::keys::KeyStep;
 use crate::client::connection::{Client, usage_error};
 use crate::config::cookie::read::new_from;
@@ -31,7 +31,7 @@ pub(crate) async fn revoke(
     }
     warn_of_next_start(&unsaved);
     let members = roster.complete(client, members).await?;
-    report_away(client, "still use the keys that they had").await?;
+    report_absent_members(client, "still use the keys that they had").await?;
     let mut unconfirmed = Vec::new();
     for row in &members {
         let rejects_it = match &row.keys {
@@ -60,7 +60,7 @@ pub(crate) async fn revoke_others(
     let mut roster = Roster::read(client, without_missing).await?;
     roster.expect_all_up(client).await?;
     let before = client.keys().await?;
-    let others = without(&before, KeyStep::Seal, &key, OnUnresponsive::Skipped);
+    let others = pending_members(&before, KeyStep::Seal, &key, OnUnresponsive::Skipped);
     if !others.is_empty() {
         // Don't send the key to these members, because anyone holding their current, possibly
         // leaked key could read it.
@@ -74,8 +74,8 @@ pub(crate) async fn revoke_others(
     let unsaved = seal_until_saved(client, &before, &key).await?;
     warn_of_next_start(&unsaved);
     let members = roster.complete(client, members).await?;
-    report_away(client, NEED_COOKIE).await?;
-    let missing = without(&members, KeyStep::Only, &key, OnUnresponsive::Counted);
+    report_absent_members(client, NEED_COOKIE).await?;
+    let missing = pending_members(&members, KeyStep::Only, &key, OnUnresponsive::Counted);
     if missing.is_empty() {
         // Print the member count for the operator to verify, because an attacker can hide a
         // compromised member.

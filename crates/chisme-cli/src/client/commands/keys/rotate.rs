@@ -14,9 +14,11 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::roster::{MISSING_ADVICE, Roster};
 use super::steps::{
-    OnUnresponsive, RETRY_INTERVAL, expect_no_refusal, seal_until_saved, take_step, without,
+    OnUnresponsive, RETRY_INTERVAL, expect_no_refusal, pending_members, seal_until_saved, take_step,
 };
-use super::warnings::{NEED_COOKIE, names, report_away, warn_of_silent, warn_of_unsaved};
+use super::warnings::{
+    NEED_COOKIE, names, report_absent_members, warn_of_unresponsive, warn_of_unsaved,
+};
 use crate::api::cookie_text::CookieText;
 use crate::api::keys::{KeyStep, MemberKeysRow};
 use crate::api::status::KeyRow;
@@ -61,7 +63,7 @@ pub(crate) async fn rotate(
             "{own} has not saved its current cookie, so it could not save a new one: run `chisme cookie --output new-cookie`, then `chisme keys rotate --cookie-file new-cookie`, and start it with that cookie from then on"
         );
     }
-    warn_of_silent(&before);
+    warn_of_unresponsive(&before);
     if let Some(key) = interrupted_switch(&status.keys, &before) {
         complain(&format!("{key}: completing the switch of an interrupted rotation first"));
         take_step(&client, key, KeyStep::Seal).await?;
@@ -83,7 +85,7 @@ pub(crate) async fn rotate(
     }
     rotation.until_taken(KeyStep::Only).await?;
     warn_of_unsaved(&unsaved);
-    report_away(&rotation.client, NEED_COOKIE).await?;
+    report_absent_members(&rotation.client, NEED_COOKIE).await?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -122,7 +124,7 @@ impl Rotation {
         let mut members = self.send_step(step).await?;
         let mut printed = String::new();
         loop {
-            let missing = without(&members, step, &self.key, OnUnresponsive::Counted);
+            let missing = pending_members(&members, step, &self.key, OnUnresponsive::Counted);
             let all = members.len();
             if missing.is_empty() {
                 out(&format!("{}: all {all} members {what}\n", self.key))?;

@@ -48,7 +48,7 @@ pub(super) fn expect_no_refusal(
     key: &str,
     step: KeyStep,
 ) -> anyhow::Result<()> {
-    let refuse = without(members, step, key, OnUnresponsive::Skipped);
+    let refuse = pending_members(members, step, key, OnUnresponsive::Skipped);
     if refuse.is_empty() {
         return Ok(());
     }
@@ -68,7 +68,7 @@ pub(super) enum OnUnresponsive {
 }
 
 /// Returns the names of the members that have not applied `step`.
-pub(super) fn without(
+pub(super) fn pending_members(
     members: &[MemberKeysRow],
     step: KeyStep,
     key: &str,

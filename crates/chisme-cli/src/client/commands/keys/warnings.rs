@@ -8,7 +8,7 @@ use crate::client::connection::Client;
 /// The maximum number of names in one message.
 const MAX_NAMES: usize = 10;
 
-/// The ending of the [`report_away`] message after all old keys have been revoked.
+/// The ending of the [`report_absent_members`] message after all old keys have been revoked.
 pub(super) const NEED_COOKIE: &str = "need the new cookie to rejoin";
 
 /// Warns about members that hold the new cookie only in memory, and would be locked out after a
@@ -22,8 +22,12 @@ pub(super) fn warn_of_unsaved(unsaved: &[String]) {
     }
 }
 
-/// Lists the members that are down or have left. `but` describes the consequence for those members.
-pub(super) async fn report_away(client: &Client, but: &str) -> anyhow::Result<()> {
+/// Lists the members that are down or have left. `consequence` says what this means for those
+/// members.
+pub(super) async fn report_absent_members(
+    client: &Client,
+    consequence: &str,
+) -> anyhow::Result<()> {
     let mut away = Vec::new();
     for member in client.members().await? {
         if !member.state.is_up() {
@@ -31,12 +35,15 @@ pub(super) async fn report_away(client: &Client, but: &str) -> anyhow::Result<()
         }
     }
     if !away.is_empty() {
-        out(&format!("these members are down or have left, and {but}: {}\n", names(&away)))?;
+        out(&format!(
+            "these members are down or have left, and {consequence}: {}\n",
+            names(&away)
+        ))?;
     }
     Ok(())
 }
 
-pub(super) fn warn_of_silent(members: &[MemberKeysRow]) {
+pub(super) fn warn_of_unresponsive(members: &[MemberKeysRow]) {
     let mut silent = Vec::new();
     for row in members {
         if row.keys.is_none() {

@@ -14,8 +14,8 @@ use crate::config::settings::Settings;
 use crate::config::tokens::Tokens;
 
 /// Validates the agent's settings, and prints each with its origin.
-pub(crate) fn check(words: &[OsString]) -> anyhow::Result<ExitCode> {
-    let mut settings = Settings::load(words)?;
+pub(crate) fn check(argv: &[OsString]) -> anyhow::Result<ExitCode> {
+    let mut settings = Settings::load(argv)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(resolve_advertised(&mut settings))?;
     let cookies = Cookies::read(&settings.cookie, &settings.args)?;

@@ -46,7 +46,7 @@ pub(super) async fn record_events(
 }
 
 fn print(stdout: &LogWriter, line: &EventLine) {
-    let mut json = serde_json::to_vec(line).expect("a plain structure");
+    let mut json = serde_json::to_vec(line).expect("the type serializes to JSON");
     json.push(b'\n');
     stdout.send(json);
 }

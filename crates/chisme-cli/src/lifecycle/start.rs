@@ -62,12 +62,12 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 const LAST_EVENTS_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Runs an agent until its node stops. Validates the settings before starting anything.
-pub(crate) fn run(words: &[OsString]) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(argv: &[OsString]) -> anyhow::Result<ExitCode> {
     crate::process::panics::install_hook();
     descriptors::raise_limit();
     die_with_parent();
     disable_core_dumps();
-    let settings = Settings::load(words)?;
+    let settings = Settings::load(argv)?;
     // Record the file versions before reading the cookies, so that no change is missed.
     let versions = FileVersions::of(&settings.cookie_files());
     let cookies = Cookies::read(&settings.cookie, &settings.args)?;
@@ -170,11 +170,11 @@ async fn run_node(
     // Start the servers.
     let (stop, stopping) = watch::channel(false);
     let mut servers = JoinSet::new();
-    let owner_api = api("control", &state, Access::Owner)?;
+    let control_api = api("control", &state, Access::Full)?;
     let cookie_file = Arc::clone(&cookies.file);
     let control = ControlSocket { runtime_dir, changes, node, claim, registry, cookie_file };
     let control_listener = UnixListener::from_std(control_listener)?;
-    servers.spawn(control.serve(control_listener, owner_api, stopping.clone()));
+    servers.spawn(control.serve(control_listener, control_api, stopping.clone()));
     if let Some(http) = http {
         serve_http(http, &settings, &state, &mut servers, stopping)?;
     }
@@ -183,7 +183,7 @@ async fn run_node(
     }
     let systemd = tokio::spawn(systemd::notify(state.cluster.clone()));
 
-    let (places, bound) = (settings.args.bind.clone(), settings.bind.clone());
+    let (configured, bound) = (settings.args.bind.clone(), settings.bind.clone());
     if settings.args.exit_on_stdin_close {
         leave_when_stdin_closes(Arc::clone(&state)).context("cannot start a thread")?;
     }
@@ -191,7 +191,7 @@ async fn run_node(
     let mut reloader = reload::Reloader::new(settings, cookie_watcher, seeds);
     let ended = tokio::select! {
         ended = until_stopped(&state, &mut signals, &mut reloader) => ended,
-        addr = address_changes::wait_for_other_bind(&places, &bound) => Err(Ended::Moved(addr)),
+        addr = address_changes::wait_for_other_bind(&configured, &bound) => Err(Ended::Moved(addr)),
     };
     finish_node(&ended, &state.cluster, record_events).await;
     systemd.abort();

@@ -93,7 +93,7 @@ impl ControlSocket {
     fn describe(&mut self) {
         let used = self.cookie_file.lock().used.clone();
         // The node file can go missing because some systems clean up old files in /tmp.
-        if used != self.node.cookie_file || !self.claim.is_described() {
+        if used != self.node.cookie_file || !self.claim.has_node_file() {
             self.node.cookie_file = used;
             if let Err(error) = self.claim.publish(self.node.clone()) {
                 tracing::warn!("{error:#}");

@@ -82,7 +82,8 @@ mod tests {
     use crate::runtime_dir::claim::Claim;
 
     fn runs(dir: &RuntimeDir, name: &str, cluster: &str, port: u16) -> (Claim, UnixListener) {
-        let (claim, listener) = dir.claim(&name.parse().expect("valid")).expect("free");
+        let (claim, listener) =
+            dir.claim(&name.parse().expect("valid")).expect("the name is unclaimed");
         claim
             .publish(NodeFile {
                 name: name.to_owned(),
@@ -99,7 +100,7 @@ mod tests {
 
     #[test]
     fn siblings_of_same_cluster_are_found() {
-        let temp = tempfile::tempdir().expect("made");
+        let temp = tempfile::tempdir().expect("create a temporary directory");
         let dir = RuntimeDir::open(Some(temp.path())).expect("opened");
         let _ourselves = runs(&dir, "n1@a", "default", 4747);
         let second = runs(&dir, "n2@a", "default", 4748);

@@ -45,10 +45,10 @@ pub(super) async fn follow(
 /// Waits until a bound address has disappeared and its interface or network has a new address,
 /// which is returned. The agent must then restart, because its sockets cannot be rebound.
 pub(super) async fn wait_for_other_bind(
-    places: &[HostAddress],
+    configured: &[HostAddress],
     known: &[SocketAddr],
 ) -> SocketAddr {
-    if !places.iter().any(HostAddress::may_change) {
+    if !configured.iter().any(HostAddress::may_change) {
         std::future::pending::<()>().await;
     }
     let mut addresses = AddressWatch::start();
@@ -58,7 +58,7 @@ pub(super) async fn wait_for_other_bind(
         if !is_gone {
             continue;
         }
-        let now = bound(places).unwrap_or_default();
+        let now = bound(configured).unwrap_or_default();
         if let Some(new) = now.into_iter().find(|addr| !known.contains(addr)) {
             return new;
         }
