@@ -20,7 +20,7 @@ const MIN_STEP: Duration = Duration::from_millis(100);
 const TIMER_RESOLUTION: Duration = Duration::from_millis(1);
 
 /// Awaits `work`, or returns `None` if it takes longer than `timeout` on a [`RunClock`].
-pub(super) async fn within<T>(timeout: Duration, work: impl Future<Output = T>) -> Option<T> {
+pub(crate) async fn within<T>(timeout: Duration, work: impl Future<Output = T>) -> Option<T> {
     // Scale the step to the timeout, so that even a short timeout survives a freeze.
     let mut clock = RunClock::with_min_step((timeout / STEPS).max(TIMER_RESOLUTION));
     let deadline = clock.now() + timeout;

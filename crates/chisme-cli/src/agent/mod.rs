@@ -4,7 +4,8 @@
 //! |---|---|
 //! | shared state, and the status report | `state` |
 //! | this node's tags, services and health checks, without I/O | `desired` |
-//! | publishing and saving that state, and running checks | `registry`, `checks`, `clock` |
+//! | publishing and saving that state, and running checks | `registry`, `checks` |
+//! | timeouts that exclude freezes | `clock` |
 //! | configuration reload | `reload` |
 //! | seeds from files and commands | `seed_sources`, `seed_command`, `shell` |
 //! | the service catalog for DNS and the API | `catalog` |
@@ -17,7 +18,7 @@
 pub(crate) mod candidacies;
 pub(crate) mod catalog;
 pub(crate) mod checks;
-mod clock;
+pub(crate) mod clock;
 pub(crate) mod cookie_watcher;
 pub(crate) mod cookies;
 pub(crate) mod desired;

@@ -1,6 +1,5 @@
 //! Enforces the request body size limit, and the request and response timeouts.
 
-use std::pin::pin;
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
@@ -12,6 +11,7 @@ use tokio::time::timeout;
 
 use super::errors::problem;
 use super::server::REQUEST_TIMEOUT;
+use crate::agent::clock::within;
 
 /// The handler timeout. Long enough for `/v1/connect` to resolve a name and try 16 unresponsive
 /// ports.
@@ -37,26 +37,15 @@ pub(crate) async fn limit_request(request: Request, next: Next) -> Response {
         Err(_) => return problem(StatusCode::REQUEST_TIMEOUT, "the body timed out"),
     };
     let answer = next.run(Request::from_parts(parts, Body::from(body)));
-    match within_run_time(RESPONSE_TIMEOUT, answer).await {
+    // Exclude freezes from the timeout. Otherwise a request that is about to complete would time
+    // out on resume, and the client would not know whether it took effect.
+    match within(RESPONSE_TIMEOUT, answer).await {
         Some(response) => response,
         None => {
             let error = format!("the request timed out after {RESPONSE_TIMEOUT:?}");
             problem(StatusCode::GATEWAY_TIMEOUT, error)
         }
     }
-}
-
-/// Like `timeout`, but a process freeze of any length counts as one second. Otherwise a request
-/// that is about to complete would time out on resume, and the client would not know whether it
-/// took effect.
-async fn within_run_time<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
-    let mut work = pin!(work);
-    for _ in 0..limit.as_secs() {
-        if let Ok(result) = timeout(Duration::from_secs(1), &mut work).await {
-            return Some(result);
-        }
-    }
-    None
 }
 
 #[cfg(test)]
@@ -71,7 +60,7 @@ mod tests {
             advance(Duration::from_secs(70)).await;
             sleep(Duration::from_secs(5)).await;
         };
-        assert_eq!(within_run_time(RESPONSE_TIMEOUT, frozen).await, Some(()));
-        assert_eq!(within_run_time(RESPONSE_TIMEOUT, sleep(2 * RESPONSE_TIMEOUT)).await, None);
+        assert_eq!(within(RESPONSE_TIMEOUT, frozen).await, Some(()));
+        assert_eq!(within(RESPONSE_TIMEOUT, sleep(2 * RESPONSE_TIMEOUT)).await, None);
     }
 }
