@@ -93,7 +93,7 @@ impl ShownNodes {
         Self(shown.into_iter().take(MAX_NODES).collect())
     }
 
-    fn place(&self, node: u32) -> Option<usize> {
+    fn index_of(&self, node: u32) -> Option<usize> {
         self.0.binary_search(&(node as usize)).ok()
     }
 }
@@ -124,8 +124,8 @@ pub(crate) fn faults_of(run: &Live, shown: &ShownNodes) -> Vec<Fault> {
     for (number, span) in run.faults().into_iter().enumerate() {
         let mut nodes = Vec::new();
         for node in span.nodes {
-            if let Ok(place) = shown.0.binary_search(node) {
-                nodes.push(place);
+            if let Ok(index) = shown.0.binary_search(node) {
+                nodes.push(index);
             }
         }
         faults.push(Fault {
@@ -165,8 +165,8 @@ impl Part {
     /// Adds the events that involve only shown nodes.
     fn add(&mut self, events: &HistoryPart, shown: &ShownNodes) {
         for change in &events.changes {
-            if let Some(observer) = shown.place(change.observer)
-                && let Some(subject) = shown.place(change.subject)
+            if let Some(observer) = shown.index_of(change.observer)
+                && let Some(subject) = shown.index_of(change.subject)
             {
                 let at = seconds_to_micros(change.at);
                 let cause = change.down_cause.as_deref().map(describe_cause);
@@ -174,23 +174,23 @@ impl Part {
             }
         }
         for change in &events.processes {
-            if let Some(node) = shown.place(change.node) {
+            if let Some(node) = shown.index_of(change.node) {
                 // Add one, because the page reserves code 0 for a process that has not started.
                 let state = change.to as u8 + 1;
                 self.processes.push((seconds_to_micros(change.at), node, state));
             }
         }
         for receipt in &events.receipts {
-            if let Some(node) = shown.place(receipt.node)
-                && let Some(from) = shown.place(receipt.from)
+            if let Some(node) = shown.index_of(receipt.node)
+                && let Some(from) = shown.index_of(receipt.from)
             {
                 let at = seconds_to_micros(receipt.at);
                 self.receipts.push((at, node, from, receipt.number));
             }
         }
         for flight in &events.flights {
-            if let Some(from) = shown.place(flight.from)
-                && let Some(to) = shown.place(flight.to)
+            if let Some(from) = shown.index_of(flight.from)
+                && let Some(to) = shown.index_of(flight.to)
                 && self.flights.len() < MAX_FLIGHTS
             {
                 let sent = seconds_to_micros(flight.sent);

@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::experiment::{DETECTORS, Experiment, RequestError};
 use crate::history::MAX_NODES;
 use crate::page;
-use crate::simulations::{MAX_DURATION, Simulations, changed};
+use crate::simulations::{MAX_DURATION, Simulations, with_overrides};
 
 /// The default scenario, which has no faults and an empty name.
 const QUIET: &str = r#"
@@ -17,7 +17,7 @@ why = "A cluster without faults."
 expected = "All views stay right."
 source = "none"
 nodes = { count = 12 }
-# The host of a killed process lives on, and closes its connections.
+# When a process is killed, its host stays up and closes the process's connections.
 network = { port_unreachable = true }
 "#;
 
@@ -80,7 +80,7 @@ impl Playground {
     ) -> Result<Self, StartError> {
         let quiet = Scenario::parse("", QUIET).expect("the scenario without faults is valid");
         let scenario = start.scenario.unwrap_or_else(|| quiet.clone());
-        let first = changed(&scenario, &start.set)?;
+        let first = with_overrides(&scenario, &start.set)?;
         if !is_playable(&first) {
             return Err(StartError::NotPlayable);
         }
@@ -154,7 +154,7 @@ impl Response {
 fn offer(experiment: &Experiment, scenarios: &BTreeMap<String, Scenario>) -> String {
     let mut playable = Vec::new();
     for scenario in scenarios.values() {
-        let Ok(first) = changed(scenario, &Point::new()) else { continue };
+        let Ok(first) = with_overrides(scenario, &Point::new()) else { continue };
         if is_playable(&first) {
             let why = first.why.split_whitespace().collect::<Vec<_>>().join(" ");
             playable.push(json!({ "name": first.name, "nodes": first.nodes.count, "why": why }));

@@ -52,7 +52,7 @@ struct Simulation {
 }
 
 /// Applies the `set` overrides to a scenario, and selects the first point of its parameter grid.
-pub(crate) fn changed(scenario: &Scenario, set: &Point) -> Result<Scenario, ScenarioError> {
+pub(crate) fn with_overrides(scenario: &Scenario, set: &Point) -> Result<Scenario, ScenarioError> {
     let scenario = scenario.with(set)?;
     scenario.at(&scenario.points().remove(0))
 }
@@ -78,9 +78,9 @@ impl Simulations {
             return Err(RequestError::EndBeforeStart);
         }
         let mut paused = self.lock();
-        let place = paused.iter().position(|one| one.at == from && one.experiment == experiment);
-        let mut simulation = match place {
-            Some(place) => paused.remove(place),
+        let index = paused.iter().position(|one| one.at == from && one.experiment == experiment);
+        let mut simulation = match index {
+            Some(index) => paused.remove(index),
             None => self.start(experiment, from)?,
         };
         let history = simulation.advance_to(to);
@@ -121,7 +121,7 @@ impl Simulations {
         let Some(base) = self.scenarios.get(&experiment.scenario) else {
             return Err(RequestError::UnknownScenario(experiment.scenario.clone()));
         };
-        let base = changed(base, &experiment.set)?;
+        let base = with_overrides(base, &experiment.set)?;
         if base.swarm.is_some() {
             return Err(RequestError::RandomScenario);
         }

@@ -28,16 +28,16 @@ fn small() {
     let mut cluster = Simulation::of(128, 1);
     cluster.run_for(secs(60));
     assert!(cluster.is_complete(), "128 nodes have found each other");
-    let rest = rest(&mut cluster, 1_200);
+    let rest = run_idle(&mut cluster, 1_200);
     report("128 nodes at rest, events", rest.events, "/s", ">= 1,000,000");
     report("128 nodes at rest, virtual seconds", rest.seconds, "/s", "-");
 }
 
 fn bootstrap() {
-    let begun = busy();
+    let begun = cpu_seconds();
     let mut cluster = Simulation::of(1_000, 1);
     cluster.run_for(secs(60));
-    let took = busy() - begun;
+    let took = cpu_seconds() - begun;
     report("1,000 nodes from one seed, 60 virtual seconds", took, "s", "< 60");
     let complete = f64::from(u8::from(cluster.is_complete()));
     report("1,000 nodes, views complete after that", complete, "", "1");
@@ -49,19 +49,19 @@ fn large() {
     // Warm up first, because traffic is higher after startup than in the steady state.
     cluster.run_for(secs(120));
     assert!(cluster.is_complete(), "1,000 nodes know each other");
-    let rest = rest(&mut cluster, 240);
+    let rest = run_idle(&mut cluster, 240);
     report("1,000 nodes at rest, virtual seconds", rest.seconds, "/s", ">= 80");
     report("1,000 nodes at rest, events", rest.events, "/s", "-");
 }
 
 fn huge() {
     let before = resident_mb();
-    let begun = busy();
+    let begun = cpu_seconds();
     let mut cluster = Simulation::builder().nodes(10_000).rng_seed(1).acquainted();
-    let took = busy() - begun;
+    let took = cpu_seconds() - begun;
     report("10,000 nodes that know each other, made in", took, "s", "-");
     report("10,000 nodes, resident before they run", resident_mb() - before, "MB", "-");
-    let rest = rest(&mut cluster, 60);
+    let rest = run_idle(&mut cluster, 60);
     report("10,000 nodes at rest, virtual seconds", rest.seconds, "/s", "-");
     report("10,000 nodes at rest, events", rest.events, "/s", "-");
     let resident = resident_mb() - before;
@@ -76,10 +76,10 @@ struct Rates {
     seconds: f64,
 }
 
-fn rest(cluster: &mut Simulation, virtual_seconds: u64) -> Rates {
-    let (before, begun) = (cluster.event_count(), busy());
+fn run_idle(cluster: &mut Simulation, virtual_seconds: u64) -> Rates {
+    let (before, begun) = (cluster.event_count(), cpu_seconds());
     cluster.run_for(secs(virtual_seconds));
-    let took = busy() - begun;
+    let took = cpu_seconds() - begun;
     Rates {
         events: (cluster.event_count() - before) as f64 / took,
         seconds: virtual_seconds as f64 / took,
@@ -88,7 +88,7 @@ fn rest(cluster: &mut Simulation, virtual_seconds: u64) -> Rates {
 
 /// Returns this thread's CPU time in seconds, which is unaffected by other load. Falls back to
 /// wall-clock time where CPU time is unavailable.
-fn busy() -> f64 {
+fn cpu_seconds() -> f64 {
     static BEGUN: LazyLock<Instant> = LazyLock::new(Instant::now);
     let passed = BEGUN.elapsed().as_secs_f64();
     let schedule = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();

@@ -61,7 +61,7 @@ fn main() -> anyhow::Result<()> {
     let every = Duration::try_from_secs_f64(seconds)?;
     let names: Option<usize> = arguments.next().map(|text| text.parse()).transpose()?;
     anyhow::ensure!(nodes > FIRST_TO_LEAVE, "a crowd has more than {FIRST_TO_LEAVE} nodes");
-    let door = Door::open()?;
+    let gateway = Gateway::open()?;
     let mut cluster = Simulation::builder().nodes(nodes).configure(configure).acquainted();
     let mut labels = BTreeMap::new();
     for label in cluster.running() {
@@ -83,7 +83,7 @@ fn main() -> anyhow::Result<()> {
         let now = begun.elapsed();
         let late = now.saturating_sub(cluster.elapsed());
         for datagram in cluster.run_live(late.min(STEP)) {
-            door.send(&datagram)?;
+            gateway.send(&datagram)?;
             report_sent(&mut unsent, &datagram);
         }
         let keeps_up = late < TOO_LATE && begun.elapsed() - now < SLOWEST_STEP;
@@ -94,7 +94,7 @@ fn main() -> anyhow::Result<()> {
         if late < STEP {
             std::thread::sleep(TICK);
         }
-        for datagram in door.receive()? {
+        for datagram in gateway.receive()? {
             if let Some(label) = labels.get(&datagram.to.ip()) {
                 cluster.inject(datagram.from, label, &datagram.bytes);
             }
@@ -155,12 +155,12 @@ fn report_sent(unsent: &mut Vec<Service>, datagram: &Datagram) {
 }
 
 /// A bridge between the simulated and real networks, using one socket for all node addresses.
-struct Door {
+struct Gateway {
     udp: UdpSocket,
     messages: UdpSocketState,
 }
 
-impl Door {
+impl Gateway {
     fn open() -> anyhow::Result<Self> {
         let everywhere = SocketAddr::from(([0, 0, 0, 0], 4747));
         let udp = UdpSocket::bind(everywhere)?;

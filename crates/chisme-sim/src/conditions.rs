@@ -45,7 +45,7 @@ macro_rules! link {
 
         impl Link {
             /// Returns the settings that have a value.
-            pub(crate) fn given(&self) -> Vec<(Setting, Given)> {
+            pub(crate) fn given(&self) -> Vec<(Setting, SettingValue)> {
                 let Self { $($name),* } = *self;
                 let all = [$((Setting::$setting, $given)),*];
                 all.into_iter().filter_map(|(setting, given)| Some((setting, given?))).collect()
@@ -56,66 +56,66 @@ macro_rules! link {
 
 link! {
     /// The fraction of datagrams that is lost independently, 0.0 to 1.0.
-    loss: Option<f64>, Loss => loss.map(|part| Given::fraction("loss", part));
+    loss: Option<f64>, Loss => loss.map(|part| SettingValue::fraction("loss", part));
     /// The fraction that is delivered twice.
-    duplicate: Option<f64>, Duplicate => duplicate.map(|part| Given::fraction("duplicate", part));
+    duplicate: Option<f64>, Duplicate => duplicate.map(|part| SettingValue::fraction("duplicate", part));
     /// The fraction that is delayed by one to three additional latencies.
-    reorder: Option<f64>, Reorder => reorder.map(|part| Given::fraction("reorder", part));
+    reorder: Option<f64>, Reorder => reorder.map(|part| SettingValue::fraction("reorder", part));
     /// The fraction in which one bit is flipped.
-    corrupt: Option<f64>, Corrupt => corrupt.map(|part| Given::fraction("corrupt", part));
+    corrupt: Option<f64>, Corrupt => corrupt.map(|part| SettingValue::fraction("corrupt", part));
     /// The fraction that is truncated.
-    truncate: Option<f64>, Truncate => truncate.map(|part| Given::fraction("truncate", part));
+    truncate: Option<f64>, Truncate => truncate.map(|part| SettingValue::fraction("truncate", part));
     /// Delivers a fraction of the datagrams again much later.
     late_replay: Option<LateReplay>, LateReplay =>
-        late_replay.map(|replay| Given::fraction("late_replay.part", replay.part));
+        late_replay.map(|replay| SettingValue::fraction("late_replay.part", replay.part));
     /// The latency. Default: 0.2 to 2 ms.
     latency: Option<Latency>, Latency =>
-        latency.map(|it| Given { part: Some(1.0), ..Given::text(format!("latency {it}")) });
+        latency.map(|it| SettingValue { part: Some(1.0), ..SettingValue::text(format!("latency {it}")) });
     /// Additional loss in bursts.
-    burst: Option<Burst>, Burst => burst.map(|burst| Given {
-        words: format!("bursts of loss {}", percent(burst.loss)),
+    burst: Option<Burst>, Burst => burst.map(|burst| SettingValue {
+        description: format!("bursts of loss {}", percent(burst.loss)),
         // How many datagrams the bursts affect depends on the traffic.
         part: if burst.loss > 0.0 { None } else { Some(0.0) },
-        ..Given::fraction("burst.loss", burst.loss)
+        ..SettingValue::fraction("burst.loss", burst.loss)
     });
     /// The bandwidth in bytes per second. Datagrams wait in a queue of 64 KiB. Those that do not
     /// fit are lost.
     bandwidth: Option<u64>, Bandwidth =>
-        bandwidth.map(|it| Given::text(format!("bandwidth {it} B/s")));
+        bandwidth.map(|it| SettingValue::text(format!("bandwidth {it} B/s")));
     /// The maximum size in bytes of UDP payload. Longer datagrams are dropped.
-    mtu: Option<usize>, Mtu => mtu.map(|it| Given::text(format!("mtu {it} B")));
+    mtu: Option<usize>, Mtu => mtu.map(|it| SettingValue::text(format!("mtu {it} B")));
     /// Holds all datagrams back until the fault ends. The other settings still apply to them.
-    clog: bool, Clog => clog.then(|| Given::text("clogged"));
+    clog: bool, Clog => clog.then(|| SettingValue::text("clogged"));
     /// Whether machines reply with ICMP port unreachable if no process runs there. Only for the
     /// whole network.
     port_unreachable: bool, PortUnreachable =>
-        port_unreachable.then(|| Given::text("port_unreachable"));
+        port_unreachable.then(|| SettingValue::text("port_unreachable"));
     /// The treatment of TCP connections.
-    tcp: Option<Tcp>, Tcp => tcp.map(|it| Given::text(format!("tcp {it:?}").to_lowercase()));
+    tcp: Option<Tcp>, Tcp => tcp.map(|it| SettingValue::text(format!("tcp {it:?}").to_lowercase()));
     /// Whether a firewall at the receiver rejects everything: it answers datagrams with ICMP port
     /// unreachable, and resets TCP connections.
-    reject: bool, Reject => reject.then(|| Given::text("rejected"));
+    reject: bool, Reject => reject.then(|| SettingValue::text("rejected"));
 }
 
 /// Describes a link setting that has been given a value.
-pub(crate) struct Given {
+pub(crate) struct SettingValue {
     /// The setting and its value as display text, such as `loss 20 %`.
-    pub(crate) words: String,
+    pub(crate) description: String,
     /// The setting's key and value, if the value is a fraction.
     pub(crate) fraction: Option<(&'static str, f64)>,
     /// The fraction of datagrams affected, or `None` if that depends on the traffic.
     pub(crate) part: Option<f64>,
 }
 
-impl Given {
+impl SettingValue {
     /// A setting that affects a fraction of the datagrams.
     fn fraction(key: &'static str, part: f64) -> Self {
-        let words = format!("{} {}", key.trim_end_matches(".part"), percent(part));
-        Self { words, fraction: Some((key, part)), part: Some(part) }
+        let description = format!("{} {}", key.trim_end_matches(".part"), percent(part));
+        Self { description, fraction: Some((key, part)), part: Some(part) }
     }
 
-    fn text(words: impl Into<String>) -> Self {
-        Self { words: words.into(), fraction: None, part: None }
+    fn text(description: impl Into<String>) -> Self {
+        Self { description: description.into(), fraction: None, part: None }
     }
 }
 
@@ -131,7 +131,7 @@ impl Link {
     }
 
     /// Returns the settings that are expected to have an effect, which excludes those set to 0 %.
-    pub(crate) fn demanded(&self) -> impl Iterator<Item = (Setting, Given)> {
+    pub(crate) fn demanded(&self) -> impl Iterator<Item = (Setting, SettingValue)> {
         self.given().into_iter().filter(|(_, given)| given.part != Some(0.0))
     }
 }

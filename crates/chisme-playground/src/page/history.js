@@ -211,16 +211,16 @@ export class History {
 
   follow(event) {
     if (event.from !== undefined) {
-      if (event.number === null) this.tellMissed(event);
-      else this.tellReceipt(event);
+      if (event.number === null) this.logMissed(event);
+      else this.logReceipt(event);
       return;
     }
     const views = this.latest;
     const before = event.node === undefined ? views.state(event.observer, event.subject) : views.process[event.node];
     views.apply(event);
     if (event.at > 0 && !event.blocked) {
-      if (event.node === undefined) this.tellChange(event, before);
-      else this.tellProcess(event, before);
+      if (event.node === undefined) this.logChange(event, before);
+      else this.logProcess(event, before);
     }
     if (event.at >= 0 && event.observer === undefined) this.noteFailures(event);
     this.undetected = this.undetected.filter((failure) => !this.settle(failure, event.at));
@@ -283,7 +283,7 @@ export class History {
     return true;
   }
 
-  tellProcess({ at, node, to }, before) {
+  logProcess({ at, node, to }, before) {
     this.died[node] = exists(to) ? undefined : at;
     const suspended = this.latest.paused.has(node) ? "is paused with its host" : "is frozen";
     const text = {
@@ -293,7 +293,7 @@ export class History {
   }
 
   /** Records a delivery, and updates the recipient count in the message's timeline entry. */
-  tellReceipt({ at, receiver, from, number }) {
+  logReceipt({ at, receiver, from, number }) {
     let message = this.messages.findLast((one) => one.from === from && one.number === number);
     if (!message) {
       message = { at, from, number, receipts: [], line: { at, isBad: false, texts: [[at, `${name(from)} sends a message.`]] } };
@@ -307,7 +307,7 @@ export class History {
     message.line.texts.push([at, `${who} the message of ${name(from)}, ${inSeconds(at - message.at)} after it was sent.`]);
   }
 
-  tellMissed({ at, receiver }) {
+  logMissed({ at, receiver }) {
     // Every join and Down triggers a `Missed`, so only show it once a message has been sent.
     if (this.messages.length === 0) return;
     const key = "missed";
@@ -334,7 +334,7 @@ export class History {
    * Returns suffixes such as " (frozen)" for the observer's and the subject's names, which explain
    * why a running node was marked down.
    */
-  excuse({ at, observer, subject }) {
+  faultSuffixes({ at, observer, subject }) {
     // Search backwards, because the latest fault is the most likely cause.
     for (const { from, to, kind, nodes } of [...this.faults].reverse()) {
       if (!EXCUSES[kind] || from > at || (to ?? at) + GRACE < at) continue;
@@ -350,12 +350,12 @@ export class History {
    * Adds a view change to the timeline. Similar changes with the same observer or the same subject
    * share an entry, unless a fault starts between them.
    */
-  tellChange({ at, observer, subject, to, cause }, before) {
+  logChange({ at, observer, subject, to, cause }, before) {
     const views = this.latest;
     const isThere = views.exists(subject);
     const died = isThere ? undefined : this.died[subject];
     const kind = to === ALIVE && before === SUSPECT ? "trusted" : to === DOWN && isThere ? "wrong" : STATES[to];
-    const [ofWho, ofWhom] = kind === "wrong" ? this.excuse({ at, observer, subject }) : ["", ""];
+    const [ofWho, ofWhom] = kind === "wrong" ? this.faultSuffixes({ at, observer, subject }) : ["", ""];
     const keys = [`about ${subject}`, `by ${observer}`].map((key) => [kind, ofWho, ofWhom, key].join());
     const fits = (line) => line && at - line.last < TOGETHER && !this.faults.some(({ from }) => line.last < from && from <= at)
       && (line.whom.has(subject) ? line.whom.size === 1 : line.who.has(observer) && line.who.size === 1);

@@ -135,7 +135,7 @@ async function ask(until) {
     complain(error.message);
     if (accepted && JSON.stringify(accepted) !== JSON.stringify(experiment)) {
       experiment = structuredClone(accepted);
-      changed(end + 1);
+      invalidateHistory(end + 1);
     } else {
       play(false);
       refused = version;
@@ -160,7 +160,7 @@ function asShown(fault, _, all) {
 // ---- The experiment
 
 /** Discards the history from `since` onwards after the experiment changes, and updates the UI. */
-function changed(since) {
+function invalidateHistory(since) {
   version++;
   end = Math.min(end, Math.round(since) - 1);
   for (const history of histories) history.forgetAfter(end);
@@ -168,7 +168,7 @@ function changed(since) {
   listFaults();
   showActions();
   showNetwork();
-  remember();
+  saveToUrl();
 }
 
 /** Starts a new experiment with `changes` applied, and clears the user's faults. */
@@ -181,7 +181,7 @@ function begin(changes) {
   histories = [];
   accepted = undefined;
   complain("");
-  changed(0);
+  invalidateHistory(0);
   play(true);
 }
 
@@ -250,13 +250,13 @@ function act(kind) {
     }
     experiment.faults.push({ at: now, kind, nodes: nodes.filter((node) => !affected.has(node)) });
   }
-  changed(since);
+  invalidateHistory(since);
 }
 
 function endAll() {
   discardFuture();
   const all = experiment.faults.flatMap((fault) => fault.nodes);
-  changed(Math.min(...Object.keys(FAULTS).map((kind) => endFaults(kind, all))));
+  invalidateHistory(Math.min(...Object.keys(FAULTS).map((kind) => endFaults(kind, all))));
 }
 
 /** Combines a fault's loss rate with the scenario's independent loss rate, as a percentage. */
@@ -269,7 +269,7 @@ function changeNetwork() {
   const loss = total > totalLoss() ? Number((1 - (1 - total / 100) / (1 - network.loss)).toFixed(6)) : 0;
   const is = { ...(loss ? { loss } : {}), ...(latency ? { latency: `${latency}ms` } : {}) };
   if (loss || latency) experiment.faults.push({ at: now, kind: "link", nodes: [], is });
-  changed(now);
+  invalidateHistory(now);
 }
 
 function showNetwork() {
@@ -296,7 +296,7 @@ function changeSettings(changes) {
   }
   complain("");
   showSettings();
-  changed(0);
+  invalidateHistory(0);
 }
 
 function showSettings() {
@@ -319,13 +319,13 @@ function withUnit(time) {
 }
 
 /** Stores the experiment in the URL fragment, so that the link can be shared. */
-function remember() {
+function saveToUrl() {
   const state = { ...experiment, now: Math.round(now), playing, speed };
   history.replaceState(null, "", `#${encodeURIComponent(JSON.stringify(state))}`);
 }
 
 /** Restores the experiment from the URL fragment, if there is one. Throws if it is invalid. */
-function recall() {
+function restoreFromUrl() {
   if (!location.hash.slice(1)) return;
   const state = parseLink();
   if (!state) throw new Error("This link is incomplete or damaged. Copy it again, or remove the part after # to start a new run.");
@@ -504,7 +504,7 @@ function listFaults() {
       const stop = element("button", { type: "button" }, "End");
       stop.addEventListener("click", () => {
         discardFuture();
-        changed(endFaults(kind, nodes));
+        invalidateHistory(endFaults(kind, nodes));
       });
       row.append(stop);
     }
@@ -512,7 +512,7 @@ function listFaults() {
     undo.addEventListener("click", () => {
       complain("");
       experiment.faults.splice(experiment.faults.indexOf(fault), 1);
-      changed(at);
+      invalidateHistory(at);
     });
     row.append(undo);
     return row;
@@ -561,7 +561,7 @@ function play(is) {
   playing = is;
   byId("play").textContent = playing ? "Pause" : "Play";
   if (playing) refused = undefined;
-  remember();
+  saveToUrl();
 }
 
 async function download(path, content, file, kind) {
@@ -582,7 +582,7 @@ async function start() {
     now = saved.history.faults[0]?.from ?? 0;
     playing = false;
   }
-  recall();
+  restoreFromUrl();
   if (!offer.scenarios.some((one) => one.name === experiment.scenario)) {
     offer.scenarios.push({ name: experiment.scenario, nodes: experiment.nodes, why: "" });
   }
@@ -628,7 +628,7 @@ function listen() {
     const others = [...byId("detectors").querySelectorAll(":checked")].map((box) => box.value);
     experiment.detectors = [offer.detectors[0].name, ...others];
     chosen = 0;
-    changed(0);
+    invalidateHistory(0);
   });
   for (const button of document.querySelectorAll("[data-act]")) button.addEventListener("click", () => act(button.dataset.act));
   for (const button of document.querySelectorAll("[data-select]")) {
@@ -654,13 +654,13 @@ function listen() {
   });
   on("speed", "change", ({ target }) => {
     speed = Number(target.value);
-    remember();
+    saveToUrl();
   });
   on("scrub", "input", ({ target }) => {
     if (playing) play(false);
     now = Math.min(Number(target.value), Math.max(end, 0));
   });
-  on("scrub", "change", remember);
+  on("scrub", "change", saveToUrl);
   // In exports, ongoing faults stop at the end of the simulated history.
   on("save", "click", () => download("scenario", requested(Math.max(end, 0)), "playground.toml", "application/toml"));
   on("report", "click", () => {
@@ -668,7 +668,7 @@ function listen() {
     download("report", { experiment: requested(to), from: -1, to }, "playground.html", "text/html");
   });
   on("link", "click", async () => {
-    remember();
+    saveToUrl();
     const copied = await navigator.clipboard.writeText(location.href).then(() => true, () => false);
     byId("link").textContent = copied ? "Copied" : "Copy the address above";
     setTimeout(() => { byId("link").textContent = "Copy link"; }, 2500);

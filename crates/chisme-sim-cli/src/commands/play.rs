@@ -34,7 +34,7 @@ const SECURITY_POLICY: &str = "default-src 'none'; connect-src 'self'; img-src d
 pub(crate) fn play(args: &PlayArgs) -> anyhow::Result<ExitCode> {
     let dir = args.scenario_dir.dir.as_deref();
     let scenario = match &args.scenario {
-        Some(word) => Some(load::one(word, dir, &Overrides::none())?.scenario),
+        Some(selector) => Some(load::one(selector, dir, &Overrides::none())?.scenario),
         None => None,
     };
     let start = Start { scenario, set: load::point(&args.overrides)?, seed: args.seed };

@@ -15,7 +15,7 @@ use crate::scenarios::load::Loaded;
 pub(crate) fn replay(args: &ReplayArgs) -> anyhow::Result<ExitCode> {
     let Loaded { replay, scenario } =
         load::one(&args.scenario, args.scenario_dir.dir.as_deref(), &args.overrides)?;
-    report::probe(&args.report)?;
+    report::check_writable(&args.report)?;
     let mut sweep = Sweep::new([args.seed]);
     sweep.stop = stop_on_interrupt()?;
     // This can't panic: a scenario without a grid still has one empty point.

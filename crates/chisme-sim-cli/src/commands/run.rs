@@ -29,7 +29,7 @@ pub(crate) fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
     if args.baseline {
         loaded = with_baseline(loaded)?;
     }
-    report::probe(&args.report)?;
+    report::check_writable(&args.report)?;
     let stop = stop_on_interrupt()?;
     let mut batches = Vec::new();
     for Loaded { replay, scenario } in loaded {

@@ -129,11 +129,12 @@ struct RandomScenarios {
 
 impl RandomScenarios {
     fn new(args: &SwarmArgs) -> anyhow::Result<Self> {
-        let Some(word) = &args.scenario else { return Ok(Self { ranges: None }) };
+        let Some(selector) = &args.scenario else { return Ok(Self { ranges: None }) };
         let dir = args.scenario_dir.dir.as_deref();
-        let Loaded { scenario, .. } = load::one(word, dir, &Overrides::none())?;
+        let Loaded { scenario, .. } = load::one(selector, dir, &Overrides::none())?;
         if scenario.swarm.is_none() {
-            let wrong = format!("{word:?} has no [swarm] table: add one with the random ranges");
+            let wrong =
+                format!("{selector:?} has no [swarm] table: add one with the random ranges");
             return Err(UsageError::new(wrong).into());
         }
         // If the ranges are invalid, every seed fails, so one check before the first run is
@@ -185,8 +186,8 @@ fn report_failure(
 /// Returns the command that regenerates and runs the scenario for `seed`.
 fn swarm_command(args: &SwarmArgs, seed: u64) -> String {
     let mut command = "chisme-sim swarm".to_owned();
-    if let Some(word) = &args.scenario {
-        command += &format!(" {}", quoted(word));
+    if let Some(selector) = &args.scenario {
+        command += &format!(" {}", quoted(selector));
         if let Some(dir) = &args.scenario_dir.dir {
             command += &format!(" --dir {}", quoted(&dir.display().to_string()));
         }

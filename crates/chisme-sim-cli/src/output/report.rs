@@ -13,7 +13,7 @@ use crate::args::Report;
 use crate::scenarios::replay_command::ReplayCommand;
 
 /// Checks before the first run that the requested report can be written.
-pub(crate) fn probe(report: &Report) -> Result<(), UsageError> {
+pub(crate) fn check_writable(report: &Report) -> Result<(), UsageError> {
     let Some(path) = &report.path else { return Ok(()) };
     if path.as_os_str() == "-" {
         return Err(UsageError::new(

@@ -147,11 +147,11 @@ impl Catalog {
     }
 
     /// Returns the scenario with this path, or else all scenarios with this name.
-    pub(super) fn matching(&self, word: &str) -> Vec<&Entry> {
-        if let Some(entry) = self.entries.iter().find(|entry| entry.path() == word) {
+    pub(super) fn matching(&self, selector: &str) -> Vec<&Entry> {
+        if let Some(entry) = self.entries.iter().find(|entry| entry.path() == selector) {
             return vec![entry];
         }
-        self.entries.iter().filter(|entry| entry.name == word).collect()
+        self.entries.iter().filter(|entry| entry.name == selector).collect()
     }
 
     /// Returns the part of the catalog that is in `folder` or below it.

@@ -29,37 +29,37 @@ pub(crate) struct Listed {
     pub(crate) scenario: Scenario,
 }
 
-/// Loads the scenario selected by the argument `word`. `dir` is the value of `--dir`.
+/// Loads the scenario selected by the argument `selector`. `dir` is the value of `--dir`.
 pub(crate) fn one(
-    word: &str,
+    selector: &str,
     dir: Option<&Path>,
     overrides: &Overrides,
 ) -> Result<Loaded, UsageError> {
-    match lookup::select(word, dir)? {
-        Selection::File(entry) => load(&entry, word, None, overrides),
-        Selection::Named(entry) => load(&entry, word, dir, overrides),
-        Selection::DiskFolder(_) | Selection::CatalogFolder(_) => Err(is_a_folder(word)),
+    match lookup::select(selector, dir)? {
+        Selection::File(entry) => load(&entry, selector, None, overrides),
+        Selection::Named(entry) => load(&entry, selector, dir, overrides),
+        Selection::DiskFolder(_) | Selection::CatalogFolder(_) => Err(is_a_folder(selector)),
     }
 }
 
-/// Loads the scenarios and folders selected by `words`. Expanding a folder skips scenarios that are
+/// Loads the scenarios and folders selected by `selectors`. Expanding a folder skips scenarios that are
 /// already selected.
 pub(crate) fn many(
-    words: &[String],
+    selectors: &[String],
     dir: Option<&Path>,
     overrides: &Overrides,
 ) -> Result<Vec<Loaded>, UsageError> {
     let mut loaded = Vec::new();
     let mut sources = Vec::new();
     let mut from_folders = Vec::new();
-    for word in words {
-        let (entry, dir) = match lookup::select(word, dir)? {
+    for selector in selectors {
+        let (entry, dir) = match lookup::select(selector, dir)? {
             Selection::File(entry) => (entry, None),
             Selection::Named(entry) => (entry, dir),
             folder => {
-                for (entry, word, dir) in members(folder, dir)? {
+                for (entry, selector, dir) in members(folder, dir)? {
                     if !sources.contains(&entry.source) && !from_folders.contains(&entry.source) {
-                        loaded.push(load(&entry, &word, dir, overrides)?);
+                        loaded.push(load(&entry, &selector, dir, overrides)?);
                         from_folders.push(entry.source);
                     }
                 }
@@ -67,7 +67,7 @@ pub(crate) fn many(
             }
         };
         if !from_folders.contains(&entry.source) {
-            loaded.push(load(&entry, word, dir, overrides)?);
+            loaded.push(load(&entry, selector, dir, overrides)?);
             sources.push(entry.source);
         }
     }
@@ -86,20 +86,20 @@ fn members(folder: Selection, dir: Option<&Path>) -> Result<Vec<Member<'_>>, Usa
     }
     let mut members = Vec::new();
     for entry in catalog.entries {
-        let (word, dir) = match &entry.source {
+        let (selector, dir) = match &entry.source {
             Source::File(file) if is_on_disk => (file.display().to_string(), None),
             _ => (entry.path(), dir),
         };
-        members.push((entry, word, dir));
+        members.push((entry, selector, dir));
     }
     Ok(members)
 }
 
-/// Returns the TOML source of the scenario selected by `word`.
-pub(crate) fn text(word: &str, dir: Option<&Path>) -> Result<String, UsageError> {
-    match lookup::select(word, dir)? {
+/// Returns the TOML source of the scenario selected by `selector`.
+pub(crate) fn text(selector: &str, dir: Option<&Path>) -> Result<String, UsageError> {
+    match lookup::select(selector, dir)? {
         Selection::File(entry) | Selection::Named(entry) => read(&entry),
-        Selection::DiskFolder(_) | Selection::CatalogFolder(_) => Err(is_a_folder(word)),
+        Selection::DiskFolder(_) | Selection::CatalogFolder(_) => Err(is_a_folder(selector)),
     }
 }
 
@@ -127,17 +127,17 @@ pub(crate) fn all(
     Ok((scenarios, errors))
 }
 
-/// Loads a scenario and applies the overrides. `word` and `dir` are recorded for the replay
+/// Loads a scenario and applies the overrides. `selector` and `dir` are recorded for the replay
 /// command.
 fn load(
     entry: &Entry,
-    word: &str,
+    selector: &str,
     dir: Option<&Path>,
     overrides: &Overrides,
 ) -> Result<Loaded, UsageError> {
     let scenario = parse(entry)?.with(&point(overrides)?);
     let scenario = scenario.map_err(|error| invalid(entry, &error))?;
-    Ok(Loaded { replay: ReplayCommand::new(word, dir, overrides), scenario })
+    Ok(Loaded { replay: ReplayCommand::new(selector, dir, overrides), scenario })
 }
 
 fn parse(entry: &Entry) -> Result<Scenario, UsageError> {
@@ -167,10 +167,10 @@ fn invalid(entry: &Entry, error: &dyn Display) -> UsageError {
     }
 }
 
-fn is_a_folder(word: &str) -> UsageError {
+fn is_a_folder(selector: &str) -> UsageError {
     UsageError::new(format!(
-        "{word:?} is a folder, but this command takes one scenario: see `chisme-sim list {}`",
-        quoted(word)
+        "{selector:?} is a folder, but this command takes one scenario: see `chisme-sim list {}`",
+        quoted(selector)
     ))
 }
 

@@ -42,28 +42,28 @@ impl Selection {
 }
 
 /// Resolves an argument to a scenario or folder. `dir` is the value of `--dir`.
-pub(super) fn select(word: &str, dir: Option<&Path>) -> Result<Selection, UsageError> {
-    let path = Path::new(word);
-    if path.is_file() || (word.ends_with(".toml") && path.exists() && !path.is_dir()) {
+pub(super) fn select(selector: &str, dir: Option<&Path>) -> Result<Selection, UsageError> {
+    let path = Path::new(selector);
+    if path.is_file() || (selector.ends_with(".toml") && path.exists() && !path.is_dir()) {
         return Ok(Selection::File(Entry::file("", path)));
     }
     // Try the exact path first, to avoid scanning the folder.
-    let exact = dir.unwrap_or(Path::new(DEFAULT_DIR)).join(format!("{word}.toml"));
+    let exact = dir.unwrap_or(Path::new(DEFAULT_DIR)).join(format!("{selector}.toml"));
     if exact.is_file() {
         return Ok(Selection::Named(Entry::file("", &exact)));
     }
     let catalog = Catalog::open(dir)
-        .map_err(|error| UsageError::new(format!("{word:?} is not a file, and {error}")))?;
+        .map_err(|error| UsageError::new(format!("{selector:?} is not a file, and {error}")))?;
     // Accept `partitions/bridge.toml` as a catalog path, but treat a bare `bridge.toml` as a
     // missing file.
-    let without_extension = word.strip_suffix(".toml").filter(|stem| stem.contains('/'));
-    match catalog.matching(without_extension.unwrap_or(word))[..] {
-        [] => select_folder(word, dir, catalog),
+    let without_extension = selector.strip_suffix(".toml").filter(|stem| stem.contains('/'));
+    match catalog.matching(without_extension.unwrap_or(selector))[..] {
+        [] => select_folder(selector, dir, catalog),
         [entry] => Ok(Selection::Named(entry.clone())),
         ref several => {
             let paths: Vec<String> = several.iter().map(|entry| entry.path()).collect();
             Err(UsageError::new(format!(
-                "several scenarios are named {word:?}: choose one of {}",
+                "several scenarios are named {selector:?}: choose one of {}",
                 paths.join(", ")
             )))
         }
@@ -72,17 +72,17 @@ pub(super) fn select(word: &str, dir: Option<&Path>) -> Result<Selection, UsageE
 
 /// Resolves an argument that must refer to a folder.
 pub(super) fn select_folder(
-    word: &str,
+    selector: &str,
     dir: Option<&Path>,
     catalog: Catalog,
 ) -> Result<Selection, UsageError> {
     // Check the catalog first, since the user's project may have an unrelated `dns` or `data`
     // folder.
-    let folder = word.trim_end_matches('/');
+    let folder = selector.trim_end_matches('/');
     if catalog.folders().contains(folder) {
         return Ok(Selection::CatalogFolder(catalog.below(folder)));
     }
-    let path = Path::new(word);
+    let path = Path::new(selector);
     let on_disk = if path.is_dir() { Catalog::scan(path) } else { Catalog::default() };
     if !on_disk.entries.is_empty() {
         return Ok(Selection::DiskFolder(on_disk));
@@ -91,29 +91,31 @@ pub(super) fn select_folder(
         return Err(UsageError::new(skipped.reason.clone()));
     }
     if path.is_dir() {
-        return Err(UsageError::new(format!("no scenario in {word}: it contains no *.toml file")));
+        return Err(UsageError::new(format!(
+            "no scenario in {selector}: it contains no *.toml file"
+        )));
     }
-    Err(not_found(word, dir, &catalog))
+    Err(not_found(selector, dir, &catalog))
 }
 
-fn not_found(word: &str, dir: Option<&Path>, catalog: &Catalog) -> UsageError {
-    let mut text = format!("no file, folder or scenario matches {word:?}");
+fn not_found(selector: &str, dir: Option<&Path>, catalog: &Catalog) -> UsageError {
+    let mut text = format!("no file, folder or scenario matches {selector:?}");
     let mut list = "chisme-sim list".to_owned();
     if let Some(dir) = dir {
         let dir = dir.display().to_string();
         text += &format!(" in {dir}");
         list += &format!(" --dir {}", quoted(&dir));
     }
-    match suggestion(word, catalog) {
+    match suggestion(selector, catalog) {
         Some(similar) => text += &format!(": did you mean {similar}?"),
         None => text.push(';'),
     }
     UsageError::new(format!("{text} `{list}` shows all scenarios"))
 }
 
-/// Returns the scenario or folder whose name is most similar to the last part of `word`.
-fn suggestion(word: &str, catalog: &Catalog) -> Option<String> {
-    let typed = Path::new(word).file_stem()?.to_str()?;
+/// Returns the scenario or folder whose name is most similar to the last part of `selector`.
+fn suggestion(selector: &str, catalog: &Catalog) -> Option<String> {
+    let typed = Path::new(selector).file_stem()?.to_str()?;
     let mut paths: Vec<String> = catalog.entries.iter().map(Entry::path).collect();
     paths.extend(catalog.folders());
     let mut best = None;
@@ -121,7 +123,7 @@ fn suggestion(word: &str, catalog: &Catalog) -> Option<String> {
     for path in paths {
         let name = path.rsplit('/').next().unwrap_or(&path);
         let similarity = strsim::normalized_damerau_levenshtein(typed, name);
-        if similarity > highest && path != word {
+        if similarity > highest && path != selector {
             highest = similarity;
             best = Some(path);
         }

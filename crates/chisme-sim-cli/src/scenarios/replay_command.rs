@@ -12,22 +12,22 @@ use crate::args::Overrides;
 /// The scenario argument and overrides needed to replay a run.
 #[derive(Clone, Debug)]
 pub(crate) struct ReplayCommand {
-    word: String,
-    /// The folder given by `--dir`. None if `word` is a file or was found without `--dir`.
+    selector: String,
+    /// The folder given by `--dir`. None if `selector` is a file or was found without `--dir`.
     dir: Option<String>,
     /// The keys and values of `--set`.
     set: Vec<(String, String)>,
 }
 
 impl ReplayCommand {
-    /// Creates a replay command for the scenario argument `word`. `dir` is the value of `--dir`.
-    pub(crate) fn new(word: &str, dir: Option<&Path>, overrides: &Overrides) -> Self {
+    /// Creates a replay command for the scenario argument `selector`. `dir` is the value of `--dir`.
+    pub(crate) fn new(selector: &str, dir: Option<&Path>, overrides: &Overrides) -> Self {
         let mut set = Vec::new();
         for text in &overrides.set {
             let (key, value) = text.split_once('=').unwrap_or((text, ""));
             set.push((key.trim().to_owned(), value.to_owned()));
         }
-        Self { word: word.to_owned(), dir: dir.map(|dir| dir.display().to_string()), set }
+        Self { selector: selector.to_owned(), dir: dir.map(|dir| dir.display().to_string()), set }
     }
 
     /// Creates a replay command for a scenario file, without overrides.
@@ -47,7 +47,7 @@ impl ReplayCommand {
             set.retain(|(key, _)| key != "detector");
             set.push(("detector".to_owned(), "baseline".to_owned()));
         }
-        let mut words = vec![self.word.clone(), "--seed".to_owned(), run.seed.to_string()];
+        let mut words = vec![self.selector.clone(), "--seed".to_owned(), run.seed.to_string()];
         if let Some(dir) = &self.dir {
             words.extend(["--dir".to_owned(), dir.clone()]);
         }

@@ -68,7 +68,7 @@ pub(crate) struct Faults {
     /// The RNG that picks the order in which a swizzle fault clogs and releases its nodes.
     orders: ChaCha8Rng,
     /// Scheduled actions, sorted by time and then by insertion order.
-    agenda: BTreeMap<(Instant, u64), Act>,
+    agenda: BTreeMap<(Instant, u64), Action>,
     serial: u64,
     all: Vec<Ongoing>,
     attacker: Attacker,
@@ -77,13 +77,13 @@ pub(crate) struct Faults {
 /// A scheduled fault action. The first field is the fault index, and the second, if any, is the
 /// machine index.
 #[derive(Clone, Copy, Debug)]
-enum Act {
+enum Action {
     Begin(usize),
     End(usize),
     /// Applies a rolling fault to one machine.
-    Turn(usize, usize),
-    /// Reverts a `Turn` on one machine.
-    Back(usize, usize),
+    ApplyTo(usize, usize),
+    /// Reverts `ApplyTo` on one machine.
+    RevertOn(usize, usize),
     /// Sends one burst of attack traffic.
     Volley(usize),
 }
@@ -116,9 +116,9 @@ impl Faults {
         }
         let number = self.all.len();
         let begin = world.now + timed.at;
-        self.add(begin, Act::Begin(number));
+        self.add(begin, Action::Begin(number));
         if let Some(lasts) = timed.lasts {
-            self.add(begin + lasts, Act::End(number));
+            self.add(begin + lasts, Action::End(number));
         }
         let count = world.hosts.len();
         self.all.push(Ongoing::resolve(timed, count, &self.zones, &mut self.groups));
@@ -180,18 +180,18 @@ impl Faults {
             && entry.key().0 <= end
         {
             match entry.remove() {
-                Act::Begin(number) => self.begin(number, world),
-                Act::End(number) => self.end(number, world),
-                Act::Turn(number, node) => self.turn(number, node, world),
-                Act::Back(number, node) => self.back(number, node, world),
-                Act::Volley(number) => self.volley(number, world),
+                Action::Begin(number) => self.begin(number, world),
+                Action::End(number) => self.end(number, world),
+                Action::ApplyTo(number, node) => self.apply_to(number, node, world),
+                Action::RevertOn(number, node) => self.revert_on(number, node, world),
+                Action::Volley(number) => self.volley(number, world),
             }
         }
     }
 
-    fn add(&mut self, at: Instant, act: Act) {
+    fn add(&mut self, at: Instant, action: Action) {
         self.serial += 1;
-        self.agenda.insert((at, self.serial), act);
+        self.agenda.insert((at, self.serial), action);
     }
 
     fn begin(&mut self, number: usize, world: &mut World) {
@@ -209,11 +209,11 @@ impl Faults {
             | Fault::Message { every, .. } => {
                 let mut at = now;
                 for node in one.nodes.clone() {
-                    self.add(at, Act::Turn(number, node));
+                    self.add(at, Action::ApplyTo(number, node));
                     at = at + every;
                 }
             }
-            Fault::Attack(_) => self.add(now, Act::Volley(number)),
+            Fault::Attack(_) => self.add(now, Action::Volley(number)),
             _ => one.begin(world),
         }
     }
@@ -233,17 +233,17 @@ impl Faults {
         let mut at = now;
         order.shuffle(&mut self.orders);
         for &node in &order {
-            self.add(at, Act::Turn(number, node));
+            self.add(at, Action::ApplyTo(number, node));
             at = at + step;
         }
         order.shuffle(&mut self.orders);
         for &node in &order {
-            self.add(at, Act::Back(number, node));
+            self.add(at, Action::RevertOn(number, node));
             at = at + step;
         }
     }
 
-    fn turn(&mut self, number: usize, node: usize, world: &mut World) {
+    fn apply_to(&mut self, number: usize, node: usize, world: &mut World) {
         let one = &mut self.all[number];
         if one.ended.is_some() {
             return;
@@ -258,7 +258,7 @@ impl Faults {
             Fault::RollingRestart { .. } => {
                 one.effects += u64::from(world.leave(node));
                 let at = world.now + LEAVE_TIME;
-                self.add(at, Act::Back(number, node));
+                self.add(at, Action::RevertOn(number, node));
             }
             Fault::Record { bytes, .. } => {
                 let tags = other_tags(&world.hosts[node].setup.config.record.tags, bytes);
@@ -275,7 +275,7 @@ impl Faults {
             }
             Fault::Swizzle { .. } => {
                 let links = Scope::Across(NodeSet::of(&[node]));
-                one.turns.insert(node, world.rule(links, Link::clogged(), None));
+                one.clog_rules.insert(node, world.rule(links, Link::clogged(), None));
                 let others: Vec<usize> = (0..one.count).filter(|&other| other != node).collect();
                 one.separate(&[node], &others, world);
                 one.separate(&others, &[node], world);
@@ -284,7 +284,7 @@ impl Faults {
         }
     }
 
-    fn back(&mut self, number: usize, node: usize, world: &mut World) {
+    fn revert_on(&mut self, number: usize, node: usize, world: &mut World) {
         let one = &mut self.all[number];
         match one.timed.fault {
             Fault::RollingRestart { .. } => {
@@ -295,10 +295,10 @@ impl Faults {
                 }
             }
             Fault::Swizzle { .. } => {
-                if let Some(id) = one.turns.remove(&node) {
+                if let Some(id) = one.clog_rules.remove(&node) {
                     one.end_rule(id, world);
                 }
-                if one.turns.is_empty() {
+                if one.clog_rules.is_empty() {
                     self.end(number, world);
                 }
             }
@@ -323,7 +323,7 @@ impl Faults {
             }
         }
         let at = world.now + secs(1) / VOLLEYS_PER_SECOND;
-        self.add(at, Act::Volley(number));
+        self.add(at, Action::Volley(number));
     }
 
     /// Removes the faults' network rules, and returns how many times each effect occurred, per

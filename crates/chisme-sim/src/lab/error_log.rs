@@ -19,7 +19,7 @@ impl Errors {
     }
 
     pub(crate) fn first(&self) -> Option<String> {
-        self.0.lock().expect("nothing panics while it is held").clone()
+        self.0.lock().expect("the lock is not poisoned").clone()
     }
 }
 
@@ -48,7 +48,7 @@ impl Subscriber for Errors {
                 name => format!(" {name}={value:?}"),
             };
         });
-        self.0.lock().expect("nothing panics while it is held").get_or_insert(line);
+        self.0.lock().expect("the lock is not poisoned").get_or_insert(line);
     }
 
     fn enter(&self, _: &Id) {}

@@ -44,9 +44,9 @@ pub(super) fn lines(expect: &Expect, summary: &Summary) -> Vec<Expectation> {
     lines
 }
 
-fn compare(Limit { key, most, unit }: Limit, got: Option<f64>) -> Expectation {
-    let met = got.is_some_and(|got| got <= most);
-    Expectation { what: key, wanted: most, got, unit, met, known_miss: false }
+fn compare(Limit { key, max, unit }: Limit, got: Option<f64>) -> Expectation {
+    let met = got.is_some_and(|got| got <= max);
+    Expectation { what: key, wanted: max, got, unit, met, known_miss: false }
 }
 
 /// Returns `Unexpected` if any expectation outside `known_misses` was missed, and `Passed`

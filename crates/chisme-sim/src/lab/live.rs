@@ -8,7 +8,7 @@ use super::error_log::Errors;
 use super::outcome::{Change, Flight, ProcessChange, Receipt, Verdict};
 use super::run::{form, observed, verdict_of};
 use crate::faults::FaultSpan;
-use crate::observers::{Recorder, Rules, TrafficMeter};
+use crate::observers::{Invariants, Recorder, TrafficMeter};
 use crate::scenario::{Fault, Scenario, ScenarioError};
 use crate::simulation::Simulation;
 use crate::world::{End, NodeSet, Scope, panics, seconds};
@@ -80,7 +80,7 @@ impl Live {
     /// # Errors
     /// Fails if a fault is invalid for the scenario's nodes.
     pub fn new(scenario: &Scenario, seed: u64) -> Result<Self, ScenarioError> {
-        let scenario = scenario.drawn(seed)?.possible()?;
+        let scenario = scenario.drawn(seed)?.revalidated()?;
         let mut cluster = observed(seed);
         cluster.world.observe(Recorder::default());
         let mut live = Self { cluster, start: Instant::default(), ended: None };
@@ -162,7 +162,7 @@ impl Live {
         let result = errors.listen(|| panics::catch(&name, || work(cluster)));
         self.ended = if let Err(cause) = result {
             Some(verdict_of(cause))
-        } else if let Some(End::Broken(what)) = self.cluster.world.end() {
+        } else if let Some(End::Violation(what)) = self.cluster.world.end() {
             Some(Verdict::Unsafe(what.clone()))
         } else {
             errors.first().map(|error| Verdict::Unsafe(format!("an error was logged: {error}")))
@@ -170,11 +170,13 @@ impl Live {
     }
 
     fn events(&mut self) -> HistoryPart {
-        let rules: &Rules = self.cluster.world.observer().expect("it observes each run");
-        let meter: &TrafficMeter = self.cluster.world.observer().expect("it observes each run");
+        let invariants: &Invariants =
+            self.cluster.world.observer().expect("every run has this observer");
+        let meter: &TrafficMeter =
+            self.cluster.world.observer().expect("every run has this observer");
         let counts = Counts {
-            false_downs: rules.figures.false_downs,
-            false_suspicions: rules.figures.false_suspicions,
+            false_downs: invariants.figures.false_downs,
+            false_suspicions: invariants.figures.false_suspicions,
             datagrams: self.cluster.datagrams_sent(),
             bytes: meter.total().bytes,
             processes: self.cluster.world.running().count(),
@@ -203,5 +205,5 @@ impl Live {
 }
 
 fn recorder(cluster: &mut Simulation) -> &mut Recorder {
-    cluster.world.observer_mut().expect("it observes each live run")
+    cluster.world.observer_mut().expect("every live run has a recorder")
 }

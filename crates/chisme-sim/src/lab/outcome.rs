@@ -142,8 +142,8 @@ mod tests {
             Verdict::Crashed(why()),
             Verdict::Harness(why()),
         ];
-        for (place, verdict) in rising.iter().enumerate() {
-            for better in &rising[..place] {
+        for (index, verdict) in rising.iter().enumerate() {
+            for better in &rising[..index] {
                 assert_eq!(verdict.clone().worse(better.clone()), *verdict);
                 assert_eq!(better.clone().worse(verdict.clone()), *verdict);
             }

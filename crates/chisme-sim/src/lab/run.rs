@@ -18,7 +18,7 @@ use super::topology;
 use crate::conditions::{Link, Setting};
 use crate::faults::{FaultSpan, needs_recordings};
 use crate::observers::{
-    DownsByFault, Effect, Rules, TrafficMeter, UsageLimits, Window, check_all_queues, views,
+    DownsByFault, Effect, Invariants, TrafficMeter, UsageLimits, Window, check_all_queues, views,
 };
 use crate::scenario::{CONVERGED, DetectorMode, Fault, Group, QUIET, Scenario, ScenarioError};
 use crate::secs;
@@ -42,7 +42,7 @@ const STOP_CHECK_PERIOD: u64 = 256;
 /// on every platform. Panics are caught and reported in the outcome.
 pub fn run(scenario: &Scenario, point: &Point, seed: u64) -> Outcome {
     let outcome = run_with(scenario, point, seed, &Arc::default(), |_| ());
-    outcome.expect("nobody has asked for its end")
+    outcome.expect("the stop flag is never set")
 }
 
 /// Cancels a run when its flag is set.
@@ -80,7 +80,7 @@ pub(super) fn run_with(
     }
     match run.cluster.world.end().cloned() {
         Some(End::Cancelled) => return None,
-        Some(End::Broken(what)) => run.found(Verdict::Unsafe(what)),
+        Some(End::Violation(what)) => run.found(Verdict::Unsafe(what)),
         None => {}
     }
     if let Some(error) = errors.first() {
@@ -91,7 +91,7 @@ pub(super) fn run_with(
 
 /// Builds and validates the concrete scenario for one grid point and seed.
 fn prepare(scenario: &Scenario, point: &Point, seed: u64) -> Result<Scenario, ScenarioError> {
-    scenario.at(point)?.drawn(seed)?.possible()
+    scenario.at(point)?.drawn(seed)?.revalidated()
 }
 
 /// Returns the verdict for a run that panicked.
@@ -106,11 +106,11 @@ pub(super) fn verdict_of(cause: Cause) -> Verdict {
 pub(super) fn observed(seed: u64) -> Simulation {
     let mut cluster = Simulation::new(seed);
     cluster.world.observe(UsageLimits::default());
-    cluster.world.observe(Rules::default());
+    cluster.world.observe(Invariants::default());
     cluster.world.observe(DownsByFault::default());
     cluster.world.observe(TrafficMeter::default());
     cluster.world.keeps_events = false;
-    cluster.world.ends_if_broken = true;
+    cluster.world.ends_on_violation = true;
     cluster
 }
 
@@ -133,7 +133,7 @@ struct Rate {
 
 impl Load {
     fn so_far(world: &World) -> Self {
-        let meter: &TrafficMeter = world.observer().expect("it observes each run");
+        let meter: &TrafficMeter = world.observer().expect("every run has this observer");
         let total = meter.total();
         let node_seconds = world.running_time().as_secs_f64();
         Self { node_seconds, datagrams: total.datagrams, bytes: total.bytes }
@@ -152,9 +152,9 @@ impl Load {
     }
 }
 
-/// Returns the run's metrics, which the `Rules` observer owns.
+/// Returns the run's metrics, which the `Invariants` observer owns.
 fn figures(cluster: &mut Simulation) -> &mut Figures {
-    &mut cluster.world.observer_mut::<Rules>().expect("it observes each run").figures
+    &mut cluster.world.observer_mut::<Invariants>().expect("every run has this observer").figures
 }
 
 /// Starts the nodes, waits up to `formed_within` for the cluster to form, and then runs it for
@@ -223,7 +223,7 @@ fn configure(cluster: &mut Simulation, scenario: &Scenario, rng: &mut ChaCha8Rng
 
 fn start_all(cluster: &mut Simulation, scenario: &Scenario) {
     let nodes = &scenario.nodes;
-    let count = u32::try_from(nodes.count).expect("a scenario has fewer nodes than that");
+    let count = u32::try_from(nodes.count).expect("the node count fits in a u32");
     for n in 0..count {
         cluster.start(&format!("n{n}"));
         // Avoid `run_for`, which would repeat its snapshot check after every node start.
@@ -258,17 +258,18 @@ fn watch_downs(cluster: &mut Simulation) {
         };
         windows.push(window(span, effect, start));
     }
-    let downs: &mut DownsByFault = cluster.world.observer_mut().expect("it observes each run");
+    let downs: &mut DownsByFault =
+        cluster.world.observer_mut().expect("every run has this observer");
     downs.watch(windows, &cluster.faults.zones);
 }
 
 fn window(span: &FaultSpan<'_>, effect: Effect, start: Instant) -> Window {
     let names = span.fault.groups();
     let mut groups = BTreeMap::new();
-    for (place, members) in span.groups.iter().enumerate() {
+    for (index, members) in span.groups.iter().enumerate() {
         // Skip `all` and `rest`: reporting their machines by zone is more informative.
-        if !names[place].is_rest() && *names[place] != Group::all() {
-            groups.extend(members.iter().map(|&machine| (machine, place)));
+        if !names[index].is_rest() && *names[index] != Group::all() {
+            groups.extend(members.iter().map(|&machine| (machine, index)));
         }
     }
     Window {
@@ -427,27 +428,28 @@ impl<'a> Run<'a> {
 
     /// Collects the final metrics from the observers. Fails the run on a false Down between
     /// undisturbed nodes, unless the scenario sets a `false_downs` limit.
-    fn judge_rules(&mut self) -> Figures {
+    fn final_figures(&mut self) -> Figures {
         let world = &mut self.cluster.world;
-        let rules: &mut Rules = world.observer_mut().expect("it observes each run");
-        let rules = std::mem::take(rules);
+        let invariants: &mut Invariants =
+            world.observer_mut().expect("every run has this observer");
+        let invariants = std::mem::take(invariants);
         let is_limited = self.scenario.expect.false_downs.is_some();
         if self.scenario.detector == DetectorMode::Chisme
             && !is_limited
-            && let Some(cause) = rules.false_down
+            && let Some(cause) = invariants.false_down
         {
             self.found(Verdict::NotLive(cause));
         }
-        let mut figures = rules.figures;
+        let mut figures = invariants.figures;
         let world = &mut self.cluster.world;
-        let downs: &mut DownsByFault = world.observer_mut().expect("it observes each run");
+        let downs: &mut DownsByFault = world.observer_mut().expect("every run has this observer");
         std::mem::take(downs).complete(&mut figures);
         figures.peak_per_second = world.observer().map_or(0, UsageLimits::peak);
         if let Some(rate) = Load::so_far(world).since(&Load::default()) {
             figures.datagrams_per_second = rate.datagrams;
             figures.bytes_per_second = rate.bytes;
         }
-        let meter: &mut TrafficMeter = world.observer_mut().expect("it observes each run");
+        let meter: &mut TrafficMeter = world.observer_mut().expect("every run has this observer");
         figures.sent = std::mem::take(&mut meter.sent);
         figures
     }
@@ -461,13 +463,13 @@ impl<'a> Run<'a> {
         let sent = world.datagram_log.sent as f64;
         for (setting, given) in self.scenario.network.demanded() {
             let count = match setting {
-                Setting::PortUnreachable => world.network.turned_away,
+                Setting::PortUnreachable => world.network.port_unreachable_sent,
                 setting => effects.of(setting),
             };
             let is_likely =
                 given.part.is_some_and(|part| part * sent >= EXPECTED_EFFECTS_THRESHOLD);
             if count > 0 || is_likely {
-                self.effect_counts.insert(format!("network: {}", given.words), count);
+                self.effect_counts.insert(format!("network: {}", given.description), count);
             }
         }
     }
@@ -499,7 +501,7 @@ impl<'a> Run<'a> {
     fn into_outcome(mut self, point: &Point) -> Outcome {
         self.effect_counts = self.cluster.faults.effect_counts(&mut self.cluster.world);
         self.count_network_effects();
-        let mut figures = self.judge_rules();
+        let mut figures = self.final_figures();
         figures.missed = self.cluster.missed();
         self.judge_effects();
         let scenario = self.scenario;

@@ -34,7 +34,7 @@ fn cluster(nodes: usize, settings: &str, seed: u64) -> Simulation {
     let text = format!("[nodes]\ncount = {nodes}\n{settings}");
     let scenario = Scenario::parse("test", &text).unwrap_or_else(|error| panic!("{error}"));
     let mut cluster = observed(seed);
-    cluster.world.ends_if_broken = false;
+    cluster.world.ends_on_violation = false;
     for number in 0..nodes {
         let record = Record::default().with_service(Service::new("web", 80));
         cluster.setup(&format!("n{number}")).config.record = record;

@@ -273,8 +273,8 @@ fn collect(path: String, value: &Value, found: &mut Vec<String>) {
             }
         }
         Value::Array(list) => {
-            for (place, value) in list.iter().enumerate() {
-                collect(format!("{path}.{place}"), value, found);
+            for (index, value) in list.iter().enumerate() {
+                collect(format!("{path}.{index}"), value, found);
             }
         }
         _ => found.push(path),

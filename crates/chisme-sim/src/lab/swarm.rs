@@ -158,7 +158,7 @@ struct Draw<'a> {
     /// Nodes not yet targeted by a process fault.
     free: Vec<usize>,
     /// Whether faults or loss may cause false downs of undisturbed nodes.
-    confusing: bool,
+    may_cause_false_downs: bool,
 }
 
 impl<'a> Draw<'a> {
@@ -168,7 +168,7 @@ impl<'a> Draw<'a> {
         // Exempt n0 from process faults, so that at least one seed node stays up.
         let mut free: Vec<usize> = (1..nodes).collect();
         free.shuffle(&mut rng);
-        Self { rng, ranges, nodes, free, confusing: false }
+        Self { rng, ranges, nodes, free, may_cause_false_downs: false }
     }
 
     fn scenario(&mut self, seed: u64) -> String {
@@ -177,14 +177,14 @@ impl<'a> Draw<'a> {
             "zones = <['a', 'b']|['a', 'b', 'c']>\nseeds = '<all|half|first(2)>'\nspread = '<0..2000ms>'",
         );
         let mut network = String::new();
-        for (sides, setting, confuses) in NETWORK {
+        for (sides, setting, is_lossy) in NETWORK {
             if self.coin(sides) {
-                self.confusing |= confuses;
+                self.may_cause_false_downs |= is_lossy;
                 network += &(self.fill(setting) + "\n");
             }
         }
         // Skip the quiet phase on a lossy network, where suspicions can occur at any time.
-        let quiet = if self.confusing { "quiet = '0s'" } else { "" };
+        let quiet = if self.may_cause_false_downs { "quiet = '0s'" } else { "" };
         let faults = self.rng.random_range(self.ranges.faults.clone());
         let mut faults: Vec<String> =
             (0..faults).map(|_| format!("[[fault]]\n{}\n", self.fault())).collect();
@@ -211,9 +211,9 @@ impl<'a> Draw<'a> {
         let faults = faults.concat();
         // Allow practically unlimited false downs: lossy or impaired clusters only have to
         // converge.
-        let most = 1_000 * count * count;
-        let expect = if self.confusing {
-            format!("expect = {{ false_downs = {most} }}")
+        let max = 1_000 * count * count;
+        let expect = if self.may_cause_false_downs {
+            format!("expect = {{ false_downs = {max} }}")
         } else {
             String::new()
         };
@@ -264,14 +264,14 @@ impl<'a> Draw<'a> {
     }
 
     fn cut(&mut self) -> String {
-        self.confusing = true;
+        self.may_cause_false_downs = true;
         let nodes = self.pick(&["half", "third", "random(1)", "random(2)", "zone:a", "zone:b"]);
         let fault = self.pick(&CUTS);
         self.fill(&fault.replace("NODES", nodes))
     }
 
     fn link(&mut self) -> String {
-        self.confusing = true;
+        self.may_cause_false_downs = true;
         let link = self.pick(&LINKS);
         self.fill(&format!(
             "link = {{ is = {{ {link} }}, from = '<all|zone:a|random(2)>', to = '<all|zone:b|half>', \
@@ -282,8 +282,8 @@ impl<'a> Draw<'a> {
     /// Generates a process fault on nodes that no other process fault targets. Returns `None` if
     /// too few nodes are left.
     fn process(&mut self) -> Option<String> {
-        let most = (self.nodes / 4).max(1);
-        let count = self.rng.random_range(1..=most).min(self.free.len());
+        let max = (self.nodes / 4).max(1);
+        let count = self.rng.random_range(1..=max).min(self.free.len());
         // Spare some nodes, so that there are still views to check.
         if count == 0 || self.free.len() <= self.nodes / 4 {
             return None;
@@ -291,7 +291,7 @@ impl<'a> Draw<'a> {
         let nodes: Vec<String> =
             self.free.drain(..count).map(|node| format!("node[{node}]")).collect();
         let (fault, is_impaired) = PROCESSES[self.rng.random_range(0..PROCESSES.len())];
-        self.confusing |= is_impaired;
+        self.may_cause_false_downs |= is_impaired;
         let lasts = if is_impaired { "\nfor = '<usual>'" } else { "" };
         Some(self.fill(&(fault.replace("NODES", &nodes.join("+")) + lasts)))
     }
@@ -311,8 +311,8 @@ impl<'a> Draw<'a> {
                 return self.fill(latency);
             }
             "usual" => {
-                let most = millis(self.ranges.last_at_most).max(MIN_FAULT_MILLIS);
-                return self.millis(MIN_FAULT_MILLIS..=most);
+                let max = millis(self.ranges.last_at_most).max(MIN_FAULT_MILLIS);
+                return self.millis(MIN_FAULT_MILLIS..=max);
             }
             "node" => return self.rng.random_range(0..self.nodes).to_string(),
             "return" if self.coin(2) => return self.fill("\nfor = '<usual>'"),

@@ -42,9 +42,13 @@ fn run(text: &str, inject: &dyn Fn(&mut Simulation)) -> Outcome {
 }
 
 #[track_caller]
-fn demand(outcome: &Outcome, is: fn(String) -> Verdict, says: &str) {
+fn assert_verdict(outcome: &Outcome, is: fn(String) -> Verdict, message: &str) {
     let cause = outcome.verdict.cause().unwrap_or_default().to_owned();
-    assert!(outcome.verdict == is(cause.clone()) && cause.contains(says), "{:?}", outcome.verdict);
+    assert!(
+        outcome.verdict == is(cause.clone()) && cause.contains(message),
+        "{:?}",
+        outcome.verdict
+    );
 }
 
 /// Partitions `n4` without recording a disturbance, so the resulting Down events count as false
@@ -62,8 +66,8 @@ fn run_without_errors_passes() {
 #[test]
 fn node_panic_is_a_crash() {
     let crashed = run(CALM, &|_| panics::node(|| panic!("the table is upside down")));
-    demand(&crashed, Verdict::Crashed, "the table is upside down");
-    demand(&run(CALM, &|_| panic!("no such machine")), Verdict::Harness, "no such machine");
+    assert_verdict(&crashed, Verdict::Crashed, "the table is upside down");
+    assert_verdict(&run(CALM, &|_| panic!("no such machine")), Verdict::Harness, "no such machine");
 }
 
 #[test]
@@ -72,19 +76,19 @@ fn panic_in_a_getter_is_a_crash() {
     for method in ["local", "session", "members", "member", "status"] {
         let inject = |cluster: &mut Simulation| faulty(&mut cluster.world, 1).breaks_in = method;
         let outcome = run(&crash, &inject);
-        demand(&outcome, Verdict::Crashed, &format!("{method} is upside down"));
+        assert_verdict(&outcome, Verdict::Crashed, &format!("{method} is upside down"));
     }
 }
 
 #[test]
 fn logged_error_is_unsafe() {
     let inject = |_: &mut Simulation| tracing::error!("it cannot be");
-    demand(&run(CALM, &inject), Verdict::Unsafe, "it cannot be");
+    assert_verdict(&run(CALM, &inject), Verdict::Unsafe, "it cannot be");
 }
 
 /// Makes `n1` emit fabricated events, and asserts that the run fails.
 fn n1_says(cluster: &mut Simulation, events: impl IntoIterator<Item = Event>) {
-    faulty(&mut cluster.world, 1).says.extend(events.into_iter().map(Output::Event));
+    faulty(&mut cluster.world, 1).forged_outputs.extend(events.into_iter().map(Output::Event));
     noticed(cluster, 1, Input::Timeout);
 }
 
@@ -101,7 +105,7 @@ fn invalid_event_order_is_unsafe() {
         let view = n2_as(cluster, MemberState::Alive);
         n1_says(cluster, [Event::Up(view)]);
     };
-    demand(&run(CALM, &twice), Verdict::Unsafe, "for a member that was Some");
+    assert_verdict(&run(CALM, &twice), Verdict::Unsafe, "for a member that was Some");
 }
 
 #[test]
@@ -110,7 +114,7 @@ fn event_without_state_change_is_unsafe() {
         let view = n2_as(cluster, MemberState::Suspect);
         n1_says(cluster, [Event::Suspect(view)]);
     };
-    demand(&run(CALM, &suspect), Verdict::Unsafe, "snapshot and events differ");
+    assert_verdict(&run(CALM, &suspect), Verdict::Unsafe, "snapshot and events differ");
 }
 
 #[test]
@@ -121,12 +125,12 @@ fn false_up_and_left_are_unsafe() {
         cluster.run_for(secs(60));
         n1_says(cluster, [Event::Up(dead)]);
     };
-    demand(&run(CALM, &rise), Verdict::Unsafe, "n5 is up again");
+    assert_verdict(&run(CALM, &rise), Verdict::Unsafe, "n5 is up again");
     let leave = |cluster: &mut Simulation| {
         let view = n2_as(cluster, MemberState::Left);
         n1_says(cluster, [Event::Left(view)]);
     };
-    demand(&run(CALM, &leave), Verdict::Unsafe, "n2 is reported as left");
+    assert_verdict(&run(CALM, &leave), Verdict::Unsafe, "n2 is reported as left");
 }
 
 #[test]
@@ -141,17 +145,17 @@ fn false_up_with_frozen_observer_is_unsafe() {
     for text in [CALM, &CALM.replace("count = 6", "count = 6\nacquainted = true")] {
         // The frozen n4 still sees n5 as up, which makes the Up event plausible. Only the
         // comparison with n1's own snapshot catches it.
-        demand(&run(text, &rise), Verdict::Unsafe, "snapshot and events differ");
+        assert_verdict(&run(text, &rise), Verdict::Unsafe, "snapshot and events differ");
     }
 }
 
 #[test]
 fn timer_always_due_is_unsafe() {
     let hurry = |cluster: &mut Simulation| {
-        faulty(&mut cluster.world, 1).hurries = true;
+        faulty(&mut cluster.world, 1).is_always_due = true;
         cluster.run_for(secs(2));
     };
-    demand(&run(CALM, &hurry), Verdict::Unsafe, "n1: a timer is always due at once");
+    assert_verdict(&run(CALM, &hurry), Verdict::Unsafe, "n1: a timer is always due at once");
 }
 
 #[test]
@@ -159,10 +163,12 @@ fn excessive_send_rate_is_unsafe() {
     let storm = |cluster: &mut Simulation| {
         let to = cluster.address("n3");
         let datagram = || Output::Transmit { to, bytes: vec![0], probe: None };
-        faulty(&mut cluster.world, 2).says.extend(std::iter::repeat_with(datagram).take(5_000));
+        faulty(&mut cluster.world, 2)
+            .forged_outputs
+            .extend(std::iter::repeat_with(datagram).take(5_000));
         noticed(cluster, 2, Input::Timeout);
     };
-    demand(&run(CALM, &storm), Verdict::Unsafe, "n2 sends more than 4048 datagrams");
+    assert_verdict(&run(CALM, &storm), Verdict::Unsafe, "n2 sends more than 4048 datagrams");
 }
 
 #[test]
@@ -171,33 +177,33 @@ fn dropped_output_is_unsafe() {
         faulty(&mut cluster.world, 3).dropped = 1;
         noticed(cluster, 3, Input::Timeout);
     };
-    demand(&run(CALM, &drop), Verdict::Unsafe, "n3: 1 outputs dropped");
+    assert_verdict(&run(CALM, &drop), Verdict::Unsafe, "n3: 1 outputs dropped");
 }
 
 #[test]
 fn queue_above_limit_is_unsafe() {
     let over =
         |cluster: &mut Simulation| faulty(&mut cluster.world, 3).overfills = Some("conflicts");
-    let says = "n3: 65 conflicts, but the limit is 64";
+    let message = "n3: 65 conflicts, but the limit is 64";
     let soon = |cluster: &mut Simulation| {
         over(cluster);
         cluster.run_for(secs(60));
         assert!(cluster.world.end().is_some(), "nobody has noticed");
     };
-    demand(&run(CALM, &soon), Verdict::Unsafe, says);
+    assert_verdict(&run(CALM, &soon), Verdict::Unsafe, message);
     let at_its_end = |cluster: &mut Simulation| {
         over(cluster);
         cluster.crash("n3");
         assert!(cluster.world.end().is_some(), "nobody has noticed");
     };
-    demand(&run(CALM, &at_its_end), Verdict::Unsafe, says);
+    assert_verdict(&run(CALM, &at_its_end), Verdict::Unsafe, message);
     // A frozen node receives no inputs, so only the end-of-run check can catch the overflow.
     let at_the_end_of_the_run = |cluster: &mut Simulation| {
         over(cluster);
         cluster.freeze("n3");
     };
     let calm = format!("known_misses = ['converged']\n{CALM}");
-    demand(&run(&calm, &at_the_end_of_the_run), Verdict::Unsafe, says);
+    assert_verdict(&run(&calm, &at_the_end_of_the_run), Verdict::Unsafe, message);
 }
 
 #[test]
@@ -208,7 +214,7 @@ fn rejection_that_changes_view_is_unsafe() {
             faulty(&mut cluster.world, 1).on_rejection = flaw;
             noticed(cluster, 1, Input::Datagram { from, bytes: b"not one of ours" });
         };
-        demand(&run(CALM, &reject), Verdict::Unsafe, "a datagram that was rejected");
+        assert_verdict(&run(CALM, &reject), Verdict::Unsafe, "a datagram that was rejected");
     }
 }
 
@@ -217,9 +223,9 @@ fn ineffective_faults_are_harness_errors() {
     // Crash the node first, so that the later `freeze` or `leave` has no effect.
     let dead = "[[fault]]\nat = '1s'\ncrash = 'node[1]'\n[[fault]]\nat = '2s'\n";
     let outcome = run(&format!("{CALM}{dead}for = '5s'\nfreeze = 'node[1]'"), &|_| ());
-    demand(&outcome, Verdict::Harness, "it never happened: fault 1: ");
+    assert_verdict(&outcome, Verdict::Harness, "it never happened: fault 1: ");
     let outcome = run(&format!("{CALM}{dead}leave = {{ nodes = 'node[1]' }}"), &|_| ());
-    demand(&outcome, Verdict::Harness, "it never happened: fault 1: leave");
+    assert_verdict(&outcome, Verdict::Harness, "it never happened: fault 1: leave");
 }
 
 #[test]
@@ -228,7 +234,7 @@ fn lasting_fault_excuses_only_affected_nodes() {
                    [[fault]]\nat = '1s'\ncut = { off = 'node[5]' }";
     let text = format!("all_faults_happen = false\nquiet = '0s'\n{CALM}{lasting}");
     assert_eq!(run(&text, &|_| ()).verdict, Verdict::Passed);
-    demand(&run(&text, &secret_cut), Verdict::NotLive, "20s after the faults");
+    assert_verdict(&run(&text, &secret_cut), Verdict::NotLive, "20s after the faults");
 }
 
 #[test]
@@ -238,13 +244,17 @@ fn false_downs_of_undisturbed_nodes_fail() {
         cluster.heal();
     };
     let outcome = run(CALM, &inject);
-    demand(&outcome, Verdict::NotLive, " down at ");
-    demand(&outcome, Verdict::NotLive, "running and reachable; reason: no response for ");
+    assert_verdict(&outcome, Verdict::NotLive, " down at ");
+    assert_verdict(&outcome, Verdict::NotLive, "running and reachable; reason: no response for ");
     assert_eq!(outcome.figures.false_downs, 10, "each side declares the other down");
     assert!(outcome.figures.false_suspicions > 0);
     // With an explicit `false_downs` limit, the run fails only if that limit is exceeded.
     let few = format!("{CALM}\n[expect]\nfalse_downs = 9");
-    demand(&run(&few, &inject), Verdict::Unexpected, "false_downs is 10, expected at most 9");
+    assert_verdict(
+        &run(&few, &inject),
+        Verdict::Unexpected,
+        "false_downs is 10, expected at most 9",
+    );
     let enough = format!("{CALM}\n[expect]\nfalse_downs = 10");
     assert_eq!(run(&enough, &inject).verdict, Verdict::Passed);
 }
@@ -252,7 +262,7 @@ fn false_downs_of_undisturbed_nodes_fail() {
 #[test]
 fn wrong_view_is_not_live() {
     let outcome = run(CALM, &secret_cut);
-    demand(&outcome, Verdict::NotLive, "20s after the faults");
+    assert_verdict(&outcome, Verdict::NotLive, "20s after the faults");
     let known = format!("known_misses = ['converged']\n{CALM}\n[expect]\nfalse_downs = 99");
     assert_eq!(run(&known, &secret_cut).verdict, Verdict::Passed, "the product is known to fail");
 }
@@ -262,11 +272,15 @@ fn unknown_record_is_not_live() {
     let conceal = |cluster: &mut Simulation| {
         let mut record = Record::default();
         record.tags.insert("zone", "b");
-        faulty(&mut cluster.world, 3).conceals = Some(record);
+        faulty(&mut cluster.world, 3).unpublished_record = Some(record);
     };
     let text = format!("{CALM}\n[config]\nrecord_bytes = 900");
     assert_eq!(run(&text, &|_| ()).verdict, Verdict::Passed);
-    demand(&run(&text, &conceal), Verdict::NotLive, "n0 does not have the current record of n3");
+    assert_verdict(
+        &run(&text, &conceal),
+        Verdict::NotLive,
+        "n0 does not have the current record of n3",
+    );
 }
 
 #[test]
@@ -285,7 +299,7 @@ fn override_changes_only_its_nodes() {
 fn suspicions_in_quiet_phase_are_not_live() {
     let lossy = format!("quiet = '60s'\n{CALM}\n[expect]\nfalse_downs = 99");
     let lose = |cluster: &mut Simulation| cluster.loss(0.6);
-    demand(&run(&lossy, &lose), Verdict::NotLive, "not quiet");
+    assert_verdict(&run(&lossy, &lose), Verdict::NotLive, "not quiet");
     let known = format!("known_misses = ['quiet']\n{lossy}");
     assert_eq!(run(&known, &lose).verdict, Verdict::Passed);
 }
@@ -293,5 +307,5 @@ fn suspicions_in_quiet_phase_are_not_live() {
 #[test]
 fn formation_timeout_is_unexpected() {
     let outcome = run(&CALM.replace("count = 6", "count = 6\nformed_within = '2ms'"), &|_| ());
-    demand(&outcome, Verdict::Unexpected, "formed: there was nothing to measure");
+    assert_verdict(&outcome, Verdict::Unexpected, "formed: there was nothing to measure");
 }

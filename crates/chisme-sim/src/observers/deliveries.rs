@@ -28,7 +28,7 @@ pub(crate) struct Deliveries {
     /// All messages, in send order.
     messages: Vec<Sent>,
     /// Maps sender name, session and sequence number to an index into `messages`.
-    places: BTreeMap<(NameHash, Session, u64), usize>,
+    indices: BTreeMap<(NameHash, Session, u64), usize>,
     /// How often readers received `Missed`, other than while joining.
     pub(crate) missed: u64,
 }
@@ -82,8 +82,8 @@ impl Observer for Deliveries {
     fn event(&mut self, _: &World, machine: usize, event: &Event) {
         let Event::Up(member) = event else { return };
         let process = self.processes.entry(machine).or_default();
-        for (&(_, place), relation) in &mut process.owed {
-            let has_met_sender = self.messages[place].session == member.session;
+        for (&(_, index), relation) in &mut process.owed {
+            let has_met_sender = self.messages[index].session == member.session;
             if has_met_sender && *relation == Relation::SeparateCluster {
                 *relation = Relation::SameCluster;
             }
@@ -99,16 +99,16 @@ impl Observer for Deliveries {
     ) {
         let process = self.process(machine);
         process.unsent.retain(|other| *other != request);
-        let place = process.unanswered.remove(&request);
+        let index = process.unanswered.remove(&request);
         let is_said_to_be_sent = result.err().is_none_or(PublishError::may_have_been_delivered);
-        if is_said_to_be_sent != place.is_some() {
+        if is_said_to_be_sent != index.is_some() {
             let sender = &world.hosts[machine].label;
-            world.broken(&format!(
+            world.report_violation(&format!(
                 "{sender} answers {result:?}, which is wrong about whether it has sent the message"
             ));
         }
-        if let Some(place) = place {
-            self.messages[place].is_confirmed = result.is_ok();
+        if let Some(index) = index {
+            self.messages[index].is_confirmed = result.is_ok();
         }
     }
 
@@ -138,9 +138,9 @@ impl Deliveries {
     fn sent_message(&mut self, world: &World, machine: usize, message: &Message) {
         let host = &world.hosts[machine];
         let Some(sender) = &host.process else { return };
-        let place = self.messages.len();
+        let index = self.messages.len();
         let Message { from, session, number, .. } = message;
-        self.places.insert((NameHash::of(from), *session, *number), place);
+        self.indices.insert((NameHash::of(from), *session, *number), index);
         self.messages.push(Sent {
             machine,
             run: host.run,
@@ -151,18 +151,18 @@ impl Deliveries {
         });
         let process = self.process(machine);
         if let Some(request) = process.unsent.pop_front() {
-            process.unanswered.insert(request, place);
+            process.unanswered.insert(request, index);
         }
         let mut known = sender.node.members();
         known.push(sender.node.local());
-        for (index, other) in world.hosts.iter().enumerate() {
+        for (receiver, other) in world.hosts.iter().enumerate() {
             // The delivery guarantee excludes processes that share the sender's name.
             if let Some(reader) = &other.process
                 && other.setup.name != host.setup.name
             {
-                self.process(index)
+                self.process(receiver)
                     .owed
-                    .insert((machine, place), relation(&reader.node, message, &known));
+                    .insert((machine, index), relation(&reader.node, message, &known));
             }
         }
     }
@@ -170,19 +170,19 @@ impl Deliveries {
     fn received_message(&mut self, world: &World, machine: usize, message: &Message) {
         let key = (NameHash::of(&message.from), message.session, message.number);
         // Ignore messages that no simulated node sent, since they can only be forged.
-        let Some(&place) = self.places.get(&key) else { return };
-        let Sent { machine: sender, run, .. } = self.messages[place];
+        let Some(&index) = self.indices.get(&key) else { return };
+        let Sent { machine: sender, run, .. } = self.messages[index];
         let reader = &world.hosts[machine].label;
         let what = format!("message {} of {}", message.number, label(&message.from));
         let process = self.processes.entry(machine).or_default();
-        if process.last_received.insert(sender, place) >= Some(place) {
-            world.broken(&format!("{reader} gets {what} twice, or after a later one"));
+        if process.last_received.insert(sender, index) >= Some(index) {
+            world.report_violation(&format!("{reader} gets {what} twice, or after a later one"));
         }
-        process.owed.remove(&(sender, place));
-        for (&(_, earlier), &relation) in process.owed.range((sender, 0)..(sender, place)) {
+        process.owed.remove(&(sender, index));
+        for (&(_, earlier), &relation) in process.owed.range((sender, 0)..(sender, index)) {
             let earlier = &self.messages[earlier];
             if earlier.run == run || (earlier.is_confirmed && relation == Relation::KnowsSender) {
-                world.broken(&format!(
+                world.report_violation(&format!(
                     "{reader} gets {what}, and nothing in place of {}",
                     earlier.number
                 ));
@@ -200,8 +200,8 @@ impl Deliveries {
             if reader.process.as_ref().is_none_or(|process| process.node.reach().is_refused) {
                 continue;
             }
-            for (&(_, place), &relation) in &process.owed {
-                let message = &self.messages[place];
+            for (&(_, index), &relation) in &process.owed {
+                let message = &self.messages[index];
                 let sender = &world.hosts[message.machine];
                 let sender_has_ended = sender.run != message.run || sender.process.is_none();
                 if !message.is_confirmed

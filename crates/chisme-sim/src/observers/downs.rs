@@ -102,17 +102,17 @@ impl Observer for DownsByFault {
         let is_running = process.is_some_and(|process| process.node.session() == member.session);
         let ended = if is_running { None } else { self.ends.get(&subject).copied() };
         let down = Down { subject, observer, at: world.now, ended };
-        let Some((fit, place)) = self.best_window(&down) else { return };
-        let window = &self.windows[place];
+        let Some((fit, index)) = self.best_window(&down) else { return };
+        let window = &self.windows[index];
         let seconds = (world.now - window.from).as_secs_f64();
         let reason =
             member.down_cause.as_ref().map_or(DownReason::NoResponse, |cause| cause.reason);
-        let key = (place, self.side(window, subject), self.side(window, observer), reason.as_str());
+        let key = (index, self.side(window, subject), self.side(window, observer), reason.as_str());
         Tally::add(&mut self.tallies, key, seconds);
         // Only record partition detections here. `invariants` measures crash detection.
         if fit == Fit::SeparatesBoth && is_running {
             self.detections.push(Detection::new(observer, subject, seconds));
-            Tally::add(&mut self.detected, (place, subject), seconds);
+            Tally::add(&mut self.detected, (index, subject), seconds);
         }
     }
 
@@ -163,12 +163,12 @@ impl DownsByFault {
     /// fault, except that the earlier of two partitions wins.
     fn best_window(&self, down: &Down) -> Option<(Fit, usize)> {
         let mut best = None;
-        for (place, window) in self.windows.iter().enumerate() {
+        for (index, window) in self.windows.iter().enumerate() {
             let Some(fit) = window.fit(down) else { continue };
             match best {
                 Some((known, _)) if known > fit => {}
                 Some((Fit::SeparatesBoth, _)) if fit == Fit::SeparatesBoth => {}
-                _ => best = Some((fit, place)),
+                _ => best = Some((fit, index)),
             }
         }
         best
@@ -193,8 +193,8 @@ impl DownsByFault {
 
     /// Adds the per-fault Down counts and partition detection times to `figures`.
     pub(crate) fn complete(self, figures: &mut Figures) {
-        for (&(place, subject, observer, reason), tally) in &self.tallies {
-            let window = &self.windows[place];
+        for (&(index, subject, observer, reason), tally) in &self.tallies {
+            let window = &self.windows[index];
             let downs = FaultDowns {
                 fault: window.name.clone(),
                 down: self.name_of(window, subject),

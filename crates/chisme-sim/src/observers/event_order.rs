@@ -16,13 +16,13 @@ const MEMBERS_PER_CHECK: usize = 16_384;
 
 /// Validates each event as it is emitted, then compares the changed members with the node's own
 /// view.
-pub(crate) struct Stream;
+pub(crate) struct EventOrder;
 
-impl Observer for Stream {
+impl Observer for EventOrder {
     fn event(&mut self, world: &World, machine: usize, event: &Event) {
         let host = &world.hosts[machine];
-        if let Err(broken) = check(&host.record.view, event) {
-            world.broken(&format!("{}: {broken}", host.label));
+        if let Err(violation) = check(&host.log.view, event) {
+            world.report_violation(&format!("{}: {violation}", host.label));
         }
     }
 
@@ -31,8 +31,8 @@ impl Observer for Stream {
         let Some(process) = &host.process else { return };
         for name in changed {
             let held = process.node.member(name);
-            if let Err(difference) = compare_one(&host.record.view, name, held.as_ref()) {
-                world.broken(&format!("{}: {difference}", host.label));
+            if let Err(difference) = compare_one(&host.log.view, name, held.as_ref()) {
+                world.report_violation(&format!("{}: {difference}", host.label));
             }
         }
     }
@@ -51,9 +51,9 @@ pub(crate) fn check_snapshots(world: &World) {
     for n in 0..checked {
         let host = &world.hosts[(first + n * all / checked) % all];
         if let Some(process) = &host.process
-            && let Err(difference) = compare(&host.record.view, &process.node.members())
+            && let Err(difference) = compare(&host.log.view, &process.node.members())
         {
-            world.broken(&format!("{}: {difference}", host.label));
+            world.report_violation(&format!("{}: {difference}", host.label));
         }
     }
 }

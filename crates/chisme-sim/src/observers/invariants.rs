@@ -10,18 +10,18 @@ use chisme_proto::{Event, Instant, MemberState, MemberView, NameHash, NodeName, 
 use super::down_cause::describe_cause;
 use super::figures::{Detection, Figures};
 use crate::world::{
-    Disturbances, FastMap, GRACE, Observer, ProcessState, World, before, label, seconds,
+    Disturbances, FastMap, GRACE, Observer, ProcessState, World, grace_start, label, seconds,
 };
 
 /// Checks membership events against the true state of each process, and counts them.
 #[derive(Debug, Default)]
-pub(crate) struct Rules {
+pub(crate) struct Invariants {
     /// Maps each node name seen so far to its index in `processes`.
     names: FastMap<NameHash, usize>,
     /// For each name, every process that has used it.
     processes: Vec<Vec<Process>>,
     /// The most recent process on each machine, with its latest session.
-    present: FastMap<usize, (Place, Session)>,
+    present: FastMap<usize, (ProcessId, Session)>,
     /// How often a member came back up after a Down, keyed by observer machine, observer run and
     /// member name.
     revivals: BTreeMap<(usize, u64, NameHash), u32>,
@@ -33,7 +33,7 @@ pub(crate) struct Rules {
 
 /// The position of a process in `Rules::processes`.
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct ProcessId {
     name: usize,
     process: usize,
 }
@@ -58,7 +58,7 @@ struct Process {
     last_down: Option<usize>,
 }
 
-impl Observer for Rules {
+impl Observer for Invariants {
     fn started(&mut self, world: &World, machine: usize) {
         let host = &world.hosts[machine];
         if let Some(process) = &host.process {
@@ -75,7 +75,7 @@ impl Observer for Rules {
     fn ends(&mut self, world: &World, machine: usize, how: ProcessState) {
         let host = &world.hosts[machine];
         if host.process.is_some() {
-            self.ended(machine, how, &host.record.view.showing(), world.now);
+            self.ended(machine, how, &host.log.view.showing(), world.now);
         }
     }
 
@@ -90,13 +90,13 @@ impl Observer for Rules {
     fn event(&mut self, world: &World, machine: usize, event: &Event) {
         let host = &world.hosts[machine];
         if let Event::Left(member) = event
-            && host.record.view.of(&member.name).is_some_and(|known| !known.state.is_up())
+            && host.log.view.of(&member.name).is_some_and(|known| !known.state.is_up())
         {
             // Ignore a Left that follows a Down, because the departure has already been counted.
             return;
         }
         if let Event::Up(member) = event
-            && let Some(known) = host.record.view.of(&member.name)
+            && let Some(known) = host.log.view.of(&member.name)
             && known.state == MemberState::Down
             && known.session == member.session
         {
@@ -104,10 +104,10 @@ impl Observer for Rules {
         }
         let held = self.reports(machine, event, world.now, &world.disturbances);
         // The baseline only serves as a comparison, so its violations do not fail the run.
-        if let Err(broken) = held
+        if let Err(violation) = held
             && host.setup.baseline.is_none()
         {
-            world.broken(&format!("{}: {broken}", host.label));
+            world.report_violation(&format!("{}: {violation}", host.label));
         }
     }
 
@@ -121,18 +121,18 @@ impl Observer for Rules {
     }
 }
 
-impl Rules {
+impl Invariants {
     fn starts(&mut self, machine: usize, name: &NodeName, session: Session, now: Instant) {
         let next = self.processes.len();
         let name = *self.names.entry(NameHash::of(name)).or_insert(next);
         if name == next {
             self.processes.push(Vec::new());
         }
-        let place = Place { name, process: self.processes[name].len() };
+        let id = ProcessId { name, process: self.processes[name].len() };
         let sessions = vec![session];
         let process = Process { machine, sessions, started: now, ..Process::default() };
         self.processes[name].push(process);
-        self.present.insert(machine, (place, session));
+        self.present.insert(machine, (id, session));
     }
 
     /// Records a process exit. `shows` lists the members that the process saw as up, each of which
@@ -145,8 +145,8 @@ impl Rules {
         now: Instant,
     ) {
         for &(name, session) in shows {
-            if let Some(place) = self.place(name, session) {
-                self.at(place).lose_observer(now);
+            if let Some(id) = self.find_process(name, session) {
+                self.at(id).lose_observer(now);
             }
         }
         if let Some(process) = self.process_on(machine) {
@@ -156,11 +156,11 @@ impl Rules {
     }
 
     fn takes_session(&mut self, machine: usize, session: Session) {
-        if let Some((place, last)) = self.present.get_mut(&machine)
+        if let Some((id, last)) = self.present.get_mut(&machine)
             && *last != session
         {
             *last = session;
-            self.processes[place.name][place.process].sessions.push(session);
+            self.processes[id.name][id.process].sessions.push(session);
         }
     }
 
@@ -186,7 +186,7 @@ impl Rules {
     /// have known to be dead for longer than `GRACE`.
     fn up(&mut self, member: &MemberView, now: Instant) -> Result<(), String> {
         let hash = NameHash::of(&member.name);
-        let Some(place) = self.place(hash, member.session) else {
+        let Some(id) = self.find_process(hash, member.session) else {
             let problem = if self.names.contains_key(&hash) {
                 "in a session that no process ever had"
             } else {
@@ -194,7 +194,7 @@ impl Rules {
             };
             return Err(format!("{} is up, {problem}", label(&member.name)));
         };
-        let process = self.at(place);
+        let process = self.at(id);
         process.observers += 1;
         if let Some(unseen_since) = process.unseen_since
             && now.saturating_since(unseen_since) > GRACE
@@ -220,9 +220,11 @@ impl Rules {
     }
 
     fn suspect(&mut self, observer: usize, member: &MemberView, now: Instant, all: &Disturbances) {
-        let Some(place) = self.place(NameHash::of(&member.name), member.session) else { return };
-        let excused = self.is_excused(observer, place, now, all);
-        let process = self.at(place);
+        let Some(id) = self.find_process(NameHash::of(&member.name), member.session) else {
+            return;
+        };
+        let excused = self.is_excused(observer, id, now, all);
+        let process = self.at(id);
         match process.ended {
             Some((at, ProcessState::Crashed)) if !process.first_suspicion => {
                 process.first_suspicion = true;
@@ -235,16 +237,18 @@ impl Rules {
 
     fn down(&mut self, observer: usize, member: &MemberView, now: Instant, all: &Disturbances) {
         self.figures.downs += 1;
-        let Some(place) = self.place(NameHash::of(&member.name), member.session) else { return };
-        self.at(place).lose_observer(now);
-        if self.at(place).ended.is_some() {
-            return self.detected(observer, place, now, all);
+        let Some(id) = self.find_process(NameHash::of(&member.name), member.session) else {
+            return;
+        };
+        self.at(id).lose_observer(now);
+        if self.at(id).ended.is_some() {
+            return self.detected(observer, id, now, all);
         }
-        if self.is_excused(observer, place, now, all) {
+        if self.is_excused(observer, id, now, all) {
             return;
         }
         self.figures.false_downs += 1;
-        let subject = self.at(place).machine;
+        let subject = self.at(id).machine;
         if all.was_disturbed(observer) || all.was_disturbed(subject) {
             return;
         }
@@ -261,8 +265,8 @@ impl Rules {
         });
     }
 
-    fn detected(&mut self, observer: usize, place: Place, now: Instant, all: &Disturbances) {
-        let process = self.at(place);
+    fn detected(&mut self, observer: usize, id: ProcessId, now: Instant, all: &Disturbances) {
+        let process = self.at(id);
         let Some((ended, ProcessState::Crashed)) = process.ended else { return };
         let subject = process.machine;
         let seconds = (now - ended).as_secs_f64();
@@ -275,14 +279,14 @@ impl Rules {
         // says nothing about the failure detector.
         if watched && !all.was_impaired(observer, ended, now) {
             self.figures.detections.push(Detection::new(observer, subject, seconds));
-            self.detected_last(place, seconds);
+            self.detected_last(id, seconds);
         }
     }
 
     /// Overwrites the process's last detection time. Detections arrive in chronological order.
-    fn detected_last(&mut self, place: Place, seconds: f64) {
+    fn detected_last(&mut self, id: ProcessId, seconds: f64) {
         let known = self.figures.last_detections.len();
-        let number = *self.at(place).last_down.get_or_insert(known);
+        let number = *self.at(id).last_down.get_or_insert(known);
         match self.figures.last_detections.get_mut(number) {
             Some(last) => *last = seconds,
             None => self.figures.last_detections.push(seconds),
@@ -291,10 +295,10 @@ impl Rules {
 
     /// Checks that a member reported as left really did leave, or was removed with `forget`.
     fn left(&mut self, member: &MemberView, now: Instant) -> Result<(), String> {
-        let Some(place) = self.place(NameHash::of(&member.name), member.session) else {
+        let Some(id) = self.find_process(NameHash::of(&member.name), member.session) else {
             return Ok(());
         };
-        let process = self.at(place);
+        let process = self.at(id);
         process.lose_observer(now);
         let has_stopped = matches!(process.ended, Some((_, ProcessState::Left)));
         if process.leaving || has_stopped || member.is_forgotten {
@@ -305,43 +309,43 @@ impl Rules {
 
     /// Returns whether a leave, name conflict or disturbance justifies `observer` reporting a
     /// running process as suspect or down.
-    fn is_excused(&self, observer: usize, place: Place, now: Instant, all: &Disturbances) -> bool {
-        let process = &self.processes[place.name][place.process];
-        if process.leaving || self.is_contested(place, now) {
+    fn is_excused(&self, observer: usize, id: ProcessId, now: Instant, all: &Disturbances) -> bool {
+        let process = &self.processes[id.name][id.process];
+        if process.leaving || self.is_contested(id, now) {
             return true;
         }
         all.is_excused(observer, process.machine, now)
     }
 
     /// Returns whether the process is, or recently was, in a name conflict with another process.
-    fn is_contested(&self, place: Place, now: Instant) -> bool {
-        let processes = &self.processes[place.name];
+    fn is_contested(&self, id: ProcessId, now: Instant) -> bool {
+        let processes = &self.processes[id.name];
         for (number, other) in processes.iter().enumerate() {
-            if number == place.process {
+            if number == id.process {
                 continue;
             }
             let Some((ended, _)) = other.ended else { return true };
-            if ended > processes[place.process].started && ended >= before(now) {
+            if ended > processes[id.process].started && ended >= grace_start(now) {
                 return true;
             }
         }
         false
     }
 
-    fn place(&self, name: NameHash, session: Session) -> Option<Place> {
+    fn find_process(&self, name: NameHash, session: Session) -> Option<ProcessId> {
         let name = *self.names.get(&name)?;
         let mut runs = self.processes[name].iter();
         let process = runs.rposition(|process| process.sessions.contains(&session))?;
-        Some(Place { name, process })
+        Some(ProcessId { name, process })
     }
 
-    fn at(&mut self, place: Place) -> &mut Process {
-        &mut self.processes[place.name][place.process]
+    fn at(&mut self, id: ProcessId) -> &mut Process {
+        &mut self.processes[id.name][id.process]
     }
 
     fn process_on(&mut self, machine: usize) -> Option<&mut Process> {
-        let (place, _) = *self.present.get(&machine)?;
-        Some(self.at(place))
+        let (id, _) = *self.present.get(&machine)?;
+        Some(self.at(id))
     }
 }
 
@@ -364,7 +368,7 @@ mod tests {
     /// The observer under test, and the disturbances passed to it.
     #[derive(Default)]
     struct Watch {
-        rules: Rules,
+        invariants: Invariants,
         disturbances: Disturbances,
     }
 
@@ -381,7 +385,7 @@ mod tests {
         let mut watch = Watch::default();
         for node in 0..3 {
             let name = member(node, 1).name;
-            watch.rules.starts(node, &name, Session::from_u64(100 + node as u64), at(0));
+            watch.invariants.starts(node, &name, Session::from_u64(100 + node as u64), at(0));
         }
         watch
     }
@@ -414,17 +418,17 @@ mod tests {
         event: &Event,
         now: Instant,
     ) -> Result<(), String> {
-        watch.rules.reports(observer, event, now, &watch.disturbances)
+        watch.invariants.reports(observer, event, now, &watch.disturbances)
     }
 
     fn end(watch: &mut Watch, node: usize, how: ProcessState, seconds: u64) {
-        watch.rules.ended(node, how, &[], at(seconds));
+        watch.invariants.ended(node, how, &[], at(seconds));
     }
 
     #[test]
     fn exited_process_stays_down_once_all_nodes_detect_it() {
         let mut acquainted = started();
-        acquainted.rules.acquainted(&World::new(1));
+        acquainted.invariants.acquainted(&World::new(1));
         [formed(), acquainted].into_iter().for_each(stays_dead);
     }
 
@@ -447,7 +451,7 @@ mod tests {
         emit(&mut watch, 0, Event::Down, 2, 15).expect("it is dead");
         let name = NameHash::of(&member(2, 1).name);
         let shows = [(name, Session::from_u64(102))];
-        watch.rules.ended(1, ProcessState::Crashed, &shows, at(20));
+        watch.invariants.ended(1, ProcessState::Crashed, &shows, at(20));
         assert!(
             emit(&mut watch, 0, Event::Up, 2, 41).is_err(),
             "no observer has seen it as up since 20 s"
@@ -460,7 +464,7 @@ mod tests {
         let up = |node, session| Event::Up(member(node, session));
         assert!(hears(&mut watch, 0, &up(7, 107), at(5)).is_err(), "there is no n7");
         assert!(hears(&mut watch, 0, &up(1, 999), at(5)).is_err(), "n1 never had that session");
-        watch.rules.takes_session(1, Session::from_u64(999));
+        watch.invariants.takes_session(1, Session::from_u64(999));
         hears(&mut watch, 0, &up(1, 999), at(5)).expect("n1 went above a session");
     }
 
@@ -469,38 +473,41 @@ mod tests {
         let mut watch = formed();
         assert!(emit(&mut watch, 0, Event::Left, 1, 5).is_err());
         let mut watch = formed();
-        watch.rules.leaves(&World::new(1), 1);
+        watch.invariants.leaves(&World::new(1), 1);
         emit(&mut watch, 0, Event::Left, 1, 5).expect("it is leaving");
     }
 
     #[test]
     fn unexcused_downs_of_running_processes_are_false() {
         let mut watch = formed();
-        emit(&mut watch, 0, Event::Suspect, 1, 5).expect("legal");
-        emit(&mut watch, 0, Event::Down, 1, 6).expect("legal");
-        assert_eq!((watch.rules.figures.false_suspicions, watch.rules.figures.false_downs), (1, 1));
-        let told = watch.rules.false_down.as_deref();
+        emit(&mut watch, 0, Event::Suspect, 1, 5).expect("valid");
+        emit(&mut watch, 0, Event::Down, 1, 6).expect("valid");
+        assert_eq!(
+            (watch.invariants.figures.false_suspicions, watch.invariants.figures.false_downs),
+            (1, 1)
+        );
+        let told = watch.invariants.false_down.as_deref();
         assert_eq!(
             told,
             Some("n0 declared n1 down at 6.000 s, although it is running and reachable")
         );
         watch.disturbances.begin(Disturbance::Impaired(vec![2]), at(10));
-        emit(&mut watch, 0, Event::Suspect, 2, 11).expect("legal");
-        emit(&mut watch, 0, Event::Down, 2, 12).expect("legal");
-        assert_eq!((watch.rules.figures.downs, watch.rules.figures.false_downs), (2, 1));
-        assert_eq!(watch.rules.figures.false_suspicions, 1);
+        emit(&mut watch, 0, Event::Suspect, 2, 11).expect("valid");
+        emit(&mut watch, 0, Event::Down, 2, 12).expect("valid");
+        assert_eq!((watch.invariants.figures.downs, watch.invariants.figures.false_downs), (2, 1));
+        assert_eq!(watch.invariants.figures.false_suspicions, 1);
     }
 
     #[test]
     fn detection_times_count_from_process_end() {
         let mut watch = formed();
         end(&mut watch, 2, ProcessState::Crashed, 10);
-        emit(&mut watch, 1, Event::Suspect, 2, 12).expect("legal");
-        emit(&mut watch, 0, Event::Suspect, 2, 13).expect("legal");
-        emit(&mut watch, 1, Event::Down, 2, 15).expect("legal");
+        emit(&mut watch, 1, Event::Suspect, 2, 12).expect("valid");
+        emit(&mut watch, 0, Event::Suspect, 2, 13).expect("valid");
+        emit(&mut watch, 1, Event::Down, 2, 15).expect("valid");
         watch.disturbances.begin(Disturbance::Impaired(vec![0]), at(15));
-        emit(&mut watch, 0, Event::Down, 2, 60).expect("legal");
-        let figures = &watch.rules.figures;
+        emit(&mut watch, 0, Event::Down, 2, 60).expect("valid");
+        let figures = &watch.invariants.figures;
         assert_eq!((figures.downs, figures.false_downs, figures.false_suspicions), (2, 0, 0));
         assert_eq!(
             (&figures.first_suspicions[..], &figures.first_detections[..]),
@@ -514,11 +521,11 @@ mod tests {
     fn first_and_last_detection_per_process() {
         let mut watch = formed();
         end(&mut watch, 2, ProcessState::Crashed, 10);
-        emit(&mut watch, 1, Event::Down, 2, 15).expect("legal");
+        emit(&mut watch, 1, Event::Down, 2, 15).expect("valid");
         end(&mut watch, 1, ProcessState::Crashed, 16);
-        emit(&mut watch, 0, Event::Down, 2, 17).expect("legal");
-        emit(&mut watch, 0, Event::Down, 1, 20).expect("legal");
-        assert_eq!(watch.rules.figures.first_detections, [5.0, 4.0]);
-        assert_eq!(watch.rules.figures.last_detections, [7.0, 4.0]);
+        emit(&mut watch, 0, Event::Down, 2, 17).expect("valid");
+        emit(&mut watch, 0, Event::Down, 1, 20).expect("valid");
+        assert_eq!(watch.invariants.figures.first_detections, [5.0, 4.0]);
+        assert_eq!(watch.invariants.figures.last_detections, [7.0, 4.0]);
     }
 }

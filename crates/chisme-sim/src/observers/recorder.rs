@@ -181,5 +181,5 @@ impl Observer for Recorder {
 }
 
 fn number(node: usize) -> u32 {
-    u32::try_from(node).expect("a simulation has fewer machines than that")
+    u32::try_from(node).expect("the machine count fits in a u32")
 }

@@ -48,7 +48,7 @@ struct Sizes {
 
 impl Sizes {
     /// Counts one input, and returns whether a check of all maps and queues is due.
-    fn takes(&mut self) -> bool {
+    fn count_input(&mut self) -> bool {
         self.inputs += 1;
         self.inputs.is_multiple_of(QUEUE_CHECK_PERIOD)
     }
@@ -68,15 +68,15 @@ impl Sizes {
     fn holds(&mut self, status: &NodeStatus, room: usize) -> Result<(), String> {
         self.most_live = self.most_live.max(status.live);
         let windows = WINDOWS.max(WINDOWS_PER_MEMBER * self.most_live);
-        for (what, is, most) in [
+        for (what, is, max) in [
             ("members", status.live as u64, room as u64 + 1),
             ("tombstones", status.tombstones as u64, TOMBSTONES.max(self.most_live) as u64),
             ("replay windows", status.windows as u64, windows as u64),
             ("outputs dropped", status.counters.outputs_dropped, 0),
             ("errors of foca", status.counters.swim_errors, 0),
         ] {
-            if is > most {
-                return Err(format!("{is} {what}, but the limit is {most}"));
+            if is > max {
+                return Err(format!("{is} {what}, but the limit is {max}"));
             }
         }
         Ok(())
@@ -164,7 +164,7 @@ impl Observer for UsageLimits {
     }
 
     fn handled(&mut self, world: &World, machine: usize) {
-        if self.sizes[machine].takes() {
+        if self.sizes[machine].count_input() {
             check_queues(world, machine);
         }
         let host = &world.hosts[machine];
@@ -173,7 +173,7 @@ impl Observer for UsageLimits {
             && let Some(difference) = before.disturbed(&process.node)
         {
             let label = &host.label;
-            world.broken(&format!(
+            world.report_violation(&format!(
                 "{label}: a datagram that was rejected has changed the view: {difference}"
             ));
         }
@@ -188,16 +188,18 @@ impl Observer for UsageLimits {
             return;
         }
         let status = process.node.status();
-        if let Err(broken) = sizes.holds(&status, host.setup.config.room_for_members()) {
-            world.broken(&format!("{}: {broken}", host.label));
+        if let Err(violation) = sizes.holds(&status, host.setup.config.room_for_members()) {
+            world.report_violation(&format!("{}: {violation}", host.label));
         }
     }
 
     fn sent(&mut self, world: &World, sent: &Sent<'_>) {
-        let most = SENDS_PER_SECOND + SENDS_PER_MACHINE * world.hosts.len() as u64;
-        if sent.datagram.is_some() && self.sizes[sent.from].sends(world.now) > most {
+        let max = SENDS_PER_SECOND + SENDS_PER_MACHINE * world.hosts.len() as u64;
+        if sent.datagram.is_some() && self.sizes[sent.from].sends(world.now) > max {
             let label = &world.hosts[sent.from].label;
-            world.broken(&format!("{label} sends more than {most} datagrams in one second"));
+            world.report_violation(&format!(
+                "{label} sends more than {max} datagrams in one second"
+            ));
         }
     }
 }
@@ -208,7 +210,7 @@ fn check_queues(world: &World, machine: usize) {
     if let Some(process) = &host.process
         && let Some(usage) = process.node.overfull()
     {
-        world.broken(&format!("{}: {usage}", host.label));
+        world.report_violation(&format!("{}: {usage}", host.label));
     }
 }
 

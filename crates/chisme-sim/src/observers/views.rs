@@ -33,7 +33,7 @@ pub(crate) fn are_complete(world: &World) -> bool {
 /// incomplete views.
 fn have_right_sizes(world: &World) -> bool {
     let all = world.running().count();
-    awake(world).all(|(host, _)| host.record.view.up() + 1 == all)
+    awake(world).all(|(host, _)| host.log.view.up() + 1 == all)
 }
 
 /// Describes the first incomplete view, if there is one.
@@ -45,7 +45,7 @@ pub(crate) fn incomplete(world: &World) -> Option<String> {
     }
     // Comparing the counts first is cheap and finds most incomplete views.
     for (host, node) in awake(world) {
-        if host.record.view.up() + 1 != all.len() {
+        if host.log.view.up() + 1 != all.len() {
             return Some(differences(&host.label, node, &all));
         }
     }

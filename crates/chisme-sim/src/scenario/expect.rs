@@ -90,22 +90,22 @@ pub struct Target {
 pub(crate) struct Limit {
     /// The key in `[expect]`.
     pub(crate) key: String,
-    pub(crate) most: f64,
+    pub(crate) max: f64,
     /// `s` for seconds, otherwise empty.
     pub(crate) unit: &'static str,
 }
 
 impl Limit {
-    pub(crate) fn time(key: &str, most: Duration) -> Self {
-        Self { key: key.to_owned(), most: most.as_secs_f64(), unit: "s" }
+    pub(crate) fn time(key: &str, max: Duration) -> Self {
+        Self { key: key.to_owned(), max: max.as_secs_f64(), unit: "s" }
     }
 
-    pub(crate) fn count(key: &str, most: u64) -> Self {
-        Self::rate(key, most as f64)
+    pub(crate) fn count(key: &str, max: u64) -> Self {
+        Self::rate(key, max as f64)
     }
 
-    fn rate(key: &str, most: f64) -> Self {
-        Self { key: key.to_owned(), most, unit: "" }
+    fn rate(key: &str, max: f64) -> Self {
+        Self { key: key.to_owned(), max, unit: "" }
     }
 }
 
@@ -113,7 +113,7 @@ impl Expect {
     /// Returns the limits that are set.
     pub(crate) fn limits(&self) -> Vec<Limit> {
         let mut limits = Vec::new();
-        for (key, most) in [
+        for (key, max) in [
             ("formed_within", self.formed_within),
             ("converged_within", self.converged_within),
             ("detection.p50", self.detection.p50),
@@ -129,9 +129,9 @@ impl Expect {
             ("last_detection.p99", self.last_detection.p99),
             ("last_detection.max", self.last_detection.max),
         ] {
-            limits.extend(most.map(|most| Limit::time(key, most)));
+            limits.extend(max.map(|max| Limit::time(key, max)));
         }
-        for (key, most) in [
+        for (key, max) in [
             ("false_downs", self.false_downs),
             ("downs", self.downs),
             ("revivals", self.revivals),
@@ -139,18 +139,18 @@ impl Expect {
             ("missed", self.missed),
             ("false_suspicions", self.false_suspicions),
         ] {
-            limits.extend(most.map(|most| Limit::count(key, most)));
+            limits.extend(max.map(|max| Limit::count(key, max)));
         }
-        for (key, most) in [
+        for (key, max) in [
             ("datagrams_per_second", self.datagrams_per_second),
             ("bytes_per_second", self.bytes_per_second),
             ("datagrams_in_faults", self.datagrams_in_faults),
             ("datagrams_at_rest", self.datagrams_at_rest),
             ("bytes_at_rest", self.bytes_at_rest),
         ] {
-            limits.extend(most.map(|most| Limit::rate(key, most)));
+            limits.extend(max.map(|max| Limit::rate(key, max)));
         }
-        limits.extend(self.peak_per_second.map(|most| Limit::count("peak_per_second", most)));
+        limits.extend(self.peak_per_second.map(|max| Limit::count("peak_per_second", max)));
         limits
     }
 }

@@ -41,7 +41,7 @@ pub(super) struct Repetition {
 
 /// The kinds of faults.
 ///
-/// To add one, add a variant, its words in `parts`, its ranges in `validate.rs`, its effect in
+/// To add one, add a variant, its name in `parts`, its ranges in `validate.rs`, its effect in
 /// `faults/ongoing/mod.rs` (or in `faults/mod.rs`, if it affects one node after another), and a
 /// section in the book's `reference/scenario-files.md`. Failing tests point out the remaining
 /// steps. A fault that only changes links is a setting of `Link`.
@@ -338,14 +338,14 @@ struct Parts<'a> {
     /// The key in a scenario file.
     key: &'static str,
     /// The text that precedes the node groups in the fault's description.
-    words: &'static str,
+    description: &'static str,
     /// The node groups, in declaration order.
     groups: Vec<&'a Group>,
 }
 
 impl Fault {
     fn parts(&self) -> Parts<'_> {
-        let (key, words, groups) = match self {
+        let (key, description, groups) = match self {
             Self::Link { from, to, .. } => ("link", "links", vec![from, to]),
             Self::Cut(Cut::Off(nodes)) => ("cut", "cut off", vec![nodes]),
             Self::Cut(Cut::OneWay { from, to }) => ("cut", "cut", vec![from, to]),
@@ -382,7 +382,7 @@ impl Fault {
             Self::Attack(Attack { nodes, .. }) => ("attack", "attack", vec![nodes]),
             Self::Subnet { nodes, .. } => ("subnet", "subnet", vec![nodes]),
         };
-        Parts { key, words, groups }
+        Parts { key, description, groups }
     }
 
     /// Returns the key of the fault in a scenario file.
@@ -419,24 +419,26 @@ impl Fault {
 /// Describes the fault in scenario file terms, for reports, traces and effect counts.
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Parts { words, groups, .. } = self.parts();
+        let Parts { description, groups, .. } = self.parts();
         match self {
             Self::Link { link, .. } => f.write_str(&self.doing(&in_short(link))),
-            Self::Cut(Cut::OneWay { from, to }) => write!(f, "{words} from {from} to {to}"),
-            Self::Cut(Cut::Between(one, other)) => write!(f, "{words} between {one} and {other}"),
-            Self::Dns { nodes, answer, addresses: Some(addresses @ 2..) } => {
-                write!(f, "{words} {}, addresses = {addresses}: {nodes}", name(answer))
+            Self::Cut(Cut::OneWay { from, to }) => write!(f, "{description} from {from} to {to}"),
+            Self::Cut(Cut::Between(one, other)) => {
+                write!(f, "{description} between {one} and {other}")
             }
-            Self::Dns { nodes, answer, .. } => write!(f, "{words} {}: {nodes}", name(answer)),
+            Self::Dns { nodes, answer, addresses: Some(addresses @ 2..) } => {
+                write!(f, "{description} {}, addresses = {addresses}: {nodes}", name(answer))
+            }
+            Self::Dns { nodes, answer, .. } => write!(f, "{description} {}: {nodes}", name(answer)),
             Self::Attack(Attack { nodes, kind, .. }) => {
-                write!(f, "{words} {}: {nodes}", name(kind))
+                write!(f, "{description} {}: {nodes}", name(kind))
             }
             Self::Subnet { name: subnet, nodes, change } => {
-                write!(f, "{words} {subnet}, {}: {nodes}", name(change))
+                write!(f, "{description} {subnet}, {}: {nodes}", name(change))
             }
             _ => {
                 let groups: Vec<String> = groups.iter().map(|group| group.to_string()).collect();
-                f.write_str(format!("{words} {}", groups.join(", ")).trim_end())
+                f.write_str(format!("{description} {}", groups.join(", ")).trim_end())
             }
         }
     }
@@ -447,7 +449,8 @@ fn in_short(link: &Link) -> String {
     if link.clog {
         return "clogged".to_owned();
     }
-    let settings: Vec<String> = link.given().into_iter().map(|(_, given)| given.words).collect();
+    let settings: Vec<String> =
+        link.given().into_iter().map(|(_, given)| given.description).collect();
     let rest = if settings.len() > MAX_LISTED_SETTINGS { ", …" } else { "" };
     settings[..settings.len().min(MAX_LISTED_SETTINGS)].join(", ") + rest
 }

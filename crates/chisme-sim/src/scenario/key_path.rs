@@ -25,7 +25,7 @@ pub enum ScenarioError {
 }
 
 /// Creates a validation error for the key `place`. An empty key refers to the whole table.
-pub(super) fn meaning(place: impl fmt::Display, problem: impl fmt::Display) -> ScenarioError {
+pub(super) fn invalid(place: impl fmt::Display, problem: impl fmt::Display) -> ScenarioError {
     ScenarioError::Meaning { place: place.to_string(), problem: problem.to_string() }
 }
 

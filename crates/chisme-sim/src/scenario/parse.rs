@@ -6,7 +6,7 @@ use std::time::Duration;
 use toml::{Table, Value};
 
 use super::fault::{Fault, TimedFault};
-use super::key_path::{ScenarioError, meaning, replace};
+use super::key_path::{ScenarioError, invalid, replace};
 use super::model::Scenario;
 use super::validate::{self, MAX_REPETITIONS};
 
@@ -74,7 +74,7 @@ impl Scenario {
 
     /// Revalidates the network and faults, because these public fields may have been modified since
     /// parsing.
-    pub(crate) fn possible(self) -> Result<Self, ScenarioError> {
+    pub(crate) fn revalidated(self) -> Result<Self, ScenarioError> {
         validate::link(&self.network).map_err(|error| error.within("network"))?;
         for (n, timed) in self.faults.iter().enumerate() {
             validate::fault(timed, self.nodes.count, &self.nodes.zones, self.all_faults_happen)
@@ -98,7 +98,7 @@ impl Scenario {
             for (key, value) in point {
                 let alone = self.changed(&[(key.clone(), value.clone())].into());
                 if matches!(alone, Err(ScenarioError::Syntax(_))) {
-                    error = meaning(key, problem);
+                    error = invalid(key, problem);
                     break;
                 }
             }
@@ -117,7 +117,7 @@ impl Scenario {
         for (path, value) in settings {
             check_fault_number(path, &table)?;
             replace(&mut table, path, Some(value.clone()))
-                .ok_or_else(|| meaning(path, "is not a setting of this scenario"))?;
+                .ok_or_else(|| invalid(path, "is not a setting of this scenario"))?;
             if let Some(Value::Table(grid)) = table.get_mut("grid") {
                 grid.remove(path);
             }
@@ -138,7 +138,7 @@ impl Scenario {
         validate::swarm(&self)?;
         if !self.table.contains_key("nodes") {
             let Some(ranges) = &self.swarm else {
-                return Err(meaning("nodes", "is missing: add [nodes] with a count"));
+                return Err(invalid("nodes", "is missing: add [nodes] with a count"));
             };
             self.nodes.count = *ranges.nodes.end();
         }
@@ -172,7 +172,7 @@ fn check_fault_number(path: &str, table: &Table) -> Result<(), ScenarioError> {
     match number.parse::<usize>() {
         Ok(parsed) if parsed >= faults => {
             let problem = format!("there is no fault {number}: this scenario has {faults}, from 0");
-            Err(meaning(path, problem))
+            Err(invalid(path, problem))
         }
         _ => Ok(()),
     }
@@ -181,21 +181,21 @@ fn check_fault_number(path: &str, table: &Table) -> Result<(), ScenarioError> {
 impl TimedFault {
     /// Validates the fault, and expands `again` into one fault per occurrence.
     fn repeated(self) -> Result<Vec<Self>, ScenarioError> {
-        validate::alone(&self)?;
+        validate::fault_parameters(&self)?;
         let Some(again) = self.again else {
             return match self.fault {
                 Fault::Attack(_) if self.lasts.is_none() => {
-                    Err(meaning("attack", "an attack must end: give it a `for`"))
+                    Err(invalid("attack", "an attack must end: give it a `for`"))
                 }
                 _ => Ok(vec![self]),
             };
         };
         let Some(lasts) = self.lasts else {
-            return Err(meaning("again", "repeats a fault that does not end: give it a `for`"));
+            return Err(invalid("again", "repeats a fault that does not end: give it a `for`"));
         };
         if again.times > MAX_REPETITIONS {
             let problem = format!("is {}; at most {MAX_REPETITIONS} are allowed", again.times);
-            return Err(meaning("again.times", problem));
+            return Err(invalid("again.times", problem));
         }
         let first = Self { again: None, ..self };
         let mut all = Vec::new();
@@ -215,9 +215,9 @@ impl TryFrom<&str> for TimedFault {
         if timed.again.is_some() {
             let problem =
                 "is only supported in files: begin the fault again, or end it and begin another";
-            return Err(meaning("again", problem).in_file(text));
+            return Err(invalid("again", problem).in_file(text));
         }
-        validate::alone(&timed).map_err(|error| error.in_file(text))?;
+        validate::fault_parameters(&timed).map_err(|error| error.in_file(text))?;
         Ok(timed)
     }
 }

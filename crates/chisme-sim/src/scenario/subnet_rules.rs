@@ -1,6 +1,6 @@
 //! Validates a scenario's subnets and subnet faults.
 
-use super::key_path::{ScenarioError, meaning};
+use super::key_path::{ScenarioError, invalid};
 use super::model::Scenario;
 use super::subnet::{NatTable, Subnet, SubnetChange};
 
@@ -22,7 +22,7 @@ impl Scenario {
         if self.subnets.len() > MAX_SUBNETS {
             let problem =
                 format!("{} subnets; at most {MAX_SUBNETS} are allowed", self.subnets.len());
-            return Err(meaning("subnet", problem));
+            return Err(invalid("subnet", problem));
         }
         for (n, subnet) in self.subnets.iter().enumerate() {
             self.check_subnet(n, subnet).map_err(|error| error.within(&format!("subnet.{n}")))?;
@@ -34,19 +34,19 @@ impl Scenario {
         if self.subnet(&subnet.name) != Some(number) {
             let problem =
                 format!("is {:?}, like that of another subnet: give each its own", subnet.name);
-            return Err(meaning("name", problem));
+            return Err(invalid("name", problem));
         }
         for (key, group) in [("nodes", &subnet.nodes), ("firewall", &subnet.firewall)] {
             let Some(group) = group else { continue };
             let is_valid = group.check(self.nodes.count, &self.nodes.zones);
-            is_valid.map_err(|problem| meaning(key, problem))?;
+            is_valid.map_err(|problem| invalid(key, problem))?;
             if group.is_drawn() {
                 let problem = format!("\"{group}\" is random: list the nodes explicitly");
-                return Err(meaning(key, problem));
+                return Err(invalid(key, problem));
             }
         }
         if subnet.private && subnet.firewall.is_some() {
-            return Err(meaning(
+            return Err(invalid(
                 "firewall",
                 "has no effect: a private subnet receives no datagrams",
             ));
@@ -60,20 +60,20 @@ impl Scenario {
     fn check_nat(&self, inside: &Subnet, nat: &NatTable) -> Result<(), ScenarioError> {
         let Some(number) = self.subnet(&nat.outside) else {
             let problem = format!("names {:?}; there are: {}", nat.outside, self.subnet_names());
-            return Err(meaning("outside", problem));
+            return Err(invalid("outside", problem));
         };
         let outside = &self.subnets[number];
         if outside.private || outside.nat.is_some() {
             let problem =
                 format!("names {:?}, which is private: name a shared subnet", nat.outside);
-            return Err(meaning("outside", problem));
+            return Err(invalid("outside", problem));
         }
         if outside.ipv6 != inside.ipv6 {
             let problem = format!("names {:?}, which has a different address family", nat.outside);
-            return Err(meaning("outside", problem));
+            return Err(invalid("outside", problem));
         }
         if nat.forget_after.is_zero() {
-            return Err(meaning("forget_after", "is 0s, so no reply can arrive: increase it"));
+            return Err(invalid("forget_after", "is 0s, so no reply can arrive: increase it"));
         }
         Ok(())
     }
@@ -86,14 +86,14 @@ impl Scenario {
     ) -> Result<(), ScenarioError> {
         let Some(number) = self.subnet(name) else {
             let problem = format!("names {name:?}; there are: {}", self.subnet_names());
-            return Err(meaning("subnet.name", problem));
+            return Err(invalid("subnet.name", problem));
         };
         let subnet = &self.subnets[number];
         let is_barrier = matches!(change, SubnetChange::Break | SubnetChange::Firewall);
         if is_barrier && (subnet.private || subnet.nat.is_some()) {
             let problem =
                 format!("names {name:?}, which is private: name the subnet outside of its NAT");
-            return Err(meaning("subnet.name", problem));
+            return Err(invalid("subnet.name", problem));
         }
         Ok(())
     }

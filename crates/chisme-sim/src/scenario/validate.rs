@@ -14,7 +14,7 @@ use rand::rngs::ChaCha8Rng;
 use super::expect::{CONVERGED, Expect, QUIET};
 use super::fault::{Attack, Cut, Fault, LEAVE_TIME, TimedFault};
 use super::group::Group;
-use super::key_path::{ScenarioError, entry, meaning};
+use super::key_path::{ScenarioError, entry, invalid};
 use super::model::{Nodes, Scenario, Tuning};
 use crate::conditions::{Answer, DRIFT, Latency, Link, MAX_DURATION};
 
@@ -54,7 +54,7 @@ const DRAWN: [&str; 8] =
 type Checked = Result<(), ScenarioError>;
 
 fn wrong(key: &str, problem: impl Into<String>) -> Checked {
-    Err(meaning(key, problem.into()))
+    Err(invalid(key, problem.into()))
 }
 
 fn within<T: PartialOrd + Display>(key: &str, number: T, range: RangeInclusive<T>) -> Checked {
@@ -148,7 +148,7 @@ pub(super) fn grid(grid: &BTreeMap<String, Vec<toml::Value>>) -> Checked {
 pub(super) fn point(scenario: &Scenario, faults: &[(usize, TimedFault)]) -> Checked {
     let nodes = &scenario.nodes;
     let seeds = nodes.seeds.check(nodes.count, &nodes.zones);
-    seeds.map_err(|problem| meaning("nodes.seeds", problem))?;
+    seeds.map_err(|problem| invalid("nodes.seeds", problem))?;
     scenario.check_subnets()?;
     for (n, timed) in faults {
         fault(timed, nodes.count, &nodes.zones, scenario.all_faults_happen)
@@ -158,7 +158,7 @@ pub(super) fn point(scenario: &Scenario, faults: &[(usize, TimedFault)]) -> Chec
             is_valid.map_err(|error| error.within(&format!("fault.{n}")))?;
         }
     }
-    survivors(scenario, faults).map_err(|problem| meaning("fault", problem))?;
+    survivors(scenario, faults).map_err(|problem| invalid("fault", problem))?;
     config(scenario)
 }
 
@@ -172,7 +172,7 @@ fn config(scenario: &Scenario) -> Checked {
     for (n, one) in scenario.overrides.iter().enumerate() {
         let place = format!("override.{n}");
         let is_valid = one.nodes.check(nodes.count, &nodes.zones);
-        is_valid.map_err(|problem| meaning(format!("{place}.nodes"), problem))?;
+        is_valid.map_err(|problem| invalid(format!("{place}.nodes"), problem))?;
         let place = format!("{place}.config");
         if one.config == Tuning::default() {
             return wrong(&place, "is empty and changes nothing: give it a setting");
@@ -187,18 +187,18 @@ fn config(scenario: &Scenario) -> Checked {
 /// Applies `tuning` on top of `config`, and checks that the result is valid for a cluster of this
 /// size.
 fn tuning(tuning: &Tuning, nodes: &Nodes, config: &mut Config) -> Checked {
-    if let Some(most) = tuning.max_members
+    if let Some(max) = tuning.max_members
         && nodes.acquainted
-        && most + 1 < nodes.count
+        && max + 1 < nodes.count
     {
         let count = nodes.count;
         let problem =
-            format!("is {most}, and each of {count} acquainted nodes remembers all others");
+            format!("is {max}, and each of {count} acquainted nodes remembers all others");
         return wrong("max_members", problem);
     }
     within("record_bytes", tuning.record_bytes.unwrap_or(0), 0..=MAX_RECORD_BYTES)?;
     within("max_candidates", tuning.max_candidates.unwrap_or(1), 1..=MAX_PARTICIPANTS)?;
-    tuning.apply(config).map_err(|error| meaning("", error))
+    tuning.apply(config).map_err(|error| invalid("", error))
 }
 
 /// Checks that limits are finite and non-negative, and that each known miss names an expectation.
@@ -225,9 +225,9 @@ fn known_misses(names: &[String], possible: &[String]) -> Checked {
 
 fn limits(expect: &Expect) -> Checked {
     for limit in expect.limits() {
-        if !(limit.most.is_finite() && limit.most >= 0.0) {
+        if !(limit.max.is_finite() && limit.max >= 0.0) {
             let problem =
-                format!("is {}; it must be a finite number that is not negative", limit.most);
+                format!("is {}; it must be a finite number that is not negative", limit.max);
             return wrong(&limit.key, problem);
         }
     }
@@ -281,13 +281,13 @@ pub(crate) fn fault(
         })
     })?;
     groups_of(&timed.fault, count, zones, happens)
-        .map_err(|problem| meaning(timed.fault.key(), problem))?;
-    let turns = turns(&timed.fault, count, zones);
-    if let Some(lasts) = timed.lasts.filter(|lasts| *lasts < turns) {
+        .map_err(|problem| invalid(timed.fault.key(), problem))?;
+    let rollout = rollout_duration(&timed.fault, count, zones);
+    if let Some(lasts) = timed.lasts.filter(|lasts| *lasts < rollout) {
         let lasts = humantime::format_duration(lasts);
-        let turns = humantime::format_duration(turns);
+        let rollout = humantime::format_duration(rollout);
         let problem = format!(
-            "takes {turns} until the last node is done, but would end after {lasts}: increase `for`, or omit it"
+            "takes {rollout} until the last node is done, but would end after {lasts}: increase `for`, or omit it"
         );
         return wrong("for", problem);
     }
@@ -303,8 +303,8 @@ pub(crate) fn fault(
 
 /// Returns the time at which a fault ends.
 fn end(timed: &TimedFault, count: usize, zones: &[String]) -> Duration {
-    let turns = turns(&timed.fault, count, zones);
-    timed.at.saturating_add(turns.max(timed.lasts.unwrap_or_default()))
+    let rollout = rollout_duration(&timed.fault, count, zones);
+    timed.at.saturating_add(rollout.max(timed.lasts.unwrap_or_default()))
 }
 
 /// Resolves the fault's groups to node indices. A fixed RNG seed is enough for validation, because
@@ -383,7 +383,7 @@ fn disjoint(islands: &[&Group], members: &[Vec<usize>]) -> Result<(), String> {
 
 /// Returns how long a staggered fault takes to work through all its nodes, including their
 /// recovery.
-fn turns(fault: &Fault, count: usize, zones: &[String]) -> Duration {
+fn rollout_duration(fault: &Fault, count: usize, zones: &[String]) -> Duration {
     let nodes = members(fault, count, zones).concat().len();
     let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);
     let after_the_first = nodes.saturating_sub(1);
@@ -400,7 +400,7 @@ fn turns(fault: &Fault, count: usize, zones: &[String]) -> Duration {
 }
 
 /// Runs the fault checks that do not depend on the cluster's size or zones.
-pub(super) fn alone(timed: &TimedFault) -> Checked {
+pub(super) fn fault_parameters(timed: &TimedFault) -> Checked {
     numbers(&timed.fault)?;
     timed.lasts.map_or(Ok(()), |lasts| not_zero("for", lasts))
 }

@@ -47,14 +47,14 @@ impl Simulation {
     /// Returns how often subscribers have received `Missed`, excluding the first second after their
     /// own join.
     pub fn missed(&self) -> u64 {
-        let deliveries: &Deliveries = self.world.observer().expect("it observes each run");
+        let deliveries: &Deliveries = self.world.observer().expect("every run has this observer");
         deliveries.missed
     }
 
     /// Describes the first confirmed message older than `limit` that a node has neither received
     /// nor reported as `Missed`.
     pub(crate) fn lost_message(&self, limit: Duration) -> Option<String> {
-        let deliveries: &Deliveries = self.world.observer().expect("it observes each run");
+        let deliveries: &Deliveries = self.world.observer().expect("every run has this observer");
         deliveries.lost(&self.world, limit)
     }
 
@@ -81,21 +81,21 @@ impl Simulation {
     #[track_caller]
     pub fn assert_complete(&self) {
         if let Some(incomplete) = views::incomplete(&self.world) {
-            self.fail(&(incomplete + &self.about_strange_seeds()));
+            self.fail(&(incomplete + &self.describe_unknown_seeds()));
         }
     }
 
     /// Returns a failure message suffix listing the configured seeds that match no machine, if any.
-    fn about_strange_seeds(&self) -> String {
+    fn describe_unknown_seeds(&self) -> String {
         let world = &self.world;
         let seeds =
             world.running().flat_map(|(host, _)| host.setup.seeds.as_ref().unwrap_or(&world.seeds));
-        let strange = seeds.filter(|seed| !world.labels.contains_key(*seed));
-        let strange: BTreeSet<&str> = strange.map(String::as_str).collect();
-        if strange.is_empty() {
+        let unknown = seeds.filter(|seed| !world.labels.contains_key(*seed));
+        let unknown: BTreeSet<&str> = unknown.map(String::as_str).collect();
+        if unknown.is_empty() {
             return String::new();
         }
-        format!("; these seeds are not machines: {}", some_of(strange.into_iter()))
+        format!("; these seeds are not machines: {}", some_of(unknown.into_iter()))
     }
 
     /// Runs until all views are complete. Returns the elapsed time. Panics on timeout.
@@ -185,7 +185,7 @@ impl Simulation {
 /// Formats a Down event's cause as a failure message suffix. Empty if the reporting node has since
 /// restarted, because that resets its event log.
 fn reason_of_down(host: &Host, name: &NodeName, at: Instant) -> String {
-    for (reported, event) in &host.record.events {
+    for (reported, event) in &host.log.events {
         if let Event::Down(member) = event
             && (*reported, &member.name) == (at, name)
             && let Some(cause) = &member.down_cause

@@ -8,7 +8,7 @@ use chisme_proto::{Record, Service};
 
 use super::{Simulation, random_seeds};
 use crate::secs;
-use crate::world::{Network, Setup, in_order, part_of_all};
+use crate::world::{Network, Setup, assert_latency_range, checked_fraction};
 
 /// The time limit for a cluster to form on a network without loss.
 const FORMATION_TIMEOUT: Duration = secs(30);
@@ -76,7 +76,7 @@ impl<'a> SimulationBuilder<'a> {
 
     /// Sets the lowest and the highest latency of datagrams. Panics if `most` is less than `least`.
     pub fn latency(mut self, least: Duration, most: Duration) -> Self {
-        in_order(least, most);
+        assert_latency_range(least, most);
         self.network.latency_min = least;
         self.network.latency_max = most;
         self
@@ -84,13 +84,13 @@ impl<'a> SimulationBuilder<'a> {
 
     /// Sets the fraction of datagrams that is lost. Panics if it is not between 0.0 and 1.0.
     pub fn loss(mut self, part: f64) -> Self {
-        self.network.loss = part_of_all("loss", part);
+        self.network.loss = checked_fraction("loss", part);
         self
     }
 
     /// Sets the fraction of datagrams that arrives twice. Panics if it is not between 0.0 and 1.0.
     pub fn duplicate(mut self, part: f64) -> Self {
-        self.network.duplicate = part_of_all("duplicate", part);
+        self.network.duplicate = checked_fraction("duplicate", part);
         self
     }
 

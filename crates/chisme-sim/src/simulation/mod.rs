@@ -17,9 +17,11 @@ use chisme_proto::{Command, Contact, Instant, NodeName, RecordEdit, RequestId};
 
 use crate::faults::{FaultId, Faults};
 use crate::millis;
-use crate::observers::{Deliveries, Stream, check_snapshots};
+use crate::observers::{Deliveries, EventOrder, check_snapshots};
 use crate::scenario::{Link, ScenarioError, TimedFault, validate};
-use crate::world::{Datagram, Network, NodeSet, RuleId, Scope, Setup, World, panics, part_of_all};
+use crate::world::{
+    Datagram, Network, NodeSet, RuleId, Scope, Setup, World, checked_fraction, panics,
+};
 pub use builder::{SimulationBuilder, check};
 pub use random_seeds::{few_seeds, runs_all, seeds};
 
@@ -44,7 +46,7 @@ impl Simulation {
     /// Creates a cluster without machines.
     pub fn new(seed: u64) -> Self {
         let mut world = World::new(seed);
-        world.observe(Stream);
+        world.observe(EventOrder);
         world.observe(Deliveries::default());
         Self { world, faults: Faults::new(seed), cuts: Vec::new(), requests: 0 }
     }
@@ -74,7 +76,7 @@ impl Simulation {
         let hosts = &self.world.hosts;
         assert!(hosts[index].process.is_none(), "{label} is already running");
         for &addr in &hosts[index].setup.addresses {
-            let holder = self.world.owners.get(&addr).map(|&owner| &hosts[owner]);
+            let holder = self.world.machine_by_addr.get(&addr).map(|&machine| &hosts[machine]);
             if let Some(holder) = holder.filter(|host| host.process.is_some()) {
                 panic!("{label} cannot start at {addr}: {} runs there", holder.label);
             }
@@ -268,7 +270,7 @@ impl Simulation {
 
     /// Sets the fraction of datagrams lost from now on. Panics if it is not between 0.0 and 1.0.
     pub fn loss(&mut self, part: f64) {
-        self.world.network.loss = part_of_all("loss", part);
+        self.world.network.loss = checked_fraction("loss", part);
     }
 
     /// Returns the settings of the network.

@@ -109,7 +109,7 @@ impl Simulation {
 
     /// Returns the log of a machine's current process, or of its last one.
     pub fn log(&self, label: &str) -> &ProcessLog {
-        &self.host(label).record
+        &self.host(label).log
     }
 
     /// Returns the membership changes that a node has reported after `since`, such as `down n3`.
@@ -153,7 +153,7 @@ impl Simulation {
     pub fn status(&self, label: &str) -> NodeStatus {
         let host = self.host(label);
         let running = host.process.as_ref().map(|process| process.node.status());
-        let status = running.or_else(|| host.record.last_status.clone());
+        let status = running.or_else(|| host.log.last_status.clone());
         status.unwrap_or_else(|| panic!("{label} has never run: start it first"))
     }
 
@@ -223,7 +223,7 @@ impl Simulation {
 
 /// Returns the membership changes that the host's node reported after `since`.
 pub(super) fn changes_of(host: &Host, since: Instant) -> impl Iterator<Item = (Instant, String)> {
-    let events = host.record.events.iter().filter(move |(at, _)| *at > since);
+    let events = host.log.events.iter().filter(move |(at, _)| *at > since);
     events.filter_map(|(at, event)| Some((*at, describe(event)?)))
 }
 

@@ -44,7 +44,7 @@ impl World {
         let mut leaders = (0..self.hosts.len()).filter(|index| self.term_of(*index).is_some());
         if let (Some(one), Some(other)) = (leaders.next(), leaders.next()) {
             let [one, other] = [one, other].map(|index| &self.hosts[index].label);
-            self.broken(&format!("{one} and {other} both lead"));
+            self.report_violation(&format!("{one} and {other} both lead"));
         }
     }
 
@@ -52,7 +52,7 @@ impl World {
     fn term_of(&self, index: usize) -> Option<Term> {
         let host = &self.hosts[index];
         host.process.as_ref()?;
-        let (_, _, grant) = host.record.grants.iter().rfind(|(_, id, _)| *id == ID)?;
+        let (_, _, grant) = host.log.grants.iter().rfind(|(_, id, _)| *id == ID)?;
         let grant = grant.as_ref().filter(|grant| host.clock.local(self.now) < grant.until)?;
         let Right::Lead(term) = grant.right else { return None };
         Some(term)

@@ -131,7 +131,7 @@ impl Disturbances {
     /// grace period, either machine was impaired, or the link between them was blocked in either
     /// direction.
     pub(crate) fn is_excused(&self, observer: usize, subject: usize, now: Instant) -> bool {
-        let since = before(now);
+        let since = grace_start(now);
         self.was_impaired(observer, since, now)
             || self.was_impaired(subject, since, now)
             || self.was_silenced(observer, subject, since, now)
@@ -155,7 +155,7 @@ fn add_to_each(lists: &mut Vec<Vec<usize>>, machines: &[usize], disturbance: usi
 }
 
 /// Returns the start of the grace period that ends at `now`.
-pub(crate) fn before(now: Instant) -> Instant {
+pub(crate) fn grace_start(now: Instant) -> Instant {
     let grace = u64::try_from(GRACE.as_nanos()).unwrap_or(u64::MAX);
     Instant::from_nanos(now.as_nanos().saturating_sub(grace))
 }

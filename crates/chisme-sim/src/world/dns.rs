@@ -30,7 +30,7 @@ impl World {
 
     /// Starts a DNS fault on a machine. `addresses` is the length of a partial answer, and `peers`
     /// lists the machines that a disjoint answer may include.
-    pub(crate) fn dns_says(
+    pub(crate) fn begin_dns_fault(
         &mut self,
         index: usize,
         answer: Answer,
@@ -43,7 +43,7 @@ impl World {
     }
 
     /// Ends the DNS fault on a machine. Returns the number of wrong answers.
-    pub(crate) fn dns_is_right(&mut self, index: usize) -> u64 {
+    pub(crate) fn end_dns_fault(&mut self, index: usize) -> u64 {
         self.hosts[index].wrong_dns.take().map_or(0, |wrong| wrong.wrong_answers)
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chisme_proto::{LifelineId, ProbeId};
 
-use super::network::{Datagram, Journey};
+use super::network::{Datagram, Delivery};
 
 /// An event in the simulation queue.
 pub(crate) enum Scheduled {
@@ -53,14 +53,14 @@ pub(crate) struct PendingProbe {
     pub(crate) probe: ProbeId,
 }
 
-/// A datagram held back by a clogged link. `journey` describes its delivery once the link is
+/// A datagram held back by a clogged link. `delivery` describes its delivery once the link is
 /// released.
 pub(crate) struct Held {
     pub(super) from: usize,
     pub(super) to: usize,
     pub(super) datagram: Datagram,
     pub(super) probe: Option<PendingProbe>,
-    pub(super) journey: Journey,
+    pub(super) delivery: Delivery,
 }
 
 /// An open TCP connection. `run` and `to_run` identify the client and server processes.

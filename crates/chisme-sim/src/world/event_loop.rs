@@ -7,7 +7,7 @@ use chisme_proto::{Command, DEFAULT_PORT, Event, Input, Instant, Output, ProbeId
 use super::World;
 use super::event::{Held, PendingProbe, Scheduled, Sent};
 use super::host::ProcessState;
-use super::network::{Datagram, Fate, Journey};
+use super::network::{Datagram, Delivery, Fate};
 use super::view::change;
 
 /// How many timers may fire at the same instant before the run fails as a busy loop. The machine
@@ -79,11 +79,11 @@ impl World {
     }
 
     pub(super) fn arrive(&mut self, datagram: Datagram, probe: Option<PendingProbe>) {
-        let Some(&index) = self.owners.get(&datagram.to) else {
+        let Some(&index) = self.machine_by_addr.get(&datagram.to) else {
             return self.arrive_elsewhere(datagram);
         };
         if self.hosts[index].process.is_none() {
-            return self.turn_away(index, datagram.bytes.len(), probe);
+            return self.send_port_unreachable(index, datagram.bytes.len(), probe);
         }
         match self.hosts[index].set_aside(datagram, self.now) {
             Some(datagram) => self.handle(index, &datagram),
@@ -93,14 +93,14 @@ impl World {
 
     /// Sends ICMP port unreachable for a datagram to a machine whose process has exited but whose
     /// kernel is up. Only probes get the error, because only probe sockets report it.
-    fn turn_away(&mut self, index: usize, len: usize, probe: Option<PendingProbe>) {
+    fn send_port_unreachable(&mut self, index: usize, len: usize, probe: Option<PendingProbe>) {
         let Some(probe) = probe.filter(|_| self.kernel_answers(index)) else { return };
         if !self.hosts[index].icmp_limit.allow(probe.host, self.now) {
             return;
         }
-        if let Fate::Arrives(journey) = self.network.fate(index, probe.host, len, self.now) {
-            self.network.turned_away += 1;
-            self.schedule(self.now + journey.after, Scheduled::Refused(probe));
+        if let Fate::Arrives(delivery) = self.network.fate(index, probe.host, len, self.now) {
+            self.network.port_unreachable_sent += 1;
+            self.schedule(self.now + delivery.after, Scheduled::Refused(probe));
         }
     }
 
@@ -187,7 +187,10 @@ impl World {
         process.older_than_timer = None;
         self.spins += 1;
         if self.spins > SPIN_LIMIT + self.hosts.len() {
-            self.broken(&format!("{}: a timer is always due at once", self.hosts[index].label));
+            self.report_violation(&format!(
+                "{}: a timer is always due at once",
+                self.hosts[index].label
+            ));
             return;
         }
         self.feed(index, Input::Timeout);
@@ -242,7 +245,7 @@ impl World {
 
     pub(super) fn carry_out(&mut self, index: usize, output: Output) {
         let now = self.now;
-        let record = &mut self.hosts[index].record;
+        let log = &mut self.hosts[index].log;
         match output {
             Output::Transmit { to, bytes, probe } => self.transmit(index, to, bytes, probe),
             Output::TransmitFromNewSocket { to, bytes } => {
@@ -256,13 +259,13 @@ impl World {
             Output::Event(event) => {
                 self.notify(|observer, world| observer.event(world, index, &event));
                 let host = &mut self.hosts[index];
-                host.record.view.apply(&event);
+                host.log.view.apply(&event);
                 if !self.keeps_events {
-                    host.record.events.clear();
+                    host.log.events.clear();
                 } else if let Event::Down(member) = &event {
                     host.downs.push((now, member.name.clone()));
                 }
-                host.record.events.push((now, event));
+                host.log.events.push((now, event));
             }
             Output::ResolveSeeds => {
                 let run = self.hosts[index].run;
@@ -272,32 +275,32 @@ impl World {
             // The simulator does not track which peers answer.
             Output::Answered { .. } => {}
             Output::ProbeSeed(addr) => self.probe_seed(index, addr),
-            Output::Connected { request, report } => record.connected.push((request, report)),
-            Output::Ponged { request, rtt } => record.ponged.push((request, rtt)),
-            Output::KeysChanged { request, members } => record.keys.push((request, members)),
+            Output::Connected { request, report } => log.connected.push((request, report)),
+            Output::Ponged { request, rtt } => log.ponged.push((request, rtt)),
+            Output::KeysChanged { request, members } => log.keys.push((request, members)),
             Output::NewCookie { key, cookie } => {
                 let keys = &mut self.hosts[index].setup.config.keys;
                 *keys = keys.replaced(&cookie);
                 self.feed(index, Input::Command(Command::SetSaved(key)));
             }
-            Output::RecordEdited { request, result } => record.edited.push((request, result)),
-            Output::CandidacyBegun { candidacy, result } => record.begun.push((candidacy, result)),
+            Output::RecordEdited { request, result } => log.edited.push((request, result)),
+            Output::CandidacyBegun { candidacy, result } => log.begun.push((candidacy, result)),
             Output::Granted { candidacy, grant } => {
-                record.grants.push((now, candidacy, grant));
+                log.grants.push((now, candidacy, grant));
                 self.check_single_leader();
             }
             Output::Received(received) => {
-                record.received.push((now, received.clone()));
+                log.received.push((now, received.clone()));
                 self.notify(|observer, world| observer.received(world, index, &received));
             }
             Output::Published { request, result } => {
-                record.published.push((request, result));
+                log.published.push((request, result));
                 self.notify(|observer, world| observer.published(world, index, request, result));
             }
             // Nothing to refresh, because tests read records directly from the node.
             Output::RecordsDropped => {}
             Output::Stopped(reason) => {
-                record.stopped = Some((now, reason));
+                log.stopped = Some((now, reason));
                 self.end_process(index, ProcessState::Left);
             }
             other => panic!("an output that the simulation does not know: {other:?}"),
@@ -335,7 +338,7 @@ impl World {
     ) {
         let fate = self.network.fate(index, receiver, datagram.bytes.len(), self.now);
         let arrives = match &fate {
-            Fate::Arrives(journey) => Some(journey.after),
+            Fate::Arrives(delivery) => Some(delivery.after),
             Fate::Lost | Fate::Held(_) | Fate::Rejected(_) => None,
         };
         self.notify(|observer, world| {
@@ -353,19 +356,24 @@ impl World {
                 }
             }
             Fate::Held(_) if self.held.len() >= MAX_HELD => {}
-            Fate::Held(journey) => {
-                self.held.push(Held { from: index, to: receiver, datagram, probe, journey });
+            Fate::Held(delivery) => {
+                self.held.push(Held { from: index, to: receiver, datagram, probe, delivery });
             }
-            Fate::Arrives(journey) => self.deliver(datagram, probe, &journey),
+            Fate::Arrives(delivery) => self.deliver(datagram, probe, &delivery),
         }
     }
 
-    fn deliver(&mut self, mut datagram: Datagram, probe: Option<PendingProbe>, journey: &Journey) {
-        journey.damage.inflict(&mut datagram.bytes);
-        for late in [journey.again, journey.replayed].into_iter().flatten() {
+    fn deliver(
+        &mut self,
+        mut datagram: Datagram,
+        probe: Option<PendingProbe>,
+        delivery: &Delivery,
+    ) {
+        delivery.damage.inflict(&mut datagram.bytes);
+        for late in [delivery.again, delivery.replayed].into_iter().flatten() {
             self.schedule(self.now + late, Scheduled::Arrive(datagram.clone(), probe));
         }
-        self.schedule(self.now + journey.after, Scheduled::Arrive(datagram, probe));
+        self.schedule(self.now + delivery.after, Scheduled::Arrive(datagram, probe));
     }
 
     /// Delivers all datagrams that are no longer held back, in the order in which they were sent.
@@ -375,7 +383,7 @@ impl World {
                 self.held.push(held);
                 continue;
             }
-            self.deliver(held.datagram, held.probe, &held.journey);
+            self.deliver(held.datagram, held.probe, &held.delivery);
         }
     }
 

@@ -125,7 +125,7 @@ pub(crate) struct Host {
     /// The total running time of earlier processes.
     ran: Duration,
     /// The log of the current or most recent process.
-    pub(crate) record: ProcessLog,
+    pub(crate) log: ProcessLog,
     /// The members declared down by any process on this machine. Only recorded while
     /// `World::keeps_events` is set.
     pub(crate) downs: Vec<(Instant, NodeName)>,
@@ -222,7 +222,7 @@ impl Host {
             outlives_process: false,
             icmp_limit: IcmpLimit::default(),
             ran: Duration::ZERO,
-            record: ProcessLog { view: View::new(registry), ..ProcessLog::default() },
+            log: ProcessLog { view: View::new(registry), ..ProcessLog::default() },
             downs: Vec::new(),
             clock: Clock::default(),
             socket_buffer: SOCKET_BUFFER,
@@ -270,9 +270,9 @@ impl Host {
         });
         self.run += 1;
         self.good_seeds.clear();
-        let mut view = std::mem::take(&mut self.record.view);
+        let mut view = std::mem::take(&mut self.log.view);
         view.clear();
-        self.record = ProcessLog { view, ..ProcessLog::default() };
+        self.log = ProcessLog { view, ..ProcessLog::default() };
     }
 
     /// Returns this machine's wall clock time in Unix milliseconds, including any skew.
@@ -286,7 +286,7 @@ impl Host {
     pub(crate) fn end(&mut self, now: Instant) {
         self.ran = self.running_time(now);
         if let Some(process) = self.process.take() {
-            self.record.last_status = Some(process.node.status());
+            self.log.last_status = Some(process.node.status());
             if process.node.reach().state != NodeState::Joining {
                 let members = process.node.members();
                 self.had_peers = members.iter().any(|member| member.state != MemberState::Left);
@@ -306,7 +306,7 @@ impl Host {
             return true;
         }
         let Some(later) = &later.process else { return false };
-        let Some((stopped, _)) = self.record.stopped else { return false };
+        let Some((stopped, _)) = self.log.stopped else { return false };
         later.since <= stopped
     }
 

@@ -12,12 +12,12 @@ impl World {
     /// Probes the kernel of the machine at `member`. A firewall rejection counts as an answer,
     /// because it looks the same as a closed port.
     pub(super) fn probe_host(&mut self, index: usize, member: SocketAddr, probe: ProbeId) {
-        let receiver = self.passage(index, member).machine;
+        let receiver = self.tcp_route(index, member).machine;
         if receiver >= self.hosts.len() {
             return;
         }
         let latency = match self.network.fate_of_segment(index, receiver, self.now) {
-            Fate::Arrives(journey) => journey.after,
+            Fate::Arrives(delivery) => delivery.after,
             Fate::Rejected(after) => after,
             Fate::Lost | Fate::Held(_) => return,
         };
@@ -42,7 +42,7 @@ impl World {
             return None;
         }
         match self.network.fate_of_segment(from, to, sent) {
-            Fate::Arrives(journey) => Some(sent + journey.after),
+            Fate::Arrives(delivery) => Some(sent + delivery.after),
             Fate::Lost | Fate::Held(_) | Fate::Rejected(_) => None,
         }
     }

@@ -11,7 +11,7 @@ use chisme_proto::{Input, LifelineId, SeedPort};
 use super::World;
 use super::event::{Lifeline, LifelineEnd, Opening, Scheduled, Sent};
 use super::network::{Fate, NOBODY};
-use super::routing::Passage;
+use super::routing::TcpRoute;
 use crate::conditions::Tcp;
 use crate::{millis, secs};
 
@@ -29,7 +29,7 @@ impl World {
         addr: SocketAddr,
         bytes: Vec<u8>,
     ) {
-        let Passage { machine: to, from, to: addr } = self.passage(host, addr);
+        let TcpRoute { machine: to, from, to: addr } = self.tcp_route(host, addr);
         self.notify(|observer, world| {
             let sent = Sent { from: host, to, bytes: &bytes, datagram: None, arrives: None };
             observer.sent(world, &sent);
@@ -61,7 +61,7 @@ impl World {
         if !self.hosts[host].setup.config.require_seeds {
             return;
         }
-        let to = self.passage(host, addr).machine;
+        let to = self.tcp_route(host, addr).machine;
         let mut port = SeedPort::Silent;
         let mut after = SEGMENT_TIMEOUT;
         if to != NOBODY
@@ -98,7 +98,7 @@ impl World {
     /// Accepts or refuses a connection attempt that has reached its destination.
     pub(super) fn lifeline_opens(&mut self, Opening { failure, from, to, bytes }: Opening) {
         let LifelineEnd { host, run, lifeline, .. } = failure;
-        let Some(&receiver) = self.owners.get(&to) else { return };
+        let Some(&receiver) = self.machine_by_addr.get(&to) else { return };
         let Some(from) = from else { return };
         let target = &mut self.hosts[receiver];
         let Some(process) = &mut target.process else {
@@ -176,7 +176,7 @@ impl World {
     fn segment(&mut self, from: usize, to: usize) -> Option<Duration> {
         RETRANSMISSION_TIMES.into_iter().find_map(|wait| {
             match self.network.fate_of_segment(from, to, self.now + wait) {
-                Fate::Arrives(journey) => Some(wait + journey.after),
+                Fate::Arrives(delivery) => Some(wait + delivery.after),
                 // Treat a rejection as an arrival. `Network::tcp` reports the reset separately.
                 Fate::Rejected(after) => Some(wait + after),
                 Fate::Lost | Fate::Held(_) => None,

@@ -23,14 +23,14 @@ impl World {
         let host = &mut self.hosts[index];
         for addr in std::mem::take(&mut host.bound) {
             // Release the old address, unless another machine has taken it over.
-            if self.owners.get(&addr) == Some(&index) {
-                self.owners.remove(&addr);
+            if self.machine_by_addr.get(&addr) == Some(&index) {
+                self.machine_by_addr.remove(&addr);
             }
         }
         host.outlives_process = false;
         host.start(now);
         for &addr in &host.bound {
-            self.owners.insert(addr, index);
+            self.machine_by_addr.insert(addr, index);
         }
         self.notify(|observer, world| observer.started(world, index));
         self.drain(index);
@@ -288,7 +288,7 @@ impl World {
     }
 
     /// Records the end of a disturbance.
-    pub(crate) fn calm(&mut self, id: DisturbanceId) {
+    pub(crate) fn end_disturbance(&mut self, id: DisturbanceId) {
         self.disturbances.end(id, self.now);
     }
 
@@ -332,7 +332,7 @@ mod tests {
             }
             let frozen = world.disturb(Disturbance::Impaired(vec![1]));
             if !together {
-                world.calm(frozen);
+                world.end_disturbance(frozen);
             }
             world.run_to(world.now + secs(1));
             world.crash(2);

@@ -54,14 +54,16 @@ use chisme_proto::{
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
-pub(crate) use disturbance::{Disturbance, DisturbanceId, Disturbances, GRACE, before};
+pub(crate) use disturbance::{Disturbance, DisturbanceId, Disturbances, GRACE, grace_start};
 pub(crate) use event::{Held, Lifeline, Scheduled, Sent};
 pub(crate) use hash::{Digest, FastMap};
 pub(crate) use host::{EPOCH_MILLIS, Host, Process};
 pub use host::{ProcessState, Setup, keys};
 pub(crate) use member::Member;
 pub use network::{Datagram, Network};
-pub(crate) use network::{EffectCounts, NodeSet, Pulse, RuleId, Scope, in_order, part_of_all};
+pub(crate) use network::{
+    EffectCounts, NodeSet, Pulse, RuleId, Scope, assert_latency_range, checked_fraction,
+};
 pub(crate) use process_log::label;
 pub use process_log::{ProcessLog, describe};
 use queue::Queue;
@@ -74,7 +76,7 @@ pub(crate) use view::{SeenMember, View, change};
 
 /// Read-only hooks into everything that happens in a world.
 ///
-/// An observer reports an invariant violation by calling [`World::broken`].
+/// An observer reports an invariant violation by calling [`World::report_violation`].
 pub(crate) trait Observer: Any + Send {
     /// Called before a queued event is executed.
     fn begins(&mut self, _: &World, _event: &Scheduled) {}
@@ -132,7 +134,7 @@ pub(crate) struct World {
     /// Maps labels to machine indices.
     pub(crate) labels: BTreeMap<String, usize>,
     /// Maps addresses to machine indices. Nothing depends on the iteration order.
-    pub(crate) owners: FastMap<SocketAddr, usize>,
+    pub(crate) machine_by_addr: FastMap<SocketAddr, usize>,
     /// The default node configuration.
     config: Config,
     /// The interned names and sessions, shared by all nodes' views.
@@ -163,7 +165,7 @@ pub(crate) struct World {
     pub(crate) keeps_events: bool,
     pub(crate) observers: Vec<Box<dyn Observer>>,
     /// Whether an invariant violation ends the run cleanly. If false, it panics to fail the test.
-    pub(crate) ends_if_broken: bool,
+    pub(crate) ends_on_violation: bool,
     /// Why the run ended early, if it did.
     end: OnceCell<End>,
 }
@@ -172,7 +174,7 @@ pub(crate) struct World {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     /// An invariant was violated.
-    Broken(String),
+    Violation(String),
     /// The caller cancelled the run.
     Cancelled,
 }
@@ -196,7 +198,7 @@ impl World {
             now: Instant::default(),
             hosts: Vec::new(),
             labels: BTreeMap::new(),
-            owners: FastMap::default(),
+            machine_by_addr: FastMap::default(),
             config: host::default_config(),
             registry: SharedRegistry::default(),
             network: Network::new(seed),
@@ -214,7 +216,7 @@ impl World {
             events: 0,
             keeps_events: true,
             observers: Vec::new(),
-            ends_if_broken: false,
+            ends_on_violation: false,
             end: OnceCell::new(),
         }
     }
@@ -256,14 +258,14 @@ impl World {
         self.hosts.iter().filter_map(|host| Some((host, &host.process.as_ref()?.node)))
     }
 
-    /// Reports an invariant violation. Ends the run if `ends_if_broken` is set, and panics
+    /// Reports an invariant violation. Ends the run if `ends_on_violation` is set, and panics
     /// otherwise.
     #[track_caller]
-    pub(crate) fn broken(&self, what: &str) {
+    pub(crate) fn report_violation(&self, what: &str) {
         let what = format!("after {:?}: {what}", self.elapsed());
-        assert!(self.ends_if_broken, "{what}");
+        assert!(self.ends_on_violation, "{what}");
         // Keep only the first violation, since later ones are likely to be its consequences.
-        _ = self.end.set(End::Broken(what));
+        _ = self.end.set(End::Violation(what));
     }
 
     /// Cancels the run, unless it has already ended.

@@ -34,7 +34,7 @@ impl World {
         for index in 0..self.hosts.len() {
             self.preform_node(index, &everybody);
             let host = &mut self.hosts[index];
-            host.record.view.set_others(&processes, &host.setup.name);
+            host.log.view.set_others(&processes, &host.setup.name);
         }
         self.notify(|observer, world| observer.acquainted(world));
     }

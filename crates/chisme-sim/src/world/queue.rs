@@ -8,40 +8,40 @@ use chisme_proto::Instant;
 /// Items sorted by their due time.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
-    /// Time, serial number and index into `places`. Small entries make the heap operations cheap.
+    /// Time, serial number and index into `slots`. Small entries make the heap operations cheap.
     order: BinaryHeap<Reverse<(u64, u64, u32)>>,
-    places: Vec<Option<T>>,
+    slots: Vec<Option<T>>,
     free: Vec<u32>,
     serial: u64,
 }
 
 impl<T> Default for Queue<T> {
     fn default() -> Self {
-        Self { order: BinaryHeap::new(), places: Vec::new(), free: Vec::new(), serial: 0 }
+        Self { order: BinaryHeap::new(), slots: Vec::new(), free: Vec::new(), serial: 0 }
     }
 }
 
 impl<T> Queue<T> {
-    pub(crate) fn push(&mut self, at: Instant, thing: T) {
-        let place = self.free.pop().unwrap_or_else(|| {
-            self.places.push(None);
-            u32::try_from(self.places.len() - 1).expect("memory ends before four billion places")
+    pub(crate) fn push(&mut self, at: Instant, item: T) {
+        let slot = self.free.pop().unwrap_or_else(|| {
+            self.slots.push(None);
+            u32::try_from(self.slots.len() - 1).expect("the slot count fits in a u32")
         });
-        self.places[place as usize] = Some(thing);
+        self.slots[slot as usize] = Some(item);
         self.serial += 1;
-        self.order.push(Reverse((at.as_nanos(), self.serial, place)));
+        self.order.push(Reverse((at.as_nanos(), self.serial, slot)));
     }
 
     /// Removes and returns the first item, if it is due at `end` or earlier.
     pub(crate) fn pop_until(&mut self, end: Instant) -> Option<(Instant, T)> {
-        let &Reverse((at, _, place)) = self.order.peek()?;
+        let &Reverse((at, _, slot)) = self.order.peek()?;
         if at > end.as_nanos() {
             return None;
         }
         self.order.pop();
-        self.free.push(place);
-        let thing = self.places[place as usize].take().expect("each place has one key");
-        Some((Instant::from_nanos(at), thing))
+        self.free.push(slot);
+        let item = self.slots[slot as usize].take().expect("a queued slot is occupied");
+        Some((Instant::from_nanos(at), item))
     }
 }
 

@@ -44,7 +44,7 @@ struct Waiting {
 }
 
 /// The resolved route of a TCP connection.
-pub(super) struct Passage {
+pub(super) struct TcpRoute {
     /// The destination machine, or [`NOBODY`].
     pub(super) machine: usize,
     /// The source address as seen by the destination, or `None` if the client has no route to it.
@@ -104,7 +104,7 @@ impl World {
         for &addr in &host.setup.addresses {
             if host.process.is_some() && !host.bound.contains(&addr) {
                 host.bound.push(addr);
-                self.owners.insert(addr, index);
+                self.machine_by_addr.insert(addr, index);
             }
         }
         let run = host.run;
@@ -185,15 +185,15 @@ impl World {
     }
 
     /// Resolves the route of a TCP connection from machine `index` to the address `to`.
-    pub(super) fn passage(&mut self, index: usize, to: SocketAddr) -> Passage {
+    pub(super) fn tcp_route(&mut self, index: usize, to: SocketAddr) -> TcpRoute {
         let Some(topology) = &mut self.topology else {
-            let machine = self.owners.get(&to).copied().unwrap_or(NOBODY);
-            return Passage { machine, from: self.hosts[index].source_for(to), to };
+            let machine = self.machine_by_addr.get(&to).copied().unwrap_or(NOBODY);
+            return TcpRoute { machine, from: self.hosts[index].source_for(to), to };
         };
         let port = self.ephemeral_ports.next_port();
         match topology.route(index, port, to, self.now) {
-            Route::To(Arrival { machine, from, to }) => Passage { machine, from: Some(from), to },
-            Route::Refused | Route::Nowhere => Passage { machine: NOBODY, from: None, to },
+            Route::To(Arrival { machine, from, to }) => TcpRoute { machine, from: Some(from), to },
+            Route::Refused | Route::Nowhere => TcpRoute { machine: NOBODY, from: None, to },
         }
     }
 
@@ -223,8 +223,8 @@ impl World {
 
     /// Returns the machine bound to `addr`, which may be an ephemeral port, or [`NOBODY`].
     pub(super) fn receiver(&self, addr: SocketAddr) -> usize {
-        if let Some(&owner) = self.owners.get(&addr) {
-            return owner;
+        if let Some(&machine) = self.machine_by_addr.get(&addr) {
+            return machine;
         }
         let Some(waiting) = self.ephemeral_ports.waiting.get(&addr.port()) else { return NOBODY };
         let mut own = self.hosts[waiting.host].bound.iter();

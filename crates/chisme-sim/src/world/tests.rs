@@ -14,15 +14,15 @@ use super::{Member, World};
 pub(crate) struct FaultyNode {
     pub(crate) node: Option<Member>,
     /// Fabricated outputs, returned ahead of the inner node's outputs.
-    pub(crate) says: VecDeque<Output>,
+    pub(crate) forged_outputs: VecDeque<Output>,
     /// An offset added to the `outputs_dropped` counter.
     pub(crate) dropped: u64,
     /// The name of a map or queue to report as over its limit.
     pub(crate) overfills: Option<&'static str>,
     /// A record to report as the local record, without ever sending it to peers.
-    pub(crate) conceals: Option<Record>,
+    pub(crate) unpublished_record: Option<Record>,
     /// Whether `poll_timeout` always returns an expired deadline.
-    pub(crate) hurries: bool,
+    pub(crate) is_always_due: bool,
     /// The name of the method that should panic.
     pub(crate) breaks_in: &'static str,
     /// The bug to exhibit once the node has rejected a datagram.
@@ -64,16 +64,16 @@ impl FaultyNode {
     }
 
     pub(crate) fn poll_output(&mut self) -> Option<Output> {
-        self.says.pop_front().or_else(|| self.node.as_mut()?.poll_output())
+        self.forged_outputs.pop_front().or_else(|| self.node.as_mut()?.poll_output())
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        if self.hurries { Some(Instant::default()) } else { self.node().poll_timeout() }
+        if self.is_always_due { Some(Instant::default()) } else { self.node().poll_timeout() }
     }
 
     pub(crate) fn local(&self) -> MemberView {
         let mut local = self.read("local").local();
-        if let Some(record) = &self.conceals {
+        if let Some(record) = &self.unpublished_record {
             local.record = Arc::new(record.clone());
         }
         local

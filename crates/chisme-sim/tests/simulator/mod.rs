@@ -1,7 +1,7 @@
 //! Tests of the simulator itself: faults, scenario files and sweeps.
 
-mod answers;
 mod determinism;
+mod fault_attribution;
 mod fault_coverage;
 mod faults;
 mod fixtures;

@@ -51,7 +51,7 @@ fn builder_applies_its_settings() {
 /// Returns the panic message of `test`, which must fail.
 fn failure(test: impl FnOnce()) -> String {
     let payload = catch_unwind(AssertUnwindSafe(test)).expect_err("it must fail");
-    payload.downcast_ref::<String>().cloned().expect("a text")
+    payload.downcast_ref::<String>().cloned().expect("a string")
 }
 
 #[test]

@@ -36,7 +36,7 @@ pub(super) struct Ongoing {
     link_effects: EffectCounts,
     rules: Vec<RuleId>,
     /// The active network rule for each machine that a swizzle fault has clogged.
-    pub(super) turns: BTreeMap<usize, RuleId>,
+    pub(super) clog_rules: BTreeMap<usize, RuleId>,
     disturbances: Vec<DisturbanceId>,
     /// The processes that the fault stopped or impaired, as (machine, run number).
     pub(super) processes: Vec<(usize, u64)>,
@@ -86,7 +86,7 @@ impl Ongoing {
             stepped: 0,
             link_effects: EffectCounts::default(),
             rules: Vec::new(),
-            turns: BTreeMap::new(),
+            clog_rules: BTreeMap::new(),
             disturbances: Vec::new(),
             processes: Vec::new(),
             idle: Vec::new(),
@@ -191,7 +191,7 @@ impl Ongoing {
                 _ => {}
             }
             for id in std::mem::take(&mut self.disturbances) {
-                world.calm(id);
+                world.end_disturbance(id);
             }
         }
         self.ended = Some(world.now);
@@ -232,7 +232,7 @@ impl Ongoing {
                 Fault::Clock { drift_ppm, .. } => world.drift(node, drift_ppm),
                 Fault::Dns { answer, addresses, .. } => {
                     let peers = self.machines_in_zone_of(node);
-                    world.dns_says(node, answer, addresses.unwrap_or(1), peers);
+                    world.begin_dns_fault(node, answer, addresses.unwrap_or(1), peers);
                 }
                 _ => {}
             }
@@ -274,7 +274,7 @@ impl Ongoing {
         for id in std::mem::take(&mut self.rules) {
             self.end_rule(id, world);
         }
-        for (_, id) in std::mem::take(&mut self.turns) {
+        for (_, id) in std::mem::take(&mut self.clog_rules) {
             self.end_rule(id, world);
         }
         let is_on = self.ended.is_none();
@@ -291,7 +291,7 @@ impl Ongoing {
             }
             Fault::Dns { .. } if is_on => {
                 for &node in &self.nodes {
-                    self.effects += world.dns_is_right(node);
+                    self.effects += world.end_dns_fault(node);
                 }
             }
             Fault::Clock { drift_ppm, step_seconds, .. } => {
@@ -320,7 +320,7 @@ impl Ongoing {
             Fault::Link { link, .. } => {
                 let mut counts = Vec::new();
                 for (setting, given) in link.demanded() {
-                    counts.push((fault.doing(&given.words), self.link_effects.of(setting)));
+                    counts.push((fault.doing(&given.description), self.link_effects.of(setting)));
                 }
                 if !counts.is_empty() {
                     return counts;

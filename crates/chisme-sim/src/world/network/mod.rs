@@ -65,7 +65,7 @@ pub struct Network {
     /// Whether a machine without a process replies with ICMP port unreachable. Default false.
     pub port_unreachable: bool,
     /// The number of ICMP port unreachable replies.
-    pub(crate) turned_away: u64,
+    pub(crate) port_unreachable_sent: u64,
     seed: u64,
     /// The number of TCP segments sent so far.
     segments: u32,
@@ -93,15 +93,15 @@ struct BurstState {
 pub(crate) enum Fate {
     Lost,
     /// Held back while the link is clogged. The latency counts from the release.
-    Held(Journey),
+    Held(Delivery),
     /// Rejected by the receiver's firewall after the given latency.
     Rejected(Duration),
-    Arrives(Journey),
+    Arrives(Delivery),
 }
 
 /// When and how a datagram arrives.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Journey {
+pub(crate) struct Delivery {
     /// The latency.
     pub(crate) after: Duration,
     /// The latency of a duplicate.
@@ -157,7 +157,7 @@ impl Network {
             loss: 0.0,
             duplicate: 0.0,
             port_unreachable: false,
-            turned_away: 0,
+            port_unreachable_sent: 0,
             seed,
             segments: 0,
             rules: Vec::new(),
@@ -190,10 +190,10 @@ impl Network {
 
     /// Removes a rule and returns its effect counts, or `None` if it was already removed.
     pub(crate) fn remove(&mut self, id: RuleId) -> Option<EffectCounts> {
-        let place = self.rules.iter().position(|rule| rule.id == id)?;
+        let index = self.rules.iter().position(|rule| rule.id == id)?;
         self.bursts.retain(|key, _| key.0 != id);
         self.busy_until.retain(|key, _| key.0 != id);
-        Some(self.rules.remove(place).effects)
+        Some(self.rules.remove(index).effects)
     }
 
     /// Returns a rule's effect counts so far, or `None` if it was removed.
@@ -209,9 +209,9 @@ impl Network {
 
     /// Panics if a setting is out of range.
     pub(crate) fn check(&self) {
-        part_of_all("loss", self.loss);
-        part_of_all("duplicate", self.duplicate);
-        in_order(self.latency_min, self.latency_max);
+        checked_fraction("loss", self.loss);
+        checked_fraction("duplicate", self.duplicate);
+        assert_latency_range(self.latency_min, self.latency_max);
     }
 
     /// Decides what happens to the next datagram from one machine to another. `from` and `to` are
@@ -260,31 +260,31 @@ impl Network {
         }
         let is_duplicated = draw.stream(Setting::Duplicate as u64).chance(self.duplicate);
         let mut pending = PendingDelivery { is_duplicated, ..PendingDelivery::default() };
-        for place in 0..self.rules.len() {
-            if self.rules[place].is_about(from, to, now)
-                && !self.apply(place, (from, to), draw, &mut pending, len, now)
+        for index in 0..self.rules.len() {
+            if self.rules[index].is_about(from, to, now)
+                && !self.apply(index, (from, to), draw, &mut pending, len, now)
             {
                 return Fate::Lost;
             }
         }
-        let journey = self.journey(&pending, draw);
+        let delivery = self.delivery(&pending, draw);
         if pending.is_rejected {
-            return Fate::Rejected(journey.after);
+            return Fate::Rejected(delivery.after);
         }
-        if pending.is_held { Fate::Held(journey) } else { Fate::Arrives(journey) }
+        if pending.is_held { Fate::Held(delivery) } else { Fate::Arrives(delivery) }
     }
 
     /// Applies all effects of one rule to a datagram. Returns false if it is lost.
     fn apply(
         &mut self,
-        place: usize,
+        index: usize,
         (from, to): (usize, usize),
         draw: Draw,
         pending: &mut PendingDelivery,
         len: usize,
         now: Instant,
     ) -> bool {
-        let Rule { id, link, since, effects, .. } = &mut self.rules[place];
+        let Rule { id, link, since, effects, .. } = &mut self.rules[index];
         let id = *id;
         let mut dice = RuleDice { draw, rule: id, effects };
         // Evaluate every cause of loss without short-circuiting, so that each is counted
@@ -312,8 +312,8 @@ impl Network {
             if backlog > 0 && backlog + len as u128 * 1_000_000_000 > QUEUE_BYTES * 1_000_000_000 {
                 return false;
             }
-            let takes = len as u128 * 1_000_000_000 / u128::from(bandwidth);
-            *free = (*free).max(now) + Duration::from_nanos(takes as u64);
+            let sample_latency = len as u128 * 1_000_000_000 / u128::from(bandwidth);
+            *free = (*free).max(now) + Duration::from_nanos(sample_latency as u64);
             pending.queued += free.saturating_since(now);
         }
         pending.latency = link.latency.or(pending.latency);
@@ -340,25 +340,26 @@ impl Network {
         true
     }
 
-    fn journey(&self, pending: &PendingDelivery, draw: Draw) -> Journey {
+    fn delivery(&self, pending: &PendingDelivery, draw: Draw) -> Delivery {
         let mut stream = draw.stream(Setting::Latency as u64);
-        let latencies = (0..=pending.reordered).map(|_| self.takes(pending.latency, &mut stream));
+        let latencies =
+            (0..=pending.reordered).map(|_| self.sample_latency(pending.latency, &mut stream));
         let after = pending.queued + latencies.sum::<Duration>();
         let again = pending.is_duplicated.then(|| {
             let mut stream = draw.stream(Setting::Latency as u64 + DETAIL);
-            pending.queued + self.takes(pending.latency, &mut stream)
+            pending.queued + self.sample_latency(pending.latency, &mut stream)
         });
         let replayed = pending.replayed_after.map(|late| after + late);
-        Journey { after, again, replayed, damage: pending.damage }
+        Delivery { after, again, replayed, damage: pending.damage }
     }
 
     /// Draws the latency for a datagram that originates outside the simulated machines.
     pub(crate) fn latency(&mut self, to: usize) -> Duration {
         let mut stream = self.next_draw(NOBODY, to).stream(Setting::Latency as u64);
-        self.takes(None, &mut stream)
+        self.sample_latency(None, &mut stream)
     }
 
-    fn takes(&self, latency: Option<Latency>, stream: &mut Stream) -> Duration {
+    fn sample_latency(&self, latency: Option<Latency>, stream: &mut Stream) -> Duration {
         match latency {
             None => stream.between(self.latency_min, self.latency_max),
             Some(Latency::Constant(time)) => time,
@@ -410,14 +411,14 @@ impl RuleDice<'_> {
 }
 
 /// Returns `part`. Panics unless it is between 0.0 and 1.0.
-pub(crate) fn part_of_all(what: &str, part: f64) -> f64 {
+pub(crate) fn checked_fraction(what: &str, part: f64) -> f64 {
     let range = 0.0..=1.0;
     assert!(range.contains(&part), "{what} is {part}; expected a fraction from 0.0 to 1.0");
     part
 }
 
 /// Panics if `least` is greater than `most`.
-pub(crate) fn in_order(least: Duration, most: Duration) {
+pub(crate) fn assert_latency_range(least: Duration, most: Duration) {
     assert!(least <= most, "the minimum latency {least:?} exceeds the maximum latency {most:?}");
 }
 

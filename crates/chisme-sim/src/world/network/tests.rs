@@ -20,9 +20,9 @@ fn fates(network: &mut Network, count: u64, every: Duration) -> Vec<Fate> {
     (0..count).map(|n| network.fate(0, 1, 100, moment(n))).collect()
 }
 
-fn journeys(network: &mut Network, count: u64) -> Vec<Journey> {
+fn journeys(network: &mut Network, count: u64) -> Vec<Delivery> {
     let arrived = |fate| match fate {
-        Fate::Arrives(journey) => Some(journey),
+        Fate::Arrives(delivery) => Some(delivery),
         _ => None,
     };
     fates(network, count, secs(1)).into_iter().filter_map(arrived).collect()
@@ -86,7 +86,7 @@ fn newest_rule_sets_latency() {
     assert!(times.iter().all(|time| (millis(10)..=millis(20)).contains(time)));
     assert!(times.iter().any(|&time| time < millis(11)) && times.iter().any(|&t| t > millis(19)));
     network.remove(id);
-    assert!(journeys(&mut network, 10).iter().all(|journey| journey.after == secs(1)));
+    assert!(journeys(&mut network, 10).iter().all(|delivery| delivery.after == secs(1)));
 
     let bimodal = Latency::Bimodal { usual: millis(1), rare: millis(100), percent: 10 };
     let (mut network, _) = with(Link { latency: Some(bimodal), ..Link::default() });
@@ -165,7 +165,7 @@ fn impairments_match_their_probabilities() {
     assert!(journeys.iter().filter_map(|j| j.replayed).all(|time| time >= secs(30)));
     let effects = network.effects(id).expect("in force");
     about("held up", 3_000, effects.of(Setting::Reorder) as usize);
-    assert!(journeys.iter().any(|journey| journey.after > millis(4)), "beyond one latency");
+    assert!(journeys.iter().any(|delivery| delivery.after > millis(4)), "beyond one latency");
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn bandwidth_limited_link_queues_then_drops() {
     let base = network.latency_min;
     let times: Vec<Option<Duration>> = (0..6)
         .map(|_| match network.fate(0, 1, 20_000, START) {
-            Fate::Arrives(journey) => Some(journey.after - base),
+            Fate::Arrives(delivery) => Some(delivery.after - base),
             _ => None,
         })
         .collect();

@@ -37,8 +37,8 @@ impl Balancer {
 
     /// Picks a random backend for a new flow.
     pub(super) fn choose(&mut self) -> Option<usize> {
-        let place = self.rng.random_range(0..self.machines.len().max(1));
-        self.machines.get(place).copied()
+        let index = self.rng.random_range(0..self.machines.len().max(1));
+        self.machines.get(index).copied()
     }
 
     /// Translates a datagram's addresses, if it belongs to a known flow.

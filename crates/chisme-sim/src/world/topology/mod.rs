@@ -34,7 +34,7 @@ pub(crate) struct Topology {
     /// The interfaces of each machine, sorted by subnet.
     interfaces: Vec<Vec<Interface>>,
     /// Maps externally reachable addresses to machine indices.
-    owners: BTreeMap<IpAddr, usize>,
+    machine_by_ip: BTreeMap<IpAddr, usize>,
     balancer: Option<Balancer>,
     /// The interface faults, keyed by machine and subnet.
     barriers: BTreeMap<(usize, usize), Barriers>,
@@ -108,30 +108,30 @@ impl Topology {
         if mine.iter().any(|interface| interface.subnet == subnet) {
             return false;
         }
-        let place = mine.iter().take_while(|interface| interface.subnet < subnet).count();
+        let index = mine.iter().take_while(|interface| interface.subnet < subnet).count();
         let ip = self.subnets[subnet].next_address(None);
         let settings = &self.subnets[subnet].settings;
         if !settings.is_private {
-            self.owners.insert(ip, machine);
+            self.machine_by_ip.insert(ip, machine);
         }
         let mut nat = None;
         if let Some(settings) = settings.nat.clone() {
             let outer_ip = self.subnets[settings.outside].next_address(None);
-            self.owners.insert(outer_ip, machine);
+            self.machine_by_ip.insert(outer_ip, machine);
             nat = Some(Nat::new(outer_ip, &settings));
         }
-        self.interfaces[machine].insert(place, Interface { subnet, ip, nat });
+        self.interfaces[machine].insert(index, Interface { subnet, ip, nat });
         true
     }
 
     /// Detaches a machine from a subnet. Returns `false` if it was not attached.
     pub(crate) fn detach(&mut self, machine: usize, subnet: usize) -> bool {
         let mine = &mut self.interfaces[machine];
-        let Some(place) = mine.iter().position(|interface| interface.subnet == subnet) else {
+        let Some(index) = mine.iter().position(|interface| interface.subnet == subnet) else {
             return false;
         };
-        mine.remove(place);
-        self.owners.retain(|_, owner| *owner != machine);
+        mine.remove(index);
+        self.machine_by_ip.retain(|_, assignee| *assignee != machine);
         self.own(machine);
         true
     }
@@ -140,7 +140,7 @@ impl Topology {
     /// because it models a separate host.
     pub(crate) fn readdress(&mut self, machine: usize) {
         for interface in &mut self.interfaces[machine] {
-            self.owners.remove(&interface.ip);
+            self.machine_by_ip.remove(&interface.ip);
             interface.ip = self.subnets[interface.subnet].next_address(Some(interface.ip));
         }
         self.own(machine);
@@ -162,10 +162,10 @@ impl Topology {
         self.own(other);
     }
 
-    /// Records `machine` as the owner of its external addresses.
+    /// Adds the external addresses of `machine` to `machine_by_ip`.
     fn own(&mut self, machine: usize) {
         for addr in self.addresses(machine) {
-            self.owners.insert(addr.ip(), machine);
+            self.machine_by_ip.insert(addr.ip(), machine);
         }
     }
 
@@ -226,7 +226,7 @@ impl Topology {
         sorted.sort_unstable();
         let mut all = Vec::new();
         for is_ipv6 in [false, true] {
-            let first = self.default_interface(mine, is_ipv6).map(|place| mine[place].ip);
+            let first = self.default_interface(mine, is_ipv6).map(|index| mine[index].ip);
             all.extend(first);
             for &ip in &sorted {
                 if ip.is_ipv6() == is_ipv6 && Some(ip) != first {
@@ -241,12 +241,12 @@ impl Topology {
     /// default route wins, as a newly connected VPN would. Falls back to the first interface.
     fn default_interface(&self, mine: &[Interface], is_ipv6: bool) -> Option<usize> {
         let mut found = None;
-        for (place, interface) in mine.iter().enumerate() {
+        for (index, interface) in mine.iter().enumerate() {
             if interface.ip.is_ipv6() != is_ipv6 {
                 continue;
             }
             if found.is_none() || self.subnets[interface.subnet].settings.has_default_route {
-                found = Some(place);
+                found = Some(index);
             }
         }
         found
@@ -261,8 +261,8 @@ impl Topology {
 
     /// Returns the source address that `machine` uses to reach `to`, or `None` if it has no route.
     pub(crate) fn source(&self, machine: usize, to: SocketAddr) -> Option<IpAddr> {
-        let place = self.interface_towards(machine, to.ip())?;
-        Some(self.interfaces[machine][place].ip)
+        let index = self.interface_towards(machine, to.ip())?;
+        Some(self.interfaces[machine][index].ip)
     }
 
     /// Routes a datagram sent from `port` on `machine`, creating or refreshing a flow in each NAT
@@ -274,8 +274,8 @@ impl Topology {
         to: SocketAddr,
         now: Instant,
     ) -> Route {
-        let Some(place) = self.interface_towards(machine, to.ip()) else { return Route::Nowhere };
-        let interface = &mut self.interfaces[machine][place];
+        let Some(index) = self.interface_towards(machine, to.ip()) else { return Route::Nowhere };
+        let interface = &mut self.interfaces[machine][index];
         let mut subnet = interface.subnet;
         let mut ends = Ends { from: SocketAddr::new(interface.ip, port), to };
         if !self.subnets[subnet].has(to.ip())
@@ -317,7 +317,7 @@ impl Topology {
     /// Routes a datagram to the machine that owns its destination address, through that machine's
     /// NAT if it has one.
     fn arrive(&mut self, subnet: usize, ends: Ends, now: Instant) -> Route {
-        let Some(&machine) = self.owners.get(&ends.to.ip()) else { return Route::Nowhere };
+        let Some(&machine) = self.machine_by_ip.get(&ends.to.ip()) else { return Route::Nowhere };
         if !self.lets_in(machine, subnet, ends.to.port()) {
             return Route::Nowhere;
         }

@@ -92,7 +92,8 @@ impl Conversation {
         let mut text = String::new();
         for (at, line, count) in lines {
             let times = if count > 1 { format!(" ({count} times)") } else { String::new() };
-            writeln!(text, "{:>6} ms  {line}{times}", at.as_millis()).expect("a String takes all");
+            writeln!(text, "{:>6} ms  {line}{times}", at.as_millis())
+                .expect("writing to a String cannot fail");
         }
         text
     }
@@ -186,7 +187,7 @@ fn replay(text: &str) -> String {
         if is_expected {
             continue;
         }
-        writeln!(result, "{line}").expect("a String takes all");
+        writeln!(result, "{line}").expect("writing to a String cannot fail");
         if line == "----" {
             is_expected = true;
             result.push_str(&std::mem::take(&mut seen));
@@ -207,7 +208,7 @@ fn conversations_match_their_files() {
     assert!(files.len() >= 8, "{files:?}");
     let rewrites = std::env::var_os("CHISME_REWRITE").is_some();
     for file in files {
-        let expected = std::fs::read_to_string(&file).expect("a text");
+        let expected = std::fs::read_to_string(&file).expect("a string");
         let real = replay(&expected);
         if rewrites {
             std::fs::write(&file, &real).expect("the file can be written");

@@ -14,7 +14,7 @@ fn sent(counters: &Counters) -> u64 {
 
 /// Runs an idle cluster and returns the mean traffic per node in bytes per second, including IP and
 /// UDP headers.
-fn rest(nodes: usize, seed: u64, time: Duration) -> u64 {
+fn idle_bytes_per_second(nodes: usize, seed: u64, time: Duration) -> u64 {
     let mut cluster = Simulation::of(nodes, seed);
     cluster.expect_complete_within(secs(180));
     cluster.run_for(secs(60));
@@ -37,7 +37,7 @@ fn rest(nodes: usize, seed: u64, time: Duration) -> u64 {
 #[test]
 fn idle_cluster_reports_nothing_for_ten_minutes() {
     for seed in seeds(3) {
-        rest(32, seed, secs(600));
+        idle_bytes_per_second(32, seed, secs(600));
     }
 }
 
@@ -67,7 +67,7 @@ fn refuted_suspicions_cost_few_datagrams() {
 #[test]
 fn idle_traffic_within_300_bytes_per_second() {
     for seed in seeds(1) {
-        let rate = rest(128, seed, secs(600));
+        let rate = idle_bytes_per_second(128, seed, secs(600));
         assert!(rate <= 300, "{rate} bytes of IP a second and node");
     }
 }

@@ -280,7 +280,7 @@ fn invalid_fault_error_names_the_key() {
     ] {
         let test = AssertUnwindSafe(|| eight(1).begin_fault(text));
         let payload = catch_unwind(test).expect_err("it must fail");
-        let message = payload.downcast_ref::<String>().expect("a text");
+        let message = payload.downcast_ref::<String>().expect("a string");
         assert!(message.contains(names), "{message}");
     }
 }
@@ -322,7 +322,7 @@ fn faults_made_in_code_are_validated() {
     ] {
         let test = AssertUnwindSafe(|| eight(1).begin_fault(fault));
         let payload = catch_unwind(test).expect_err("it must fail");
-        let text = payload.downcast_ref::<String>().expect("a text");
+        let text = payload.downcast_ref::<String>().expect("a string");
         assert!(text.contains(message), "{message}: {text}");
     }
 }
@@ -346,7 +346,7 @@ fn fault_cannot_end_in_another_cluster() {
     for _ in 0..2 {
         let payload = catch_unwind(AssertUnwindSafe(|| other.end_fault(id)))
             .expect_err("the fault belongs to another cluster");
-        let message = payload.downcast_ref::<&str>().expect("a text");
+        let message = payload.downcast_ref::<&str>().expect("a string");
         assert_eq!(*message, "the fault belongs to another cluster");
         other.begin_fault(frozen(4));
     }

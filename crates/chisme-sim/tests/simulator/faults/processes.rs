@@ -161,6 +161,6 @@ fn resuming_a_running_process_fails() {
         resume(&mut cluster, "n1");
         let again = AssertUnwindSafe(|| resume(&mut cluster, "n1"));
         let payload = catch_unwind(again).expect_err("the process already runs");
-        assert_eq!(payload.downcast_ref::<String>().expect("a text"), message);
+        assert_eq!(payload.downcast_ref::<String>().expect("a string"), message);
     }
 }

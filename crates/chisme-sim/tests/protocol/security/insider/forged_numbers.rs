@@ -156,7 +156,7 @@ fn forged_record_version_does_not_last() {
 }
 
 /// A forged delta is dropped if it does not apply. Otherwise it yields a forged record version,
-/// which the owner must supersede.
+/// which the record's author must supersede.
 #[test]
 fn forged_delta_does_not_last() {
     const FORGED: &[u8] = b"\x01\x04port\x05false\x00";
@@ -186,7 +186,7 @@ fn forged_delta_does_not_last() {
     }
 }
 
-/// The forgery reuses a real version number, so the owner does not notice it. The owner's next
+/// The forgery reuses a real version number, so the author does not notice it. The author's next
 /// delta is then applied to the altered bytes, and the receiver must recover.
 #[test]
 fn altered_record_is_repaired_by_the_next_change() {

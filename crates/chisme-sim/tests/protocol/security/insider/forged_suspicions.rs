@@ -16,7 +16,7 @@ enum Report {
 
 /// Sends n0 a forged report about n4's current incarnation.
 fn report_n4(cluster: &mut Simulation, forger: &mut Forger, report: Report) {
-    let incarnation = u8::try_from(cluster.counters("n4").refutations).expect("few");
+    let incarnation = u8::try_from(cluster.counters("n4").refutations).expect("the count is small");
     report_n4_incarnation(cluster, forger, incarnation, report);
 }
 
@@ -77,7 +77,7 @@ fn gossiped_suspicion_is_accepted_and_refuted() {
     for seed in few_seeds(2, 10) {
         let (mut cluster, mut forger, _) = cluster_with_forger(seed);
         let since = cluster.now();
-        forger.be_current(&cluster);
+        forger.refresh_incarnation(&cluster);
         report_n4(&mut cluster, &mut forger, Report::GossipedSuspicion);
         cluster.run_for(secs(5));
         assert!(cluster.when("n0", "suspect n4", since).is_some());

@@ -57,7 +57,7 @@ impl Forger {
             session: u64::from_be_bytes(datagram.bytes[6..14].try_into().expect("eight bytes")),
             sender: sender.expect("every datagram names its sender").to_vec(),
             key_id: key[32..].try_into().expect("four bytes"),
-            mac: Hmac::new_from_slice(&key[..32]).expect("any length will do"),
+            mac: Hmac::new_from_slice(&key[..32]).expect("HMAC accepts any key length"),
             sequence: 1_000_000,
             last_sequence: u64::from_be_bytes(
                 datagram.bytes[22..30].try_into().expect("eight bytes"),
@@ -68,15 +68,16 @@ impl Forger {
 
     /// Updates the Sender section to `mad`'s current incarnation, because receivers ignore gossip
     /// from an older incarnation.
-    pub(crate) fn be_current(&mut self, cluster: &Simulation) {
-        let incarnation = u8::try_from(cluster.counters("mad").refutations).expect("few");
-        let place = self.place_of_incarnation();
-        self.sender[place] = incarnation;
+    pub(crate) fn refresh_incarnation(&mut self, cluster: &Simulation) {
+        let incarnation =
+            u8::try_from(cluster.counters("mad").refutations).expect("the count is small");
+        let offset = self.incarnation_offset();
+        self.sender[offset] = incarnation;
     }
 
     /// Returns the offset of the incarnation in the Sender section, just before the trailing flags
     /// byte.
-    fn place_of_incarnation(&self) -> usize {
+    fn incarnation_offset(&self) -> usize {
         self.sender.len() - 2
     }
 
@@ -90,9 +91,9 @@ impl Forger {
     ) -> Vec<u8> {
         let mut packet = vec![GOSSIP];
         packet.extend(short_id(self.session, "mad"));
-        packet.push(self.sender[self.place_of_incarnation()]);
+        packet.push(self.sender[self.incarnation_offset()]);
         packet.extend(short_id(cluster.session(receiver).to_u64(), receiver));
-        packet.extend(u16::try_from(suspects.len()).expect("few").to_be_bytes());
+        packet.extend(u16::try_from(suspects.len()).expect("the count is small").to_be_bytes());
         for (label, incarnation) in suspects {
             packet.extend(short_id(cluster.session(label).to_u64(), label));
             packet.extend([*incarnation, 1]);

@@ -7,7 +7,7 @@ use super::forger::{BODY, DIGEST, Forger, SWIM, TRANSFER, cluster_with_forger, s
 
 /// Counts the Transfer datagrams that `n0` sent to the forger, starting at index `from` of the
 /// recording.
-fn records_drawn(cluster: &Simulation, from: usize, forger: &Forger) -> usize {
+fn transfers_to_forger(cluster: &Simulation, from: usize, forger: &Forger) -> usize {
     let of_n0 = cluster.address("n0");
     let drawn = cluster.recorded()[from..].iter();
     drawn.filter(|d| d.from == of_n0 && d.to == forger.from && d.bytes[1] == TRANSFER).count()
@@ -42,7 +42,7 @@ fn record_requests_are_rate_limited() {
             cluster.inject(forger.from, "n0", &forged);
         }
         cluster.run_for(millis(10));
-        records_drawn(cluster, from, &forger)
+        transfers_to_forger(cluster, from, &forger)
     };
     assert_eq!(flood(&mut cluster, 1), 5, "two fragments in each datagram");
     let drawn = flood(&mut cluster, 100);
