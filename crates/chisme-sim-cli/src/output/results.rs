@@ -5,18 +5,20 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use chisme_sim::outcome::{
-    Change, Expectation, Outcome, ProcessChange, ProcessState, Seen, Verdict,
+    Change, Expectation, FaultDowns, Outcome, ProcessChange, ProcessState, Seen, Verdict,
 };
 use chisme_sim::report::{PointResults, by_point};
 use chisme_sim::scenario::{DetectorMode, Scenario};
 use chisme_sim::{Judged, Live, Results, Summary};
 use chisme_terminal::{Cell, Colour, Table};
 
-use super::downs;
 use crate::scenarios::replay_command::ReplayCommand;
 
 /// The maximum number of failures printed. The rest are only counted.
 const MAX_PRINTED_FAILURES: usize = 10;
+
+/// The maximum number of rows in the table of Down events. `--json` output isn't truncated.
+const MAX_DOWNS_ROWS: usize = 20;
 
 /// All results for one scenario and detector.
 pub(crate) struct Batch {
@@ -83,7 +85,7 @@ pub(crate) fn downs_by_fault(batches: &[Batch]) -> String {
             if !summary.downs_by_fault.is_empty() {
                 let place = format!("{} {}", title(&batch.scenario), settings(&results.point));
                 _ = writeln!(text, "\n{}, in all {} runs:", place.trim_end(), summary.runs);
-                text += &downs::table(&summary.downs_by_fault);
+                text += &downs_table(&summary.downs_by_fault);
             }
         }
     }
@@ -260,7 +262,7 @@ pub(crate) fn run(outcome: &Outcome, replay: &ReplayCommand) -> String {
     for (effect, count) in &outcome.effect_counts {
         _ = writeln!(text, "{count:>8}  {effect}");
     }
-    text += &downs::table(&outcome.figures.downs_by_fault);
+    text += &downs_table(&outcome.figures.downs_by_fault);
     let Outcome { seed, events, virtual_seconds, hash, .. } = outcome;
     _ = write!(text, "seed {seed}: {}", verdict(&outcome.verdict));
     if let Some(cause) = outcome.verdict.cause() {
@@ -364,6 +366,34 @@ fn time(seconds: Option<f64>) -> String {
         Some(seconds) => format!("{seconds:.2} s"),
         None => "-".to_owned(),
     }
+}
+
+/// Renders one row per fault, group pair and reason. Returns an empty string if there were no Down
+/// events.
+fn downs_table(all: &[FaultDowns]) -> String {
+    if all.is_empty() {
+        return String::new();
+    }
+    let header = ["FAULT", "DOWN", "DECLARED BY", "REASON", "DOWNS", "FIRST AFTER", "LAST AFTER"];
+    let mut table = Table::new(false, &header);
+    for downs in all.iter().take(MAX_DOWNS_ROWS) {
+        let cells = [
+            downs.fault.clone(),
+            downs.down.clone(),
+            downs.by.clone(),
+            downs.reason.clone(),
+            downs.count.to_string(),
+            format!("{:.2} s", downs.first),
+            format!("{:.2} s", downs.last),
+        ];
+        table.add_row(cells.map(Cell::from));
+    }
+    let mut text = table.render() + "\n";
+    if all.len() > MAX_DOWNS_ROWS {
+        text +=
+            &format!("and {} more rows, which `run --json` lists\n", all.len() - MAX_DOWNS_ROWS);
+    }
+    text
 }
 
 #[cfg(test)]

@@ -44,7 +44,8 @@ impl Selection {
 /// Resolves an argument to a scenario or folder. `dir` is the value of `--dir`.
 pub(super) fn select(selector: &str, dir: Option<&Path>) -> Result<Selection, UsageError> {
     let path = Path::new(selector);
-    if path.is_file() || (selector.ends_with(".toml") && path.exists() && !path.is_dir()) {
+    let is_toml = selector.ends_with(".toml") && path.exists() && !path.is_dir();
+    if path.is_file() || is_toml {
         return Ok(Selection::File(Entry::file("", path)));
     }
     // Try the exact path first, to avoid scanning the folder.

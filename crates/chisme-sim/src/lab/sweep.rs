@@ -69,23 +69,7 @@ impl Sweep {
         let collected = Mutex::new(Collected { outcomes: BTreeMap::new(), failed: 0, progress });
         thread::scope(|scope| {
             for _ in 0..self.jobs.get().min(total) {
-                scope.spawn(|| {
-                    while !self.stop.load(Ordering::Relaxed) {
-                        let number = next.fetch_add(1, Ordering::Relaxed);
-                        if number >= total {
-                            break;
-                        }
-                        let point = &points[number / self.seeds.len()];
-                        let seed = self.seeds[number % self.seeds.len()];
-                        let outcome = run_with(scenario, point, seed, &self.stop, |_| ());
-                        let Some(outcome) = outcome else { break };
-                        // Ignore poisoning: a panic in the progress callback does not corrupt the
-                        // collected outcomes.
-                        let mut collected =
-                            collected.lock().unwrap_or_else(PoisonError::into_inner);
-                        collected.add(number, outcome, total);
-                    }
-                });
+                scope.spawn(|| self.work(scenario, &points, &next, &collected));
             }
         });
         let collected = collected.into_inner().unwrap_or_else(PoisonError::into_inner);
@@ -97,6 +81,31 @@ impl Sweep {
             results[number / self.seeds.len()].runs.push(outcome);
         }
         results
+    }
+
+    /// Claims run numbers from `next` and executes them, until none is left or the sweep stops.
+    fn work(
+        &self,
+        scenario: &Scenario,
+        points: &[Point],
+        next: &AtomicUsize,
+        collected: &Mutex<Collected<impl FnMut(Progress<'_>)>>,
+    ) {
+        let total = points.len() * self.seeds.len();
+        while !self.stop.load(Ordering::Relaxed) {
+            let number = next.fetch_add(1, Ordering::Relaxed);
+            if number >= total {
+                break;
+            }
+            let point = &points[number / self.seeds.len()];
+            let seed = self.seeds[number % self.seeds.len()];
+            let outcome = run_with(scenario, point, seed, &self.stop, |_| ());
+            let Some(outcome) = outcome else { break };
+            // Ignore poisoning: a panic in the progress callback does not corrupt the
+            // collected outcomes.
+            let mut collected = collected.lock().unwrap_or_else(PoisonError::into_inner);
+            collected.add(number, outcome, total);
+        }
     }
 
     /// Runs the scenario at one point with one seed. Ignores the seeds of the sweep. Returns `None`

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 
 use chisme_proto::{Event, Instant, MemberState, MemberView, NameHash, NodeName, Session};
 
-use super::down_cause::describe_cause;
 use super::figures::{Detection, Figures};
 use crate::world::{
-    Disturbances, FastMap, GRACE, Observer, ProcessState, World, grace_start, label, seconds,
+    Disturbances, FastMap, GRACE, Observer, ProcessState, World, describe_cause, grace_start,
+    label, seconds,
 };
 
 /// Checks membership events against the true state of each process, and counts them.
@@ -90,7 +90,8 @@ impl Observer for Invariants {
     fn event(&mut self, world: &World, machine: usize, event: &Event) {
         let host = &world.hosts[machine];
         if let Event::Left(member) = event
-            && host.log.view.of(&member.name).is_some_and(|known| !known.state.is_up())
+            && let Some(known) = host.log.view.of(&member.name)
+            && !known.state.is_up()
         {
             // Ignore a Left that follows a Down, because the departure has already been counted.
             return;

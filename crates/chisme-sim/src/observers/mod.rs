@@ -9,7 +9,6 @@
 //! - `recorder` keeps the history for the playground.
 
 mod deliveries;
-mod down_cause;
 mod downs;
 mod event_order;
 mod figures;
@@ -20,7 +19,6 @@ mod traffic;
 pub(crate) mod views;
 
 pub(crate) use deliveries::Deliveries;
-pub use down_cause::describe_cause;
 pub(crate) use downs::{DownsByFault, Effect, Window};
 pub(crate) use event_order::{EventOrder, check_snapshots};
 pub use figures::{Detection, FaultDowns, Figures};

@@ -2,7 +2,7 @@
 //!
 //! - `model` defines [`Scenario`], its nodes and their settings.
 //! - `fault`, `expect`, `group` and `subnet` define faults, limits, node selectors and subnets.
-//! - `parse` parses a scenario and derives variants of it, and `values` parses ranges.
+//! - `parse` parses a scenario and derives variants of it.
 //! - `validate` and `subnet_rules` validate a scenario, and `key_path` looks up settings by path.
 
 mod expect;
@@ -14,7 +14,6 @@ mod parse;
 mod subnet;
 mod subnet_rules;
 pub(crate) mod validate;
-mod values;
 
 pub use crate::conditions::{Answer, Burst, LateReplay, Latency, Link, Tcp};
 pub(crate) use expect::{CONVERGED, Limit, QUIET};

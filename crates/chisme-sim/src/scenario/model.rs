@@ -5,13 +5,13 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use chisme_proto::{Config, ConfigError, Detector, Tags};
-use serde::{Deserialize, Serialize};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::expect::{Expect, Target};
 use super::fault::TimedFault;
 use super::group::Group;
 use super::subnet::Subnet;
-use super::values;
 use crate::conditions::{Link, span};
 
 /// The faults of a cluster and the expected results.
@@ -70,7 +70,7 @@ pub struct Scenario {
     #[serde(default = "yes")]
     pub all_faults_happen: bool,
     /// The random seeds to run if `--seeds` is not given.
-    #[serde(default = "twenty_seeds", deserialize_with = "values::range")]
+    #[serde(default = "twenty_seeds", deserialize_with = "range")]
     pub seeds: RangeInclusive<u64>,
     /// Parameters with their values. The scenario runs for each combination. A key is the path of a
     /// setting.
@@ -103,15 +103,40 @@ const fn twenty_seeds() -> RangeInclusive<u64> {
     1..=20
 }
 
+/// The maximum number of seeds in a file.
+const MAX_SEEDS: u64 = 1_000_000;
+
+/// Parses an inclusive range such as `1..50`, or a single number.
+fn range<'de, D: Deserializer<'de>, T: TryFrom<u64>>(
+    from: D,
+) -> Result<RangeInclusive<T>, D::Error> {
+    let text = String::deserialize(from)
+        .map_err(|_| D::Error::custom("expected a range as a string, such as \"1..50\""))?;
+    let (first, last) = text.split_once("..").unwrap_or((&text, &text));
+    let last = last.strip_prefix('=').unwrap_or(last);
+    let (Ok(first), Ok(last)) = (first.parse::<u64>(), last.parse::<u64>()) else {
+        return Err(D::Error::custom(format!("{text:?} is not a range such as \"1..50\"")));
+    };
+    if last.saturating_sub(first) >= MAX_SEEDS {
+        return Err(D::Error::custom(format!(
+            "{text:?} is more than {MAX_SEEDS} seeds: use fewer, and run the rest with --seeds"
+        )));
+    }
+    match (T::try_from(first), T::try_from(last)) {
+        (Ok(from), Ok(to)) if first <= last => Ok(from..=to),
+        _ => Err(D::Error::custom(format!("{text:?} is an empty range"))),
+    }
+}
+
 /// The ranges of random scenarios.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Ranges {
     /// The number of nodes.
-    #[serde(deserialize_with = "values::range")]
+    #[serde(deserialize_with = "range")]
     pub nodes: RangeInclusive<usize>,
     /// The number of faults.
-    #[serde(deserialize_with = "values::range")]
+    #[serde(deserialize_with = "range")]
     pub faults: RangeInclusive<usize>,
     /// The latest start of a fault after the views are complete.
     #[serde(deserialize_with = "span")]

@@ -7,8 +7,8 @@ use chisme_proto::{Event, Instant, NodeName};
 
 use super::Simulation;
 use super::state::{changes_of, some_of};
-use crate::observers::{Deliveries, describe_cause, views};
-use crate::world::{Host, label};
+use crate::observers::{Deliveries, views};
+use crate::world::{Host, describe_cause, label};
 
 /// How many changes and recent events a failure message lists at most.
 const MAX_LISTED: usize = 12;

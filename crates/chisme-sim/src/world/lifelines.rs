@@ -65,8 +65,9 @@ impl World {
         let mut port = SeedPort::Silent;
         let mut after = SEGMENT_TIMEOUT;
         if to != NOBODY
-            && let Some((there, back)) = self.segment(host, to).zip(self.segment(to, host))
-            && let Some(process) = self.hosts[to].process.as_ref().filter(|one| one.frozen == 0)
+            && let (Some(there), Some(back)) = (self.segment(host, to), self.segment(to, host))
+            && let Some(process) = &self.hosts[to].process
+            && process.frozen == 0
         {
             port = process.node.greeting().map_or(SeedPort::Silent, SeedPort::Node);
             after = there + back;

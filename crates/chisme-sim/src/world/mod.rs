@@ -65,7 +65,7 @@ pub(crate) use network::{
     EffectCounts, NodeSet, Pulse, RuleId, Scope, assert_latency_range, checked_fraction,
 };
 pub(crate) use process_log::label;
-pub use process_log::{ProcessLog, describe};
+pub use process_log::{ProcessLog, describe, describe_cause};
 use queue::Queue;
 use routing::EphemeralPorts;
 #[cfg(test)]

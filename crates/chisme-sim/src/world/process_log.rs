@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use chisme_proto::{
-    CandidacyError, CandidacyId, ContactReport, Event, Grant, Instant, MemberKeys, NodeName,
-    NodeStatus, PublishError, Received, RecordError, RequestId, StopReason,
+    CandidacyError, CandidacyId, ContactReport, DownCause, Event, Grant, Instant, MemberKeys,
+    NodeName, NodeStatus, PublishError, Received, RecordError, RequestId, StopReason,
 };
 
 use super::view::{View, change};
@@ -40,6 +40,16 @@ pub struct ProcessLog {
 /// Describes a membership change in two words, such as `up n1`. Returns `None` for other events.
 pub fn describe(event: &Event) -> Option<String> {
     change(event).map(|(verb, member, _)| format!("{verb} {}", label(&member.name)))
+}
+
+/// Describes why a member is down, such as `the process exited (reported by n3, confirmed)`. Names
+/// the reporter by its label.
+pub fn describe_cause(cause: &DownCause) -> String {
+    let text = cause.to_string();
+    match &cause.reported_by {
+        Some(reporter) => text.replace(reporter.as_str(), &label(reporter)),
+        None => text,
+    }
 }
 
 /// Returns a node's label, which is its name without the `@sim` suffix.

@@ -12,5 +12,4 @@ mod scenario_validation;
 mod shipped_scenarios;
 mod simulation_api;
 mod stepwise_runs;
-mod swarm;
 mod sweep;

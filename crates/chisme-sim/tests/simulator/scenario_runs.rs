@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chisme_sim::outcome::{ProcessState, Seen, Verdict};
 use chisme_sim::scenario::Scenario;
-use chisme_sim::{Live, run, secs};
+use chisme_sim::{Live, few_seeds, run, secs, swarm};
 
 use super::fixtures::{SPLIT, refused, scenario};
 
@@ -130,4 +130,12 @@ fn fault_repeats_as_often_as_configured() {
     let endless = SPLIT.replace("for = \"20s\"", "").replace("cut = { off = \"half\" }", attack);
     let error = Scenario::parse("test", &endless).expect_err("it never ends").to_string();
     assert!(error.contains("an attack must end"), "{error}");
+}
+
+#[test]
+fn random_scenarios_pass() {
+    for seed in few_seeds(15, 60) {
+        let outcome = run(&swarm(seed), &BTreeMap::new(), seed);
+        assert_eq!(outcome.verdict, Verdict::Passed, "seed {seed}");
+    }
 }

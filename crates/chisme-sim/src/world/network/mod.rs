@@ -5,7 +5,6 @@
 //! latencies the newest rule wins.
 
 mod draw;
-mod nodes;
 mod rule;
 
 use std::collections::BTreeMap;
@@ -19,9 +18,8 @@ use crate::{micros, millis};
 
 use super::FastMap;
 use draw::{Draw, Stream};
-pub(crate) use nodes::NodeSet;
 use rule::Rule;
-pub(crate) use rule::{EffectCounts, Pulse, RuleId, Scope};
+pub(crate) use rule::{EffectCounts, NodeSet, Pulse, RuleId, Scope};
 
 /// The pseudo machine index for attackers, and for addresses that belong to no machine.
 pub(crate) const NOBODY: usize = u32::MAX as usize;

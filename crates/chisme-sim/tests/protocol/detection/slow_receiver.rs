@@ -1,10 +1,10 @@
-//! Members that are slow to read datagrams, for example because of CPU starvation.
+//! Members that receive datagrams late, because of CPU starvation or a slow link.
 
 use std::collections::BTreeMap;
 
 use chisme_sim::outcome::Verdict;
 use chisme_sim::scenario::Scenario;
-use chisme_sim::{few_seeds, run, runs_all, seeds};
+use chisme_sim::{Simulation, few_seeds, run, runs_all, secs, seeds};
 
 /// Runs 32 nodes, delays all traffic to the group `late` by `latency`, and asserts that no node is
 /// declared down.
@@ -102,4 +102,29 @@ fn few_nodes_probe_a_suspect() {
     let scenario = Scenario::parse("suspects", text).unwrap_or_else(|error| panic!("{error}"));
     let outcome = run(&scenario, &BTreeMap::new(), 1);
     assert_eq!(outcome.verdict, Verdict::Passed, "{:?}", outcome.figures);
+}
+
+#[test]
+fn member_behind_a_slow_link_is_down_at_most_once() {
+    for latency in ["1200ms", "1600ms", "3s", "10s"] {
+        for seed in few_seeds(1, 3) {
+            let mut cluster = Simulation::of(6, seed);
+            cluster.expect_complete_within(secs(5));
+            let since = cluster.now();
+            let link = format!(
+                "link = {{ from = 'node[5]', to = 'rest', both_ways = true, is = {{ latency = '{latency}' }} }}"
+            );
+            let fault = cluster.begin_fault(link.as_str());
+            cluster.run_for(secs(120));
+            for label in cluster.running() {
+                let seen = cluster.comings_and_goings(&label, since);
+                assert!(
+                    seen.iter().all(|change| change.starts_with("down")),
+                    "{latency}, {label}: {seen:?}"
+                );
+            }
+            cluster.end_fault(fault);
+            cluster.expect_complete_within(secs(3));
+        }
+    }
 }

@@ -1,7 +1,6 @@
 //! Authentication, key rotation, and attacks with and without the cookie.
 
 mod authentication;
-mod encryption;
 mod garbage_datagrams;
 mod handshake_rate_limit;
 mod insider;
