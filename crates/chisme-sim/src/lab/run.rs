@@ -415,7 +415,7 @@ impl<'a> Run<'a> {
         let mut outsiders = self.cluster.running();
         outsiders.retain(|label| self.cluster.process(label).node.reach().is_refused);
         let outsiders: Vec<&str> = outsiders.iter().map(String::as_str).collect();
-        let change = self.cluster.noise(quiet_since, &outsiders);
+        let change = self.cluster.noise(quiet_since, &outsiders, &self.scenario.quiet_allows);
         let change = change.or_else(|| views::wrong(&self.cluster.world));
         self.quiet = Some(change.is_none());
         match change {

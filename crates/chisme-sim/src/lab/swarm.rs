@@ -190,19 +190,19 @@ impl<'a> Draw<'a> {
             (0..faults).map(|_| format!("[[fault]]\n{}\n", self.fault())).collect();
         let mut subnets = String::new();
         let mut virtual_seed = "";
+        let mut quiet_allows = "";
         let mut known_misses = "";
         if let Some(drawn) = swarm_subnets::draw(seed, count, self.ranges) {
             subnets = drawn.tables;
-            // Tolerate events in the quiet phase, because member addresses may change long after
-            // the fault.
-            known_misses = "known_misses = ['quiet']";
+            // A node may learn of a member's preferred address long after the fault.
+            quiet_allows = "quiet_allows = ['address_change']";
             faults.pop();
             faults.push(drawn.fault);
             if drawn.has_virtual_seed {
                 virtual_seed = "virtual_seed = true";
-                // With a load-balanced seed address, the parts of a split cluster may never meet,
-                // so don't require convergence.
-                known_misses = "known_misses = ['formed', 'converged', 'quiet']";
+                // Behind a load-balanced seed address, separate clusters meet only by chance, so
+                // they may miss any deadline.
+                known_misses = "known_misses = ['formed', 'converged']";
             }
         } else if let Some(fault) = self.other_fault(seed) {
             faults.pop();
@@ -223,7 +223,7 @@ impl<'a> Draw<'a> {
             "why = 'A random combination of faults.'\n\
              expected = 'No invariant is violated, and the views converge.'\n\
              source = 'chance'\nseeds = '{seed}'\nliveness = '{LIVENESS}'\n{quiet}\n{expect}\n\
-             {known_misses}\n\
+             {quiet_allows}\n{known_misses}\n\
              all_faults_happen = false\n[nodes]\ncount = {count}\n{nodes}\n{virtual_seed}\n\
              [network]\n{network}\n{subnets}\n{faults}"
         )

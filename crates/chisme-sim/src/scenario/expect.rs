@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chisme_proto::{Change, Event};
 use serde::Deserialize;
 
 use crate::conditions::span;
@@ -10,6 +11,31 @@ use crate::conditions::span;
 /// The names by which `known_misses` refers to built-in checks that have no `[expect]` key.
 pub(crate) const CONVERGED: &str = "converged";
 pub(crate) const QUIET: &str = "quiet";
+
+/// A kind of event that a scenario may allow during the quiet phase.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum AllowedEvent {
+    /// A member is suspected, whether or not its host answers.
+    Suspicion,
+    /// A suspicion is refuted.
+    Recovery,
+    /// A member's addresses change, but its record does not.
+    AddressChange,
+}
+
+impl AllowedEvent {
+    pub(crate) fn matches(self, event: &Event) -> bool {
+        match (self, event) {
+            (Self::Suspicion, Event::Suspect(_) | Event::Busy(_))
+            | (Self::Recovery, Event::Recovered(_)) => true,
+            (Self::AddressChange, Event::Updated(_, changes)) => {
+                matches!(changes[..], [Change::Addresses])
+            }
+            _ => false,
+        }
+    }
+}
 
 /// Upper limits on the metrics of a run.
 #[derive(Clone, Debug, Default, Deserialize)]

@@ -8,7 +8,7 @@ use chisme_proto::{Config, ConfigError, Detector, Tags};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::expect::{Expect, Target};
+use super::expect::{AllowedEvent, Expect, Target};
 use super::fault::TimedFault;
 use super::group::Group;
 use super::subnet::Subnet;
@@ -54,13 +54,16 @@ pub struct Scenario {
     /// The length of the quiet phase after that, in which nothing may change.
     #[serde(default = "twenty_seconds", deserialize_with = "span")]
     pub quiet: Duration,
+    /// The events that are intended behaviour during the quiet phase.
+    #[serde(default)]
+    pub(crate) quiet_allows: Vec<AllowedEvent>,
     /// Further expectations of each run.
     #[serde(default)]
     pub expect: Expect,
     /// Expectations aggregated over all seeds.
     #[serde(default, rename = "target")]
     pub targets: Vec<Target>,
-    /// Expectations that the production node is known to miss. They are reported but do not fail
+    /// Expectations that are missed because of a known defect. They are reported but do not fail
     /// the run. Possible values are keys of `[expect]` such as `detection.p99`, and `formed`,
     /// `converged`, `quiet`.
     #[serde(default)]

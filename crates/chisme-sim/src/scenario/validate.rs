@@ -48,8 +48,17 @@ const NOT_IN_GRID: [&str; 6] = ["seeds", "grid", "why", "expected", "source", "t
 
 /// The keys that conflict with `[swarm]`, which generates these settings or the nodes they refer
 /// to.
-const DRAWN: [&str; 8] =
-    ["nodes", "override", "network", "subnet", "fault", "expect", "quiet", "all_faults_happen"];
+const DRAWN: [&str; 9] = [
+    "nodes",
+    "override",
+    "network",
+    "subnet",
+    "fault",
+    "expect",
+    "quiet",
+    "quiet_allows",
+    "all_faults_happen",
+];
 
 type Checked = Result<(), ScenarioError>;
 

@@ -8,7 +8,8 @@ use chisme_proto::{Event, Instant, NodeName};
 use super::Simulation;
 use super::state::{changes_of, some_of};
 use crate::observers::{Deliveries, views};
-use crate::world::{Host, describe_cause, label};
+use crate::scenario::AllowedEvent;
+use crate::world::{Host, describe, describe_cause, label};
 
 /// How many changes and recent events a failure message lists at most.
 const MAX_LISTED: usize = 12;
@@ -129,16 +130,26 @@ impl Simulation {
         for label in except {
             self.index(label); // panics if there is no such machine
         }
-        if let Some(noise) = self.noise(since, except) {
+        if let Some(noise) = self.noise(since, except, &[]) {
             self.fail(&noise);
         }
     }
 
     /// Finds the first running node outside `except` that reported changes after `since`, and
-    /// describes those changes.
-    pub(crate) fn noise(&self, since: Instant, except: &[&str]) -> Option<String> {
+    /// describes those changes. Ignores the `allowed` kinds of event.
+    pub(crate) fn noise(
+        &self,
+        since: Instant,
+        except: &[&str],
+        allowed: &[AllowedEvent],
+    ) -> Option<String> {
         for label in self.running() {
-            let changes = self.changes(&label, since);
+            let mut changes = Vec::new();
+            for (at, event) in &self.log(&label).events {
+                if *at > since && !allowed.iter().any(|kind| kind.matches(event)) {
+                    changes.extend(describe(event));
+                }
+            }
             if !changes.is_empty() && !except.contains(&label.as_str()) {
                 let shown = &changes[..changes.len().min(MAX_LISTED)];
                 return Some(format!("{label} reports {} changes: {shown:?}", changes.len()));

@@ -7,7 +7,7 @@ use chisme_sim::scenario::Scenario;
 const REFERENCE: &str = include_str!("../../../chisme-book/src/reference/scenario-files.md");
 
 /// Returns the substrings that are enclosed in backticks.
-fn quoted(text: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn quoted(text: &str) -> impl Iterator<Item = &str> {
     text.split('`').skip(1).step_by(2)
 }
 

@@ -139,3 +139,20 @@ fn random_scenarios_pass() {
         assert_eq!(outcome.verdict, Verdict::Passed, "seed {seed}");
     }
 }
+
+#[test]
+fn quiet_phase_allows_only_the_listed_events() {
+    let lossy = "quiet = '120s'\nnodes = { count = 6 }\nnetwork = { loss = 0.45 }";
+    for (allowed, unexpected) in [
+        ("'suspicion', 'recovery'", None),
+        ("'recovery', 'address_change'", Some("suspect n")),
+        ("'suspicion'", Some("recovered n")),
+    ] {
+        let scenario = scenario(&format!("quiet_allows = [{allowed}]\n{lossy}"));
+        match (run(&scenario, &BTreeMap::new(), 1).verdict, unexpected) {
+            (Verdict::Passed, None) => {}
+            (Verdict::NotLive(cause), Some(event)) if cause.contains(event) => {}
+            (verdict, _) => panic!("{allowed}: {verdict:?}"),
+        }
+    }
+}

@@ -11,6 +11,10 @@ use chisme_sim::outcome::Verdict;
 use chisme_sim::scenario::{DetectorMode, Scenario};
 use chisme_sim::{Results, Sweep, dissect, judge_targets, runs_all};
 
+use super::scenario_reference::quoted;
+
+const GUARANTEES: &str = include_str!("../../../chisme-book/src/explanation/guarantees.md");
+
 /// Scenarios that take minutes of CPU time, because they have many nodes or a large grid.
 /// `.ci/nightly` runs them.
 const LARGE: [&str; 11] = [
@@ -173,4 +177,34 @@ fn shipped_scenario_files_parse() {
         shipped(name);
     }
     assert!(names.len() > 50, "{names:?}");
+}
+
+/// Returns the known misses of a scenario, of its targets, and of the scenarios that it generates.
+fn known_misses(scenario: &Scenario) -> BTreeSet<String> {
+    let mut misses = BTreeSet::new();
+    for seed in scenario.seeds.clone() {
+        misses.extend(scenario.drawn(seed).expect("a valid scenario").known_misses);
+    }
+    for target in &scenario.targets {
+        misses.extend(target.known_misses.iter().cloned());
+    }
+    misses
+}
+
+#[test]
+fn guarantees_list_exactly_the_known_misses() {
+    let mut declared = BTreeSet::new();
+    for name in names() {
+        for limit in known_misses(&shipped(&name)) {
+            declared.insert(format!("{name}: {limit}"));
+        }
+    }
+    let section = GUARANTEES.split("\n## ").find(|section| section.starts_with("Known defects"));
+    let mut listed = BTreeSet::new();
+    for row in section.expect("the page has this section").lines() {
+        let ["", scenario, limits, ..] = row.split('|').collect::<Vec<_>>()[..] else { continue };
+        let Some(name) = quoted(scenario).next() else { continue };
+        listed.extend(quoted(limits).map(|limit| format!("{name}: {limit}")));
+    }
+    assert_eq!(listed, declared, "update the known defects in guarantees.md");
 }
