@@ -250,19 +250,24 @@ mod tests {
     #[test]
     fn sliced_history_matches_uninterrupted_run() {
         let simulations = simulations();
-        let ask = |from, to| {
+        let fetch = |from, to| {
             let request = Request { experiment: experiment(CUT), from, to };
             simulations.history(request).expect("valid").runs
         };
-        let all = ask(-1, 9_000_000);
-        let first = ask(-1, 4_000_000);
-        let next = ask(4_000_000, 6_000_000);
-        let last = ask(6_000_000, 9_000_000);
+        let all = fetch(-1, 9_000_000);
+        let first = fetch(-1, 4_000_000);
+        let next = fetch(4_000_000, 6_000_000);
+        let last = fetch(6_000_000, 9_000_000);
+        // No simulation is paused at 4 s any more, so this request fast-forwards a new one.
+        let replayed = fetch(4_000_000, 6_000_000);
         for (n, whole) in all.iter().enumerate() {
             let parts = [&first[n], &next[n], &last[n]];
             let changes: Vec<_> = parts.iter().flat_map(|part| part.changes.clone()).collect();
             assert!(changes.len() > 30 && changes == whole.changes, "{}", whole.detector);
             assert_eq!(last[n].counts.last(), whole.counts.last());
+            assert_eq!(replayed[n].changes, next[n].changes);
+            assert_eq!(replayed[n].flights, next[n].flights);
+            assert_eq!(replayed[n].counts, next[n].counts);
         }
     }
 

@@ -172,15 +172,30 @@ fn immediate_restart_is_detected_within_two_seconds() {
     }
 }
 
+/// Returns how many lifelines have been opened, and how many have ended, in the whole cluster.
+fn lifeline_counts(cluster: &Simulation) -> (u64, u64) {
+    let mut opened = 0;
+    let mut ended = 0;
+    for label in cluster.running() {
+        let counters = cluster.counters(&label);
+        opened += counters.lifelines_opened;
+        ended += counters.lifelines_ended;
+    }
+    (opened, ended)
+}
+
 #[test]
 fn frozen_process_keeps_its_lifelines() {
     for seed in few_seeds(2, 10) {
         let mut cluster = formed(16, seed);
         let since = cluster.now();
+        let (opened, ended) = lifeline_counts(&cluster);
+        assert!(opened > ended, "the cluster has lifelines");
         cluster.freeze("n3");
         cluster.run_for(millis(2_900));
         cluster.thaw("n3");
         cluster.run_for(secs(10));
+        assert_eq!(lifeline_counts(&cluster), (opened, ended), "no lifeline was replaced");
         assert_eq!(cluster.count_kind("down", since), 0);
     }
 }

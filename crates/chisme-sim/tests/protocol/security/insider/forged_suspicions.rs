@@ -63,12 +63,13 @@ fn down_without_suspicion_is_verified_first() {
         cluster.run_for(millis(3));
         assert_eq!(state_of_n4(&cluster), MemberState::Alive);
         cluster.run_for(secs(30));
-        assert_eq!(cluster.count_kind("suspect", since), 0, "users hear nothing of it");
+        assert_eq!(cluster.count_kind("suspect", since), 0, "verification emits no event");
         assert_eq!(cluster.count_kind("down", since), 0);
+        forger.refresh_incarnation(&cluster);
         report_n4(&mut cluster, &mut forger, Report::GossipedSuspicion);
         report_n4(&mut cluster, &mut forger, Report::NoResponse);
-        cluster.run_for(millis(0));
-        assert_eq!(cluster.count_kind("down", since), 0, "n4 has refuted that incarnation");
+        cluster.run_for(secs(5));
+        assert_eq!(cluster.count_kind("down", since), 0, "n4 refutes both reports");
     }
 }
 

@@ -20,6 +20,7 @@ pub(crate) const DIGEST: u8 = 3;
 const LONGEST: usize = 1_232;
 
 pub(crate) const SWIM: u8 = 6;
+pub(crate) const LEAVING_ACK: u8 = 10;
 pub(crate) const TRANSFER: u8 = 15;
 pub(crate) const PROBE: u8 = 16;
 pub(crate) const PROBE_ACK: u8 = 17;

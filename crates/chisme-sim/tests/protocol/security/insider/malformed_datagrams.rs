@@ -5,21 +5,20 @@ use chisme_proto::Rejection;
 use chisme_sim::{Datagram, Simulation, few_seeds, millis, secs};
 use rand::seq::IndexedRandom;
 
-use super::forger::{BODY, PROBE, PROBE_ACK, RELAY, SWIM, UPDATES, cluster_with_forger, section};
+use super::forger::{
+    BODY, LEAVING_ACK, PROBE, PROBE_ACK, RELAY, SWIM, UPDATES, cluster_with_forger, section,
+};
 
 #[test]
 fn valid_forged_datagram_is_accepted() {
-    let (mut cluster, mut forger, recorded) = cluster_with_forger(1);
-    let target = cluster.address("n0");
+    let (mut cluster, mut forger, _) = cluster_with_forger(1);
     let session = cluster.session("n0").to_u64().to_be_bytes();
-    let model = recorded.iter().rev().find(|d| d.to == target && d.bytes[14..22] == session);
     let body = [forger.sender.clone(), section(BODY, &[])].concat();
     // Stop the real process, whose datagrams would be rejected as replays after the forged one.
     cluster.crash("mad");
     cluster.run_for(millis(20));
-    let kind_leaving_ack = 10;
     let before = cluster.counters("n0");
-    let forged = forger.seal(kind_leaving_ack, &model.expect("one").bytes[14..22], &body);
+    let forged = forger.seal(LEAVING_ACK, &session, &body);
     cluster.inject(forger.from, "n0", &forged);
     cluster.run_for(millis(3));
     let after = cluster.counters("n0");
