@@ -58,19 +58,24 @@ link! {
     /// The fraction of datagrams that is lost independently, 0.0 to 1.0.
     loss: Option<f64>, Loss => loss.map(|part| SettingValue::fraction("loss", part));
     /// The fraction that is delivered twice.
-    duplicate: Option<f64>, Duplicate => duplicate.map(|part| SettingValue::fraction("duplicate", part));
+    duplicate: Option<f64>, Duplicate =>
+        duplicate.map(|part| SettingValue::fraction("duplicate", part));
     /// The fraction that is delayed by one to three additional latencies.
     reorder: Option<f64>, Reorder => reorder.map(|part| SettingValue::fraction("reorder", part));
     /// The fraction in which one bit is flipped.
     corrupt: Option<f64>, Corrupt => corrupt.map(|part| SettingValue::fraction("corrupt", part));
     /// The fraction that is truncated.
-    truncate: Option<f64>, Truncate => truncate.map(|part| SettingValue::fraction("truncate", part));
+    truncate: Option<f64>, Truncate =>
+        truncate.map(|part| SettingValue::fraction("truncate", part));
     /// Delivers a fraction of the datagrams again much later.
     late_replay: Option<LateReplay>, LateReplay =>
         late_replay.map(|replay| SettingValue::fraction("late_replay.part", replay.part));
     /// The latency. Default: 0.2 to 2 ms.
     latency: Option<Latency>, Latency =>
-        latency.map(|it| SettingValue { part: Some(1.0), ..SettingValue::text(format!("latency {it}")) });
+        latency.map(|it| SettingValue {
+            part: Some(1.0),
+            ..SettingValue::text(format!("latency {it}"))
+        });
     /// Additional loss in bursts.
     burst: Option<Burst>, Burst => burst.map(|burst| SettingValue {
         description: format!("bursts of loss {}", percent(burst.loss)),

@@ -355,7 +355,8 @@ export class History {
     const isThere = views.exists(subject);
     const died = isThere ? undefined : this.died[subject];
     const kind = to === ALIVE && before === SUSPECT ? "trusted" : to === DOWN && isThere ? "wrong" : STATES[to];
-    const [ofWho, ofWhom] = kind === "wrong" ? this.faultSuffixes({ at, observer, subject }) : ["", ""];
+    const [ofWho, ofWhom] =
+      kind === "wrong" ? this.faultSuffixes({ at, observer, subject }) : ["", ""];
     const keys = [`about ${subject}`, `by ${observer}`].map((key) => [kind, ofWho, ofWhom, key].join());
     const fits = (line) => line && at - line.last < TOGETHER && !this.faults.some(({ from }) => line.last < from && from <= at)
       && (line.whom.has(subject) ? line.whom.size === 1 : line.who.has(observer) && line.who.size === 1);

@@ -20,7 +20,8 @@ pub(crate) struct ReplayCommand {
 }
 
 impl ReplayCommand {
-    /// Creates a replay command for the scenario argument `selector`. `dir` is the value of `--dir`.
+    /// Creates a replay command for the scenario argument `selector`. `dir` is the value of
+    /// `--dir`.
     pub(crate) fn new(selector: &str, dir: Option<&Path>, overrides: &Overrides) -> Self {
         let mut set = Vec::new();
         for text in &overrides.set {
