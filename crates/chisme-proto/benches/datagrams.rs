@@ -2,24 +2,22 @@
 //!
 //! Every datagram is sealed and opened, so a bare HMAC of the same size serves as a baseline.
 
+#[path = "../tests/network/mod.rs"]
+mod network;
+
 use std::hint::black_box;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme_proto::{
-    ClusterName, Command, Config, Contact, Cookie, Encryption, Endpoints, Identity, Input, Instant,
-    KeyRing, Node, NodeName, Output, RequestId, Session, StretchedCookie,
-};
+use chisme_proto::{Command, Encryption, Endpoints, Identity, Input, NodeName, Session};
 use divan::Bencher;
 use ring::hmac;
 
+use network::Network;
+use network::setup::secs;
+
 fn main() {
     divan::main();
-}
-
-fn keys() -> KeyRing {
-    let cookie = Cookie::new(&"5a".repeat(32)).expect("valid");
-    KeyRing::new(&StretchedCookie::stretch(&cookie), &ClusterName::default())
 }
 
 /// Measures the HMAC alone, at the sizes of a Ping, a small broadcast and the largest datagram.
@@ -33,9 +31,9 @@ fn bare_hmac(bencher: Bencher<'_, '_>, len: usize) {
 /// Measures rejecting a datagram that matches none of the node's keys.
 #[divan::bench(args = [90, 250, 1_232])]
 fn unknown_key(bencher: Bencher<'_, '_>, len: usize) {
-    let mut pair = Pair::joined();
+    let mut pair = joined_pair();
     let (bytes, from, now) = (vec![7; len], SocketAddr::from(([10, 9, 9, 9], 1)), pair.now);
-    let node = &mut pair.nodes[0].1;
+    let node = pair.node_mut(1);
     bencher.bench_local(|| node.handle_input(Input::Datagram { from, bytes: &bytes }, now));
 }
 
@@ -43,23 +41,23 @@ fn unknown_key(bencher: Bencher<'_, '_>, len: usize) {
 /// datagrams. The nodes' seed timers also fire, and occasionally add a datagram.
 #[divan::bench(sample_count = 1_000, args = ["plain", "encrypted"])]
 fn ping_and_ack(bencher: Bencher<'_, '_>, kind: &str) {
-    let mut pair = Pair::joined();
-    for (_, node) in &mut pair.nodes {
+    let mut pair = joined_pair();
+    for n in [1, 2] {
         let encryption = if kind == "encrypted" { Encryption::On } else { Encryption::Off };
-        node.handle_input(Input::Command(Command::Encrypt(encryption)), pair.now);
+        pair.command(n, Command::Encrypt(encryption));
     }
     bencher.bench_local(|| {
-        let before = pair.carried;
+        pair.sent.clear();
         pair.run_for(PROBE_PERIOD);
-        assert!(pair.carried >= before + 2, "a probe and its answer");
+        assert!(pair.sent.len() >= 2, "a probe and its answer");
     });
 }
 
 /// Measures adding `members` members at once, as when a joining node receives the member list.
 #[divan::bench(sample_count = 20, args = [1_000, 10_000])]
 fn learn_members(bencher: Bencher<'_, '_>, members: u16) {
-    let mut pair = Pair::joined();
-    let (now, node) = (pair.now, &mut pair.nodes[0].1);
+    let mut pair = joined_pair();
+    let (now, node) = (pair.now, pair.node_mut(1));
     let mut session = 0;
     bencher.bench_local(|| {
         session += 1;
@@ -81,74 +79,13 @@ fn assumed(members: u16, session: u64) -> Vec<Identity> {
 
 const PROBE_PERIOD: Duration = Duration::from_secs(1);
 
-/// Two nodes under virtual time, on a network without loss or latency.
-struct Pair {
-    nodes: [(SocketAddr, Node); 2],
-    now: Instant,
-    carried: u64,
-}
-
-impl Pair {
-    /// Returns two nodes that have formed a cluster. Only the first node probes regularly.
-    fn joined() -> Self {
-        let node = |n: u8, probe_period| {
-            let addr = SocketAddr::from(([10, 0, 0, n], 4747));
-            let mut config = Config::new(keys());
-            config.detector.probe_period = probe_period;
-            let identity = Identity {
-                name: NodeName::parse(&format!("n{n}@host")).expect("valid"),
-                session: Session::new(1_735_689_600_000, n.into()),
-                endpoints: Endpoints::one(addr),
-            };
-            (addr, Node::new(config, identity, [n; 32], Instant::default()).expect("valid"))
-        };
-        let nodes = [node(1, PROBE_PERIOD), node(2, Duration::from_secs(3_600))];
-        let mut pair = Self { nodes, now: Instant::default(), carried: 0 };
-        let contact = Contact { addr: pair.nodes[1].0, wanted_name: None };
-        let connect = Command::Connect { request: RequestId(1), contacts: vec![contact] };
-        pair.nodes[0].1.handle_input(Input::Command(connect), pair.now);
-        pair.run_for(Duration::from_secs(300));
-        for (_, node) in &pair.nodes {
-            assert_eq!(node.status().live, 2);
-        }
-        pair
-    }
-
-    fn run_for(&mut self, duration: Duration) {
-        let end = self.now + duration;
-        loop {
-            while self.carry() {}
-            let due = |(_, node): &(SocketAddr, Node)| node.poll_timeout();
-            let [first, second] = self.nodes.each_ref().map(due);
-            let Some(next) = first.into_iter().chain(second).min().filter(|&next| next <= end)
-            else {
-                break;
-            };
-            self.now = next;
-            for (_, node) in &mut self.nodes {
-                if node.poll_timeout() == Some(next) {
-                    node.handle_input(Input::Timeout, next);
-                }
-            }
-        }
-        self.now = end;
-    }
-
-    /// Delivers all pending datagrams. Returns false if neither node had any output.
-    fn carry(&mut self) -> bool {
-        let mut any = false;
-        for n in 0..2 {
-            let from = self.nodes[n].0;
-            while let Some(output) = self.nodes[n].1.poll_output() {
-                any = true;
-                if let Output::Transmit { to, bytes, .. } = output {
-                    self.carried += 1;
-                    assert_eq!(to, self.nodes[1 - n].0);
-                    let datagram = Input::Datagram { from, bytes: &bytes };
-                    self.nodes[1 - n].1.handle_input(datagram, self.now);
-                }
-            }
-        }
-        any
-    }
+/// Returns two nodes that have formed a cluster. Only node 1 probes regularly.
+fn joined_pair() -> Network {
+    let mut net = Network::default();
+    net.start_with(1, |setup| setup.config.detector.probe_period = PROBE_PERIOD);
+    net.start_with(2, |setup| setup.config.detector.probe_period = secs(3_600));
+    net.connect(1, 2);
+    net.run_for(secs(300));
+    assert!(net.nodes().all(|(_, node)| node.status().live == 2));
+    net
 }

@@ -3,6 +3,7 @@
 mod anti_entropy;
 mod assumed_members;
 mod handshake;
+mod network;
 mod process_crashes;
 mod protocol_document;
 mod seeds;

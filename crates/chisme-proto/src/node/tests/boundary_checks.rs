@@ -7,19 +7,19 @@
 //! - after an input, foca's member list differs from the group's live members in the member table.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 
+use super::network::Observer;
 use crate::detector::swim::inspection::{Crossing, FocaTimer};
 use crate::wire::tests::golden::{hex, ring};
 use crate::wire::{self, Body, DetectorMessage, Kind, Relay, envelope};
-use crate::{Node, SwimMessage};
+use crate::{Instant, Node, SwimMessage};
 
 #[derive(Default)]
 pub(super) struct Boundary {
     /// Every packet written by any foca instance.
     written: BTreeSet<Box<[u8]>>,
-    /// Each node's pending foca timers, with the time they were requested in milliseconds.
-    pending: BTreeMap<SocketAddr, Vec<(FocaTimer, u64)>>,
+    /// Each node's pending foca timers, with the time they were requested.
+    pending: BTreeMap<u8, Vec<(FocaTimer, Instant)>>,
     pub(super) exercised: Exercised,
 }
 
@@ -33,17 +33,9 @@ pub(super) struct Exercised {
     pub(super) relayed_packets: usize,
 }
 
-impl Boundary {
-    /// Checks a node after an input. `datagram` holds the received bytes if the input was a
-    /// datagram.
-    pub(super) fn check_input(
-        &mut self,
-        addr: SocketAddr,
-        node: &mut Node,
-        datagram: Option<&[u8]>,
-        now: u64,
-    ) {
-        let pending = self.pending.entry(addr).or_default();
+impl Observer for Boundary {
+    fn check_input(&mut self, n: u8, node: &mut Node, datagram: Option<&[u8]>, now: Instant) {
+        let pending = self.pending.entry(n).or_default();
         for crossing in node.components.swim.take_crossings() {
             match crossing {
                 Crossing::Started => {
@@ -54,13 +46,13 @@ impl Boundary {
                 Crossing::Read(packet) => {
                     assert!(
                         self.written.contains(&packet),
-                        "{addr} at {now} ms: no foca wrote {}",
+                        "node {n} at {now:?}: no foca wrote {}",
                         hex(&packet)
                     );
                     let arrived = datagram.and_then(foca_packet);
                     assert!(
                         arrived.as_ref() == Some(&packet),
-                        "{addr} at {now} ms: {} did not arrive",
+                        "node {n} at {now:?}: {} did not arrive",
                         hex(&packet)
                     );
                     self.exercised.messages_read.extend(SwimMessage::from_u8(packet[0]));
@@ -73,40 +65,42 @@ impl Boundary {
                     // mask a lost timer.
                     let place = pending.iter().rposition(|(requested, _)| *requested == timer);
                     let place = place.unwrap_or_else(|| {
-                        panic!("{addr} at {now} ms: foca did not request {timer:?}")
+                        panic!("node {n} at {now:?}: foca did not request {timer:?}")
                     });
                     pending.remove(place);
                     self.exercised.timers_delivered.insert(name_of(&timer));
                 }
             }
         }
-        assert_eq!(node.counters.swim_errors, 0, "{addr} at {now} ms: errors of foca");
+        assert_eq!(node.counters.swim_errors, 0, "node {n} at {now:?}: foca reported errors");
         check_members(node, now);
     }
 
     /// Asserts that any foca packet in an outgoing datagram was really written by foca.
-    pub(super) fn check_sent(&self, datagram: &[u8]) {
+    fn check_sent(&self, datagram: &[u8]) {
         if let Some(packet) = foca_packet(datagram) {
             assert!(self.written.contains(&packet), "no foca wrote {}", hex(&packet));
         }
     }
+}
 
-    /// Returns a node's foca timers that were requested earlier than `before` (in milliseconds) and
+impl Boundary {
+    /// Returns a node's foca timers that were requested earlier than `before` and
     /// never delivered. foca must have at least one member, as it invalidates its timers otherwise.
-    pub(super) fn undelivered(&self, addr: SocketAddr, before: u64) -> Vec<&(FocaTimer, u64)> {
-        let pending = self.pending[&addr].iter();
+    pub(super) fn undelivered(&self, n: u8, before: Instant) -> Vec<&(FocaTimer, Instant)> {
+        let pending = self.pending[&n].iter();
         let present = pending.clone().rev().find_map(|(timer, _)| match timer {
             FocaTimer::ProbeRandomMember(token) => Some(*token),
             _ => None,
         });
-        assert!(present.is_some(), "the foca of {addr} does not probe");
+        assert!(present.is_some(), "the foca of node {n} does not probe");
         let valid =
             pending.filter(|(timer, _)| token_of(timer).is_none() || token_of(timer) == present);
         valid.filter(|(_, requested)| *requested < before).collect()
     }
 }
 
-fn check_members(node: &Node, now: u64) {
+fn check_members(node: &Node, now: Instant) {
     let swim = &node.components.swim;
     let own_prefix = node.local.short_id().hash_prefix();
     let mut in_table = Vec::new();
@@ -119,7 +113,7 @@ fn check_members(node: &Node, now: u64) {
     let mut in_foca = swim.members();
     in_foca.sort_by_key(|(id, _)| *id);
     in_table.sort_by_key(|(id, _)| *id);
-    assert_eq!(in_foca, in_table, "{} at {now} ms: foca and the member table", node.name());
+    assert_eq!(in_foca, in_table, "{} at {now:?}: foca and the member table", node.name());
 }
 
 /// Returns a timer's token. foca changes the token when it loses its last member, which invalidates

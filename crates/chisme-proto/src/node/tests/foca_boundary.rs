@@ -4,38 +4,41 @@
 //! timer type, then checks that no timer was lost.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use super::harness::{START, World, addr, node_with};
-use crate::{MemberState, Session, SwimMessage};
+use super::network::setup::{contact, secs};
+use super::network::{Firewall, Network};
+use crate::{MemberState, SwimMessage};
 
 const NODES: u8 = 7;
 
 /// Long enough for all timers to fire: `RemoveDown` is deferred by a minute, and then until foca's
 /// next probe.
-const CALM_MS: u64 = 70_000;
+const SETTLE_TIME: Duration = secs(70);
 
 /// foca's probe interval: every other one-second probe period.
-const TURN_MS: u64 = 2_000;
+const PROBE_INTERVAL: Duration = secs(2);
 
 #[test]
 fn foca_gets_only_real_packets_and_its_own_timers() {
-    let mut world = World::joined(NODES);
-    world.has_seeds = true;
-    lose_every_third_datagram(&mut world);
-    cut_one_way(&mut world);
-    freeze(&mut world);
-    partition_and_heal(&mut world);
-    isolate_and_heal(&mut world);
-    restart(&mut world);
-    crash(&mut world);
-    world.run(CALM_MS);
+    let mut net = Network::joined(NODES);
+    net.seeds = Some((1..=3).map(contact).collect());
+    lose_every_third_datagram(&mut net);
+    block_one_way(&mut net);
+    freeze(&mut net);
+    partition_and_heal(&mut net);
+    isolate_and_heal(&mut net);
+    restart(&mut net);
+    crash(&mut net);
+    let cutoff = net.now + (SETTLE_TIME - PROBE_INTERVAL);
+    net.run_for(SETTLE_TIME);
 
-    assert_all_alive(&world);
-    for (addr, _) in &world.nodes {
-        let lost = world.boundary.undelivered(*addr, world.now - TURN_MS);
-        assert!(lost.is_empty(), "the foca of {addr} never got {lost:?}");
+    assert_all_alive(&net);
+    for (n, _) in net.nodes() {
+        let lost = net.boundary().undelivered(n, cutoff);
+        assert!(lost.is_empty(), "the foca of node {n} never got {lost:?}");
     }
-    let exercised = &world.boundary.exercised;
+    let exercised = &net.boundary().exercised;
     assert_eq!(exercised.messages_read, SwimMessage::ALL.iter().copied().collect());
     let timers = ["ProbeRandomMember", "SendIndirectProbe", "ChangeSuspectToDown", "RemoveDown"];
     assert_eq!(exercised.timers_delivered, BTreeSet::from(timers));
@@ -44,80 +47,68 @@ fn foca_gets_only_real_packets_and_its_own_timers() {
     assert_eq!(exercised.instances, usize::from(NODES) + 1, "one for each process");
 }
 
-fn lose_every_third_datagram(world: &mut World) {
-    world.loses = 3;
-    world.run(20_000);
-    world.loses = usize::MAX;
+fn lose_every_third_datagram(net: &mut Network) {
+    net.lose_every(3);
+    net.run_for(secs(20));
+    net.heal();
 }
 
 /// Blocks node 1's datagrams to nodes 2 and 3, forcing it to use relays.
-fn cut_one_way(world: &mut World) {
-    world.way = |from, to, _| {
-        let is_cut = from == addr(1) && (to == addr(2) || to == addr(3));
-        (!is_cut).then_some((from, to))
-    };
-    world.run(30_000);
-    heal(world);
+fn block_one_way(net: &mut Network) {
+    net.block(1, 2, Firewall::Drops);
+    net.block(1, 3, Firewall::Drops);
+    net.run_for(secs(30));
+    heal(net);
 }
 
 /// Freezes node 4 twice: first until it is suspected, then until it is declared down.
-fn freeze(world: &mut World) {
+fn freeze(net: &mut Network) {
     for state in [MemberState::Suspect, MemberState::Down] {
-        world.stop(4);
-        run_until(world, 4, state);
-        world.resume(4);
-        heal(world);
+        net.pause(4);
+        net.run_until(secs(20), |net| net.state(1, 4) == state);
+        net.resume(4);
+        heal(net);
     }
 }
 
-fn partition_and_heal(world: &mut World) {
-    world.way = |from, to, _| ((from <= addr(3)) == (to <= addr(3))).then_some((from, to));
-    world.run(20_000);
-    assert_eq!((world.state(5, 1), world.state(1, 5)), (MemberState::Down, MemberState::Down));
-    heal(world);
+fn partition_and_heal(net: &mut Network) {
+    net.partition(&[1, 2, 3]);
+    net.run_for(secs(20));
+    assert_eq!((net.state(1, 5), net.state(5, 1)), (MemberState::Down, MemberState::Down));
+    heal(net);
 }
 
 /// Isolates node 5, so that its foca instance loses its last member and invalidates its timers.
-fn isolate_and_heal(world: &mut World) {
-    world.way = |from, to, _| (from != addr(5) && to != addr(5)).then_some((from, to));
-    world.run(30_000);
-    assert!(world.node(5).components.swim.members().is_empty());
-    heal(world);
+fn isolate_and_heal(net: &mut Network) {
+    net.partition(&[5]);
+    net.run_for(secs(30));
+    assert!(net.node(5).components.swim.members().is_empty());
+    heal(net);
 }
 
-fn restart(world: &mut World) {
-    let now = world.now;
-    *world.node(6) = node_with(6, Session::new(START + now, 6), now, |_| {});
-    world.connect(6, 1);
-    heal(world);
+fn restart(net: &mut Network) {
+    net.restart(6);
+    net.connect(6, 1);
+    heal(net);
 }
 
-fn crash(world: &mut World) {
-    world.kill(NODES);
-    run_until(world, NODES, MemberState::Down);
+fn crash(net: &mut Network) {
+    net.kill(NODES);
+    net.run_until(secs(20), |net| net.state(1, NODES) == MemberState::Down);
 }
 
 /// Restores the network and waits for the cluster to converge.
 #[track_caller]
-fn heal(world: &mut World) {
-    world.way = |from, to, _| Some((from, to));
-    world.run(20_000);
-    assert_all_alive(world);
-}
-
-/// Runs until node 1 sees `member` in the given state.
-fn run_until(world: &mut World, member: u8, state: MemberState) {
-    let deadline = world.now + 20_000;
-    while world.state(member, 1) != state {
-        assert!(world.now < deadline, "node {member} is never {state}");
-        world.run(1);
-    }
+fn heal(net: &mut Network) {
+    net.heal();
+    net.run_for(secs(20));
+    assert_all_alive(net);
 }
 
 #[track_caller]
-fn assert_all_alive(world: &World) {
-    for (addr, node) in &world.nodes {
+fn assert_all_alive(net: &Network) {
+    for (n, node) in net.nodes() {
         let alive = node.members.iter().filter(|member| member.is_alive()).count();
-        assert_eq!(alive + 1, world.nodes.len(), "in the view of {addr} at {} ms", world.now);
+        assert_eq!(alive + 1, net.nodes().count(), "in the view of node {n} at {:?}", net.now);
     }
 }

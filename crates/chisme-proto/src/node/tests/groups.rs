@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::ops::Range;
 
 use super::boundary_checks::foca_packet;
-use super::harness::{World, addr, node_with, session};
+use super::network::setup::{addr, secs, session};
+use super::network::{Datagram, Fate, Network};
 use crate::detector::swim::Contents;
 use crate::types::Status;
-use crate::wire::tests::golden::name;
 use crate::wire::{Body, Kind, Update, write_updates};
 use crate::{Command, Endpoints, Identity, MemberState, SwimMessage};
 
@@ -20,74 +20,72 @@ const OUTSIDER: u8 = 2;
 fn assumed(number: u16) -> Identity {
     let [high, low] = number.to_be_bytes();
     let endpoints = Endpoints::one(SocketAddr::from(([10, 1, high, low], 4747)));
-    Identity { name: name(&format!("m{number}@host")), session: session(0), endpoints }
+    let name = format!("m{number}@host").parse().expect("the name is valid");
+    Identity { name, session: session(0), endpoints }
 }
 
 /// Returns a cluster of node 1 and the outsider. Sync datagrams are dropped, so the outsider never
 /// learns about node 1's fake members.
-fn pair() -> World {
-    let nodes = [1, OUTSIDER].map(|n| node_with(n, session(n), 0, |_| {}));
-    let mut world = World::of(nodes.into());
-    world.connect(OUTSIDER, 1);
-    world.run(6_000);
-    world.loses_kind = Some(Kind::Sync);
-    world
+fn pair() -> Network {
+    let mut net = Network::checked();
+    net.start(1);
+    net.start(OUTSIDER);
+    net.connect(OUTSIDER, 1);
+    net.run_for(secs(6));
+    net.intercept_kind(Kind::Sync, || Fate::Lost);
+    net
 }
 
-fn assume(world: &mut World, numbers: Range<u16>) {
-    world.command(1, Command::Assume(numbers.map(assumed).collect()));
+fn assume(net: &mut Network, numbers: Range<u16>) {
+    net.command(1, Command::Assume(numbers.map(assumed).collect()));
 }
 
 /// Makes the outsider report to node 1 that the given members have left.
-fn leave(world: &mut World, numbers: Range<u16>) {
+fn leave(net: &mut Network, numbers: Range<u16>) {
     for Identity { name, session, endpoints } in numbers.map(assumed) {
         let update = Update::new(name, session, endpoints, Status::new(MemberState::Left, 0));
         let body = write_updates(&[update]);
-        world.forge(OUTSIDER, 1, &Body::Updates(body.into()));
+        net.forge(OUTSIDER, 1, &Body::Updates(body.into()));
     }
 }
 
 /// Returns the length in bits of the hash prefix shared by node 1's group, and the number of peers
 /// in that group.
-fn group(world: &mut World) -> (u32, usize) {
-    let swim = &world.node(1).components.swim;
+fn group(net: &Network) -> (u32, usize) {
+    let swim = &net.node(1).components.swim;
     (swim.group_bits(), swim.members().len())
 }
 
 #[test]
 fn group_splits_above_256_members_and_merges_again() {
-    let mut world = pair();
-    assume(&mut world, 0..255);
-    assert_eq!(group(&mut world), (0, 256));
-    assume(&mut world, 255..256);
-    let (bits, members) = group(&mut world);
+    let mut net = pair();
+    assume(&mut net, 0..255);
+    assert_eq!(group(&net), (0, 256));
+    assume(&mut net, 255..256);
+    let (bits, members) = group(&net);
     assert!(bits == 1 && (100..156).contains(&members), "{bits} bits, {members} members");
-    assume(&mut world, 256..700);
-    assert_eq!(group(&mut world).0, 2);
+    assume(&mut net, 256..700);
+    assert_eq!(group(&net).0, 2);
 
-    leave(&mut world, 192..700);
-    assert_eq!(
-        group(&mut world).0,
-        1,
-        "193 members are too many, or the group would soon split again"
-    );
-    leave(&mut world, 150..192);
-    assert_eq!(group(&mut world), (0, 151));
+    leave(&mut net, 192..700);
+    assert_eq!(group(&net).0, 1, "193 members are too many, or the group would soon split again");
+    leave(&mut net, 150..192);
+    assert_eq!(group(&net), (0, 151));
 }
 
 #[test]
 fn ping_from_outside_the_group_is_answered() {
-    let mut world = pair();
-    assume(&mut world, 0..300);
-    let outsider = world.node(OUTSIDER).local.short_id();
-    let members = world.node(1).components.swim.members();
+    let mut net = pair();
+    assume(&mut net, 0..300);
+    let outsider = net.node(OUTSIDER).local.short_id();
+    let members = net.node(1).components.swim.members();
     assert!(members.iter().all(|(id, _)| *id != outsider));
 
-    let since = world.sent.len();
-    world.run(6_000);
+    let since = net.sent.len();
+    net.run_for(secs(6));
     let mut pings = Vec::new();
     let mut acks = Vec::new();
-    for (_, from, to, bytes) in &world.sent[since..] {
+    for Datagram { from, to, bytes, .. } in &net.sent[since..] {
         let Some(packet) = foca_packet(bytes) else { continue };
         if *from == addr(OUTSIDER) && packet[0] == SwimMessage::Ping as u8 {
             pings.push(packet[1]);
@@ -99,5 +97,5 @@ fn ping_from_outside_the_group_is_answered() {
         }
     }
     assert!(pings.len() >= 2 && acks == pings, "Pings {pings:?}, Acks {acks:?}");
-    assert_eq!(world.state(1, OUTSIDER), MemberState::Alive);
+    assert_eq!(net.state(OUTSIDER, 1), MemberState::Alive);
 }

@@ -1,28 +1,19 @@
 //! Tests the join handshake, including a member that leaves right after joining.
 
-use std::net::SocketAddr;
-
-use super::harness::{START, World, addr, at, node_with, session};
-use crate::wire::tests::golden::ring;
+use super::network::setup::{addr, millis, secs};
+use super::network::{Datagram, Network};
 use crate::wire::{Kind, envelope};
-use crate::{
-    Command, Config, Contact, ContactResult, Endpoints, Event, Identity, Input, MemberState, Node,
-    Output, RequestId, Session, VersionRange,
-};
+use crate::{Command, Contact, ContactResult, Event, MemberState, RequestId, VersionRange};
 
 #[test]
 fn different_lowest_versions_are_refused() {
-    let versions =
-        |min, max| move |config: &mut Config| config.versions = VersionRange { min, max };
-    let nodes = vec![
-        node_with(1, session(1), 0, versions(1, 2)),
-        node_with(2, session(2), 0, versions(2, 3)),
-    ];
-    let mut world = World::of(nodes);
-    world.connect(2, 1);
-    world.run(6_000);
-    assert!(matches!(world.results[..], [ContactResult::Refused(_)]), "{:?}", world.results);
-    assert_eq!(world.node(1).members.up(), 0);
+    let mut net = Network::checked();
+    net.start_with(1, |setup| setup.config.versions = VersionRange { min: 1, max: 2 });
+    net.start_with(2, |setup| setup.config.versions = VersionRange { min: 2, max: 3 });
+    net.connect(2, 1);
+    net.run_for(secs(6));
+    assert!(matches!(net.results[..], [ContactResult::Refused(_)]), "{:?}", net.results);
+    assert_eq!(net.node(1).members.up(), 0);
 }
 
 #[test]
@@ -30,61 +21,55 @@ fn every_hello_is_long_enough() {
     for len in 3..=250 {
         let name: crate::NodeName = format!("{}@b", "a".repeat(len)).parse().expect("valid");
         let wanted_name = Some(name.clone());
-        let identity = Identity { name, session: session(1), endpoints: Endpoints::one(addr(1)) };
-        let mut node = Node::new(Config::new(ring()), identity, [1; 32], at(0)).expect("valid");
+        let mut net = Network::checked();
+        net.start_with(1, |setup| setup.identity.name = name);
         let contacts = vec![Contact { addr: addr(2), wanted_name }];
-        let connect = Command::Connect { request: RequestId(1), contacts };
-        node.handle_input(Input::Command(connect), at(0));
-        while let Some(output) = node.poll_output() {
-            if let Output::Transmit { bytes, .. } = output {
-                assert!((448..=envelope::MAX_DATAGRAM).contains(&bytes.len()), "{}", bytes.len());
-            }
+        net.command(1, Command::Connect { request: RequestId(1), contacts });
+        for Datagram { bytes, .. } in &net.sent {
+            assert!((448..=envelope::MAX_DATAGRAM).contains(&bytes.len()), "{}", bytes.len());
         }
     }
 }
 
 #[test]
 fn connect_resumes_after_process_pause() {
-    let mut world = World::of(vec![node_with(1, session(1), 0, |_| {})]);
-    world.connect(1, 2);
-    world.now += 10_000;
-    world.run(100);
-    assert!(world.results.is_empty(), "no time has passed for the answer");
-    assert!(world.count(Kind::Hello, 1, 10_000) <= 2);
-    world.nodes.push((addr(2), node_with(2, session(2), world.now, |_| {})));
-    world.run(3_000);
-    assert!(matches!(world.results[..], [ContactResult::Joined(_)]), "{:?}", world.results);
+    let mut net = Network::checked();
+    net.start(1);
+    net.connect(1, 2);
+    net.skip(secs(10));
+    let resumed = net.now;
+    net.run_for(millis(100));
+    assert!(net.results.is_empty(), "no time has passed for the answer");
+    assert!(net.count_sent(Kind::Hello, 1, resumed) <= 2);
+    net.start(2);
+    net.run_for(secs(3));
+    assert!(matches!(net.results[..], [ContactResult::Joined(_)]), "{:?}", net.results);
 }
 
 #[test]
 fn finished_attempts_leave_no_timer() {
-    let mut world = World::joined(2);
-    let before = world.node(1).timers.len();
+    let mut net = Network::joined(2);
+    let before = net.node(1).timers.len();
     for _ in 0..15 {
-        world.now += 1;
-        world.connect(1, 2);
+        net.skip(millis(1));
+        net.connect(1, 2);
     }
-    assert_eq!(world.results.len(), 1 + 15);
-    assert!(world.node(1).timers.len() <= before + 2);
+    assert_eq!(net.results.len(), 1 + 15);
+    assert!(net.node(1).timers.len() <= before + 2);
 }
 
 #[test]
 fn member_that_left_is_not_reported_up() {
-    let mut world = World::joined(4);
-    let now = world.now;
-    *world.node(2) = node_with(2, Session::new(START + now, 2), now, |_| {});
-    world.connect(2, 3);
-    while world.results.len() < 4 {
-        world.run(1);
+    let mut net = Network::joined(4);
+    net.restart(2);
+    net.connect(2, 3);
+    net.run_until(secs(60), |net| net.results.len() >= 4);
+    net.command(2, Command::Leave);
+    let left = net.now;
+    net.run_for(secs(5));
+    for (at, n, event) in &net.events {
+        let is_late = *at > left && matches!(event, Event::Up(_));
+        assert!(!is_late, "node {n} reported the member up after it left");
     }
-    world.command(2, Command::Leave);
-    let left = world.now;
-    world.run(5_000);
-    let is_late = |(when, _, event): &&(u64, SocketAddr, Event)| {
-        *when > left && matches!(event, Event::Up(_))
-    };
-    let late: Vec<_> =
-        world.events.iter().filter(is_late).map(|(when, by, _)| (when - left, by)).collect();
-    assert!(late.is_empty(), "reported up after it left: {late:?}");
-    assert!([1, 3, 4].into_iter().all(|n| world.state(2, n) == MemberState::Left));
+    assert!([1, 3, 4].into_iter().all(|n| net.state(n, 2) == MemberState::Left));
 }

@@ -1,5 +1,5 @@
-//! Whole-node tests that need access to private state. `harness` runs the nodes and calls
-//! `boundary_checks` after each input.
+//! Whole-node tests that need access to private state. They run on the shared test `network`, to
+//! which `harness` adds forged datagrams and the `boundary_checks`.
 
 mod boundary_checks;
 mod detection;
@@ -8,6 +8,8 @@ mod groups;
 mod harness;
 mod joining;
 mod keys;
+#[path = "../../../tests/network/mod.rs"]
+mod network;
 mod paths;
 mod random_steps;
 mod sessions;

@@ -3,7 +3,8 @@
 
 use proptest::prelude::*;
 
-use super::harness::{START, World, addr, node_with};
+use super::network::Network;
+use super::network::setup::{START, contact, millis, secs};
 use crate::node::Phase;
 use crate::types::Status;
 use crate::{Command, MemberState, Session};
@@ -13,7 +14,7 @@ use crate::{Command, MemberState, Session};
 enum Step {
     Run(u64),
     Connect(u8, u8),
-    Stop(u8),
+    Pause(u8),
     Resume(u8),
     Restart(u8),
     Leave(u8),
@@ -26,7 +27,7 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         4 => (1..3_000_u64).prop_map(Step::Run),
         2 => (n(), n()).prop_map(|(by, to)| Step::Connect(by, to)),
-        1 => n().prop_map(Step::Stop),
+        1 => n().prop_map(Step::Pause),
         1 => n().prop_map(Step::Resume),
         1 => n().prop_map(Step::Restart),
         1 => n().prop_map(Step::Leave),
@@ -43,56 +44,53 @@ proptest! {
     /// The harness also compares the member table with foca's after each input.
     #[test]
     fn cluster_converges_after_random_steps(steps in proptest::collection::vec(step(), 1..24)) {
-        let mut world = World::joined(3);
-        world.has_seeds = true;
+        let mut net = Network::joined(3);
+        net.seeds = Some((1..=3).map(contact).collect());
         let mut sessions = START;
         for step in steps {
-            let is_stopped = |n| world.stopped.iter().any(|(at, _)| *at == addr(n));
             match step {
-                Step::Run(ms) => world.run(ms),
-                Step::Connect(by, to) if !is_stopped(by) => world.connect(by, to),
-                Step::Stop(n) if !is_stopped(n) => world.stop(n),
-                Step::Resume(n) if is_stopped(n) => world.resume(n),
-                Step::Restart(n) if !is_stopped(n) => {
+                Step::Run(ms) => net.run_for(millis(ms)),
+                Step::Connect(by, to) if !net.is_paused(by) => net.connect(by, to),
+                Step::Pause(n) if !net.is_paused(n) => net.pause(n),
+                Step::Resume(n) if net.is_paused(n) => net.resume(n),
+                Step::Restart(n) if !net.is_paused(n) => {
                     sessions += 60_000;
-                    let now = world.now;
-                    *world.node(n) = node_with(n, Session::new(sessions, 1), now, |_| {});
+                    net.start_with(n, |setup| setup.identity.session = Session::new(sessions, 1));
                 }
-                Step::Leave(n) if !is_stopped(n) => {
-                    world.command(n, Command::Leave);
+                Step::Leave(n) if !net.is_paused(n) => {
+                    net.command(n, Command::Leave);
                 }
-                Step::Report(by, to, about, incarnation, state) if !is_stopped(to) => {
+                Step::Report(by, to, about, incarnation, state) if !net.is_paused(to) => {
                     // Left is omitted, because recovering from a false Left takes much longer.
                     let states = [MemberState::Alive, MemberState::Suspect, MemberState::Down];
                     let state = states[usize::from(state)];
-                    world.report((by, to), about, Status::new(state, incarnation));
+                    net.report((by, to), about, Status::new(state, incarnation));
                 }
-                Step::Lose(every) => world.loses = every,
+                Step::Lose(every) => net.lose_every(every),
                 _ => {}
             }
-            for (_, node) in &world.nodes {
+            for (_, node) in net.nodes() {
                 for usage in node.usage() {
                     prop_assert!(usage.held <= usage.most, "{usage}");
                 }
             }
         }
-        world.loses = usize::MAX;
+        net.heal();
         for n in 1..=3 {
-            if world.stopped.iter().any(|(at, _)| *at == addr(n)) {
-                world.resume(n);
+            if net.is_paused(n) {
+                net.resume(n);
             }
         }
         // Restart any node that has left.
         for n in 1..=3 {
-            if !matches!(world.node(n).phase, Phase::Running) {
+            if !matches!(net.node(n).phase, Phase::Running) {
                 sessions += 60_000;
-                let now = world.now;
-                *world.node(n) = node_with(n, Session::new(sessions, 1), now, |_| {});
+                net.start_with(n, |setup| setup.identity.session = Session::new(sessions, 1));
             }
         }
-        world.run(30_000);
-        for (address, node) in &world.nodes {
-            prop_assert_eq!(node.members.up(), 2, "in the view of {}", address);
+        net.run_for(secs(30));
+        for (n, node) in net.nodes() {
+            prop_assert_eq!(node.members.up(), 2, "in the view of node {}", n);
         }
     }
 }
