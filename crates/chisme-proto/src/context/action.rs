@@ -45,7 +45,7 @@ pub(crate) enum Action {
     /// Tell MTU discovery whether full-size datagrams are arriving.
     Mtu(MtuSignal),
     /// Drop out of the cluster, because this node lost a name conflict.
-    GiveWay,
+    YieldName,
     /// Stop the node.
     Stop(StopReason),
     /// Pass an output to the driver.

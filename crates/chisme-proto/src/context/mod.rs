@@ -118,7 +118,7 @@ impl<'a> Context<'a> {
 
     /// Filters a peer's endpoints down to those within the allowed networks.
     pub(crate) fn restrict(&self, endpoints: Endpoints) -> Endpoints {
-        if self.config.allowed.is_empty() && endpoints.more[0].is_none() {
+        if self.config.allowed.is_empty() && endpoints.fallbacks[0].is_none() {
             return endpoints;
         }
         let mut allowed = Endpoints::default();

@@ -87,7 +87,7 @@ struct SetTimer {
 
 impl Timer {
     /// Returns whether the timer belongs to the failure detector.
-    pub(crate) const fn judges_others(self) -> bool {
+    pub(crate) const fn is_detector_timer(self) -> bool {
         matches!(
             self,
             Self::Probe | Self::Relays | Self::Gossip | Self::Verifier | Self::AddressTests
@@ -148,11 +148,11 @@ impl Timers {
     /// Removes and returns the earliest timer, if it is due.
     pub(crate) fn pop_due(&mut self, now: Instant) -> Option<Timer> {
         let all = self.set.iter().enumerate();
-        let (place, first) = all.min_by_key(|(_, known)| (known.at, known.number))?;
+        let (index, first) = all.min_by_key(|(_, known)| (known.at, known.number))?;
         if first.at > now {
             return None;
         }
-        Some(self.set.swap_remove(place).timer)
+        Some(self.set.swap_remove(index).timer)
     }
 
     /// Detects a process stall, postpones the timers by its length, and returns that length. The

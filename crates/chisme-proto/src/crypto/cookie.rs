@@ -57,12 +57,12 @@ impl Cookie {
     /// If the operating system's random number generator fails.
     pub fn random() -> Self {
         let mut key = Zeroizing::new([0; 32]);
-        getrandom::getrandom(key.as_mut()).expect("the operating system gives randomness");
-        Self::spelling(&key)
+        getrandom::getrandom(key.as_mut()).expect("the system RNG is available");
+        Self::from_key(&key)
     }
 
     /// Hex-encodes `key` as a cookie.
-    fn spelling(key: &[u8; 32]) -> Self {
+    fn from_key(key: &[u8; 32]) -> Self {
         const DIGITS: &[u8; 16] = b"0123456789abcdef";
         // Allocate up front, because reallocating would leave copies of the secret in memory.
         let mut text = Vec::with_capacity(64);
@@ -149,7 +149,7 @@ impl StretchedCookie {
 
     /// Returns a cookie of 64 hexadecimal digits that yields the same keys as the original cookie.
     pub fn to_cookie(&self) -> Cookie {
-        Cookie::spelling(self.0.expose_secret())
+        Cookie::from_key(self.0.expose_secret())
     }
 }
 

@@ -133,7 +133,7 @@ impl KeyRing {
         for cookie in cookies {
             ring = ring.accepting(cookie);
         }
-        ring.succeeding(self.clone())
+        ring.inheriting_from(self.clone())
     }
 
     /// Carries over the state of `before`, the keyring that this one replaces.
@@ -141,7 +141,7 @@ impl KeyRing {
     /// Drops keys that are no longer configured, including the old primary key if no peer ever used
     /// it. All other keys are kept until revoked, because peers may still use them. The oldest keys
     /// are evicted beyond [`MAX_KEPT_KEYS`].
-    pub(crate) fn succeeding(mut self, before: Self) -> Self {
+    pub(crate) fn inheriting_from(mut self, before: Self) -> Self {
         if before.find_revoked(self.primary.id).is_some() {
             let revoked = self.primary.id;
             let kept = before.primary.id;
@@ -230,9 +230,9 @@ impl KeyRing {
 
     /// Revokes an accepted key. The primary key cannot be revoked.
     pub(crate) fn revoke(&mut self, id: KeyId) {
-        if let Some(place) = self.accepted.iter().position(|key| key.id == id) {
+        if let Some(index) = self.accepted.iter().position(|key| key.id == id) {
             tracing::info!(key = %id, "a member has revoked this key");
-            self.revoked.push(self.accepted.remove(place));
+            self.revoked.push(self.accepted.remove(index));
             if self.revoked.len() > MAX_REVOKED_KEYS {
                 self.revoked.remove(0);
             }
@@ -339,16 +339,16 @@ mod tests {
         ring.note_use(ring.id(), Instant::from_nanos(1));
         // Switch to the new cookie, then reload the configuration twice.
         for next in [only(&new).accepting(&old), only(&new), only(&new)] {
-            ring = next.succeeding(ring);
+            ring = next.inheriting_from(ring);
             assert!(opens(&ring, &old) && opens(&ring, &new), "{ring:?}");
         }
         ring.revoke(only(&new).id());
         assert!(opens(&ring, &new), "the key that seals stays");
         ring.revoke(only(&old).id());
         assert!(!opens(&ring, &old));
-        let ring = only(&later).accepting(&old).succeeding(ring);
+        let ring = only(&later).accepting(&old).inheriting_from(ring);
         assert!(!opens(&ring, &old), "a configuration that still names it changes nothing");
-        let ring = only(&old).succeeding(ring);
+        let ring = only(&old).inheriting_from(ring);
         assert!(!opens(&ring, &old), "neither does one that wants to seal with it");
         assert_eq!(ring.id(), only(&later).id());
     }
@@ -364,10 +364,10 @@ mod tests {
         let expected =
             [(only(&old).id(), KeyRole::Primary), (only(&new).id(), KeyRole::Configured)];
         assert_eq!(roles(&ring), expected);
-        let unused = only(&new).succeeding(ring.clone());
+        let unused = only(&new).inheriting_from(ring.clone());
         assert_eq!(roles(&unused), [(only(&new).id(), KeyRole::Primary)]);
         ring.note_use(ring.id(), Instant::from_nanos(1));
-        let ring = only(&new).accepting(&old).succeeding(ring).with_configured(&[]);
+        let ring = only(&new).accepting(&old).inheriting_from(ring).with_configured(&[]);
         let expected = [(only(&new).id(), KeyRole::Primary), (only(&old).id(), KeyRole::Retired)];
         assert_eq!(roles(&ring), expected);
     }

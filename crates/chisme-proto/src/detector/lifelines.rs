@@ -120,7 +120,7 @@ impl Lifelines {
             let Some(entry) = cx.members.at(one.member.index) else { continue };
             // Connect only to an advertised address. Any other address probably belongs to a load
             // balancer or NAT rather than to the member.
-            let Some(addr) = entry.named_path() else {
+            let Some(addr) = entry.advertised_path() else {
                 if entry.path().is_none() {
                     cx.act(Action::FindPath(one.member));
                 }
@@ -155,7 +155,7 @@ impl Lifelines {
             }
             let member = entry.id();
             let watched = match old.iter().position(|one| one.leads_to(entry)) {
-                Some(place) => old.swap_remove(place),
+                Some(index) => old.swap_remove(index),
                 None => Watched {
                     member,
                     lifeline: None,

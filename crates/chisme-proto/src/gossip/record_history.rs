@@ -1,8 +1,8 @@
 //! Stores recent record deltas and versions, applies deltas in order, and answers requests.
 //!
-//! A large record takes several round trips to fetch, and its owner may change it in the meantime.
-//! The sender therefore keeps the version that it is serving, and the receiver buffers the deltas
-//! that follow. Otherwise every change would restart the download.
+//! A large record takes several round trips to fetch, and its publisher may change it in the
+//! meantime. The sender therefore keeps the version that it is serving, and the receiver buffers
+//! the deltas that follow. Otherwise every change would restart the download.
 
 use crate::content_log::ContentLog;
 use crate::limit::{Rate, TokenBucket};

@@ -50,12 +50,12 @@ const MAX_ADDRESSES: usize = 1_024;
 /// The members that a fetch tries, in order. Fallbacks are needed because the source may be
 /// unreachable, or may not have the content itself.
 const HOLDERS: [Holder; 5] =
-    [Holder::Source, Holder::Source, Holder::Owner, Holder::LastHeard, Holder::Random];
+    [Holder::Source, Holder::Source, Holder::Publisher, Holder::LastHeard, Holder::Random];
 
 #[derive(Clone, Copy)]
 enum Holder {
     Source,
-    Owner,
+    Publisher,
     LastHeard,
     Random,
 }
@@ -273,8 +273,8 @@ impl Transfer {
                 continue;
             }
             let holder = match HOLDERS[fetch.tries % HOLDERS.len()] {
-                Holder::Source => cx.members.exactly(&fetch.source),
-                Holder::Owner => cx.members.in_session(id.origin.hash, id.origin.session),
+                Holder::Source => cx.members.get(&fetch.source),
+                Holder::Publisher => cx.members.in_session(id.origin.hash, id.origin.session),
                 Holder::LastHeard => {
                     cx.local.health.last_sender().and_then(|hash| cx.members.find(hash))
                 }
@@ -282,7 +282,7 @@ impl Transfer {
             };
             let holder = match holder {
                 Some(holder) if holder.is_up() => Some(holder),
-                _ => *random.get_or_insert_with(|| cx.members.random_reached(cx.rng)),
+                _ => *random.get_or_insert_with(|| cx.members.random_preferring_path(cx.rng)),
             };
             fetch.tries += 1;
             // Exempt messages from the shared window, because one missing message blocks the
@@ -306,7 +306,7 @@ impl Transfer {
     /// Uses minimum-size datagrams, because the items often replace a broadcast that was too large
     /// for the path MTU (`narrow-tunnel`).
     pub(crate) fn send(&mut self, to: Id, items: &[Item], cx: &mut Context<'_>) {
-        let Some(member) = cx.members.exactly(&to) else { return };
+        let Some(member) = cx.members.get(&to) else { return };
         let Some(addr) = cx.local.address_of(member) else { return };
         for list in pack(items, cx.local.room_in(MIN_DATAGRAM)) {
             if !self.sent.allow(addr, cx.now) {

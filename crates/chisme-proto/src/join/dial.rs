@@ -325,7 +325,7 @@ impl Join {
         cx: &mut Context<'_>,
     ) -> bool {
         let reason = refusals::from_wire(body, peer, cx);
-        if self.secret.holds(&body.challenge, peer, cx.now) {
+        if self.secret.verify(&body.challenge, peer, cx.now) {
             refusals::report_refusal_received(peer.from, reason, cx);
             return false;
         }

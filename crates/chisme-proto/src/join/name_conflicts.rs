@@ -261,8 +261,8 @@ impl Join {
         }
         let Some(conflict) = self.conflicts.open.remove(&peer.hash) else { return };
         let Conflict { name, mut process, claimant, .. } = conflict;
-        if let Some(place) = process.addrs.iter().position(|addr| *addr == peer.from) {
-            process.addrs.swap(0, place);
+        if let Some(index) = process.addrs.iter().position(|addr| *addr == peer.from) {
+            process.addrs.swap(0, index);
         }
         let Some(&holder) = process.addrs.first() else { return };
         let is_settled = cx.members.in_session(peer.hash, process.session).is_none();
@@ -319,7 +319,7 @@ impl Join {
         );
         self.own_name = OwnName::Lost;
         self.was_refused = true;
-        cx.act(Action::GiveWay);
+        cx.act(Action::YieldName);
     }
 
     /// Returns whether this node has yielded its name to another process, and must stay silent.

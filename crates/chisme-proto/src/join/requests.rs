@@ -57,16 +57,16 @@ impl Join {
     pub(crate) fn connect(&mut self, id: RequestId, contacts: Vec<Contact>, cx: &mut Context<'_>) {
         let mut request = ConnectRequest { reports: Vec::new(), waiting: BTreeMap::new() };
         let has_room = self.requests.len() < MAX_REQUESTS;
-        for (place, contact) in contacts.into_iter().enumerate() {
+        for (index, contact) in contacts.into_iter().enumerate() {
             let addr = canonical(contact.addr);
             let mut result = None;
             if !cx.allows(addr) {
                 result = Some(ContactResult::NotAllowed);
-            } else if !has_room || place >= MAX_CONTACTS || !is_usable(addr) {
+            } else if !has_room || index >= MAX_CONTACTS || !is_usable(addr) {
                 result = Some(ContactResult::NoAnswer);
             } else {
                 let nonce = self.dial(addr, contact.wanted_name, DialReason::Connect(id), cx);
-                request.waiting.insert(nonce, place);
+                request.waiting.insert(nonce, index);
             }
             request.reports.push(PendingReport { addr, result });
         }

@@ -116,11 +116,11 @@ impl Candidacy {
     }
 
     /// Updates the sharding claim after this node's services change.
-    pub(super) fn follow(&mut self, record: &Record, cx: &mut Context<'_>) {
+    pub(super) fn update_claim(&mut self, record: &Record, cx: &mut Context<'_>) {
         self.find_voters(cx);
         self.run(None, cx, |role, round| {
             if let Role::Sharding(sharding) = role {
-                sharding.follow(record, round);
+                sharding.update_claim(record, round);
             }
         });
     }

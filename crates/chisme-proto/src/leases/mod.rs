@@ -111,10 +111,10 @@ impl Leases {
     }
 
     /// Creates or releases key claims to match the status of this node's service instances.
-    pub(crate) fn follow(&mut self, record: &Record, cx: &mut Context<'_>) {
+    pub(crate) fn update_claims(&mut self, record: &Record, cx: &mut Context<'_>) {
         for (subject, candidacy) in &mut self.candidacies {
             if matches!(subject, Subject::Keys(_)) {
-                candidacy.follow(record, cx);
+                candidacy.update_claim(record, cx);
             }
         }
         self.set_timer(cx);

@@ -37,7 +37,7 @@ impl AddressTable {
     }
 
     /// Drops the rows for addresses that the member no longer advertises.
-    pub(super) fn follow_move(&mut self, old: &Endpoints, new: &Endpoints) {
+    pub(super) fn drop_withdrawn(&mut self, old: &Endpoints, new: &Endpoints) {
         let worked = self.working().next().is_some();
         self.rows.retain(|row| !old.contains(row.addr) || new.contains(row.addr));
         if worked && self.working().next().is_none() {
@@ -78,22 +78,26 @@ impl AddressTable {
         lost.filter_map(|row| row.failed).max()
     }
 
-    pub(super) fn reachability(&self, named: &Endpoints) -> Reachability {
+    pub(super) fn reachability(&self, advertised: &Endpoints) -> Reachability {
         if self.working().next().is_some() {
             return Reachability::Reachable;
         }
         if !self.is_empty() {
             return Reachability::Unreachable;
         }
-        if named.all().count() > 1 { Reachability::Unverified } else { Reachability::Reachable }
+        if advertised.all().count() > 1 {
+            Reachability::Unverified
+        } else {
+            Reachability::Reachable
+        }
     }
 
     /// Returns the endpoints to show for a member with services. Services are offered at the first
     /// endpoint of each family, and the other advertised addresses follow as fallbacks.
-    pub(super) fn offered(&self, named: &Endpoints) -> Endpoints {
-        let best = self.best(named);
+    pub(super) fn offered(&self, advertised: &Endpoints) -> Endpoints {
+        let best = self.best(advertised);
         let mut offered = Endpoints::default();
-        for addr in named.all() {
+        for addr in advertised.all() {
             if best.contains(&addr) && offered.of_family(addr).is_none() {
                 offered.set(addr);
             }
@@ -101,10 +105,10 @@ impl AddressTable {
         if offered.is_empty() {
             // No advertised address works, so fall back to an unadvertised address, such as a
             // floating IP or a NAT mapping.
-            let Some(&unnamed) = best.first() else { return *named };
-            offered.set(unnamed);
+            let Some(&unadvertised) = best.first() else { return *advertised };
+            offered.set(unadvertised);
         }
-        for addr in named.all() {
+        for addr in advertised.all() {
             offered.add_last(addr);
         }
         offered
@@ -112,10 +116,10 @@ impl AddressTable {
 
     /// Returns the endpoints to show for a member without services. Keeps the advertised order,
     /// unless the first address has failed and another works.
-    pub(super) fn listed(&self, named: &Endpoints) -> Endpoints {
-        let mut listed = *named;
-        if named.all().next().is_some_and(|first| self.has_failed(first))
-            && let Some(working) = named.all().find(|addr| self.works(*addr))
+    pub(super) fn listed(&self, advertised: &Endpoints) -> Endpoints {
+        let mut listed = *advertised;
+        if advertised.all().next().is_some_and(|first| self.has_failed(first))
+            && let Some(working) = advertised.all().find(|addr| self.works(*addr))
         {
             listed.put_first(working);
         }
@@ -124,14 +128,14 @@ impl AddressTable {
 
     /// Returns the working addresses or, if there are none, the advertised addresses that worked
     /// most recently. Any other address may have been reassigned to a different host.
-    fn best(&self, named: &Endpoints) -> Vec<SocketAddr> {
+    fn best(&self, advertised: &Endpoints) -> Vec<SocketAddr> {
         let working: Vec<SocketAddr> = self.working().collect();
         if !working.is_empty() {
             return working;
         }
         let last_loss = self.last_loss();
         let lost = self.rows.iter().filter(|row| row.answered.is_some() && row.failed == last_loss);
-        lost.map(|row| row.addr).filter(|addr| named.contains(*addr)).collect()
+        lost.map(|row| row.addr).filter(|addr| advertised.contains(*addr)).collect()
     }
 
     fn row(&self, addr: SocketAddr) -> Option<&Row> {
@@ -141,11 +145,11 @@ impl AddressTable {
     /// Returns the row for `addr`, inserting it if needed. A full table evicts the row with the
     /// oldest answer.
     fn row_mut(&mut self, addr: SocketAddr) -> &mut Row {
-        if let Some(place) = self.rows.iter().position(|row| row.addr == addr) {
-            return &mut self.rows[place];
+        if let Some(index) = self.rows.iter().position(|row| row.addr == addr) {
+            return &mut self.rows[index];
         }
         if self.rows.len() == MAX_ROWS
-            && let Some(oldest) = (0..MAX_ROWS).min_by_key(|&place| self.rows[place].answered)
+            && let Some(oldest) = (0..MAX_ROWS).min_by_key(|&index| self.rows[index].answered)
         {
             self.rows.remove(oldest);
         }
@@ -163,7 +167,7 @@ mod tests {
         SocketAddr::new(text.parse().expect("an address"), 4747)
     }
 
-    fn named(all: &[&str]) -> Endpoints {
+    fn advertised(all: &[&str]) -> Endpoints {
         let mut endpoints = Endpoints::default();
         for text in all {
             endpoints.add(addr(text));
@@ -171,8 +175,8 @@ mod tests {
         endpoints
     }
 
-    fn offered(table: &AddressTable, named: &Endpoints) -> Vec<String> {
-        table.offered(named).iter().map(|addr| addr.ip().to_string()).collect()
+    fn offered(table: &AddressTable, advertised: &Endpoints) -> Vec<String> {
+        table.offered(advertised).iter().map(|addr| addr.ip().to_string()).collect()
     }
 
     fn at(nanos: u64) -> Instant {
@@ -181,44 +185,45 @@ mod tests {
 
     #[test]
     fn advertised_address_is_preferred_over_nat_address() {
-        let named = named(&["10.0.0.1", "10.1.0.1"]);
+        let advertised = advertised(&["10.0.0.1", "10.1.0.1"]);
         let mut table = AddressTable::default();
         table.note_answer(addr("192.0.2.1"), at(1));
-        assert_eq!(offered(&table, &named), ["192.0.2.1"]);
+        assert_eq!(offered(&table, &advertised), ["192.0.2.1"]);
         table.note_failure(addr("192.0.2.1"), at(1));
-        assert_eq!(offered(&table, &named), ["10.0.0.1"]);
+        assert_eq!(offered(&table, &advertised), ["10.0.0.1"]);
         table.note_answer(addr("192.0.2.1"), at(1));
         table.note_answer(addr("10.1.0.1"), at(2));
-        assert_eq!(offered(&table, &named), ["10.1.0.1"]);
+        assert_eq!(offered(&table, &advertised), ["10.1.0.1"]);
         table.note_answer(addr("10.0.0.1"), at(3));
-        assert_eq!(offered(&table, &named), ["10.0.0.1"]);
+        assert_eq!(offered(&table, &advertised), ["10.0.0.1"]);
     }
 
     #[test]
     fn unreachable_member_keeps_the_addresses_that_worked_last() {
-        let named = named(&["10.0.0.1", "fd00::1", "10.1.0.1"]);
+        let advertised = advertised(&["10.0.0.1", "fd00::1", "10.1.0.1"]);
         let mut table = AddressTable::default();
-        assert_eq!(table.reachability(&named), Reachability::Unverified);
+        assert_eq!(table.reachability(&advertised), Reachability::Unverified);
         table.note_answer(addr("10.1.0.1"), at(1));
         table.note_answer(addr("fd00::1"), at(1));
         table.note_failure(addr("10.0.0.1"), at(2));
-        assert_eq!(offered(&table, &named), ["10.1.0.1", "fd00::1"]);
+        assert_eq!(offered(&table, &advertised), ["10.1.0.1", "fd00::1"]);
 
         table.note_failure(addr("fd00::1"), at(3));
-        assert_eq!(offered(&table, &named), ["10.1.0.1"]);
+        assert_eq!(offered(&table, &advertised), ["10.1.0.1"]);
         table.note_failure(addr("10.1.0.1"), at(4));
         table.note_failure(addr("fd00::1"), at(4));
-        assert_eq!(offered(&table, &named), ["10.1.0.1"]);
-        assert_eq!(table.reachability(&named), Reachability::Unreachable);
+        assert_eq!(offered(&table, &advertised), ["10.1.0.1"]);
+        assert_eq!(table.reachability(&advertised), Reachability::Unreachable);
     }
 
     #[test]
     fn move_does_not_make_a_member_unreachable() {
-        let (old, new) = (named(&["10.0.0.1", "fd00::1"]), named(&["10.0.0.2", "fd00::1"]));
+        let (old, new) =
+            (advertised(&["10.0.0.1", "fd00::1"]), advertised(&["10.0.0.2", "fd00::1"]));
         let mut table = AddressTable::default();
         table.note_answer(addr("10.0.0.1"), at(1));
         table.note_failure(addr("fd00::1"), at(2));
-        table.follow_move(&old, &new);
+        table.drop_withdrawn(&old, &new);
         assert_eq!(table.reachability(&new), Reachability::Unverified);
     }
 

@@ -14,8 +14,8 @@ use crate::{Endpoints, Instant};
 pub(super) enum Addresses {
     /// The common case: a single advertised IPv4 address.
     Simple {
-        named: SocketAddrV4,
-        /// Whether `named` is also the member's validated path.
+        advertised: SocketAddrV4,
+        /// Whether `advertised` is also the member's validated path.
         is_path: bool,
     },
     Other(Box<AddressSet>),
@@ -37,16 +37,16 @@ impl AddressSet {
     /// Replaces the advertised addresses, and discards the test results for any that were removed.
     pub(super) fn set_endpoints(&mut self, endpoints: Endpoints) {
         let old = std::mem::replace(&mut self.endpoints, endpoints);
-        self.table.follow_move(&old, &endpoints);
+        self.table.drop_withdrawn(&old, &endpoints);
     }
 }
 
 impl From<AddressSet> for Addresses {
     fn from(all: AddressSet) -> Self {
-        if let Some(named) = all.endpoints.v4 {
+        if let Some(advertised) = all.endpoints.v4 {
             for is_path in [false, true] {
-                if simple(named, is_path) == all {
-                    return Self::Simple { named, is_path };
+                if simple(advertised, is_path) == all {
+                    return Self::Simple { advertised, is_path };
                 }
             }
         }
@@ -55,30 +55,30 @@ impl From<AddressSet> for Addresses {
 }
 
 /// Expands [`Addresses::Simple`] into a full address set.
-fn simple(named: SocketAddrV4, is_path: bool) -> AddressSet {
-    let named = SocketAddr::V4(named);
-    let path = if is_path { Some(named) } else { None };
-    AddressSet { endpoints: Endpoints::one(named), path, ..AddressSet::default() }
+fn simple(advertised: SocketAddrV4, is_path: bool) -> AddressSet {
+    let advertised = SocketAddr::V4(advertised);
+    let path = if is_path { Some(advertised) } else { None };
+    AddressSet { endpoints: Endpoints::one(advertised), path, ..AddressSet::default() }
 }
 
 impl Addresses {
     pub(super) fn all(&self) -> AddressSet {
         match self {
-            Self::Simple { named, is_path } => simple(*named, *is_path),
+            Self::Simple { advertised, is_path } => simple(*advertised, *is_path),
             Self::Other(all) => AddressSet::clone(all),
         }
     }
 
     pub(super) fn endpoints(&self) -> Endpoints {
         match self {
-            Self::Simple { named, .. } => Endpoints::one((*named).into()),
+            Self::Simple { advertised, .. } => Endpoints::one((*advertised).into()),
             Self::Other(all) => all.endpoints,
         }
     }
 
     pub(super) fn path(&self) -> Option<SocketAddr> {
         match self {
-            Self::Simple { named, is_path: true } => Some((*named).into()),
+            Self::Simple { advertised, is_path: true } => Some((*advertised).into()),
             Self::Simple { is_path: false, .. } => None,
             Self::Other(all) => all.path,
         }

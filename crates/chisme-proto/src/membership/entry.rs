@@ -216,14 +216,14 @@ impl Entry {
     }
 
     /// Returns the member's path, if it is one of the advertised addresses.
-    pub(crate) fn named_path(&self) -> Option<SocketAddr> {
+    pub(crate) fn advertised_path(&self) -> Option<SocketAddr> {
         self.path().filter(|path| self.endpoints().contains(*path))
     }
 
     /// Returns the advertised endpoints, with the validated path first if it is among them.
     pub(crate) fn reachable(&self) -> Endpoints {
         let mut endpoints = self.endpoints();
-        if let Some(path) = self.named_path() {
+        if let Some(path) = self.advertised_path() {
             endpoints.put_first(path);
         }
         endpoints
@@ -244,7 +244,7 @@ impl Entry {
 
     /// Returns whether the member may be at more than one address.
     pub(crate) fn has_several_addresses(&self) -> bool {
-        self.endpoints().all().count() > 1 || self.path() != self.named_path()
+        self.endpoints().all().count() > 1 || self.path() != self.advertised_path()
     }
 
     pub(crate) fn is_unreachable(&self) -> bool {

@@ -49,7 +49,7 @@ impl Members {
         published: Option<Arc<Published>>,
         now: Instant,
     ) -> Vec<Event> {
-        let Some(entry) = self.exactly(id) else { return Vec::new() };
+        let Some(entry) = self.get(id) else { return Vec::new() };
         let old_view = self.view(entry);
         if entry.is_record_awaited() && published.is_some() {
             self.awaited.last_arrival = now;

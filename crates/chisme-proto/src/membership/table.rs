@@ -169,7 +169,7 @@ impl Members {
     }
 
     /// Looks up a member by the short id used in failure detector messages.
-    pub(crate) fn named(&self, id: ShortId) -> Option<&Entry> {
+    pub(crate) fn by_short_id(&self, id: ShortId) -> Option<&Entry> {
         for index in self.order.list_with_prefix(id.hash_prefix()).candidates() {
             if let Some(entry) = self.at(index)
                 && entry.short_id() == id
@@ -212,20 +212,20 @@ impl Members {
     }
 
     pub(crate) fn at(&self, index: Index) -> Option<&Entry> {
-        self.entries.get(index.place())?.as_ref().filter(|entry| entry.index == index)
+        self.entries.get(index.slot())?.as_ref().filter(|entry| entry.index == index)
     }
 
     pub(super) fn at_mut(&mut self, index: Index) -> Option<&mut Entry> {
-        self.entries.get_mut(index.place())?.as_mut().filter(|entry| entry.index == index)
+        self.entries.get_mut(index.slot())?.as_mut().filter(|entry| entry.index == index)
     }
 
     /// Returns the entry with exactly this identity, session included.
-    pub(crate) fn exactly(&self, id: &Id) -> Option<&Entry> {
+    pub(crate) fn get(&self, id: &Id) -> Option<&Entry> {
         self.at(id.index).filter(|entry| entry.id() == *id)
     }
 
     /// Returns the number of slots in the table, including empty slots.
-    pub(crate) const fn places(&self) -> usize {
+    pub(crate) const fn slots(&self) -> usize {
         self.entries.len()
     }
 
@@ -268,7 +268,7 @@ impl Members {
 
     /// Picks a random up member, preferring members with a validated path, which can be contacted
     /// without delay.
-    pub(crate) fn random_reached(&self, rng: &mut ChaCha8Rng) -> Option<&Entry> {
+    pub(crate) fn random_preferring_path(&self, rng: &mut ChaCha8Rng) -> Option<&Entry> {
         if self.up == 0 {
             return None;
         }
@@ -299,15 +299,15 @@ impl Members {
         let index = match self.free.pop() {
             Some(index) => index,
             None => {
-                let place = u32::try_from(self.entries.len()).expect("members are bounded");
+                let slot = u32::try_from(self.entries.len()).expect("members are bounded");
                 self.entries.push(None);
-                Index::first(place)
+                Index::first(slot)
             }
         };
         let hash = NameHash::of(&name);
         self.order.insert(self.position(hash), hash, index);
         let id = Id { session, index };
-        self.entries[index.place()] = Some(Entry::new(id, name, endpoints));
+        self.entries[index.slot()] = Some(Entry::new(id, name, endpoints));
         id
     }
 
@@ -395,17 +395,17 @@ impl Members {
         })
     }
 
-    /// Updates a member's preferred endpoints to `firsts`. Returns the resulting events.
-    pub(crate) fn follow(&mut self, id: &Id, firsts: &Endpoints) -> Vec<Event> {
-        let Some(entry) = self.exactly(id) else { return Vec::new() };
+    /// Updates a member's preferred endpoints to `primaries`. Returns the resulting events.
+    pub(crate) fn set_primaries(&mut self, id: &Id, primaries: &Endpoints) -> Vec<Event> {
+        let Some(entry) = self.get(id) else { return Vec::new() };
         let mut endpoints = entry.endpoints();
-        endpoints.follow(firsts);
+        endpoints.set_primaries(primaries);
         self.set_endpoints(id, endpoints)
     }
 
     /// Replaces all of a member's advertised endpoints. Returns the resulting events.
     pub(crate) fn set_endpoints(&mut self, id: &Id, all: Endpoints) -> Vec<Event> {
-        let Some(entry) = self.exactly(id) else { return Vec::new() };
+        let Some(entry) = self.get(id) else { return Vec::new() };
         if entry.endpoints() == all || all.is_empty() {
             return Vec::new();
         }
@@ -428,7 +428,7 @@ impl Members {
 
     /// Sets the address to which gossip for a member is sent.
     pub(crate) fn set_path(&mut self, id: &Id, path: SocketAddr) {
-        if self.exactly(id).is_some_and(|entry| entry.path() != Some(path)) {
+        if self.get(id).is_some_and(|entry| entry.path() != Some(path)) {
             self.change_addresses(id, |all| all.path = Some(path));
         }
     }
@@ -471,7 +471,7 @@ impl Members {
 
     /// Applies `change` to a member's addresses, and returns the resulting events.
     fn publish_addresses(&mut self, id: &Id, change: impl FnOnce(&mut AddressSet)) -> Vec<Event> {
-        let Some(entry) = self.exactly(id) else { return Vec::new() };
+        let Some(entry) = self.get(id) else { return Vec::new() };
         let old_view = self.view(entry);
         self.change_addresses(id, change);
         self.publish(id.index, old_view)
@@ -484,7 +484,7 @@ impl Members {
 
     /// Marks a member as having answered this node.
     pub(crate) fn note_answer(&mut self, id: &Id) {
-        if self.exactly(id).is_some_and(|entry| !entry.has_answered) {
+        if self.get(id).is_some_and(|entry| !entry.has_answered) {
             self.change(id.index, |entry| entry.has_answered = true);
         }
     }
@@ -548,7 +548,7 @@ impl Members {
         self.uncount(index);
         let Some(hash) = self.at(index).map(Entry::hash) else { return };
         self.order.remove(self.position(hash));
-        self.entries[index.place()] = None;
+        self.entries[index.slot()] = None;
         self.tombstones.remove(&index);
         self.causes.remove(&index);
         self.checkpoints.remove(&index);
@@ -557,7 +557,7 @@ impl Members {
 
     /// Raises a member's message checkpoint to `number`. Returns whether it advanced.
     pub(crate) fn raise_checkpoint(&mut self, id: &Id, number: u64) -> bool {
-        if self.exactly(id).is_none_or(|entry| number <= self.progress(entry).checkpoint) {
+        if self.get(id).is_none_or(|entry| number <= self.progress(entry).checkpoint) {
             return false;
         }
         self.uncount(id.index);

@@ -68,7 +68,7 @@ fn higher_incarnation_refutes_down() {
 fn user_can_forget_a_member_that_is_down() {
     let (mut members, id) = one_member();
     let forgotten = Status::forgotten(1);
-    let shown = |members: &Members| members.exactly(&id).expect("it is there").status.shown();
+    let shown = |members: &Members| members.get(&id).expect("it is there").status.shown();
     assert!(apply(&mut members, id, MemberState::Down, 1));
     assert!(members.apply(id, forgotten, Details::default(), at(0)).is_some());
     assert_eq!(shown(&members), MemberState::Left);
@@ -88,7 +88,7 @@ fn oldest_left_tombstones_are_forgotten_first() {
     }
     let mut names = Vec::new();
     while let Some(id) = members.tombstone_to_forget() {
-        names.push(members.exactly(&id).expect("it is there").name.local().to_owned());
+        names.push(members.get(&id).expect("it is there").name.local().to_owned());
         members.remove(id.index);
     }
     assert_eq!(names, ["left", "down", "newest"]);
@@ -102,11 +102,11 @@ fn reused_index_does_not_match_old_member() {
     members.remove(old.index);
     let name = NodeName::parse("b@host").expect("valid");
     let new = members.insert(name, old.session, Endpoints::default());
-    assert_eq!(new.index.place(), old.index.place());
+    assert_eq!(new.index.slot(), old.index.slot());
     assert_ne!(new, old);
-    assert!(members.exactly(&old).is_none());
+    assert!(members.get(&old).is_none());
     assert!(!apply(&mut members, old, MemberState::Alive, 9));
-    assert!(members.exactly(&new).is_some_and(|entry| entry.is_blank));
+    assert!(members.get(&new).is_some_and(|entry| entry.is_blank));
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn published_view_follows_reported_events() {
         Some((MemberState::Alive, id.session, Endpoints::default(), at(1)))
     );
     let moved = Endpoints::one("10.0.0.1:1".parse().expect("valid"));
-    assert!(matches!(members.follow(&id, &moved)[..], [Event::Updated(..)]));
+    assert!(matches!(members.set_primaries(&id, &moved)[..], [Event::Updated(..)]));
     let next = Id { session: Session::from_u64(6), ..id };
     let change = members.apply(next, alive, Details::default(), at(3)).expect("it is newer");
     assert!(
@@ -176,11 +176,11 @@ fn random_member_choice_is_uniform() {
                 ids.push(id);
             }
         }
-        assert!(members.random_reached(&mut rng).is_none());
+        assert!(members.random_preferring_path(&mut rng).is_none());
         ids.iter().for_each(|&id| assert!(apply(&mut members, id, MemberState::Alive, 0)));
         let mut drawn = BTreeMap::new();
         for _ in 0..DRAWS * ids.len() {
-            let entry = members.random_reached(&mut rng).expect("there is one");
+            let entry = members.random_preferring_path(&mut rng).expect("there is one");
             assert!(entry.is_up());
             *drawn.entry(entry.id().index).or_insert(0_usize) += 1;
         }
@@ -207,7 +207,7 @@ proptest! {
             match step {
                 0 => _ = apply(&mut members, id, MemberState::Alive, 0),
                 1 => _ = apply(&mut members, id, MemberState::Down, 0),
-                2 => _ = members.follow(&id, &Endpoints::one(([10, 0, 0, 1], 1).into())),
+                2 => _ = members.set_primaries(&id, &Endpoints::one(([10, 0, 0, 1], 1).into())),
                 3 => _ = apply(&mut members, id, MemberState::Alive, 1),
                 4 => members.note_answer(&id),
                 5 => {

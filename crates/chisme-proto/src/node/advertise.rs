@@ -50,8 +50,8 @@ impl Node {
         if advertised.is_loopback() || self.config.addresses.contains(&advertised) {
             return None;
         }
-        let mut named = self.local.endpoints.all().map(|addr| addr.ip());
-        named.find(|ip| self.config.addresses.contains(ip))
+        let mut advertised = self.local.endpoints.all().map(|addr| addr.ip());
+        advertised.find(|ip| self.config.addresses.contains(ip))
     }
 
     /// Advertises new endpoints after the host's addresses change. Peers keep using the old path
@@ -64,7 +64,7 @@ impl Node {
             self.run(|components, cx| components.lifelines.reopen(cx));
         }
         let events = self.members.set_host_addresses(&all);
-        self.publish(events);
+        self.emit_events(events);
         self.config.addresses = all;
         let mut has_lost_one = false;
         for first in self.local.endpoints.iter() {
@@ -88,7 +88,7 @@ impl Node {
             // Raise the incarnation, as for a refutation, so that peers accept the new endpoints.
             self.raise_incarnation_above(self.local.incarnation);
         }
-        self.publish_own_changes(vec![Change::Addresses]);
+        self.emit_own_changes(vec![Change::Addresses]);
     }
 
     /// Keeps the currently preferred addresses first in `endpoints`. If the host has lost one,

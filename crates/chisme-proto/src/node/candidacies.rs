@@ -19,11 +19,11 @@ impl Node {
 
     /// Updates the key claims to match the service statuses in this node's record.
     pub(super) fn update_claims(&mut self) {
-        self.run(|components, cx| components.leases.follow(&components.metadata.own(), cx));
+        self.run(|components, cx| components.leases.update_claims(&components.metadata.own(), cx));
     }
 
     pub(super) fn announce(&mut self, subject: Subject, participant: Option<Participant>) {
         self.run(|components, cx| components.metadata.announce(subject, participant, cx));
-        self.publish_own_changes(vec![Change::Candidacies]);
+        self.emit_own_changes(vec![Change::Candidacies]);
     }
 }

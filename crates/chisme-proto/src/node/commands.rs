@@ -26,7 +26,7 @@ impl Node {
             }
             Command::SetKeys(new) => {
                 let keys = &mut self.components.security.keys;
-                *keys = new.succeeding(keys.clone());
+                *keys = new.inheriting_from(keys.clone());
             }
             Command::SetAccepted(cookies) => {
                 let keys = &mut self.components.security.keys;
@@ -76,7 +76,7 @@ impl Node {
         let result = self.run(|components, cx| components.metadata.edit(edit, cx));
         if result == Ok(true) {
             self.update_claims();
-            self.publish_own_changes(self.components.metadata.own().changes_since(&old));
+            self.emit_own_changes(self.components.metadata.own().changes_since(&old));
         }
         self.output(Output::RecordEdited { request, result: result.map(drop) });
     }

@@ -35,7 +35,7 @@ impl Node {
             self.apply(id, suspect);
             // Ignore the failure if the member's status has moved on since the Ping, for example to
             // a higher incarnation.
-            if self.members.exactly(&id).is_some_and(|member| member.status == suspect) {
+            if self.members.get(&id).is_some_and(|member| member.status == suspect) {
                 self.run(|components, cx| components.verifier.ping_failed(id, cx));
             }
         }
@@ -120,7 +120,7 @@ impl Node {
 
     /// Passes a packet to foca, and applies the statuses that it carries to the member table.
     fn hand_to_foca(&mut self, packet: &[u8], contents: &Contents, origin: Origin) {
-        let is_up = self.members.named(origin.author).is_some_and(Entry::is_up);
+        let is_up = self.members.by_short_id(origin.author).is_some_and(Entry::is_up);
         if contents.author != origin.author || !is_up {
             return;
         }
@@ -140,7 +140,7 @@ impl Node {
 
     /// Applies a gossiped suspicion or refutation. Ignored unless the member is already up.
     fn apply_gossip(&mut self, id: ShortId, status: Status) {
-        if let Some(member) = self.members.named(id)
+        if let Some(member) = self.members.by_short_id(id)
             && member.is_up()
             && status.replaces(member.status)
         {
@@ -149,7 +149,7 @@ impl Node {
     }
 
     fn accept_ping_ack(&mut self, member: ShortId, number: u8, mut origin: Origin) {
-        let Some(id) = self.members.named(member).map(Entry::id) else { return };
+        let Some(id) = self.members.by_short_id(member).map(Entry::id) else { return };
         if member != origin.author {
             // The Ack came through foca's own indirect probe, so treat it as relayed.
             origin.route = Route::Relay(origin.sender);
@@ -176,7 +176,7 @@ impl Node {
     }
 
     fn accept_probe_ack(&mut self, ack: ProbeAck, origin: Origin) {
-        let Some(member) = self.members.named(origin.author) else { return };
+        let Some(member) = self.members.by_short_id(origin.author) else { return };
         if ack.incarnation > LAST_INCARNATION {
             return;
         }
@@ -205,7 +205,7 @@ impl Node {
         self.member_answered(&id);
         // A member without a path is probed at its first candidate address, so an answer from that
         // address validates it as the path.
-        if let Some(member) = self.members.exactly(&id)
+        if let Some(member) = self.members.get(&id)
             && member.path().is_none()
             && self.local.address_of(member) == Some(origin.source)
         {
@@ -263,7 +263,7 @@ impl Components {
 
     /// Gives a member that is marked down or left a chance to refute that status.
     pub(super) fn check_return(&mut self, id: Id, cx: &mut Context<'_>) {
-        let Some(member) = cx.members.exactly(&id) else { return };
+        let Some(member) = cx.members.get(&id) else { return };
         if member.state() == MemberState::Down {
             self.verifier.handle(id, Evidence::SignOfLife, cx);
         } else if self.security.unrequested.allow(id.index, cx.now) {
@@ -276,8 +276,8 @@ impl Components {
     /// Relays a message from one member to another. foca packets are forwarded without being
     /// parsed.
     fn forward(&mut self, message: DetectorMessage, from: Id, to: ShortId, cx: &mut Context<'_>) {
-        let Some(author) = cx.members.exactly(&from) else { return };
-        let Some(target) = cx.members.named(to) else { return };
+        let Some(author) = cx.members.get(&from) else { return };
+        let Some(target) = cx.members.by_short_id(to) else { return };
         match message {
             // Relay acks even to a down member, which may be recovering.
             DetectorMessage::ProbeAck(_) => {}

@@ -28,7 +28,7 @@ impl Node {
     }
 
     fn remove_tombstone(&mut self, id: Id) {
-        let Some(entry) = self.members.exactly(&id) else { return };
+        let Some(entry) = self.members.get(&id) else { return };
         let hash = entry.hash();
         self.members.remove(id.index);
         self.components.verifier.forget(id.index);

@@ -61,9 +61,9 @@ impl Node {
             self.note_over_limit();
         }
         let events = std::mem::take(&mut change.events);
-        self.publish(events);
+        self.emit_events(events);
         self.run(|components, cx| components.on_change(&change, spread, cx));
-        self.follow_record(&change, reporter);
+        self.fetch_or_retain_record(&change, reporter);
         if change.has_moved || change.changes_who_is_up {
             self.check_new_addresses(id);
         }
@@ -84,7 +84,7 @@ impl Node {
     /// Records a direct answer from a member, which verifies both the member and its address.
     pub(super) fn member_answered(&mut self, id: &Id) {
         self.members.note_answer(id);
-        if let Some(probed) = self.members.exactly(id).and_then(|one| self.local.address_of(one)) {
+        if let Some(probed) = self.members.get(id).and_then(|one| self.local.address_of(one)) {
             self.answered_at(id, probed, Socket::Main);
         }
         self.note_answer();
@@ -106,7 +106,7 @@ impl Node {
     /// empty.
     pub(super) fn publish_move(&mut self, id: Id, events: Vec<Event>) {
         if !events.is_empty() {
-            self.publish(events);
+            self.emit_events(events);
             self.check_new_addresses(id);
             self.run(|components, cx| components.lifelines.rebalance(cx));
         }
@@ -127,7 +127,7 @@ impl Node {
             self.run(|components, cx| components.lifelines.path_found(&id, cx));
             // If the path is not the member's first choice, test whether a preferred address works
             // too.
-            if self.members.exactly(&id).is_some_and(|entry| entry.endpoints().rank(path) > 0) {
+            if self.members.get(&id).is_some_and(|entry| entry.endpoints().rank(path) > 0) {
                 self.run(|components, cx| components.address_tests.start_now(id, cx));
             }
         }

@@ -35,7 +35,7 @@ impl Node {
 
     /// Records that a member answered a datagram sent from `socket` to `addr`.
     pub(super) fn answered_at(&mut self, id: &Id, addr: SocketAddr, socket: Socket) {
-        let Some(entry) = self.members.exactly(id) else { return };
+        let Some(entry) = self.members.get(id) else { return };
         if socket == Socket::Main && !entry.endpoints().contains(addr) {
             // Ignore an unadvertised address here: it may be a NAT mapping that works only for the
             // main socket, and not for service clients.
@@ -47,7 +47,7 @@ impl Node {
             || self.components.address_tests.is_running(id);
         if needs_table {
             let events = self.members.confirm_address(id, addr, self.now);
-            self.publish(events);
+            self.emit_events(events);
         }
     }
 
@@ -64,17 +64,17 @@ impl Node {
     }
 
     fn conclude_test(&mut self, id: Id, failed: &[SocketAddr]) {
-        if !failed.is_empty() && !self.members.exactly(&id).is_some_and(Entry::is_alive) {
+        if !failed.is_empty() && !self.members.get(&id).is_some_and(Entry::is_alive) {
             // A suspect may be silent on every address, so retest later instead of recording
             // failures.
             return self.run(|components, cx| components.address_tests.start_soon(id, cx));
         }
         let events = self.members.fail_addresses(&id, failed, self.now);
-        self.publish(events);
+        self.emit_events(events);
         self.run(|components, cx| components.address_tests.schedule_retest(id, cx));
     }
 
     fn member_with_services(&self, id: &Id) -> Option<&Entry> {
-        self.members.exactly(id).filter(|entry| entry.is_up() && entry.has_services())
+        self.members.get(id).filter(|entry| entry.is_up() && entry.has_services())
     }
 }

@@ -28,8 +28,8 @@ impl Node {
     }
 
     /// Emits an `Updated` event for this node.
-    pub(super) fn publish_own_changes(&mut self, changes: Vec<Change>) {
-        self.publish([Event::Updated(self.local(), changes)]);
+    pub(super) fn emit_own_changes(&mut self, changes: Vec<Change>) {
+        self.emit_events([Event::Updated(self.local(), changes)]);
     }
 
     /// Returns the fragments that answer a request for a record or a delta.
@@ -38,8 +38,8 @@ impl Node {
         let current = if origin == self.local.origin() {
             self.components.metadata.published()
         } else {
-            let owner = self.members.in_session(origin.hash, origin.session);
-            owner.and_then(|owner| owner.record.as_deref())
+            let publisher = self.members.in_session(origin.hash, origin.session);
+            publisher.and_then(|publisher| publisher.record.as_deref())
         };
         let Some(current) = current else {
             self.components.transfer.answer_later(request, from);
@@ -53,8 +53,8 @@ impl Node {
 impl Node {
     /// Fetches the record of a member that came up, or starts the retention timer for a member that
     /// departed. The record is requested from `reporter`, the peer that reported the change.
-    pub(super) fn follow_record(&mut self, change: &StatusChange, reporter: Id) {
-        let Some(entry) = self.members.exactly(&change.id) else { return };
+    pub(super) fn fetch_or_retain_record(&mut self, change: &StatusChange, reporter: Id) {
+        let Some(entry) = self.members.get(&change.id) else { return };
         if !change.changes_who_is_up {
             return;
         }
@@ -75,10 +75,10 @@ impl Node {
     /// as unknown, so that users don't mistake it for an empty record.
     pub(super) fn refuse_if_full(&mut self, origin: Origin) {
         if self.members.record_memory_of_up() >= self.config.max_record_memory
-            && let Some(owner) = self.members.in_session(origin.hash, origin.session)
-            && owner.is_known_to_have_no_record()
+            && let Some(publisher) = self.members.in_session(origin.hash, origin.session)
+            && publisher.is_known_to_have_no_record()
         {
-            self.refuse_record(owner.id());
+            self.refuse_record(publisher.id());
         }
     }
 
@@ -87,11 +87,11 @@ impl Node {
     pub(super) fn fetch_record(&mut self, origin: Origin, version: u64, from: Id, spread: Spread) {
         self.refuse_if_full(origin);
         self.apply_deltas(origin, from, spread);
-        let Some(owner) = self.members.in_session(origin.hash, origin.session) else { return };
-        if owner.version() >= version || self.components.transfer.is_fetching_record(origin) {
+        let Some(publisher) = self.members.in_session(origin.hash, origin.session) else { return };
+        if publisher.version() >= version || self.components.transfer.is_fetching_record(origin) {
             return;
         }
-        let id = match owner.version() {
+        let id = match publisher.version() {
             0 => ContentId::record(origin, version),
             known => ContentId::delta(origin, known + 1),
         };
@@ -121,8 +121,10 @@ impl Node {
     /// Applies any stored deltas that follow the known record version. Falls back to fetching the
     /// full record if a delta is invalid.
     fn apply_deltas(&mut self, origin: Origin, from: Id, spread: Spread) {
-        let owner = self.members.in_session(origin.hash, origin.session);
-        let Some(known) = owner.and_then(|owner| owner.record.as_deref()) else { return };
+        let publisher = self.members.in_session(origin.hash, origin.session);
+        let Some(known) = publisher.and_then(|publisher| publisher.record.as_deref()) else {
+            return;
+        };
         let first = known.version + 1;
         let last = match self.components.record_history.rebuild(origin, known, self.now) {
             Ok(None) => return,
@@ -151,22 +153,22 @@ impl Node {
             None => Published::read(id.number, bytes)?,
         };
         let Some(entry) = self.members.find(id.origin.hash) else { return Ok(()) };
-        let owner = entry.id();
+        let publisher = entry.id();
         let had_services = entry.has_services();
         // Refuse a new record that doesn't fit. Otherwise every fetch would store it, only to evict
         // it again.
         let memory = self.members.record_memory_of_up() + published.memory_size;
         if entry.record.is_none() && memory > self.config.room_for_records() {
-            self.refuse_record(owner);
+            self.refuse_record(publisher);
             return Ok(());
         }
         if !entry.is_up() {
             self.timers.set_earlier(Timer::Retention, self.now);
         }
-        self.set_record(owner, Some(published));
+        self.set_record(publisher, Some(published));
         self.components.anti_entropy.note_change(self.now);
         if !had_services {
-            self.check_new_addresses(owner);
+            self.check_new_addresses(publisher);
         }
         self.limit_record_memory();
         Ok(())
@@ -174,14 +176,14 @@ impl Node {
 
     /// Replaces a member's record, or marks it as unknown if `published` is `None`. A member that
     /// was hidden while its record was pending becomes visible to users.
-    fn set_record(&mut self, owner: Id, published: Option<Arc<Published>>) {
-        let was_shown_down = self.members.is_awaited_after_down(&owner);
-        let events = self.members.set_record(&owner, published, self.now);
-        self.publish(events);
+    fn set_record(&mut self, publisher: Id, published: Option<Arc<Published>>) {
+        let was_shown_down = self.members.is_awaited_after_down(&publisher);
+        let events = self.members.set_record(&publisher, published, self.now);
+        self.emit_events(events);
         if was_shown_down {
-            self.run(|components, cx| components.pubsub.on_late_return(&owner, cx));
+            self.run(|components, cx| components.pubsub.on_late_return(&publisher, cx));
         }
-        self.run(|components, cx| components.pubsub.deliver_held(owner, cx));
+        self.run(|components, cx| components.pubsub.deliver_held(publisher, cx));
     }
 
     /// Stops waiting for overdue records, which makes their members visible to users.
@@ -255,7 +257,7 @@ impl Node {
     /// Discards a member's record and marks it as unknown.
     fn drop_record(&mut self, member: Id) {
         self.set_record(member, None);
-        if !self.members.exactly(&member).is_some_and(Entry::is_up) {
+        if !self.members.get(&member).is_some_and(Entry::is_up) {
             self.output(Output::RecordsDropped);
         }
     }
@@ -263,14 +265,15 @@ impl Node {
 
 /// Returns whether this node lacks a record version or its delta, and has room for it.
 pub(super) fn is_needed(id: &ContentId, history: &RecordHistory, cx: &Context<'_>) -> bool {
-    let Some(owner) = cx.members.in_session(id.origin.hash, id.origin.session) else {
+    let Some(publisher) = cx.members.in_session(id.origin.hash, id.origin.session) else {
         return false;
     };
-    if owner.record.is_none() && cx.members.record_memory_of_up() >= cx.config.max_record_memory {
+    if publisher.record.is_none() && cx.members.record_memory_of_up() >= cx.config.max_record_memory
+    {
         return false;
     }
     if id.kind == ContentKind::Delta && history.delta(id.origin, id.number).is_some() {
         return false;
     }
-    owner.version() < id.number
+    publisher.version() < id.number
 }

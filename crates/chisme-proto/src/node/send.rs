@@ -24,7 +24,7 @@ impl Node {
         self.outputs.push_back(output);
     }
 
-    pub(super) fn publish(&mut self, events: impl IntoIterator<Item = Event>) {
+    pub(super) fn emit_events(&mut self, events: impl IntoIterator<Item = Event>) {
         for event in events {
             self.output(Output::Event(event));
         }
@@ -62,7 +62,7 @@ impl Node {
     /// If the member has no path, an advertised address is used instead. foca picks members at
     /// random, and validating a path to each would double a new cluster's traffic.
     pub(super) fn send_now(&mut self, to: &Id, body: &Body<'_>, transmission: Transmission) {
-        let Some(entry) = self.members.exactly(to) else { return };
+        let Some(entry) = self.members.get(to) else { return };
         let path = entry.path();
         let addr = match (path, transmission) {
             (None, Transmission::Reply(source)) => {

@@ -69,11 +69,11 @@ impl Node {
             return Some(NotReady::Stopped);
         }
         if self.local.state == NodeState::Joining {
-            return self.awaited();
+            return self.not_ready_reason();
         }
         match self.local.sync {
             SyncState::Done => None,
-            _ if self.members.up() == 0 => self.awaited(),
+            _ if self.members.up() == 0 => self.not_ready_reason(),
             _ => Some(NotReady::Syncing),
         }
     }
@@ -102,7 +102,7 @@ impl Node {
                 self.timers.clear(Timer::MemberList);
                 // If the node had peers before a restart, leave the sync pending, so that it runs
                 // when they reconnect.
-                if self.awaited().is_none() && !self.config.had_peers {
+                if self.not_ready_reason().is_none() && !self.config.had_peers {
                     self.local.sync = SyncState::Done;
                 }
             }
@@ -130,7 +130,7 @@ impl Node {
         if was_member {
             return NodeState::Joined;
         }
-        match self.awaited() {
+        match self.not_ready_reason() {
             Some(_) => NodeState::Joining,
             None if self.members.answered() > 0 => NodeState::Joined,
             None => NodeState::First,
@@ -139,15 +139,15 @@ impl Node {
 
     /// Returns what this node is still waiting for before it can join or found a cluster, if
     /// anything.
-    fn awaited(&self) -> Option<NotReady> {
+    fn not_ready_reason(&self) -> Option<NotReady> {
         if self.members.answered() > 0 {
             return self.components.join.awaited_with_peers(&self.config, &self.local, self.now);
         }
-        let awaited = self.components.join.awaited(&self.config, &self.local, self.now);
-        if awaited.is_none() && self.members.up() > 0 {
+        let reason = self.components.join.not_ready_reason(&self.config, &self.local, self.now);
+        if reason.is_none() && self.members.up() > 0 {
             return Some(NotReady::SeedsSilent);
         }
-        awaited
+        reason
     }
 
     fn set_state(&mut self, state: NodeState) {
@@ -160,7 +160,7 @@ impl Node {
 
     /// Gives up this node's name to another process: forgets all members and returns to `Joining`.
     /// The members' tombstones are kept, so that the node can redial them once the name is free.
-    pub(super) fn give_way(&mut self) {
+    pub(super) fn yield_name(&mut self) {
         let mut members: Vec<(Id, Status)> = Vec::new();
         for member in self.members.iter() {
             members.push((member.id(), Status::forgotten(member.status.incarnation)));

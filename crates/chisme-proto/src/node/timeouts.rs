@@ -35,7 +35,7 @@ impl Node {
 
     pub(super) fn handle_timeouts(&mut self) {
         while let Some(timer) = self.timers.pop_due(self.now) {
-            if self.phase == Phase::Leaving && timer.judges_others() {
+            if self.phase == Phase::Leaving && timer.is_detector_timer() {
                 // A leaving node no longer processes replies, so it must not judge other members.
                 continue;
             }

@@ -38,7 +38,7 @@ impl Node {
                 && entry.is_up()
                 && entry.accepts_endpoints(update)
             {
-                self.follow_move(entry.id(), update);
+                self.adopt_endpoints(entry.id(), update);
             }
             // The update may have sat in a buffer while the member died, so probe the member before
             // reviving it (`stale_broadcast_revives_nobody`).
@@ -63,7 +63,7 @@ impl Node {
 
     /// Adopts and rebroadcasts a member's new endpoints when the update's incarnation is already
     /// known.
-    fn follow_move(&mut self, id: Id, update: &Update) {
+    fn adopt_endpoints(&mut self, id: Id, update: &Update) {
         let endpoints = self.run(|_, cx| cx.restrict(update.endpoints));
         self.set_endpoints(&id, endpoints);
         self.members.confirm_endpoints(&id);
@@ -74,7 +74,7 @@ impl Node {
     /// datagrams. Datagrams carry only the primary endpoints, which may be unreachable from this
     /// node.
     fn add_further_endpoints(&mut self, update: &Update, spread: Spread) {
-        if update.endpoints == update.endpoints.firsts() {
+        if update.endpoints == update.endpoints.primaries() {
             return;
         }
         let Some(entry) = self.members.in_session(update.hash(), update.session) else { return };
@@ -84,7 +84,7 @@ impl Node {
         let id = entry.id();
         let known = entry.endpoints();
         let all = self.run(|_, cx| cx.restrict(update.endpoints));
-        if known == all || known != all.firsts() {
+        if known == all || known != all.primaries() {
             return;
         }
         self.set_endpoints(&id, all);

@@ -77,9 +77,9 @@ impl AddressTests {
         }
     }
 
-    /// `places` is the size of the member table.
-    pub(crate) fn usage(&self, places: usize) -> Usage {
-        Usage::new("address_tests", self.tests.len(), places)
+    /// `slots` is the size of the member table.
+    pub(crate) fn usage(&self, slots: usize) -> Usage {
+        Usage::new("address_tests", self.tests.len(), slots)
     }
 
     pub(crate) fn is_running(&self, member: &Id) -> bool {
@@ -103,7 +103,7 @@ impl AddressTests {
     /// Schedules a member's next test, if it needs one. A member with a single working address
     /// doesn't, because the failure detector already probes that address.
     pub(crate) fn schedule_retest(&mut self, member: Id, cx: &mut Context<'_>) {
-        let Some(entry) = cx.members.exactly(&member) else { return };
+        let Some(entry) = cx.members.get(&member) else { return };
         let period = cx.config.detector.probe_period;
         let least_periods = cx.members.up() / MAX_RETESTS_OF_A_MEMBER;
         if entry.is_unreachable() {
@@ -129,14 +129,14 @@ impl AddressTests {
     pub(crate) fn next_step(&mut self, cx: &mut Context<'_>) -> Option<Step> {
         loop {
             let mut test = self.take_due(cx)?;
-            let Some(entry) = cx.members.exactly(&test.member).filter(|entry| entry.is_up()) else {
+            let Some(entry) = cx.members.get(&test.member).filter(|entry| entry.is_up()) else {
                 self.end(test.member.index);
                 continue;
             };
             if test.rounds == 0 {
                 test.started = cx.now;
             }
-            let open = open_addresses(entry, &test, cx);
+            let open = remaining_addresses(entry, &test, cx);
             if open.is_empty() || test.rounds == ROUNDS {
                 return Some(Step::Conclude(test.member, open));
             }
@@ -187,7 +187,7 @@ impl AddressTests {
 }
 
 /// Returns the addresses that the test still has to probe.
-fn open_addresses(entry: &Entry, test: &Test, cx: &Context<'_>) -> Vec<SocketAddr> {
+fn remaining_addresses(entry: &Entry, test: &Test, cx: &Context<'_>) -> Vec<SocketAddr> {
     let table = entry.address_table();
     if test.rounds == 0 {
         let mut open = contenders(entry, |addr| table.works(addr), cx);
@@ -226,12 +226,13 @@ fn candidates(entry: &Entry, cx: &Context<'_>) -> Vec<SocketAddr> {
     if !entry.has_services() {
         return all;
     }
-    let named_port = all.first().map(SocketAddr::port);
+    let advertised_port = all.first().map(SocketAddr::port);
     for found in entry.address_table().working().chain(addresses(entry, cx)) {
         // Also try the advertised port on the observed IP. A NAT remaps the source port if an old
         // flow still uses it, but keeps forwarding the advertised port.
-        let published = named_port.map(|port| SocketAddr::new(found.ip(), port));
-        let is_translated = !entry.endpoints().all().any(|named| named.ip() == found.ip());
+        let published = advertised_port.map(|port| SocketAddr::new(found.ip(), port));
+        let is_translated =
+            !entry.endpoints().all().any(|advertised| advertised.ip() == found.ip());
         for addr in [Some(found), published.filter(|_| is_translated)].into_iter().flatten() {
             if !all.contains(&addr) {
                 all.push(addr);

@@ -222,9 +222,10 @@ impl Paths {
         cx: &mut Context<'_>,
     ) {
         let Some(entry) = cx.members.at(to.index) else { return };
-        let named = entry.endpoints();
+        let advertised = entry.endpoints();
         for (addr, socket) in probes {
-            let is_worse = entry.path().is_some_and(|path| named.rank(addr) > named.rank(path));
+            let is_worse =
+                entry.path().is_some_and(|path| advertised.rank(addr) > advertised.rank(path));
             if let Some(probe) = self.send_echo(to, addr, socket, cx) {
                 probe.is_outranked = is_worse || socket == Socket::New;
             }
@@ -351,9 +352,9 @@ impl Paths {
         cx: &Context<'_>,
     ) -> Option<ProvedAddress> {
         let mut probes = self.probes.iter();
-        let place =
+        let index =
             probes.position(|probe| probe.token == token && probe.session == peer.session)?;
-        let PathProbe { member, addr, socket, is_outranked, .. } = self.probes.remove(place)?;
+        let PathProbe { member, addr, socket, is_outranked, .. } = self.probes.remove(index)?;
         // Ignore the reply if another process has since taken over the name.
         let entry = cx.members.in_session(peer.hash, peer.session)?;
         if entry.id().index != member {

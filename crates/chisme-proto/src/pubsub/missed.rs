@@ -13,7 +13,7 @@ const COALESCE_PERIOD: Duration = Duration::from_millis(500);
 
 /// Why messages may be missing.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Doubt {
+pub(super) enum MissReason {
     /// A gap in a sender's message numbers couldn't be filled.
     Gap,
     /// A member went down, so its last message number is unknown.
@@ -42,26 +42,26 @@ pub(super) struct Missed {
 
 impl Missed {
     pub(super) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
-        if let Some(doubt) = self.doubt_after(change, cx) {
-            self.report(doubt, cx);
+        if let Some(reason) = self.reason_after(change, cx) {
+            self.report(reason, cx);
         }
         if change.was_up && cx.members.up() == 0 {
             self.alone_since = Some(cx.now);
         }
     }
 
-    fn doubt_after(&self, change: &StatusChange, cx: &Context<'_>) -> Option<Doubt> {
+    fn reason_after(&self, change: &StatusChange, cx: &Context<'_>) -> Option<MissReason> {
         let is_down = change.status.state == MemberState::Down;
         // The process ended without announcing its last message number.
         if change.was_up && (is_down || change.is_new_process) {
-            return Some(Doubt::MemberDown);
+            return Some(MissReason::MemberDown);
         }
         // A process that is already down when we first hear of it may also have published.
         if is_down {
-            return change.is_new_process.then_some(Doubt::MemberDown);
+            return change.is_new_process.then_some(MissReason::MemberDown);
         }
         if change.previous_state == Some(MemberState::Down) {
-            return Some(Doubt::MemberReturned);
+            return Some(MissReason::MemberReturned);
         }
         // Suspicions and graceful leaves can't hide messages. The remaining cases handle a member
         // coming up.
@@ -70,7 +70,7 @@ impl Missed {
         }
         // This is our only peer, and the cluster may have published while we were alone.
         if cx.members.up() == 1 && !self.is_restart_of_only_peer(change, cx) {
-            return Some(Doubt::Joined);
+            return Some(MissReason::Joined);
         }
         // A member that restarts after a graceful leave has already announced its last message
         // number.
@@ -80,8 +80,8 @@ impl Missed {
         // An unknown member that has been running for a while comes from another cluster, or from
         // across a partition that predates this node
         // (`reader_that_joined_during_a_partition_gets_missed`).
-        let member = cx.members.exactly(&change.id)?;
-        member.is_established(cx.now).then_some(Doubt::MemberReturned)
+        let member = cx.members.get(&change.id)?;
+        member.is_established(cx.now).then_some(MissReason::MemberReturned)
     }
 
     /// Returns whether the only peer left and promptly restarted, in which case no message can have
@@ -102,7 +102,7 @@ impl Missed {
     /// the member returned, and is repeated if its record was slow to arrive.
     pub(super) fn on_late_return(&mut self, member: &Entry, cx: &mut Context<'_>) {
         if cx.now - member.since >= COALESCE_PERIOD {
-            self.report(Doubt::MemberReturned, cx);
+            self.report(MissReason::MemberReturned, cx);
         }
     }
 
@@ -113,8 +113,8 @@ impl Missed {
 
     /// Reports `Missed` to subscribers. Delivery is deferred if they already received one within
     /// `COALESCE_PERIOD`.
-    pub(super) fn report(&mut self, doubt: Doubt, cx: &mut Context<'_>) {
-        tracing::debug!(?doubt, "messages may be missing");
+    pub(super) fn report(&mut self, reason: MissReason, cx: &mut Context<'_>) {
+        tracing::debug!(?reason, "messages may be missing");
         self.is_pending = true;
         match self.last {
             Some(last) if cx.now - last < COALESCE_PERIOD => {

@@ -21,7 +21,7 @@ use crate::membership::StatusChange;
 use crate::types::Id;
 use crate::wire::{ContentId, message_from_bytes};
 use crate::{Message, NodeName, NodeState, Output, Received, Usage};
-use missed::{Doubt, Missed};
+use missed::{MissReason, Missed};
 use publish::Outbox;
 use streams::Streams;
 
@@ -37,8 +37,8 @@ pub(crate) struct PubSub {
 }
 
 impl PubSub {
-    pub(crate) fn usage(&self, member_places: usize) -> [Usage; 4] {
-        let [streams, departures] = self.streams.usage(member_places);
+    pub(crate) fn usage(&self, member_slots: usize) -> [Usage; 4] {
+        let [streams, departures] = self.streams.usage(member_slots);
         [self.log.usage("message_bytes"), self.outbox.usage(), streams, departures]
     }
 
@@ -51,7 +51,7 @@ impl PubSub {
     pub(crate) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
         self.missed.on_change(change, cx);
         if change.is_new_process
-            && let Some(entry) = cx.members.exactly(&change.id)
+            && let Some(entry) = cx.members.get(&change.id)
         {
             self.mark_previous_end(entry.origin(), cx);
         }
@@ -66,7 +66,7 @@ impl PubSub {
     /// Handles a down member becoming visible to users again, after the wait for its record has
     /// ended.
     pub(crate) fn on_late_return(&mut self, member: &Id, cx: &mut Context<'_>) {
-        if let Some(entry) = cx.members.exactly(member) {
+        if let Some(entry) = cx.members.get(member) {
             self.missed.on_late_return(entry, cx);
         }
     }
@@ -77,7 +77,7 @@ impl PubSub {
             self.streams.joined(cx.now);
         }
         if old == NodeState::CutOff || cx.local.state == NodeState::CutOff {
-            self.missed.report(Doubt::CutOff, cx);
+            self.missed.report(MissReason::CutOff, cx);
         }
         self.send_waiting(cx);
     }
@@ -85,7 +85,7 @@ impl PubSub {
     /// Reports `Missed` after a long process pause, during which the socket buffer may have
     /// overflowed.
     pub(crate) fn resumed(&mut self, cx: &mut Context<'_>) {
-        self.missed.report(Doubt::Stopped, cx);
+        self.missed.report(MissReason::Stopped, cx);
     }
 
     /// Delivers a deferred `Missed` when its timer fires.

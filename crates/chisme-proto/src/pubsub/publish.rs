@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::PubSub;
-use super::missed::Doubt;
+use super::missed::MissReason;
 use crate::context::{Action, Context, Timer};
 use crate::membership::{Entry, RunTime};
 use crate::types::{Id, Index, MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES};
@@ -247,7 +247,7 @@ impl PubSub {
     /// Fails in-flight publishes and reports `Missed` after this node starts a new session.
     pub(crate) fn restart(&mut self, cx: &mut Context<'_>) {
         self.fail_in_flight(cx);
-        self.missed.report(Doubt::NewSession, cx);
+        self.missed.report(MissReason::NewSession, cx);
         if self.outbox.last_number > 0 {
             self.schedule_checkpoint(cx);
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::PubSub;
-use super::missed::Doubt;
+use super::missed::MissReason;
 use crate::context::{Action, Context, Timer};
 use crate::membership::{Entry, RunTime};
 use crate::types::Id;
@@ -61,7 +61,7 @@ struct Stream {
     /// When `last` was updated.
     changed: Instant,
     /// Whether any message from this stream has been delivered.
-    is_read: bool,
+    has_delivered: bool,
     end: End,
 }
 
@@ -97,9 +97,9 @@ struct Gap {
 }
 
 impl Streams {
-    pub(super) fn usage(&self, member_places: usize) -> [Usage; 2] {
+    pub(super) fn usage(&self, member_slots: usize) -> [Usage; 2] {
         [
-            Usage::new("message_senders", self.all.len(), member_places + MAX_DEPARTED_STREAMS),
+            Usage::new("message_senders", self.all.len(), member_slots + MAX_DEPARTED_STREAMS),
             Usage::new("departure_repeats", self.departures.len(), MAX_DEPARTURE_REPEATS),
         ]
     }
@@ -168,14 +168,14 @@ impl PubSub {
             && !stream.has_begun()
         {
             stream.next = checkpoint.number + 1;
-            self.missed.report(Doubt::Joined, cx);
+            self.missed.report(MissReason::Joined, cx);
         }
         self.advance(origin, checkpoint.number, from, cx);
     }
 
     /// Delivers messages that were held back while their sender's record was pending.
     pub(crate) fn deliver_held(&mut self, member: Id, cx: &mut Context<'_>) {
-        let Some(origin) = cx.members.exactly(&member).map(Entry::origin) else { return };
+        let Some(origin) = cx.members.get(&member).map(Entry::origin) else { return };
         if self.streams.gaps.contains_key(&origin) {
             self.advance(origin, 0, member, cx);
         }
@@ -183,7 +183,7 @@ impl PubSub {
 
     /// Handles a member going down or leaving, and schedules resends of its final checkpoint.
     pub(super) fn sender_departed(&mut self, member: Id, cx: &mut Context<'_>) {
-        let Some(entry) = cx.members.exactly(&member) else { return };
+        let Some(entry) = cx.members.get(&member) else { return };
         self.deliver_held(member, cx);
         let number = cx.members.progress(entry).checkpoint;
         if number > 0 {
@@ -212,7 +212,7 @@ impl PubSub {
     /// Schedules a check for overdue checkpoints when a sender comes back up, since the check skips
     /// members that are down.
     pub(super) fn sender_returned(&self, member: Id, cx: &mut Context<'_>) {
-        let entry = cx.members.exactly(&member);
+        let entry = cx.members.get(&member);
         if entry.is_some_and(|entry| self.streams.all.contains_key(&entry.origin())) {
             cx.timers.set_earlier(Timer::Unannounced, cx.now + ANNOUNCEMENT_TIMEOUT);
         }
@@ -242,7 +242,7 @@ impl PubSub {
         if self.streams.all.contains_key(&origin) {
             return;
         }
-        if self.streams.all.len() >= cx.members.places() + MAX_DEPARTED_STREAMS {
+        if self.streams.all.len() >= cx.members.slots() + MAX_DEPARTED_STREAMS {
             let departed = self.streams.all.iter().filter(|(other, _)| !is_up(other, cx));
             if let Some((&oldest, _)) = departed.min_by_key(|(_, stream)| stream.changed) {
                 self.give_up(oldest, cx);
@@ -257,7 +257,7 @@ impl PubSub {
             next: 1,
             last: 0,
             changed: cx.now,
-            is_read: false,
+            has_delivered: false,
             end: End::Open(None),
         };
         self.streams.all.insert(origin, stream);
@@ -302,13 +302,13 @@ impl PubSub {
             stream.next += 1;
             let name = stream.name.clone();
             if self.is_overtaken(origin, cx) {
-                self.missed.report(Doubt::Gap, cx);
+                self.missed.report(MissReason::Gap, cx);
                 continue;
             }
             self.end_earlier_sessions(origin, cx);
             self.deliver(&name, &id, cx);
             if let Some(stream) = self.streams.all.get_mut(&origin) {
-                stream.is_read = true;
+                stream.has_delivered = true;
                 if let End::Open(delivered) = &mut stream.end {
                     *delivered = Some(cx.now);
                 }
@@ -331,10 +331,10 @@ impl PubSub {
         // start delivering a replaced session once any other session has been delivered.
         let sender = cx.members.find(origin.hash);
         let is_replaced = sender.is_some_and(|sender| sender.id().session > origin.session);
-        let is_unread = self.streams.all.get(&origin).is_some_and(|stream| !stream.is_read);
+        let is_unread = self.streams.all.get(&origin).is_some_and(|stream| !stream.has_delivered);
         self.streams.of_name(origin).any(|(other, stream)| {
             let is_later = other.session > origin.session && stream.has_begun();
-            is_later || is_replaced && is_unread && stream.is_read
+            is_later || is_replaced && is_unread && stream.has_delivered
         })
     }
 
@@ -362,7 +362,7 @@ impl PubSub {
             && let Some(delivered) = delivered.take()
             && !self.missed.has_come_after(delivered)
         {
-            self.missed.report(Doubt::MemberDown, cx);
+            self.missed.report(MissReason::MemberDown, cx);
         }
     }
 
@@ -375,7 +375,7 @@ impl PubSub {
         {
             let held = self.log.first_message_of(origin, stream.next..=stream.last);
             stream.next = held.unwrap_or(stream.last + 1);
-            self.missed.report(Doubt::Gap, cx);
+            self.missed.report(MissReason::Gap, cx);
             self.deliver_next(origin, cx);
         }
     }
@@ -415,7 +415,7 @@ impl PubSub {
             let Some(stream) = self.streams.all.get(&origin) else { continue };
             let checkpoint = stream.checkpoint(&origin);
             for to in cx.members.neighbours(cx.local.hash) {
-                let Some(member) = cx.members.exactly(&to) else { continue };
+                let Some(member) = cx.members.get(&to) else { continue };
                 // Skip members that joined after the sender departed. A non-zero incarnation means
                 // that the member may be returning rather than new.
                 if member.since <= departed || member.status.incarnation > 0 {

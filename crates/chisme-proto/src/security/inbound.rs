@@ -115,8 +115,8 @@ impl Security {
             versions: cx.config.versions,
             addr: None,
         });
-        let (header, mut bytes) = self.write(caller, &body, None, cx);
-        self.close(&key, &header, &mut bytes, cx);
+        let (header, mut bytes) = self.encode_unsealed(caller, &body, None, cx);
+        self.seal_in_place(&key, &header, &mut bytes, cx);
         cx.output(Output::Transmit { to, bytes, probe: None });
     }
 

@@ -90,11 +90,11 @@ impl KeyChanges {
     }
 
     /// Takes the rotation lock for `key`. Returns `false` if a different key took it less than
-    /// `rest` ago.
-    fn try_lock(&mut self, key: KeyId, rest: Duration, now: Instant) -> bool {
+    /// `lock_time` ago.
+    fn try_lock(&mut self, key: KeyId, lock_time: Duration, now: Instant) -> bool {
         if let Some((locked, at)) = self.locked
             && locked != key
-            && at + rest > now
+            && at + lock_time > now
         {
             return false;
         }
@@ -116,7 +116,7 @@ impl Security {
         if self.key_changes.waiting.len() >= MAX_CHANGES {
             return cx.output(refusal);
         }
-        if !self.may_follow(&order, KEY_CHANGE_LOCK + KEY_CHANGE_LOCK_MARGIN, cx) {
+        if !self.try_lock_for(&order, KEY_CHANGE_LOCK + KEY_CHANGE_LOCK_MARGIN, cx) {
             return cx.output(refusal);
         }
         let mut change = RequestedChange { order, tries: 0, reports: BTreeMap::new() };
@@ -258,18 +258,18 @@ impl Security {
 
     /// Returns whether the rotation lock permits `order`, taking the lock if needed. An order for a
     /// revoked key bypasses the lock, since that key will never be accepted.
-    fn may_follow(&mut self, order: &KeyOrder, rest: Duration, cx: &Context<'_>) -> bool {
+    fn try_lock_for(&mut self, order: &KeyOrder, lock_time: Duration, cx: &Context<'_>) -> bool {
         let (KeyOrder::Accept(cookie) | KeyOrder::Seal(cookie) | KeyOrder::Only(cookie)) = order
         else {
             return true;
         };
         let id = self.keys.replaced(cookie).id();
-        self.keys.find_revoked(id).is_some() || self.key_changes.try_lock(id, rest, cx.now)
+        self.keys.find_revoked(id).is_some() || self.key_changes.try_lock(id, lock_time, cx.now)
     }
 
     /// Applies an order to this node's key ring. Returns whether anything changed.
     fn execute(&mut self, order: &KeyOrder, cx: &mut Context<'_>) -> bool {
-        if !self.may_follow(order, KEY_CHANGE_LOCK, cx) {
+        if !self.try_lock_for(order, KEY_CHANGE_LOCK, cx) {
             return false;
         }
         let before = self.key_report();

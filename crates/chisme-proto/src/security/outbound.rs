@@ -16,12 +16,12 @@ impl Security {
         digest: Option<u64>,
         cx: &mut Context<'_>,
     ) -> Vec<u8> {
-        let (header, mut datagram) = self.write(receiver, body, digest, cx);
-        self.close(self.keys.primary(), &header, &mut datagram, cx);
+        let (header, mut datagram) = self.encode_unsealed(receiver, body, digest, cx);
+        self.seal_in_place(self.keys.primary(), &header, &mut datagram, cx);
         datagram
     }
 
-    pub(super) fn write(
+    pub(super) fn encode_unsealed(
         &mut self,
         receiver: Session,
         body: &Body<'_>,
@@ -40,7 +40,7 @@ impl Security {
         let mut datagram = envelope::start();
         let mut sender = cx.local.as_sender(cx.now);
         let all_endpoints = sender.endpoints;
-        sender.endpoints = all_endpoints.firsts();
+        sender.endpoints = all_endpoints.primaries();
         // Most kinds omit the fallback endpoints, which the receiver already knows or will learn
         // from updates.
         if names_all_endpoints(kind) {
@@ -52,7 +52,7 @@ impl Security {
             // Re-encode without the fallback endpoints, because a HelloAck must not be larger than
             // the Hello.
             datagram = envelope::start();
-            sender.endpoints = all_endpoints.firsts();
+            sender.endpoints = all_endpoints.primaries();
             body.append_to(&sender, &mut datagram);
         }
         if let Some(digest) = digest {
@@ -67,7 +67,7 @@ impl Security {
 
     /// Appends the authentication tag, encrypting the body if encryption is enabled. Keys datagrams
     /// can carry secrets, so they are always encrypted.
-    pub(super) fn close(
+    pub(super) fn seal_in_place(
         &self,
         key: &Key,
         header: &Header,

@@ -27,7 +27,7 @@ pub struct Endpoints {
     /// The first endpoint for peers with an IPv6 socket.
     pub v6: Option<SocketAddrV6>,
     /// Fallback addresses, tried if `v4` and `v6` don't answer.
-    pub(crate) more: [Option<SocketAddr>; MAX_EXTRA_ENDPOINTS],
+    pub(crate) fallbacks: [Option<SocketAddr>; MAX_EXTRA_ENDPOINTS],
 }
 
 impl Endpoints {
@@ -58,7 +58,7 @@ impl Endpoints {
 
     /// Returns all endpoints: those of [`iter`](Self::iter), then the fallback addresses.
     pub fn all(&self) -> impl Iterator<Item = SocketAddr> + use<> {
-        self.iter().chain(self.more.into_iter().flatten())
+        self.iter().chain(self.fallbacks.into_iter().flatten())
     }
 
     /// Returns whether `addr` is one of the endpoints.
@@ -76,7 +76,7 @@ impl Endpoints {
         if self.of_family(addr).is_none() {
             return self.set(addr);
         }
-        if let Some(free) = self.more.iter_mut().find(|place| place.is_none()) {
+        if let Some(free) = self.fallbacks.iter_mut().find(|slot| slot.is_none()) {
             *free = Some(addr);
         }
     }
@@ -88,8 +88,9 @@ impl Endpoints {
         if self.contains(addr) {
             return;
         }
-        let free = self.more.iter().position(Option::is_none).unwrap_or(MAX_EXTRA_ENDPOINTS - 1);
-        self.more[free] = Some(addr);
+        let free =
+            self.fallbacks.iter().position(Option::is_none).unwrap_or(MAX_EXTRA_ENDPOINTS - 1);
+        self.fallbacks[free] = Some(addr);
     }
 
     /// Makes an endpoint the first of its family. The previous first endpoint becomes a fallback
@@ -100,10 +101,10 @@ impl Endpoints {
         if old_first == Some(addr) {
             return;
         }
-        let further = std::mem::take(&mut self.more);
+        let further = std::mem::take(&mut self.fallbacks);
         self.set(addr);
         for other in [old_first].into_iter().chain(further).flatten() {
-            let has_room = self.more.iter().any(Option::is_none);
+            let has_room = self.fallbacks.iter().any(Option::is_none);
             if other != addr && has_room {
                 self.add_last(other);
             }
@@ -133,12 +134,12 @@ impl Endpoints {
     }
 
     /// Returns only the first endpoint of each family.
-    pub(crate) const fn firsts(self) -> Self {
-        Self { more: [None; MAX_EXTRA_ENDPOINTS], ..self }
+    pub(crate) const fn primaries(self) -> Self {
+        Self { fallbacks: [None; MAX_EXTRA_ENDPOINTS], ..self }
     }
 
     /// Adopts the primary endpoints of `others`, demoting the current ones to fallbacks.
-    pub(crate) fn follow(&mut self, others: &Self) {
+    pub(crate) fn set_primaries(&mut self, others: &Self) {
         for addr in others.iter() {
             if self.of_family(addr) != Some(addr) {
                 self.prefer(addr);

@@ -16,22 +16,22 @@ pub(crate) struct Id {
 pub(crate) struct Index(u32);
 
 /// The number of low bits that hold the slot number. The remaining bits hold the generation.
-const PLACE_BITS: u32 = 24;
+const SLOT_BITS: u32 = 24;
 
 impl Index {
     /// Returns the first-generation index for a slot.
-    pub(crate) const fn first(place: u32) -> Self {
-        assert!(place < 1 << PLACE_BITS, "members are bounded far below that");
-        Self(place)
+    pub(crate) const fn first(slot: u32) -> Self {
+        assert!(slot < 1 << SLOT_BITS, "members are bounded far below that");
+        Self(slot)
     }
 
     /// Returns the next generation's index for the same slot.
     pub(crate) const fn next(self) -> Self {
-        Self(self.0.wrapping_add(1 << PLACE_BITS))
+        Self(self.0.wrapping_add(1 << SLOT_BITS))
     }
 
-    pub(crate) const fn place(self) -> usize {
-        (self.0 & ((1 << PLACE_BITS) - 1)) as usize
+    pub(crate) const fn slot(self) -> usize {
+        (self.0 & ((1 << SLOT_BITS) - 1)) as usize
     }
 }
 

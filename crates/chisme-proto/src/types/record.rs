@@ -16,7 +16,7 @@ const TREE_NODE_MEMORY: usize = 512;
 
 /// The record of a member: its tags, and the services that it offers.
 ///
-/// Only the owner changes its record. Other members see the latest version while the owner is up,
+/// A member changes only its own record. Its peers see the latest version while the member is up,
 /// and keep the last version for a while after it has gone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

@@ -208,8 +208,8 @@ impl Services {
     pub fn insert(&mut self, service: Service) {
         let service = Arc::new(service);
         match self.find(&service.id) {
-            Ok(place) => self.0[place] = service,
-            Err(place) => self.0.insert(place, service),
+            Ok(position) => self.0[position] = service,
+            Err(position) => self.0.insert(position, service),
         }
     }
 

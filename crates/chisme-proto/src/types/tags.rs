@@ -93,9 +93,9 @@ impl Tags {
         &self.text[key as usize..value as usize]
     }
 
-    fn pair(&self, place: usize) -> (&str, &str) {
-        let starts = self.starts[place];
-        let end = self.starts.get(place + 1).map_or(self.text.len(), |next| next.0 as usize);
+    fn pair(&self, position: usize) -> (&str, &str) {
+        let starts = self.starts[position];
+        let end = self.starts.get(position + 1).map_or(self.text.len(), |next| next.0 as usize);
         (self.key_at(starts), &self.text[starts.1 as usize..end])
     }
 }

@@ -1,8 +1,8 @@
 //! Binary deltas between two versions of an encoded record.
 //!
 //! A delta is a list of instructions that copy a range of the old version or add new bytes, as in
-//! VCDIFF (RFC 3284, section 3). It works on bytes, so that each member rebuilds the owner's exact
-//! encoding, and fragments from different members fit together.
+//! VCDIFF (RFC 3284, section 3). It works on bytes, so that each member rebuilds the publisher's
+//! exact encoding, and fragments from different members fit together.
 //!
 //! Each delta starts with a checksum of the new version. Without it, corruption introduced by a
 //! faulty member would carry over into all later versions
@@ -106,8 +106,8 @@ impl<'a> Blocks<'a> {
     /// look alike and keep their order, so that match tends to give the longest copy.
     fn find(&self, block: &[u8], from: usize) -> Option<usize> {
         let next = self.0.partition_point(|entry| *entry < (block, from));
-        for place in [next, next.saturating_sub(1)] {
-            if let Some((bytes, offset)) = self.0.get(place)
+        for index in [next, next.saturating_sub(1)] {
+            if let Some((bytes, offset)) = self.0.get(index)
                 && *bytes == block
             {
                 return Some(*offset);

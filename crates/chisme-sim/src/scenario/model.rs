@@ -306,9 +306,9 @@ tuning! {
     /// See [`Detector::suspicion_timeout`].
     #[serde(deserialize_with = "span")]
     suspicion_timeout: Duration => detector.suspicion_timeout,
-    /// See [`Detector::ask_period`].
+    /// See [`Detector::suspect_probe_interval`].
     #[serde(deserialize_with = "span")]
-    ask_period: Duration => detector.ask_period,
+    suspect_probe_interval: Duration => detector.suspect_probe_interval,
     /// See [`Detector::busy_timeout`].
     #[serde(deserialize_with = "span")]
     busy_timeout: Duration => detector.busy_timeout,

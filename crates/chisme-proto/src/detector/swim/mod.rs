@@ -116,7 +116,7 @@ impl Swim {
         spread: Spread,
         cx: &mut Context<'_>,
     ) {
-        let Some(id) = cx.members.exactly(&change.id).map(Entry::short_id) else { return };
+        let Some(id) = cx.members.get(&change.id).map(Entry::short_id) else { return };
         if is_in_group(id, self.group_bits, cx) {
             if change.was_up && change.changes_who_is_up {
                 self.remove(change.previous, cx);
@@ -155,7 +155,7 @@ impl Swim {
         packet: &[u8],
         cx: &mut Context<'_>,
     ) -> Vec<Box<[u8]>> {
-        let Some(author) = cx.members.named(id) else { return Vec::new() };
+        let Some(author) = cx.members.by_short_id(id) else { return Vec::new() };
         // Groups can be asymmetric, because each node sees joins and departures in a different
         // order. If the sender is outside this node's group, add it just for this packet.
         let is_guest = !is_in_group(id, self.group_bits, cx);
@@ -192,13 +192,14 @@ impl Swim {
         // Extract the Ping instead of sending it, because the verifier handles its retransmission.
         effects.packets.retain(|(to, packet)| {
             let Some(number) = codec::ping_number(packet) else { return true };
-            let Some(member) = cx.members.named(*to) else { return true };
+            let Some(member) = cx.members.by_short_id(*to) else { return true };
             cycle.ping = Some(Ping { to: member.id(), number, packet: packet.clone() });
             false
         });
         for (timer, _) in &effects.timers {
             if let FocaTimer::ChangeSuspectToDown { member_id, incarnation, .. } = timer {
-                cycle.failed = cx.members.named(*member_id).map(|entry| (entry.id(), *incarnation));
+                cycle.failed =
+                    cx.members.by_short_id(*member_id).map(|entry| (entry.id(), *incarnation));
             }
         }
         self.carry_out(effects, cx);
@@ -278,7 +279,7 @@ impl Swim {
     fn carry_out(&mut self, effects: Effects, cx: &mut Context<'_>) {
         cx.counters.swim_errors += u64::from(effects.has_failed);
         for (to, packet) in effects.packets {
-            let Some(member) = cx.members.named(to) else { continue };
+            let Some(member) = cx.members.by_short_id(to) else { continue };
             cx.send_now(member.id(), DetectorMessage::Swim(packet).into(), Transmission::Plain);
         }
         for (timer, after) in effects.timers {

@@ -39,7 +39,7 @@ pub(super) struct HostProbes {
 impl HostProbes {
     pub(super) const fn new(settings: &Detector) -> Self {
         Self {
-            probed: OncePer::new(settings.ask_period, MAX_PROBED_HOSTS),
+            probed: OncePer::new(settings.suspect_probe_interval, MAX_PROBED_HOSTS),
             answers: BTreeMap::new(),
         }
     }

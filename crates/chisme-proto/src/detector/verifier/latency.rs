@@ -73,7 +73,7 @@ impl LatencyCheck {
         let suggested = Duration::from_secs(seconds.next_power_of_two());
         let suggested = suggested.min(Detector::MAX_DOWN_AFTER);
         if suggested > self.suggested
-            && let Some(member) = cx.members.exactly(&id)
+            && let Some(member) = cx.members.get(&id)
         {
             self.suggested = suggested;
             cx.event(Event::HighLatency { peer: member.name.clone(), round_trip, suggested });

@@ -100,15 +100,15 @@ impl Verifier {
         }
     }
 
-    /// Reports resource usage. `places` is the capacity of the member table.
-    pub(crate) fn usage(&self, places: usize) -> [Usage; 3] {
+    /// Reports resource usage. `slots` is the capacity of the member table.
+    pub(crate) fn usage(&self, slots: usize) -> [Usage; 3] {
         let [probed, answered] = self.host_probes.usage();
-        [Usage::new("verifications", self.verifications.len(), places), probed, answered]
+        [Usage::new("verifications", self.verifications.len(), slots), probed, answered]
     }
 
     /// Feeds evidence into a member's verification, starting one if needed.
     pub(crate) fn handle(&mut self, id: Id, evidence: Evidence, cx: &mut Context<'_>) {
-        let Some(member) = cx.members.exactly(&id) else { return };
+        let Some(member) = cx.members.get(&id) else { return };
         let applies = match evidence {
             Evidence::SignOfLife => member.state() == MemberState::Down && self.active < MAX_ACTIVE,
             Evidence::Due => member.is_up() && self.active < MAX_ACTIVE,
@@ -214,10 +214,10 @@ impl Verifier {
         let host = members.at(probe.index).and_then(|member| host_probe::host_of(member, cx));
         let Some(host) = host else { return Vec::new() };
         self.host_probes.note_answer(host, cx);
-        let in_doubt: Vec<Id> = self.verifications.values().map(|known| known.id).collect();
+        let verifying: Vec<Id> = self.verifications.values().map(|known| known.id).collect();
         let mut frozen = Vec::new();
-        for id in in_doubt {
-            let Some(member) = members.exactly(&id) else { continue };
+        for id in verifying {
+            let Some(member) = members.get(&id) else { continue };
             let is_on_host = host_probe::host_of(member, cx) == Some(host);
             if !is_on_host || host_probe::is_replaced(member, cx) {
                 continue;
@@ -257,7 +257,7 @@ impl Verifier {
             && due <= now
         {
             let Some(mut verification) = self.remove(index) else { break };
-            let Some(member) = cx.members.exactly(&verification.id) else { continue };
+            let Some(member) = cx.members.get(&verification.id) else { continue };
             if let Some(evidence) = self.host_probes.evidence(&verification, member, cx) {
                 self.advance(&mut verification, member, evidence, cx);
             }
@@ -280,10 +280,11 @@ impl Verifier {
         }
     }
 
-    /// Resets every verification's deadline, and defers the next timeout by one `ask_period`.
+    /// Resets every verification's deadline, and defers the next timeout by one
+    /// `suspect_probe_interval`.
     pub(crate) fn postpone(&mut self, cx: &mut Context<'_>) {
         self.restart(cx);
-        cx.timers.set(Timer::Verifier, cx.now + cx.config.detector.ask_period);
+        cx.timers.set(Timer::Verifier, cx.now + cx.config.detector.suspect_probe_interval);
     }
 
     /// Drops all state for a member that was removed from the member table.

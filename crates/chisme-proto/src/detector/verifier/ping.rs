@@ -93,14 +93,14 @@ impl Verifier {
         if copies.due > cx.run_time() {
             return;
         }
-        let Some(target) = cx.members.exactly(to).filter(|target| target.is_up()) else {
+        let Some(target) = cx.members.get(to).filter(|target| target.is_up()) else {
             self.ping = None;
             return;
         };
         let transmission =
             if copies.sent == 0 { Transmission::WithDigest } else { Transmission::Plain };
         copies.send(*to, message, transmission, cx);
-        if copies.is_overdue(cx) {
+        if copies.should_relay(cx) {
             let count = cx.config.detector.indirect_probes.into();
             copies.send_through_relays(target, message, count, self.last_relay, cx);
         }

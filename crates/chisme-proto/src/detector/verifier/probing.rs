@@ -73,7 +73,9 @@ impl Verifier {
             State::Probing | State::Disconnected(_) | State::Contested => {
                 self.round_trips.wait_after(sent)
             }
-            State::Refused(_) => self.answer_time(&verification.id, cx).min(settings.ask_period),
+            State::Refused(_) => {
+                self.answer_time(&verification.id, cx).min(settings.suspect_probe_interval)
+            }
             State::Suspecting(_) | State::Frozen => self.suspect_interval(verification, cx),
             State::Confirming(cause) if cause.reason == DownReason::ProcessExited => {
                 self.round_trips.wait_after(sent)
@@ -95,7 +97,7 @@ impl Verifier {
         let is_frozen = verification.state == State::Frozen;
         let is_early = !is_frozen && now - verification.since < settings.base_suspicion() * 4;
         if is_early || self.is_last_call(verification, cx) {
-            return settings.ask_period * self.load();
+            return settings.suspect_probe_interval * self.load();
         }
         let mut interval = SLOW_PROBE_INTERVAL;
         if !is_frozen {
@@ -158,7 +160,7 @@ fn uses_relays(verification: &Verification, cx: &Context<'_>) -> bool {
     let probes = &verification.probes;
     match verification.state {
         State::Idle | State::Waiting | State::Confirming(_) => false,
-        State::Probing | State::Disconnected(_) | State::Contested => probes.is_overdue(cx),
+        State::Probing | State::Disconnected(_) | State::Contested => probes.should_relay(cx),
         State::Refused(_) => true,
         State::Suspecting(_) | State::Frozen => {
             probes.sent.is_multiple_of(PROBES_PER_RELAYED_PROBE)

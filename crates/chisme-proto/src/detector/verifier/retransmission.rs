@@ -36,7 +36,7 @@ impl Retransmission {
     pub(super) fn watched(&self, target: &Entry) -> Transmission {
         // Ignore refusals from an unadvertised address. It may be a NAT, which refuses unknown
         // flows even when the member is alive.
-        if target.path() != target.named_path() {
+        if target.path() != target.advertised_path() {
             return Transmission::Plain;
         }
         Transmission::Watched(ProbeId { index: target.id().index, token: self.token })
@@ -66,7 +66,7 @@ impl Retransmission {
 
     /// Returns whether to relay the latest transmission as well. True for every other transmission
     /// once the probe timeout has passed.
-    pub(super) fn is_overdue(&self, cx: &Context<'_>) -> bool {
+    pub(super) fn should_relay(&self, cx: &Context<'_>) -> bool {
         cx.run_time() - self.first_sent >= cx.config.detector.probe_timeout
             && self.sent.is_multiple_of(2)
     }
@@ -98,7 +98,7 @@ impl Retransmission {
             }
         }
         self.last_relay = relays.last().map(|last| last.hash());
-        let worked = worked.and_then(|id| members.exactly(&id));
+        let worked = worked.and_then(|id| members.get(&id));
         let heard = cx.local.health.last_sender().and_then(|hash| members.find(hash));
         for relay in [worked, heard].into_iter().flatten() {
             if can_relay(relay, target) && relays.iter().all(|chosen| chosen.id() != relay.id()) {

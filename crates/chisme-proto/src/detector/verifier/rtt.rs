@@ -139,9 +139,9 @@ mod tests {
     fn round_trips_are_kept_per_session() {
         let mut members = MemberRoundTrips::default();
         let id =
-            |place, session| Id { session: Session::from_u64(session), index: Index::first(place) };
-        for place in 1..2_000 {
-            members.measured(&id(place, 7), ms(10 + u64::from(place)));
+            |slot, session| Id { session: Session::from_u64(session), index: Index::first(slot) };
+        for slot in 1..2_000 {
+            members.measured(&id(slot, 7), ms(10 + u64::from(slot)));
         }
         assert_eq!(members.of(&id(1_999, 7)), Some(ms(2_009)));
         assert_eq!(members.of(&id(2_000, 7)), None, "never measured");

@@ -262,7 +262,7 @@ impl Verification {
             // member to answer (`heal-with-distant-members`).
             State::Confirming(_) => {
                 let expected = answer_time * load * UNEXPECTED_REPORT_ANSWER_TIMES;
-                self.since + expected.max(slowest_answer_time).max(settings.ask_period)
+                self.since + expected.max(slowest_answer_time).max(settings.suspect_probe_interval)
             }
             // Require a timely answer, because a slower member would flap (`bloated-link`).
             State::Returning => self.since + settings.max_round_trip(),

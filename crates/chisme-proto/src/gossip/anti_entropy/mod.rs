@@ -138,7 +138,7 @@ impl AntiEntropy {
         if cx.local.health.longest_delay() >= cx.config.detector.min_retransmission_timeout() {
             return false;
         }
-        let cause = cx.members.exactly(&change.id).and_then(|entry| cx.members.cause(entry));
+        let cause = cx.members.get(&change.id).and_then(|entry| cx.members.cause(entry));
         cause.is_some_and(|cause| cause.reason == DownReason::ProcessExited)
     }
 
@@ -192,7 +192,7 @@ impl AntiEntropy {
             _ => BUSY_ROUND_INTERVAL,
         };
         // With no peer available, leave the timer unset. It restarts when a member comes up.
-        let Some(to) = cx.members.random_reached(cx.rng).map(Entry::id) else { return };
+        let Some(to) = cx.members.random_preferring_path(cx.rng).map(Entry::id) else { return };
         cx.act(Action::Mtu(MtuSignal::RoundStarted));
         cx.counters.sync_rounds += 1;
         if differed || cx.local.awaits_member_list() {

@@ -106,7 +106,7 @@ impl AntiEntropy {
     /// Resumes a deferred page request.
     pub(crate) fn pages_due(&mut self, index: Index, cx: &mut Context<'_>) {
         let Some(Postponed { request, above }) = self.postponed.remove(&index) else { return };
-        if cx.members.exactly(&request.to).is_some_and(Entry::is_up) {
+        if cx.members.get(&request.to).is_some_and(Entry::is_up) {
             self.serve_pages(request, Some(above), cx);
         }
     }
@@ -230,8 +230,8 @@ fn rows(
     if let Some(own) = own_row(buckets, above, up_to, cx)
         && is_wanted(&own)
     {
-        let place = rows.partition_point(|row| row.update.hash() < cx.local.hash);
-        rows.insert(place, own);
+        let position = rows.partition_point(|row| row.update.hash() < cx.local.hash);
+        rows.insert(position, own);
         rows.truncate(most);
     }
     rows

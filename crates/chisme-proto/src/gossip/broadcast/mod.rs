@@ -99,7 +99,7 @@ impl Broadcast {
         if change.status.is_up() && !change.changes_who_is_up && !change.has_moved {
             return;
         }
-        let Some(member) = cx.members.exactly(&change.id) else { return };
+        let Some(member) = cx.members.get(&change.id) else { return };
         self.pending.add(member, cx);
         let mut pause = self.pause;
         if !change.status.is_up() {
@@ -110,7 +110,7 @@ impl Broadcast {
 
     /// Broadcasts a member's current status and endpoints.
     pub(crate) fn spread_member(&mut self, member: &Id, cx: &mut Context<'_>) {
-        let Some(member) = cx.members.exactly(member) else { return };
+        let Some(member) = cx.members.get(member) else { return };
         self.pending.add(member, cx);
         self.forward_after(self.pause, cx);
     }
@@ -192,7 +192,7 @@ impl Broadcast {
         };
         self.newcomers.retain(|(_, since)| cx.now.saturating_since(*since) < NEWCOMER_PERIOD);
         for (newcomer, _) in &self.newcomers {
-            let is_up = cx.members.exactly(newcomer).is_some_and(Entry::is_up);
+            let is_up = cx.members.get(newcomer).is_some_and(Entry::is_up);
             if is_up && !receivers.contains(newcomer) {
                 receivers.push(*newcomer);
             }

@@ -63,11 +63,11 @@ impl Observer for Boundary {
                 Crossing::DeliveredTimer(timer) => {
                     // Remove the newest of several identical timers, so that later deliveries can't
                     // mask a lost timer.
-                    let place = pending.iter().rposition(|(requested, _)| *requested == timer);
-                    let place = place.unwrap_or_else(|| {
+                    let index = pending.iter().rposition(|(requested, _)| *requested == timer);
+                    let index = index.unwrap_or_else(|| {
                         panic!("node {n} at {now:?}: foca did not request {timer:?}")
                     });
-                    pending.remove(place);
+                    pending.remove(index);
                     self.exercised.timers_delivered.insert(name_of(&timer));
                 }
             }

@@ -78,11 +78,11 @@ impl FragmentSet {
     }
 
     pub(crate) fn insert(&mut self, index: u16) {
-        let place = usize::from(index / 8);
-        if self.0.len() <= place {
-            self.0.resize(place + 1, 0);
+        let byte = usize::from(index / 8);
+        if self.0.len() <= byte {
+            self.0.resize(byte + 1, 0);
         }
-        self.0[place] |= 1 << (index % 8);
+        self.0[byte] |= 1 << (index % 8);
     }
 
     /// Returns the fragment indices missing from the set, for content of `len` bytes.

@@ -262,20 +262,20 @@ pub(crate) fn mutation() -> impl Strategy<Value = Mutation> {
 
 impl Mutation {
     pub(crate) fn apply(self, bytes: &mut Vec<u8>) {
-        let place = |at: Index| at.index(bytes.len() + 1);
+        let offset_of = |at: Index| at.index(bytes.len() + 1);
         match self {
             Self::Flip(at, mask) if !bytes.is_empty() => {
                 let at = at.index(bytes.len());
                 bytes[at] ^= mask;
             }
             Self::Flip(..) => {}
-            Self::Cut(at) => bytes.truncate(place(at)),
+            Self::Cut(at) => bytes.truncate(offset_of(at)),
             Self::Insert(at, new) => {
-                let at = place(at);
+                let at = offset_of(at);
                 bytes.splice(at..at, new);
             }
             Self::Repeat(from, to) => {
-                let (from, to) = (place(from), place(to));
+                let (from, to) = (offset_of(from), offset_of(to));
                 let part = bytes[from.min(to)..from.max(to)].to_vec();
                 bytes.extend(part);
             }

@@ -108,21 +108,21 @@ fn one_value_may_use_the_whole_record() {
 fn edits_change_only_named_entries() {
     let record = Record::default().with_tags([("a", "1")].into());
     let edited = |edit| record.edited(edit);
-    assert_eq!(edited(RecordEdit::MergeTags(tag("b", "2"))).expect("fine").tags.len(), 2);
+    assert_eq!(edited(RecordEdit::MergeTags(tag("b", "2"))).expect("valid").tags.len(), 2);
     assert_eq!(
-        edited(RecordEdit::SetTags(tag("b", "2"))).expect("fine").tags.to_map(),
+        edited(RecordEdit::SetTags(tag("b", "2"))).expect("valid").tags.to_map(),
         tag("b", "2")
     );
     let gone = edited(RecordEdit::RemoveTags(vec!["a".to_owned(), "z".to_owned()]));
-    assert!(gone.expect("fine").is_empty());
-    let with = edited(RecordEdit::Register(Service::new("b", 1))).expect("fine");
+    assert!(gone.expect("valid").is_empty());
+    let with = edited(RecordEdit::Register(Service::new("b", 1))).expect("valid");
     let again = RecordEdit::Register(Service::new("b", 2));
     assert_eq!(with.edited(again), Err(RecordError::AlreadyRegistered("b".to_owned())));
-    let put = with.edited(RecordEdit::Put(Service::new("b", 2))).expect("fine");
+    let put = with.edited(RecordEdit::Put(Service::new("b", 2))).expect("valid");
     assert_eq!((put.services["b"].port, put.tags.len()), (2, 1));
     let status = RecordEdit::SetStatus { name: "b".to_owned(), status: ServiceStatus::Paused };
     assert_eq!(
-        put.edited(status.clone()).expect("fine").services["b"].status,
+        put.edited(status.clone()).expect("valid").services["b"].status,
         ServiceStatus::Paused
     );
     assert_eq!(record.edited(status), Err(RecordError::NotRegistered("b".to_owned())));
