@@ -119,8 +119,10 @@ impl Sharding {
 
     /// Creates a claim when the instance starts accepting requests, and releases it when it stops.
     pub(super) fn update_claim(&mut self, record: &Record, round: &mut Round<'_>) {
-        let service = record.services.get(&self.instance);
-        if !service.is_some_and(|service| service.status.accepts_requests() && service.weight > 0) {
+        let Some(service) = record.services.get(&self.instance) else {
+            return self.release_claim(round);
+        };
+        if !service.status.accepts_requests() || service.weight == 0 {
             return self.release_claim(round);
         }
         if self.claim.is_none() {

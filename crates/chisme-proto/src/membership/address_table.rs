@@ -118,7 +118,8 @@ impl AddressTable {
     /// unless the first address has failed and another works.
     pub(super) fn listed(&self, advertised: &Endpoints) -> Endpoints {
         let mut listed = *advertised;
-        if advertised.all().next().is_some_and(|first| self.has_failed(first))
+        let Some(first) = advertised.all().next() else { return listed };
+        if self.has_failed(first)
             && let Some(working) = advertised.all().find(|addr| self.works(*addr))
         {
             listed.put_first(working);
@@ -134,8 +135,14 @@ impl AddressTable {
             return working;
         }
         let last_loss = self.last_loss();
-        let lost = self.rows.iter().filter(|row| row.answered.is_some() && row.failed == last_loss);
-        lost.map(|row| row.addr).filter(|addr| advertised.contains(*addr)).collect()
+        let mut lost = Vec::new();
+        for row in &self.rows {
+            let worked_last = row.answered.is_some() && row.failed == last_loss;
+            if worked_last && advertised.contains(row.addr) {
+                lost.push(row.addr);
+            }
+        }
+        lost
     }
 
     fn row(&self, addr: SocketAddr) -> Option<&Row> {

@@ -4,21 +4,22 @@
 //! - `table`, `entry`: the member table and its entries.
 //! - `hash_order`, `addresses`: compact storage for the table.
 //! - `address_table`: which of a member's addresses work, and where its services are offered.
+//! - `address_changes`: updates to a member's endpoints and path.
 //! - `admission`: which updates may change the table.
-//! - `events`: membership events for the application.
+//! - `view`, `events`: member views and membership events for the application.
 //! - `records`, `awaited`: record storage, and members whose records have not arrived yet.
 //! - `tombstones`: members that are down or have left.
 //! - `neighbours`: the gossip overlay.
 //! - `churn`: detection of mass joins and leaves.
-//! - `local_member`, `local_health`, `clock`: this node's identity, health and wall clock.
+//! - `local_member`, `local_health`: this node's identity, health and wall clock.
 //! - `peer`: the sender of a datagram.
 
+mod address_changes;
 mod address_table;
 mod addresses;
 pub(crate) mod admission;
 mod awaited;
 mod churn;
-mod clock;
 mod entry;
 mod events;
 mod hash_order;
@@ -31,6 +32,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod tombstones;
+mod view;
 
 pub(crate) use address_table::AddressTable;
 pub(crate) use awaited::RECORD_TIMEOUT;

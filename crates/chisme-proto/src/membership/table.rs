@@ -4,25 +4,19 @@
 //! in `types::status`, updates the digests and the published view, and returns the change.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::net::IpAddr;
 
 use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 
-use super::addresses::AddressSet;
 use super::awaited::Awaited;
-use super::entry::{EndpointsState, RecordState};
-use super::events::events;
+use super::entry::RecordState;
 use super::hash_order::{List, Order, Position, grow};
 use super::{Churn, Entry};
 use crate::types::{BucketSet, Digests, Flags, Id, Index, NameHash, Progress, ShortId, Status};
 use crate::wire::Update;
-use crate::{
-    DownCause, Endpoints, Event, Instant, MemberState, MemberView, NodeName, Reachability, Record,
-    Session,
-};
+use crate::{DownCause, Endpoints, Event, Instant, MemberState, NodeName, Session};
 
 /// The number of random picks spent looking for a member with a validated path.
 const MAX_PATH_DRAWS: usize = 4;
@@ -93,7 +87,7 @@ pub(crate) struct Members {
     pub(super) tombstone_clock: u64,
     pub(super) awaited: Awaited,
     /// The addresses of this node's host.
-    host_addresses: Vec<IpAddr>,
+    pub(super) host_addresses: Vec<IpAddr>,
     /// The memory used by the records of up members, in bytes.
     pub(super) up_record_memory: usize,
     pub(super) departed_record_memory: usize,
@@ -154,9 +148,14 @@ impl Members {
                 // The hash prefix collided with another name, so do a full lookup.
                 entry = self.find(update.hash());
             }
-            if entry.is_none_or(|entry| {
-                entry.accepts(update.session, update.status()) || entry.accepts_endpoints(update)
-            }) {
+            let is_new = match entry {
+                Some(entry) => {
+                    entry.accepts(update.session, update.status())
+                        || entry.accepts_endpoints(update)
+                }
+                None => true,
+            };
+            if is_new {
                 new_updates.push(update);
             }
         }
@@ -395,105 +394,10 @@ impl Members {
         })
     }
 
-    /// Updates a member's preferred endpoints to `primaries`. Returns the resulting events.
-    pub(crate) fn set_primaries(&mut self, id: &Id, primaries: &Endpoints) -> Vec<Event> {
-        let Some(entry) = self.get(id) else { return Vec::new() };
-        let mut endpoints = entry.endpoints();
-        endpoints.set_primaries(primaries);
-        self.set_endpoints(id, endpoints)
-    }
-
-    /// Replaces all of a member's advertised endpoints. Returns the resulting events.
-    pub(crate) fn set_endpoints(&mut self, id: &Id, all: Endpoints) -> Vec<Event> {
-        let Some(entry) = self.get(id) else { return Vec::new() };
-        if entry.endpoints() == all || all.is_empty() {
-            return Vec::new();
-        }
-        let old_view = self.view(entry);
-        self.change_addresses(id, |addresses| addresses.set_endpoints(all));
-        if let Some(entry) = self.at_mut(id.index)
-            && entry.endpoints_state == EndpointsState::Older
-        {
-            entry.endpoints_state = EndpointsState::Moved;
-        }
-        self.publish(id.index, old_view)
-    }
-
-    /// Marks a member's endpoints as up to date for its current incarnation.
-    pub(crate) fn confirm_endpoints(&mut self, id: &Id) {
-        if let Some(entry) = self.at_mut(id.index) {
-            entry.endpoints_state = EndpointsState::Current;
-        }
-    }
-
-    /// Sets the address to which gossip for a member is sent.
-    pub(crate) fn set_path(&mut self, id: &Id, path: SocketAddr) {
-        if self.get(id).is_some_and(|entry| entry.path() != Some(path)) {
-            self.change_addresses(id, |all| all.path = Some(path));
-        }
-    }
-
-    /// Records that a member answered at `addr`. Returns the resulting events.
-    pub(crate) fn confirm_address(
-        &mut self,
-        id: &Id,
-        addr: SocketAddr,
-        now: Instant,
-    ) -> Vec<Event> {
-        self.publish_addresses(id, |all| all.table.note_answer(addr, now))
-    }
-
-    /// Records that a member's `addrs` failed an address test. Returns the resulting events.
-    pub(crate) fn fail_addresses(
-        &mut self,
-        id: &Id,
-        addrs: &[SocketAddr],
-        now: Instant,
-    ) -> Vec<Event> {
-        self.publish_addresses(id, |all| {
-            for &addr in addrs {
-                all.table.note_failure(addr, now);
-            }
-        })
-    }
-
-    /// Sets this host's addresses. Returns events for members whose `is_on_this_host` changed.
-    pub(crate) fn set_host_addresses(&mut self, ips: &[IpAddr]) -> Vec<Event> {
-        let up = self.iter().filter(|entry| entry.is_up());
-        let old_views: Vec<_> = up.map(|entry| (entry.id().index, self.view(entry))).collect();
-        self.host_addresses = ips.to_vec();
-        let mut events = Vec::new();
-        for (index, old_view) in old_views {
-            events.extend(self.publish(index, old_view));
-        }
-        events
-    }
-
-    /// Applies `change` to a member's addresses, and returns the resulting events.
-    fn publish_addresses(&mut self, id: &Id, change: impl FnOnce(&mut AddressSet)) -> Vec<Event> {
-        let Some(entry) = self.get(id) else { return Vec::new() };
-        let old_view = self.view(entry);
-        self.change_addresses(id, change);
-        self.publish(id.index, old_view)
-    }
-
-    /// Records an unvalidated source address from which a member sent a datagram.
-    pub(crate) fn set_seen(&mut self, id: &Id, from: SocketAddr, now: Instant) {
-        self.change_addresses(id, |all| all.seen = Some((from, now)));
-    }
-
     /// Marks a member as having answered this node.
     pub(crate) fn note_answer(&mut self, id: &Id) {
         if self.get(id).is_some_and(|entry| !entry.has_answered) {
             self.change(id.index, |entry| entry.has_answered = true);
-        }
-    }
-
-    /// Modifies a member's addresses. No recount is needed, because totals and digests ignore
-    /// addresses.
-    fn change_addresses(&mut self, id: &Id, change: impl FnOnce(&mut AddressSet)) {
-        if let Some(entry) = self.at_mut(id.index) {
-            entry.change_addresses(change);
         }
     }
 
@@ -564,88 +468,5 @@ impl Members {
         self.checkpoints.insert(id.index, number);
         self.count(id.index);
         true
-    }
-}
-
-/// The user-facing view of the table.
-impl Members {
-    /// Returns a member as users currently see it, or `None` if they have never seen it up.
-    pub(crate) fn view(&self, entry: &Entry) -> Option<MemberView> {
-        if entry.is_record_awaited() {
-            return self.awaited.view_before(entry.index);
-        }
-        let state = entry.shown?;
-        let record = match &entry.record {
-            Some(known) => Arc::clone(&known.record),
-            None => Record::nothing(),
-        };
-        let down_cause = if state == MemberState::Down { self.cause(entry).cloned() } else { None };
-        let endpoints = entry.offered();
-        Some(MemberView {
-            name: entry.name.clone(),
-            state,
-            session: entry.session,
-            endpoints,
-            reachability: if state.is_up() {
-                entry.reachability()
-            } else {
-                Reachability::default()
-            },
-            host_ip: None,
-            is_on_this_host: !entry.is_unreachable() && self.is_on_this_host(&endpoints),
-            is_busy: entry.is_busy,
-            is_forgotten: state == MemberState::Left && entry.status.is_forgotten,
-            down_cause,
-            since: entry.since,
-            record,
-            is_record_known: entry.record_state == RecordState::Known,
-            is_local: false,
-        })
-    }
-
-    /// Returns the number of members that are up at an address of this node's host. Loopback
-    /// addresses do not count.
-    pub(crate) fn up_on_this_host(&self) -> usize {
-        let mut count = 0;
-        for entry in self.iter().filter(|entry| entry.is_up()) {
-            let Some(first) = entry.endpoints().iter().next() else { continue };
-            if !first.ip().is_loopback() && self.host_addresses.contains(&first.ip()) {
-                count += 1;
-            }
-        }
-        count
-    }
-
-    fn is_on_this_host(&self, endpoints: &Endpoints) -> bool {
-        let Some(first) = endpoints.iter().next() else { return false };
-        first.ip().is_loopback() || self.host_addresses.contains(&first.ip())
-    }
-
-    /// Marks a suspect as busy after its host answered. Returns the `Busy` event the first time.
-    pub(crate) fn set_busy(&mut self, id: &Id) -> Option<Event> {
-        let entry = self.at_mut(id.index)?;
-        if entry.is_busy || entry.is_record_awaited() || entry.shown != Some(MemberState::Suspect) {
-            return None;
-        }
-        entry.is_busy = true;
-        self.view(self.at(id.index)?).map(Event::Busy)
-    }
-
-    /// Makes a member's current state visible to users. Returns the events for the change from
-    /// `old_view`.
-    pub(super) fn publish(&mut self, index: Index, old_view: Option<MemberView>) -> Vec<Event> {
-        let Some(entry) = self.at_mut(index) else { return Vec::new() };
-        if entry.is_record_awaited() {
-            return Vec::new();
-        }
-        let state = entry.status.shown();
-        if old_view.is_none() && !state.is_up() {
-            // Users never saw the member come up, so don't report its departure.
-            return Vec::new();
-        }
-        entry.shown = Some(state);
-        let view = self.at(index).and_then(|entry| self.view(entry));
-        let Some(view) = view else { return Vec::new() };
-        events(old_view, view)
     }
 }

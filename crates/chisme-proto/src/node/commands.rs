@@ -6,7 +6,8 @@ use crate::membership::Churn;
 use crate::types::{Flags, NameHash, Status};
 use crate::wire::Update;
 use crate::{
-    Command, Identity, MemberState, NodeName, Output, PublishError, RecordEdit, RequestId,
+    CandidacyCommand, CandidacyError, CandidacyId, Change, Command, Identity, MemberState,
+    NodeName, Output, Participant, PublishError, RecordEdit, RequestId, Subject,
 };
 
 impl Node {
@@ -116,5 +117,31 @@ impl Node {
         }
         let verdict = self.admission().check(update);
         self.admit_or_verify(update, verdict)
+    }
+}
+
+/// Leader election and key ownership.
+impl Node {
+    pub(super) fn handle_candidacy_command(&mut self, id: CandidacyId, command: CandidacyCommand) {
+        let CandidacyCommand::Begin { goal, bound, lease } = command else {
+            return self.run(|components, cx| components.leases.handle_command(id, &command, cx));
+        };
+        let result = if self.phase == Phase::Running {
+            self.run(|components, cx| components.leases.begin(id, goal, bound, lease, cx))
+        } else {
+            Err(CandidacyError::Leaving)
+        };
+        self.update_claims();
+        self.output(Output::CandidacyBegun { candidacy: id, result });
+    }
+
+    /// Updates the key claims to match the service statuses in this node's record.
+    pub(super) fn update_claims(&mut self) {
+        self.run(|components, cx| components.leases.update_claims(&components.metadata.own(), cx));
+    }
+
+    pub(super) fn announce(&mut self, subject: Subject, participant: Option<Participant>) {
+        self.run(|components, cx| components.metadata.announce(subject, participant, cx));
+        self.emit_own_changes(vec![Change::Candidacies]);
     }
 }

@@ -331,11 +331,17 @@ impl PubSub {
         // start delivering a replaced session once any other session has been delivered.
         let sender = cx.members.find(origin.hash);
         let is_replaced = sender.is_some_and(|sender| sender.id().session > origin.session);
-        let is_unread = self.streams.all.get(&origin).is_some_and(|stream| !stream.has_delivered);
-        self.streams.of_name(origin).any(|(other, stream)| {
-            let is_later = other.session > origin.session && stream.has_begun();
-            is_later || is_replaced && is_unread && stream.has_delivered
-        })
+        let is_undelivered =
+            self.streams.all.get(&origin).is_some_and(|stream| !stream.has_delivered);
+        for (other, stream) in self.streams.of_name(origin) {
+            if other.session > origin.session && stream.has_begun() {
+                return true;
+            }
+            if is_replaced && is_undelivered && stream.has_delivered {
+                return true;
+            }
+        }
+        false
     }
 
     /// Ends the sender's earlier sessions, so that any `Missed` for them precedes `origin`'s

@@ -5,7 +5,6 @@
 //! |---|---|
 //! | `inbound`, `outbound` | opens incoming datagrams and seals outgoing ones |
 //! | `replay` | rejects replayed datagrams; `name_map` stores its windows |
-//! | `stale_sessions` | notifies a process whose session was superseded |
 //! | `rate_limits` | limits replies to unvalidated addresses |
 //! | `rejections` | counts and reports rejected datagrams |
 //! | `key_rotation` | changes the keys of all members |
@@ -17,7 +16,6 @@ mod outbound;
 mod rate_limits;
 mod rejections;
 mod replay;
-mod stale_sessions;
 
 use std::time::Duration;
 

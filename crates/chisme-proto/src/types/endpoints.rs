@@ -1,9 +1,11 @@
-//! The addresses of a member.
+//! The addresses of a member, and whether they are reachable from this node.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr, SocketAddrV4, SocketAddrV6};
 
 use ipnet::IpNet;
+
+use super::numbered;
 
 /// The default UDP port of a node. If it is in use, the next 15 ports are tried.
 pub const DEFAULT_PORT: u16 = 4747;
@@ -184,5 +186,24 @@ pub(crate) fn is_usable(addr: SocketAddr) -> bool {
     match addr.ip().to_canonical() {
         IpAddr::V4(ip) => !ip.is_unspecified() && !ip.is_multicast() && !ip.is_broadcast(),
         IpAddr::V6(ip) => !ip.is_unspecified() && !ip.is_multicast(),
+    }
+}
+
+numbered! {
+    /// Whether a member answers this node at the address at which its services are offered.
+    ///
+    /// Only members with services are checked. Each node has its own result, and does not spread
+    /// it.
+    #[derive(Default)]
+    #[non_exhaustive]
+    pub enum Reachability {
+        /// The member has answered there, or it has only this address and no probe has failed.
+        #[default]
+        Reachable = 0 "reachable",
+        /// The member has several addresses, and none has answered yet. The offered address is a
+        /// guess, but nothing suggests that the member is unreachable.
+        Unverified = 1 "unverified",
+        /// The member is up, but answers this node at none of its addresses.
+        Unreachable = 2 "unreachable",
     }
 }

@@ -1,6 +1,8 @@
-//! The identity of a member: its name, its session and its endpoints.
+//! How a member presents itself to its peers: name, session, endpoints, flags and protocol
+//! versions.
 
 use std::fmt;
+use std::time::Duration;
 
 use super::{Endpoints, NodeName};
 
@@ -68,5 +70,71 @@ impl fmt::Debug for Session {
 impl fmt::Display for Session {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:x}", self.to_u64())
+    }
+}
+
+/// The uptime after which a process counts as established rather than newly joined.
+pub(crate) const ESTABLISHED_AFTER: Duration = Duration::from_secs(5);
+
+/// The flags of a member. See protocol.md, "Encoding".
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Flags {
+    /// Whether the member has published a record. If not, there is no record to wait for.
+    pub(crate) has_record: bool,
+    /// Whether the member accepts lifeline connections. If not, its TCP port may belong to another
+    /// program.
+    pub(crate) accepts_lifelines: bool,
+    /// Whether the process is known to have run for over [`ESTABLISHED_AFTER`]. Each node measures
+    /// that with its monotonic clock, so clock skew has no effect.
+    pub(crate) is_established: bool,
+}
+
+impl Flags {
+    pub(crate) const fn to_u8(self) -> u8 {
+        self.has_record as u8
+            | (self.accepts_lifelines as u8) << 1
+            | (self.is_established as u8) << 2
+    }
+
+    /// Decodes the flags, ignoring unknown bits.
+    pub(crate) const fn from_u8(bits: u8) -> Self {
+        Self {
+            has_record: bits & 1 != 0,
+            accepts_lifelines: bits & 2 != 0,
+            is_established: bits & 4 != 0,
+        }
+    }
+}
+
+/// The inclusive range of protocol versions that a node supports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct VersionRange {
+    /// The oldest supported version.
+    pub min: u8,
+    /// The newest supported version.
+    pub max: u8,
+}
+
+impl VersionRange {
+    /// Returns the version that both nodes send, if any. A node sends its lowest version, so the
+    /// lowest versions must match.
+    pub fn common(self, other: Self) -> Option<u8> {
+        (self.min == other.min).then_some(self.min)
+    }
+}
+
+impl Default for VersionRange {
+    fn default() -> Self {
+        Self { min: 1, max: 1 }
+    }
+}
+
+impl std::fmt::Display for VersionRange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if self.min == self.max {
+            write!(f, "{}", self.min)
+        } else {
+            write!(f, "{} to {}", self.min, self.max)
+        }
     }
 }

@@ -5,8 +5,6 @@ mod change;
 pub(crate) mod digest;
 mod down_cause;
 mod endpoints;
-mod flags;
-mod greeting;
 mod identity;
 mod ids;
 mod lease;
@@ -14,25 +12,22 @@ mod message;
 mod name;
 mod node_state;
 mod numbered;
-mod reachability;
 mod record;
 mod record_limits;
 mod service;
 mod status;
 mod tags;
 mod time;
-mod version;
 
 pub use change::Change;
 pub(crate) use digest::{
     BucketBits, BucketSet, Digest, Digests, Progress, SHORT_DIGESTS_LEN, ShortDigests,
 };
 pub use down_cause::{DownCause, DownReason};
-pub use endpoints::{DEFAULT_PORT, Endpoints, KERNEL_PORT, PORT_SPAN, is_allowed};
+pub use endpoints::{DEFAULT_PORT, Endpoints, KERNEL_PORT, PORT_SPAN, Reachability, is_allowed};
 pub(crate) use endpoints::{MAX_EXTRA_ENDPOINTS, canonical, is_usable};
-pub(crate) use flags::{ESTABLISHED_AFTER, Flags};
-pub use greeting::Greeting;
-pub use identity::{Identity, Session};
+pub(crate) use identity::{ESTABLISHED_AFTER, Flags};
+pub use identity::{Identity, Session, VersionRange};
 pub use ids::RequestId;
 pub(crate) use ids::{Id, Index, ProbeToken, ShortId};
 pub use lease::{
@@ -43,10 +38,9 @@ pub use message::{MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES, Message, PublishError, Rec
 pub use name::{
     ClusterName, MAX_CLUSTER_NAME_LEN, MAX_NAME_LEN, NameError, NameHash, NameKind, NodeName,
 };
-pub use node_state::{NodeState, NotReady};
+pub use node_state::{Greeting, NodeState, NotReady};
 pub use numbered::UnknownName;
 pub(crate) use numbered::numbered;
-pub use reachability::Reachability;
 pub use record::{Record, RecordEdit};
 pub use record_limits::{
     MAX_KEY_BYTES, MAX_RECORD_BYTES, MAX_SERVICE_NAME_BYTES, MAX_SERVICE_VERSION_BYTES, RecordError,
@@ -57,4 +51,3 @@ pub use status::MemberState;
 pub(crate) use status::{Incarnation, LAST_INCARNATION, Status};
 pub use tags::{Tags, TagsIter};
 pub use time::Instant;
-pub use version::VersionRange;

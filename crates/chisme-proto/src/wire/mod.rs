@@ -5,18 +5,15 @@
 //! the `bodies`.
 //!
 //! - `codec` encodes individual fields.
-//! - `packer` splits lists across datagrams.
-//! - `encoded_record` and `encoded_message` encode whole records and messages.
+//! - `content` encodes whole records and messages.
 //! - `delta` encodes the difference between two record versions.
 //! - `shared_records` caches decoded records.
 
 mod bodies;
 pub(crate) mod codec;
+mod content;
 mod delta;
-mod encoded_message;
-mod encoded_record;
 pub(crate) mod envelope;
-mod packer;
 mod sections;
 mod shared_records;
 #[cfg(test)]
@@ -41,13 +38,11 @@ pub(crate) use bodies::transfer::{
 };
 pub(crate) use bodies::update::{MIN_UPDATE_LEN, Update, parse_updates, write_updates};
 pub(crate) use codec::{Malformed, decode_all, decode_prefix, decode_record, encode, encoded_len};
-pub(crate) use delta::{apply_delta, delta_between, delta_leads_to};
-pub(crate) use encoded_message::{message_from_bytes, message_to_bytes};
 #[cfg(test)]
-pub(crate) use encoded_record::record_from_bytes;
-pub(crate) use encoded_record::{Published, record_to_bytes};
-pub(crate) use packer::pack;
+pub(crate) use content::record_from_bytes;
+pub(crate) use content::{Published, message_from_bytes, message_to_bytes, record_to_bytes};
+pub(crate) use delta::{apply_delta, delta_between, delta_leads_to};
 pub(crate) use sections::{
-    SECTION_HEADER_LEN, Sender, attach_digest, attach_revoked, pad_to, parse,
+    SECTION_HEADER_LEN, Sender, attach_digest, attach_revoked, pack, pad_to, parse,
 };
 pub use shared_records::SharedRecords;

@@ -1,4 +1,4 @@
-//! Record encoding, and the limit on the encoded size. Fragmentation is handled by
+//! The encoding of records and messages, and the record size limit. Fragmentation is handled by
 //! `bodies::transfer`.
 
 use std::collections::BTreeMap;
@@ -9,8 +9,8 @@ use bincode::{BorrowDecode, Encode};
 use super::{Malformed, decode_record, encode, encoded_len};
 use crate::types::check_service_name;
 use crate::{
-    MAX_CANDIDACIES, MAX_RECORD_BYTES, Participant, Record, RecordEdit, RecordError, Services,
-    Subject, Tags,
+    MAX_CANDIDACIES, MAX_RECORD_BYTES, MAX_TOPIC_BYTES, Participant, Record, RecordEdit,
+    RecordError, Services, Subject, Tags,
 };
 
 /// A published record version, together with its original encoding for forwarding to peers.
@@ -117,4 +117,22 @@ fn read_candidacies(bytes: &[u8]) -> Result<BTreeMap<Subject, Participant>, Malf
         candidacies.insert(subject, participant);
     }
     Ok(candidacies)
+}
+
+/// Encodes a message as a one-byte topic length, the topic, and the data.
+///
+/// The caller must have checked the topic length.
+pub(crate) fn message_to_bytes(topic: &str, data: &[u8]) -> Vec<u8> {
+    let topic_len = u8::try_from(topic.len()).expect("a topic has at most 128 bytes");
+    [&[topic_len], topic.as_bytes(), data].concat()
+}
+
+/// Decodes a message into its topic and data.
+pub(crate) fn message_from_bytes(bytes: &[u8]) -> Result<(&str, &[u8]), Malformed> {
+    let (&topic_len, rest) = bytes.split_first().ok_or(Malformed)?;
+    if !(1..=MAX_TOPIC_BYTES).contains(&topic_len.into()) {
+        return Err(Malformed);
+    }
+    let (topic, data) = rest.split_at_checked(topic_len.into()).ok_or(Malformed)?;
+    Ok((str::from_utf8(topic).map_err(|_| Malformed)?, data))
 }

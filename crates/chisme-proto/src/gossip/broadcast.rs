@@ -5,18 +5,15 @@
 //! checkpoints get what remains of the send budget. Anti-entropy finds what was lost or dropped.
 //! Suspicions and refutations travel with foca.
 
-mod pending;
-
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::context::{Context, Timer};
 use crate::limit::{Rate, TokenBucket};
 use crate::membership::{Entry, StatusChange};
-use crate::types::Id;
-use crate::wire::{Body, Item, pack, write_updates};
-use crate::{Instant, Usage};
-use pending::PendingUpdates;
+use crate::types::{Id, Index};
+use crate::wire::{Body, Item, Update, pack, write_updates};
+use crate::{Instant, MemberState, Usage};
 
 /// The rate limit for datagrams to each neighbour. One burst holds about 300 updates.
 const SEND_BUDGET: Rate = Rate { per_second: 400, burst: 16 };
@@ -198,5 +195,46 @@ impl Broadcast {
             }
         }
         receivers
+    }
+}
+
+/// The maximum length of `leaves`. Further leaves are queued in `changed`.
+const MAX_LEAVES: usize = 256;
+
+/// The changes that have not been sent to this node's neighbours yet.
+#[derive(Default)]
+struct PendingUpdates {
+    /// Leave updates, captured when queued because the member may restart before they are sent.
+    /// Neighbours that heard only of the new process would report the old process as down.
+    leaves: Vec<Update>,
+    /// Members with any other kind of change. Their status is read at send time.
+    changed: BTreeSet<Index>,
+}
+
+impl PendingUpdates {
+    fn is_empty(&self) -> bool {
+        self.leaves.is_empty() && self.changed.is_empty()
+    }
+
+    /// Queues an update about `member`.
+    fn add(&mut self, member: &Entry, cx: &Context<'_>) {
+        if member.state() == MemberState::Left && self.leaves.len() < MAX_LEAVES {
+            self.leaves.push(cx.members.update_about(member, cx.now));
+        } else {
+            self.changed.insert(member.id().index);
+        }
+    }
+
+    /// Drains the queue into a list of updates, with leaves first.
+    fn take(&mut self, cx: &Context<'_>) -> Vec<Update> {
+        let mut updates = std::mem::take(&mut self.leaves);
+        updates.reserve(self.changed.len());
+        for index in std::mem::take(&mut self.changed) {
+            // Skip members that were removed from the table after being queued.
+            if let Some(member) = cx.members.at(index) {
+                updates.push(cx.members.update_about(member, cx.now));
+            }
+        }
+        updates
     }
 }

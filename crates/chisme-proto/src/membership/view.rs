@@ -1,0 +1,104 @@
+//! The user-facing view of the member table.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use super::entry::RecordState;
+use super::events::events;
+use super::{Entry, Members};
+use crate::types::{Id, Index};
+use crate::{Endpoints, Event, MemberState, MemberView, Reachability, Record};
+
+impl Members {
+    /// Returns a member as users currently see it, or `None` if they have never seen it up.
+    pub(crate) fn view(&self, entry: &Entry) -> Option<MemberView> {
+        if entry.is_record_awaited() {
+            return self.awaited.view_before(entry.index);
+        }
+        let state = entry.shown?;
+        let record = match &entry.record {
+            Some(known) => Arc::clone(&known.record),
+            None => Record::nothing(),
+        };
+        let down_cause = if state == MemberState::Down { self.cause(entry).cloned() } else { None };
+        let endpoints = entry.offered();
+        Some(MemberView {
+            name: entry.name.clone(),
+            state,
+            session: entry.session,
+            endpoints,
+            reachability: if state.is_up() {
+                entry.reachability()
+            } else {
+                Reachability::default()
+            },
+            host_ip: None,
+            is_on_this_host: !entry.is_unreachable() && self.is_on_this_host(&endpoints),
+            is_busy: entry.is_busy,
+            is_forgotten: state == MemberState::Left && entry.status.is_forgotten,
+            down_cause,
+            since: entry.since,
+            record,
+            is_record_known: entry.record_state == RecordState::Known,
+            is_local: false,
+        })
+    }
+
+    /// Sets this host's addresses. Returns events for members whose `is_on_this_host` changed.
+    pub(crate) fn set_host_addresses(&mut self, ips: &[IpAddr]) -> Vec<Event> {
+        let up = self.iter().filter(|entry| entry.is_up());
+        let old_views: Vec<_> = up.map(|entry| (entry.id().index, self.view(entry))).collect();
+        self.host_addresses = ips.to_vec();
+        let mut events = Vec::new();
+        for (index, old_view) in old_views {
+            events.extend(self.publish(index, old_view));
+        }
+        events
+    }
+
+    /// Returns the number of members that are up at an address of this node's host. Loopback
+    /// addresses do not count.
+    pub(crate) fn up_on_this_host(&self) -> usize {
+        let mut count = 0;
+        for entry in self.iter().filter(|entry| entry.is_up()) {
+            let Some(first) = entry.endpoints().iter().next() else { continue };
+            if !first.ip().is_loopback() && self.host_addresses.contains(&first.ip()) {
+                count += 1;
+            }
+        }
+        count
+    }
+
+    fn is_on_this_host(&self, endpoints: &Endpoints) -> bool {
+        let Some(first) = endpoints.iter().next() else { return false };
+        first.ip().is_loopback() || self.host_addresses.contains(&first.ip())
+    }
+
+    /// Marks a suspect as busy after its host answered. Returns the `Busy` event the first time.
+    pub(crate) fn set_busy(&mut self, id: &Id) -> Option<Event> {
+        let entry = self.at_mut(id.index)?;
+        if entry.is_busy || entry.is_record_awaited() || entry.shown != Some(MemberState::Suspect) {
+            return None;
+        }
+        entry.is_busy = true;
+        self.view(self.at(id.index)?).map(Event::Busy)
+    }
+
+    /// Makes a member's current state visible to users. Returns the events for the change from
+    /// `old_view`.
+    pub(super) fn publish(&mut self, index: Index, old_view: Option<MemberView>) -> Vec<Event> {
+        let Some(entry) = self.at_mut(index) else { return Vec::new() };
+        if entry.is_record_awaited() {
+            return Vec::new();
+        }
+        let state = entry.status.shown();
+        if old_view.is_none() && !state.is_up() {
+            // Users never saw the member come up, so don't report its departure.
+            return Vec::new();
+        }
+        entry.shown = Some(state);
+        let view = self.at(index).and_then(|entry| self.view(entry));
+        let Some(view) = view else { return Vec::new() };
+        events(old_view, view)
+    }
+}
