@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 from lab.options import Programs
-from lab.sandbox import UNSHARE
+from lab.testbed.sandbox import UNSHARE
 from promises.promise import REPOSITORY
 
 # Maps each required tool to the Debian package that provides it.

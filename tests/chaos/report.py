@@ -1,7 +1,6 @@
 """Formats verdicts as a text report or as machine-readable figures."""
 
 import statistics
-import textwrap
 from collections import Counter
 
 from history.entries import CACHE, Fault, Reader, Rotated, Usage
@@ -17,25 +16,21 @@ def as_text(verdicts: list[Verdict], histories: list[History]) -> str:
         promise = verdict.promise
         row = f"{verdict.status.value:15}{promise.name:25}{promise.kind.value:8}"
         lines.append(f"{row}{verdict.cases:7} cases")
-    for status in (Status.KNOWN_MISS, Status.BROKEN):
-        for verdict in verdicts:
-            if verdict.status is status:
-                lines += ["", *_explain(verdict)]
+    for verdict in verdicts:
+        if verdict.status is Status.BROKEN:
+            lines += ["", *_explain(verdict)]
     return "\n".join([*lines, "", *_summarize(verdicts, histories)])
 
 
 def as_figures(verdicts: list[Verdict], histories: list[History]) -> dict[str, float]:
     """Returns the run's figures, omitting any that have no samples."""
     statuses = Counter(verdict.status for verdict in verdicts)
-    findings = [finding for verdict in verdicts for finding in verdict.findings]
     rounds = [round_ for history in histories for round_ in history.rounds]
     figures: dict[str, float] = {
         "promises": len(verdicts),
         "promises_held": statuses[Status.HELD],
         "promises_not_exercised": statuses[Status.NOT_EXERCISED],
-        "promises_with_known_miss": statuses[Status.KNOWN_MISS],
         "promises_broken": statuses[Status.BROKEN],
-        "known_misses_seen": sum(finding.known_miss is not None for finding in findings),
         "rounds": len(rounds),
         "faults": sum(len(round_.faults) for round_ in rounds),
         "messages": sum(len(history.messages) for history in histories),
@@ -83,16 +78,8 @@ def _explain(verdict: Verdict) -> list[str]:
 
 
 def _explain_finding(finding: Finding) -> list[str]:
-    count = len(finding.examples)
-    if finding.known_miss is None:
-        lines = [f"  {count} x NEW: {finding.cause}"]
-        examples = finding.examples[:MAX_EXAMPLES]
-    else:
-        lines = [f"  {count} x known: {finding.cause}"]
-        text = textwrap.fill(finding.known_miss.what_goes_wrong, width=94)
-        lines.append(textwrap.indent(text, " " * 6))
-        examples = finding.examples[:1]
-    for example in examples:
+    lines = [f"  {len(finding.examples)} x {finding.cause}"]
+    for example in finding.examples[:MAX_EXAMPLES]:
         violation = example.violation
         lines.append(f"      seed {example.seed} at {violation.time:.1f} s: {violation.detail}")
     return lines

@@ -1,4 +1,4 @@
-"""Judges histories: applies each promise's checker, and separates out the known misses."""
+"""Judges histories: applies each promise's checker, and groups the violations by cause."""
 
 from collections import defaultdict
 from dataclasses import dataclass
@@ -6,14 +6,12 @@ from enum import Enum
 
 from history.index import History
 from promises import all_promises
-from promises.known_misses import KNOWN_MISSES, KnownMiss
 from promises.promise import Promise, Violation
 
 
 class Status(Enum):
     HELD = "held"
     NOT_EXERCISED = "not exercised"
-    KNOWN_MISS = "known miss"
     BROKEN = "BROKEN"
 
 
@@ -29,7 +27,6 @@ class Finding:
 
     cause: str
     examples: list[Example]
-    known_miss: KnownMiss | None
 
 
 @dataclass(frozen=True)
@@ -40,10 +37,8 @@ class Verdict:
 
     @property
     def status(self) -> Status:
-        if any(finding.known_miss is None for finding in self.findings):
-            return Status.BROKEN
         if self.findings:
-            return Status.KNOWN_MISS
+            return Status.BROKEN
         return Status.HELD if self.cases else Status.NOT_EXERCISED
 
 
@@ -59,8 +54,7 @@ def judge_promise(promise: Promise, histories: list[History]) -> Verdict:
             cases += 1
             if isinstance(case, Violation):
                 by_cause[case.cause].append(Example(history.seed, case))
-    known = {miss.cause: miss for miss in KNOWN_MISSES if miss.promise is promise}
-    findings = [Finding(cause, examples, known.get(cause)) for cause, examples in by_cause.items()]
+    findings = [Finding(cause, examples) for cause, examples in by_cause.items()]
     return Verdict(promise, cases, findings)
 
 

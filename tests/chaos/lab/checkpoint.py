@@ -10,10 +10,10 @@ from history.deliveries import deliveries
 from history.entries import Checkpoint, Healed, Repairing, Stopped
 from history.index import NEVER, History
 from history.state import AgentState, ClusterState, Keys, Member
-from lab import dns
 from lab.api import RequestFailed, checksum, node_number, parse_record, parse_statuses
 from lab.cluster import Cluster
 from lab.host import AGENT_PORT, DNS_PORT, Host
+from lab.testbed import dns
 
 # The promised recovery times, in seconds: first for the agents to converge, then for the remaining
 # messages to arrive.
@@ -24,7 +24,8 @@ CATCH_UP_TIMEOUT = 10
 # Agents that reject each other's keys cannot converge, so the lab gives up sooner.
 LOCKOUT_TIMEOUT = 10
 # How long to let the cluster settle, because the single-fault promises assume a steady state. A
-# join or departure may cause `missed` for up to 11 s (protocol.md, Records and messages).
+# node may skip messages for 5 s after it joins, and repeats a departed sender's last message number
+# after 9.4 s. Both can cause a late `missed` (protocol.md, Records and messages).
 WARM_UP = 12
 # How long writers continue after the faults end, so that some writes overlap with recovery.
 WRITING_AFTER_HEALING = 1

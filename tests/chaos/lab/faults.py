@@ -34,7 +34,7 @@ class Context:
     # The hosts that may be stopped or frozen. All faults of a round share this list.
     available: list[Host]
     # The agent processes that were running when the round began.
-    veterans: list[Process]
+    initial_processes: list[Process]
 
     def take_hosts(self, count: int) -> list[Host]:
         """Reserves up to `count` hosts. The caller returns them to `available`."""
@@ -169,8 +169,8 @@ async def rotate(context: Context) -> None:
     """
     recorder = context.cluster.recorder
     shuffled = context.rng.sample(context.cluster.hosts, len(context.cluster.hosts))
-    veterans = [host for host in shuffled if host.process in context.veterans]
-    running = [host for host in veterans if host.ready.is_set()]
+    not_restarted = [host for host in shuffled if host.process in context.initial_processes]
+    running = [host for host in not_restarted if host.ready.is_set()]
     if not running:
         return
     host = running[0]

@@ -3,13 +3,10 @@ agent, and a web server under `chisme run` that outlives the agent.
 """
 
 import asyncio
-import os
 import shutil
 import signal
 import subprocess
 import sys
-from asyncio.subprocess import Process as Child
-from contextlib import suppress
 from pathlib import Path
 
 from history.entries import (
@@ -25,9 +22,11 @@ from history.entries import (
 )
 from lab.api import Api, RequestFailed, node_name
 from lab.clock import Clock
-from lab.network import enter_host, possible_addresses
+from lab.network import namespace, possible_addresses
 from lab.options import Options
 from lab.recorder import Recorder
+from lab.testbed.agent import Agent
+from lab.testbed.process import Child
 
 AGENT_PORT = 4747
 DNS_PORT = 8600
@@ -56,43 +55,47 @@ class Host:
         self._nodes = nodes
         self._programs = options.programs
         self._recorder = recorder
-        self._folder = options.folder / f"n{node}"
-        self._folder.mkdir(mode=0o700)
-        self._runtime_dir = Path(f"/run/n{node}")
-        self._agent: Child | None = None
+        self._namespace = namespace(node)
+        self.clock = Clock(clock_library, options.folder / f"clock-offset-{node}")
+        self._agent = Agent(
+            self._programs.chisme,
+            node_name(node),
+            self._namespace,
+            options.folder,
+            self.clock.environment,
+        )
+        self._folder = self._agent.folder
         self._leader: Child | None = None
         self._program: Child | None = None
         self._program_lock = asyncio.Lock()
         self._watcher: asyncio.Task | None = None
         self._is_stopping = False
 
-        self.api = Api(self._runtime_dir)
-        self.clock = Clock(clock_library, self._folder / "clock-offset")
+        self.api = Api(self._agent.runtime_dir)
         self.cookie_file = self._folder / "cookie"
         self.config_file = self._folder / "agent.toml"
         self.status_file = self._folder / "status"
         self.program_log = self._folder / "program.log"
-        self.agent_log = self._folder / "agent.log"
         self.leader_log = self._folder / "leader.log"
 
     def is_running(self) -> bool:
-        return self._agent is not None and self._agent.returncode is None
+        return self.process.run > 0 and self._agent.process.returncode is None
 
     async def start(self) -> None:
         """Starts the host's processes, and waits until the agent responds or exits."""
         self.process = Process(self.node, self.process.run + 1)
         self._is_stopping = False
         self._recorder.add(Started(self._recorder.now(), self.process))
-        self._agent = await self._spawn(self._agent_command(), self.agent_log, {})
-        self._watcher = asyncio.create_task(self._record_exit(self._agent))
+        self._start_agent()
+        self._watcher = asyncio.create_task(self._record_exit(self._agent.process))
         with self.leader_log.open("a") as log:
             # Close any open term, because a killed leader cannot log that its term ended.
             log.write("no\n")
-        cookie = {"CHISME_COOKIE": LEADER_COOKIE}
-        self._leader = await self._spawn(self._leader_command(), self.leader_log, cookie)
+        variables = self.clock.environment | {"CHISME_COOKIE": LEADER_COOKIE}
+        self._leader = Child(self._leader_command(), self.leader_log, self._namespace, variables)
         async with self._program_lock:
             if self._program is None:
-                await self._start_program()
+                self._start_program()
         while self.is_running() and not await self._is_healthy():
             await asyncio.sleep(POLL_SECONDS)
         self.ready.set()
@@ -104,7 +107,7 @@ class Host:
         self._recorder.add(Stopped(self._recorder.now(), self.process, how.name))
         self._signal(how)
         for child in self._children():
-            await child.wait()
+            await child.exited()
         if self._watcher is not None:
             await self._watcher
 
@@ -115,19 +118,18 @@ class Host:
         await self.stop(signal.SIGKILL)
         async with self._program_lock:
             await self._stop_program(signal.SIGKILL)
-        shutil.rmtree(self._runtime_dir)
+        shutil.rmtree(self._agent.runtime_dir)
 
     async def restart_program(self, how: signal.Signals) -> None:
         """Restarts `chisme run` with the next version, unless the host is powered off."""
         async with self._program_lock:
             if self._program is not None:
                 await self._stop_program(how)
-                await self._start_program()
+                self._start_program()
 
     def signal_agent(self, number: signal.Signals) -> None:
-        if self._agent is not None and self.is_running():
-            with suppress(ProcessLookupError):
-                os.kill(self._agent.pid, number)
+        if self.is_running():
+            self._agent.process.send_signal(number)
 
     def replace_file(self, path: Path, text: str) -> None:
         unfinished = self._folder / "unfinished"
@@ -151,72 +153,54 @@ class Host:
 
     async def run_command(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """Runs `chisme` against this agent, with stderr merged into stdout."""
-        variables = {"CHISME_RUNTIME_DIR": str(self._runtime_dir), "HOME": str(self._folder)}
-        return await asyncio.to_thread(
-            subprocess.run,
-            [self._programs.chisme, *arguments],
-            env=variables | self.clock.environment,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-        )
+        return await asyncio.to_thread(self._agent.run, *arguments, check=False)
 
     def record_usage(self) -> None:
-        if self._agent is None or not self.is_running():
+        if not self.is_running():
             return
-        proc = Path(f"/proc/{self._agent.pid}")
-        resident_pages = int((proc / "statm").read_text().split()[1])
         usage = Usage(
             self._recorder.now(),
             self.node,
-            resident_kib=resident_pages * os.sysconf("SC_PAGE_SIZE") // 1024,
-            descriptors=len(os.listdir(proc / "fd")),
-            log_bytes=self.agent_log.stat().st_size,
+            resident_kib=self._agent.process.resident_kib(),
+            descriptors=self._agent.process.descriptors(),
+            log_bytes=self._agent.log.stat().st_size,
         )
         self._recorder.add(usage)
 
     def record_panics(self) -> None:
-        for log in (self.agent_log, self.leader_log, self.program_log):
+        for log in (self._agent.log, self.leader_log, self.program_log):
             for line in log.read_text(errors="replace").splitlines():
                 if "panicked" in line:
                     self._recorder.add(Panicked(self._recorder.now(), self.node, line))
 
-    def _agent_command(self) -> list[str]:
-        program = self._programs.chisme
-        if self._programs.old_chisme is not None and self.node % 2 == 0:
-            program = self._programs.old_chisme
-        return [
-            str(program),
-            "agent",
-            f"--name={node_name(self.node)}",
+    def _start_agent(self) -> None:
+        self._agent.start(
             f"--cookie-file={self.cookie_file}",
             f"--config={self.config_file}",
-            f"--runtime-dir={self._runtime_dir}",
             f"--dns=0.0.0.0:{DNS_PORT}",
             *(f"--connect={seed}" for seed in SEEDS),
-        ]
+            program=self._programs.old_chisme if self.node % 2 == 0 else None,
+        )
 
     def _leader_command(self) -> list[str]:
         seeds = [f"{seed}:{LEADER_PORT}" for seed in SEEDS]
         bind = f"0.0.0.0:{LEADER_PORT}"
         return [str(self._programs.leader), node_name(self.node), str(self._nodes), bind, *seeds]
 
-    async def _start_program(self) -> None:
+    def _start_program(self) -> None:
         self.program_version += 1
         server = Path(__file__).with_name("program.py")
-        command = [str(self._programs.chisme), "run", f"--service=app:{PROGRAM_PORT}"]
+        command = ["run", f"--service=app:{PROGRAM_PORT}"]
         command += [f"--version={self.program_version}", "--drain=200ms", "--"]
         command += [sys.executable, "-IS", str(server), str(PROGRAM_PORT), str(self.status_file)]
-        variables = {"CHISME_RUNTIME_DIR": str(self._runtime_dir)}
-        self._program = await self._spawn(command, self.program_log, variables)
+        self._program = self._agent.spawn(*command)
 
     async def _stop_program(self, how: signal.Signals) -> None:
         assert self._program is not None
-        if self._program.returncode is not None:
+        if self._program.poll() is not None:
             raise RuntimeError(f"`chisme run` has exited by itself: see {self.program_log}")
-        os.kill(self._program.pid, how)
-        await self._program.wait()
+        self._program.send_signal(how)
+        await self._program.exited()
         self._program = None
         # Wait for the port: after SIGKILL, the `chisme run` supervisor takes a moment to stop the
         # server.
@@ -224,20 +208,8 @@ class Host:
             await asyncio.sleep(POLL_SECONDS)
 
     async def _is_port_in_use(self) -> bool:
-        command = [*enter_host(self.node), "ss", "-Hltn", f"sport = {PROGRAM_PORT}"]
-        return bool(await asyncio.to_thread(subprocess.check_output, command))
-
-    async def _spawn(self, command: list[str], log: Path, variables: dict[str, str]) -> Child:
-        environment = {"PATH": os.environ["PATH"], "HOME": str(self._folder)}
-        with log.open("a") as output:
-            return await asyncio.create_subprocess_exec(
-                *enter_host(self.node),
-                *command,
-                env=environment | self.clock.environment | variables,
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=output,
-            )
+        command = ["ss", "-Hltn", f"sport = {PROGRAM_PORT}"]
+        return bool(await asyncio.to_thread(self._namespace.run, *command))
 
     async def _is_healthy(self) -> bool:
         try:
@@ -247,19 +219,17 @@ class Host:
         return True
 
     async def _record_exit(self, agent: Child) -> None:
-        status = await agent.wait()
+        status = await agent.exited()
         self._recorder.add(Exited(self._recorder.now(), self.process, status, self._is_stopping))
 
     def _expect_leader_running(self) -> None:
         """Raises if the leader program has exited, which would silently weaken the test."""
-        if self._leader is not None and self._leader.returncode is not None:
+        if self._leader is not None and self._leader.poll() is not None:
             raise RuntimeError(f"the leader program has exited by itself: see {self.leader_log}")
 
     def _children(self) -> list[Child]:
-        return [child for child in (self._agent, self._leader) if child is not None]
+        return [] if self._leader is None else [self._agent.process, self._leader]
 
     def _signal(self, number: signal.Signals) -> None:
         for child in self._children():
-            if child.returncode is None:
-                with suppress(ProcessLookupError):
-                    os.kill(child.pid, number)
+            child.send_signal(number)

@@ -5,7 +5,6 @@ routes between the hosts, so one nftables chain decides which packets pass.
 """
 
 import asyncio
-import subprocess
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -13,6 +12,7 @@ from pathlib import Path
 
 from history.entries import AddressChanged, Link, LinksChanged, LinksChanging
 from lab.recorder import Recorder
+from lab.testbed.network import LOCAL, Namespace, loss_rule
 
 
 @dataclass
@@ -27,9 +27,8 @@ def possible_addresses(node: int) -> list[str]:
     return [f"10.0.{node}.2", f"10.0.{node}.3"]
 
 
-def enter_host(node: int) -> list[str]:
-    """Returns the command prefix that enters this host's network namespace."""
-    return ["nsenter", f"--net=/run/netns/h{node}"]
+def namespace(node: int) -> Namespace:
+    return Namespace(f"h{node}")
 
 
 class Network:
@@ -41,18 +40,10 @@ class Network:
         self._lock = asyncio.Lock()
 
     async def create(self, nodes: range) -> None:
-        # Mount a private /run, so that namespace names do not collide with other runs.
-        await _run(["mount", "-t", "tmpfs", "tmpfs", "/run"])
         Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
         for node in nodes:
-            commands = [
-                f"netns add h{node}",
-                f"link add p{node} type veth peer name eth0 netns h{node}",
-                f"address add 10.0.{node}.1/24 dev p{node}",
-                f"link set p{node} up",
-            ]
-            await _run(["ip", "-batch", "-"], commands)
-            await _configure_host(node, ["link set lo up", "link set eth0 up"])
+            namespace(node).create(port=f"p{node}")
+            LOCAL.ip(f"address add 10.0.{node}.1/24 dev p{node}")
             await self._set_address(node, possible_addresses(node)[0])
 
     def address(self, node: int) -> str:
@@ -79,7 +70,7 @@ class Network:
             f"address add {address}/24 dev eth0",
             f"route add default via 10.0.{node}.1",
         ]
-        await _configure_host(node, commands)
+        await asyncio.to_thread(namespace(node).ip, *commands)
         self._addresses[node] = address
 
     async def _apply_impairments(self) -> None:
@@ -88,22 +79,7 @@ class Network:
             loss = max((impairment.loss_percent for impairment in self._impairments), default=0)
             rules = [f'iifname "p{link.source}" oifname "p{link.target}" drop' for link in blocked]
             if loss:
-                rules.append(f"numgen random mod 100 < {loss} drop")
-            script = [
-                "flush ruleset",
-                "add table ip chaos",
-                "add chain ip chaos faults { type filter hook forward priority 0; }",
-                *(f"add rule ip chaos faults {rule}" for rule in rules),
-            ]
+                rules.append(loss_rule(loss))
             self._recorder.add(LinksChanging(self._recorder.now()))
-            await _run(["nft", "-f", "-"], script)
+            await asyncio.to_thread(LOCAL.set_rules, rules, hook="forward")
             self._recorder.add(LinksChanged(self._recorder.now(), blocked, loss))
-
-
-async def _configure_host(node: int, commands: list[str]) -> None:
-    await _run([*enter_host(node), "ip", "-batch", "-"], commands)
-
-
-async def _run(command: list[str], input_lines: list[str] | None = None) -> None:
-    text = "".join(f"{line}\n" for line in input_lines or [])
-    await asyncio.to_thread(subprocess.run, command, input=text, text=True, check=True)

@@ -23,7 +23,12 @@ FAULTLESS_MESSAGE_PAUSE = 0.3
 ROUND_TIMEOUT = 600
 
 
-async def run_rounds(options: Options) -> None:
+def run_rounds(options: Options) -> None:
+    """Runs the whole test, and writes its history. Must be called in a sandbox."""
+    asyncio.run(_run_with_clients(options))
+
+
+async def _run_with_clients(options: Options) -> None:
     rng = random.Random(options.seed)
     size = options.nodes or rng.choice([5, 7, 9])
     cluster = Cluster(options, size, fork(rng))
@@ -79,11 +84,11 @@ async def _play_round(
 
     is_single = len(faults) == 1
     available = cluster.hosts[:-1] if options.spare else list(cluster.hosts)
-    veterans = [host.process for host in cluster.hosts]
+    initial_processes = [host.process for host in cluster.hosts]
     injections = []
     for fault in faults:
         delay = 1 + rng.uniform(0, 1 if is_single else options.spread)
-        context = Context(cluster, fork(rng), is_single, is_first, available, veterans)
+        context = Context(cluster, fork(rng), is_single, is_first, available, initial_processes)
         injections.append(_inject_after(delay, fault, context))
     await asyncio.gather(*injections)
 

@@ -38,7 +38,7 @@ class Held:
 @dataclass(frozen=True)
 class Violation:
     time: float
-    # Groups violations of the same kind. Known misses are matched against this text.
+    # Groups violations of the same kind in the report.
     cause: str
     detail: str
 

@@ -9,14 +9,14 @@ from lab.api import ErrorResponse, RequestFailed
 from lab.faults import RECIPES
 from lab.leaders import Term, find_terms
 from lab.writers import outcome_of
-from tests import spoilers
-from tests.story import Story
+from tests import mutations
+from tests.sample_run import SampleRun
 from verdict import judge
 
 
 class Harness(unittest.TestCase):
     def test_history_round_trips_through_its_file_format(self) -> None:
-        for entry in Story(Fault.KILL).entries:
+        for entry in SampleRun(Fault.KILL).entries:
             self.assertEqual(file.decode(file.encode(entry)), entry)
 
     def test_each_fault_can_be_chosen(self) -> None:
@@ -38,15 +38,15 @@ class Harness(unittest.TestCase):
         self.assertIs(outcome_of(RequestFailed("connection reset")), Outcome.NO_ANSWER)
 
     def test_figures_count_missed_at_one_reader_of_each_agent(self) -> None:
-        histories = [Story(Fault.KILL).history(), Story(Fault.LOSS).history()]
+        histories = [SampleRun(Fault.KILL).history(), SampleRun(Fault.LOSS).history()]
         figures = report.as_figures(judge(histories), histories)
         self.assertEqual(figures["missed"], 6)
         self.assertEqual(figures["missed_per_loss_round"], 1)
 
     def test_report_explains_a_broken_promise(self) -> None:
-        story = Story(Fault.LEAVE)
-        spoilers.terms_overlap(story)
-        histories = [story.history()]
+        sample = SampleRun(Fault.LEAVE)
+        mutations.terms_overlap(sample)
+        histories = [sample.history()]
         verdicts = judge(histories)
 
         text = report.as_text(verdicts, histories)

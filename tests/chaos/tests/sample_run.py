@@ -48,7 +48,7 @@ NEW_KEYS = Keys(sealing="new", accepted=["new"], cookie_file=2)
 OLD_KEYS = Keys(sealing="old", accepted=["old"], cookie_file=1)
 
 
-class Story:
+class SampleRun:
     """One round of three nodes, from second 1 to second 40.
 
     | second   | what happens                                                  |
@@ -99,7 +99,7 @@ class Story:
             values = vars(entry) | vars(getattr(entry, "reader", entry))
             if isinstance(entry, kind) and fields.items() <= values.items():
                 found.append(entry)
-        assert found, f"the story has no {kind.__name__} with {fields}"
+        assert found, f"the sample has no {kind.__name__} with {fields}"
         return found
 
     def remove(self, entries: list[Entry]) -> None:

@@ -18,29 +18,47 @@ POINTER = 0xC0
 
 def resolve(server: str, port: int, name: str) -> list[str] | None:
     """Returns the sorted addresses of a name, or None if the server does not answer. Blocks."""
-    query = HEADER.pack(1, 0, 1, 0, 0, 0)
-    for label in name.split("."):
-        query += bytes([len(label)]) + label.encode()
-    query += b"\0" + struct.pack(">HH", TYPE_A, CLASS_IN)
-
+    query = encode_query(name)
     for _ in range(ATTEMPTS):
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
-            udp.settimeout(TIMEOUT_SECONDS)
-            try:
-                udp.connect((server, port))
+        try:
+            with connect(server, port, TIMEOUT_SECONDS) as udp:
                 udp.send(query)
                 response = udp.recv(4096)
-            except OSError:
-                continue
+        except OSError:
+            continue
         # The answers follow the header and the echoed question, which are as long as the query.
         return _addresses(response, offset=len(query))
     return None
 
 
-def _addresses(response: bytes, offset: int) -> list[str]:
+def connect(server: str, port: int, timeout: float) -> socket.socket:
+    udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    udp.settimeout(timeout)
+    udp.connect((server, port))
+    return udp
+
+
+def encode_query(name: str) -> bytes:
+    query = HEADER.pack(1, 0, 1, 0, 0, 0)
+    for label in name.split("."):
+        query += bytes([len(label)]) + label.encode()
+    return query + b"\0" + struct.pack(">HH", TYPE_A, CLASS_IN)
+
+
+def count_records(udp: socket.socket, query: bytes) -> int:
+    """Sends a query without retrying, and returns the number of answer records."""
+    udp.send(query)
+    return answer_count(udp.recv(4096))
+
+
+def answer_count(response: bytes) -> int:
     _, _, _, answers, _, _ = HEADER.unpack_from(response)
+    return answers
+
+
+def _addresses(response: bytes, offset: int) -> list[str]:
     addresses = []
-    for _ in range(answers):
+    for _ in range(answer_count(response)):
         offset = _skip_name(response, offset)
         kind, _, _, length = RECORD.unpack_from(response, offset)
         offset += RECORD.size
