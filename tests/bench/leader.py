@@ -1,125 +1,137 @@
-#!/usr/bin/env python3
-"""Measures `chisme run --leader` on three real agents: the time without a leader, and the time with two.
+"""A benchmark of leader failover with `chisme run --leader`."""
 
-Usage, as root: CHISME=PATH tests/bench/leader.py [ROUNDS]. Each fault gets its own network namespaces, which end with the script.
-"""
-
-import contextlib
 import itertools
-import os
-import secrets
+import math
+import random
 import statistics
-import subprocess
 import sys
-import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from signal import SIGCONT, SIGSTOP
 
-CHISME = os.environ["CHISME"]
-HOSTS = [1, 2, 3]
+from lab.testbed import sandbox
+from lab.testbed.agent import Agent
+from lab.testbed.network import create_lan, loss_rule
+from results import Results
+from systems import CHISME
 
-# It writes the time 100 times a second, and ignores SIGTERM unless the file `polite` exists.
-PROGRAM = """
+# The leader's job. It logs the time to term-PID-HOST 100 times a second, and ignores SIGTERM unless
+# the file `graceful` exists.
+JOB = """
 import os, signal, sys, time
-signal.signal(signal.SIGTERM, lambda *_: os.path.exists("polite") and sys.exit())
+signal.signal(signal.SIGTERM, lambda *_: os.path.exists("graceful") and sys.exit())
 with open(f"term-{os.getpid()}-{sys.argv[1]}", "w", buffering=1) as term:
     while True:
         print(time.monotonic(), file=term)
         time.sleep(0.01)
 """
 
-FILTER = "ip netns exec h$H nft 'add table ip f; add chain ip f i { type filter hook input priority 0; }; add rule ip f i iif eth0 %s'"
-LOSS = f"(for H in 1 2 3; do {FILTER % 'numgen random mod 100 < 30 drop'}; done)"
-KILL_HOST = "kill -9 $(ip netns pids h$H)"
-
 MAX_FIRST_ELECTION = 3.5
-
-# Each fault: its command for the leader's host H, the longest time without a leader, and whether two leaders are a failure.
+# Maps each fault to the longest time allowed without a leader, in seconds.
 FAULTS = {
-    "graceful end": ("touch polite; kill $RUN", 0.2, True),
-    "kill -9 of the agent": ("kill -9 $AGENT", 3, True),
-    "kill -9 of chisme run": ("kill -9 $RUN", 3, True),
-    "dead host": (f"ip link set p$H nomaster; {KILL_HOST}", 3, True),
-    "partition": ("ip link set p$H nomaster", 3, True),
-    "partition at 30 % loss": (f"{LOSS}; sleep 5; ip link set p$H nomaster", None, True),
-    "frozen agent": ("kill -STOP $AGENT", None, True),
-    "frozen chisme run": ("kill -STOP $RUN", None, True),
-    "frozen host": ("kill -STOP $(ip netns pids h$H)", None, False),
-    "rejecting firewall": (FILTER % "reject", None, True),
+    "graceful end": 0.2,
+    "kill -9 of the agent": 3,
+    "kill -9 of chisme run": 3,
+    "dead host": 3,
+    "partition": 3,
+    "partition at 30 % loss": math.inf,
+    "frozen agent": math.inf,
+    "frozen chisme run": math.inf,
+    "frozen host": math.inf,
+    "rejecting firewall": math.inf,
 }
 
 
-def sh(script, check=True, **variables):
-    subprocess.run(["sh", "-c", script], check=check, env=os.environ | {key: str(value) for key, value in variables.items()})
+def leader(rounds):
+    """Measures how long three agents have no leader, or two leaders, after each kind of fault."""
+    samples = {fault: [] for fault in FAULTS}
+    with ThreadPoolExecutor(len(FAULTS)) as pool:
+        for _ in range(rounds):
+            running = {fault: pool.submit(sandbox.run, fail_over, fault) for fault in FAULTS}
+            for fault, future in running.items():
+                samples[fault].append(future.result())
+
+    results = Results()
+    elections = [election for runs in samples.values() for election, _, _ in runs]
+    summarize(results, "first election", elections, MAX_FIRST_ELECTION)
+    for fault, max_gap in FAULTS.items():
+        _, gaps, overlaps = zip(*samples[fault])
+        # When a frozen host resumes, its job runs briefly before `chisme run` can kill it.
+        max_overlap = math.inf if fault == "frozen host" else 0
+        summarize(results, f"{fault}: no leader", gaps, max_gap)
+        summarize(results, f"{fault}: two leaders", overlaps, max_overlap)
+    return results
 
 
-def start(host, *arguments):
-    environment = os.environ | {"CHISME_RUNTIME_DIR": f"{os.getcwd()}/run-{host}"}
-    return subprocess.Popen(["ip", "netns", "exec", f"h{host}", CHISME, *arguments], env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+def summarize(results, name, times, limit):
+    results.figures[f"{name} p50"] = f"{statistics.median(times):.2f} s"
+    results.figures[f"{name} max"] = f"{max(times):.2f} s"
+    if max(times) > limit:
+        results.missed.append(f"{name} max is over {limit} s")
 
 
-def wait_for_terms(count):
-    """Returns the files of all terms, the oldest first, once there are that many."""
-    deadline = time.monotonic() + 90
-    while len(terms := sorted(Path().glob("term-*"), key=lambda path: int(path.name.split("-")[1]))) < count:
-        assert time.monotonic() < deadline, "nobody leads"
-        time.sleep(0.1)
-    return terms
-
-
-def measure(fault):
-    """Prints the seconds until the first leader, the seconds without a leader after the fault, and the seconds with two."""
-    sh("mount -t tmpfs tmpfs /run && ip link add lan up type bridge")
-    os.environ["CHISME_COOKIE"] = secrets.token_hex(32)
-    agents, runs = {}, {}
-    for host in HOSTS:
-        sh("""ip netns add h$H && ip link add p$H master lan up type veth peer eth0 netns h$H &&
-            ip -n h$H address add 10.0.0.$H/24 dev eth0 && ip -n h$H link set eth0 up && ip -n h$H link set lo up""", H=host)
-        agents[host] = start(host, "agent", "--name", f"n{host}@h{host}.test", "--connect", "10.0.0.1", "--connect", "10.0.0.2")
-    for host in HOSTS:
-        assert start(host, "wait", "--members", "3").wait() == 0, "the agents do not join"
+def fail_over(fault):
+    """Returns the seconds until the first election, without a leader, and with two leaders."""
+    hosts = create_lan([1, 2, 3])
+    agents = {n: Agent(CHISME, f"n{n}@h{n}.test", host) for n, host in hosts.items()}
+    for agent in agents.values():
+        agent.start("--connect=10.0.0.1", "--connect=10.0.0.2")
+    for agent in agents.values():
+        agent.run("wait", "--members=3")
     started = time.monotonic()
-    for host in HOSTS:
-        runs[host] = start(host, *"run --leader job --max-candidates 3 --".split(), sys.executable, "-IS", "-c", PROGRAM, str(host))
-    leader = int(wait_for_terms(1)[0].name[-1])
-    time.sleep(2 + secrets.randbelow(100) / 100)
-    sh(FAULTS[fault][0], H=leader, AGENT=agents[leader].pid, RUN=runs[leader].pid)
-    wait_for_terms(2)
+    command = ["run", "--leader=job", "--max-candidates=3", "--", sys.executable, "-IS", "-c", JOB]
+    candidates = {n: agent.spawn(*command, str(n)) for n, agent in agents.items()}
+    sandbox.wait_until("a leader is elected", term_files)
+    elected = int(term_files()[0].name.split("-")[2])
+
+    # Wait a random time, so that the fault is not in phase with lease renewals.
+    time.sleep(random.uniform(2, 3))
+    inject(fault, agents[elected], candidates[elected], hosts.values())
+    sandbox.wait_until(f"a successor is elected ({fault})", lambda: len(term_files()) > 1)
     time.sleep(1)
-    sh("ip netns pids h$H | xargs -r kill -CONT", check=False, H=leader)
+    hosts[elected].signal_all(SIGCONT)
     time.sleep(3)
-    terms = [[float(line) for line in term.read_text().split()] for term in wait_for_terms(2)]
-    gap = terms[1][0] - max(moment for moment in terms[0] if moment < terms[1][0])
+
+    terms = [[float(line) for line in file.read_text().split()] for file in term_files()]
+    takeover = terms[1][0]
+    gap = takeover - max(tick for tick in terms[0] if tick < takeover)
     overlap = 0
     for old, new in itertools.pairwise(terms):
-        late = [moment for moment in old if new and moment >= new[0]]
+        late = [tick for tick in old if new and tick >= new[0]]
         overlap += late[-1] - late[0] if late else 0
-    print(terms[0][0] - started, gap, overlap)
+    return terms[0][0] - started, gap, overlap
 
 
-def main(rounds):
-    isolated = ["unshare", "--net", "--mount-proc", "--pid", "--kill-child", sys.executable, Path(__file__).resolve()]
-    results = {fault: [] for fault in FAULTS}
-    for _ in range(rounds):
-        running = {fault: subprocess.Popen([*isolated, fault], stdout=subprocess.PIPE, text=True) for fault in FAULTS}
-        for fault, process in running.items():
-            results[fault].append([float(number) for number in process.communicate()[0].split()])
-    firsts = [first for runs in results.values() for first, _, _ in runs]
-    has_passed = max(firsts) <= MAX_FIRST_ELECTION
-    print(f"first election: {statistics.median(firsts):.2f} s (worst {max(firsts):.2f}, target {MAX_FIRST_ELECTION})"
-          f"{'' if has_passed else ': MISSED'}")
-    for fault, (_, max_gap, is_exclusive) in FAULTS.items():
-        _, gaps, overlaps = zip(*results[fault])
-        gap = statistics.median(gaps)
-        is_met = (max_gap is None or max(gaps) <= max_gap) and not (is_exclusive and max(overlaps))
-        has_passed &= is_met
-        print(f"{fault}: without a leader {gap:.2f} s (worst {max(gaps):.2f}, target {max_gap}); "
-              f"two leaders {max(overlaps):.2f} s at worst{'' if is_met else ': MISSED'}")
-    sys.exit(0 if has_passed else 1)
+def inject(fault, agent, candidate, hosts):
+    """Applies a fault to the leader. `candidate` is the leader's `chisme run` process."""
+    match fault:
+        case "graceful end":
+            Path("graceful").touch()
+            candidate.terminate()
+        case "kill -9 of the agent":
+            agent.process.kill()
+        case "kill -9 of chisme run":
+            candidate.kill()
+        case "dead host":
+            agent.host.crash()
+        case "partition":
+            agent.host.unplug()
+        case "partition at 30 % loss":
+            for host in hosts:
+                host.set_rules([f"iif eth0 {loss_rule(30)}"])
+            time.sleep(5)
+            agent.host.unplug()
+        case "frozen agent":
+            agent.process.send_signal(SIGSTOP)
+        case "frozen chisme run":
+            candidate.send_signal(SIGSTOP)
+        case "frozen host":
+            agent.host.signal_all(SIGSTOP)
+        case "rejecting firewall":
+            agent.host.set_rules(["iif eth0 reject"])
 
 
-if os.getpid() == 1 and sys.argv[-1] in FAULTS:
-    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as directory, contextlib.chdir(directory):
-        measure(sys.argv[-1])
-else:
-    main(int(sys.argv[1]) if sys.argv[1:] else 5)
+def term_files():
+    """Returns the job's log for each term. Sorting by PID puts the oldest term first."""
+    return sorted(Path().glob("term-*"), key=lambda path: int(path.name.split("-")[1]))

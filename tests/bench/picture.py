@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Makes the picture of the playground that the guides show: simulations/playground.webp. Needs chromium."""
+"""Renders the playground screenshot, simulations/playground.webp. Needs chromium."""
 
 import base64
 import json
@@ -13,15 +13,15 @@ import time
 ROOT = pathlib.Path(__file__).parents[2]
 CHISME_SIM = os.environ.get("CHISME_SIM", ROOT / "target/release/chisme-sim")
 SIZE = {"width": 1280, "height": 900}
-# The page keeps its state in the address.
+# The scene to show. The playground restores its state from the URL fragment.
 STATE = {
     "scenario": "", "nodes": 12, "seed": 7, "detectors": ["chisme", "foca"], "now": 5_750_000, "playing": False, "speed": 1,
     "faults": [{"at": 1_000_000, "kind": "kill", "nodes": [7]}, {"at": 2_000_000, "kind": "cut", "nodes": [1, 2, 3]}],
 }
 
 
-def ask(browser, method, session=None, **params):
-    """Sends a request of the DevTools protocol, and returns the answer. Each message ends with a zero byte."""
+def call(browser, method, session=None, **params):
+    """Calls a DevTools protocol method, and returns its result. Messages are NUL-terminated."""
     request = {"id": 1, "method": method, "params": params, **({"sessionId": session} if session else {})}
     browser.stdin.write(json.dumps(request).encode() + b"\0")
     browser.stdin.flush()
@@ -38,18 +38,18 @@ with tempfile.TemporaryDirectory() as home:
     command = f"exec chromium --headless=new --no-sandbox --disable-gpu --user-data-dir={home} --remote-debugging-pipe 3<&0 4>&1 2>/dev/null"
     browser = subprocess.Popen(["sh", "-c", command], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     try:
-        target = ask(browser, "Target.createTarget", url="about:blank")["targetId"]
-        session = ask(browser, "Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
-        ask(browser, "Emulation.setDeviceMetricsOverride", session, **SIZE, deviceScaleFactor=1, mobile=False)
-        ask(browser, "Emulation.setScrollbarsHidden", session, hidden=True)
-        ask(browser, "Page.navigate", session, url=f"{address}#{json.dumps(STATE, separators=(',', ':'))}")
-        page = lambda script: ask(browser, "Runtime.evaluate", session, expression=script)["result"].get("value")
+        target = call(browser, "Target.createTarget", url="about:blank")["targetId"]
+        session = call(browser, "Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
+        call(browser, "Emulation.setDeviceMetricsOverride", session, **SIZE, deviceScaleFactor=1, mobile=False)
+        call(browser, "Emulation.setScrollbarsHidden", session, hidden=True)
+        call(browser, "Page.navigate", session, url=f"{address}#{json.dumps(STATE, separators=(',', ':'))}")
+        page = lambda script: call(browser, "Runtime.evaluate", session, expression=script)["result"].get("value")
         while not page("document.getElementById('story')?.innerText.includes('All others know that n7 is down')"):
             time.sleep(0.1)
         page("[...document.querySelectorAll('#nodes button')].find((node) => node.innerText.startsWith('n5')).click()")
-        # The page draws again.
+        # Give the page a chance to redraw.
         page("new Promise((done) => setTimeout(done, 200))")
-        picture = ask(browser, "Page.captureScreenshot", session, format="webp", quality=80)["data"]
+        picture = call(browser, "Page.captureScreenshot", session, format="webp", quality=80)["data"]
     finally:
         browser.kill()
         server.kill()

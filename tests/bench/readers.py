@@ -1,63 +1,99 @@
-#!/usr/bin/env python3
-"""What hostile readers of `--http` and `--dns` do to an agent and to its other clients.
-
-readers.py [AGENTS [SECONDS]], by default 300 agents on loopback and 8 s for each attack. CHISME names the binary.
-Each agent offers one service. The first one is attacked, and also has 20 services with health checks and one with a lease.
-Exits with 1 if a probe misses its second, another client gets no answer, a check fails or the lease expires.
-FIGURES names a file to which the results are appended.
-"""
+"""A benchmark of an agent's HTTP and DNS servers under hostile clients."""
 
 import asyncio
 import contextlib
 import http.client
 import json
+import math
 import multiprocessing
-import os
-import pathlib
 import resource
 import socket
-import subprocess
-import sys
-import tempfile
 import threading
 import time
 
-AGENTS = int(sys.argv[1]) if len(sys.argv) > 1 else 300
-SECONDS = float(sys.argv[2]) if len(sys.argv) > 2 else 8
-CHISME = os.environ.get("CHISME", str(pathlib.Path(__file__).parents[2] / "target/release/chisme"))
-NET = f"127.{80 + os.getpid() % 100}"
-TARGET, ATTACKER, BYSTANDER = f"{NET}.0.1", f"{NET}.9.1", f"{NET}.9.2"
+from lab.testbed.agent import Agent
+from lab.testbed.sandbox import wait_until
+from results import Results
+from systems import CHISME, loopback_address
+
+TARGET, ATTACKER, BYSTANDER = loopback_address(1), "127.200.0.1", "127.200.0.2"
 HTTP_PORT, DNS_PORT, CHECKED_PORT = 4780, 8600, 9000
 CHECKS = 20
 LIST = "/v1/health/service/billing"
 SRV_QUERY = (
     b"\0\7\0\0\0\1\0\0\0\0\0\1\7billing\7service\6chisme\x08internal\0\0\x21\0\1"
-    # EDNS, with room for 1,232 bytes.
+    # An EDNS record that allows responses of up to 1,232 bytes.
     b"\0\0\x29\x04\xd0\0\0\0\0\0\0"
 )
 
 
-def start_agent(folder, number, config, *arguments):
-    """Starts an agent that offers `billing`, and waits until it is ready."""
-    home = pathlib.Path(folder, str(number))
-    home.mkdir(mode=0o700)
+def readers(nodes, seconds):
+    """Measures how hostile clients affect an agent and its other clients.
+
+    Every agent has one service. The attacked agent also has 20 services with health checks, and
+    one with a lease. Each attack lasts SECONDS. The benchmark fails if a health probe takes over a
+    second, another client gets no response, a health check fails, or the lease expires.
+    """
+    _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))
+    multiprocessing.set_start_method("fork")
+    agent = start_cluster(nodes)
+    multiprocessing.Process(target=renew_lease).start()
+    index = get(LIST, BYSTANDER, 30)[0].getheader("x-consul-index")
+
+    attacks = [
+        ("60 lists with 1,300 tags", read_all, "/v1/catalog/services?" + "tag=a&" * 1300, 60),
+        ("60 lists with 32 tags", read_all, "/v1/catalog/services?" + "tag=key9=value&" * 32, 60),
+        ("60 long lists", read_all, LIST, 60),
+        ("60 connections for SRV records", query_over_tcp, None, 60),
+        ("60 unread lists", read_nothing, LIST, 60),
+        ("1,000 blocking queries", read_all, f"{LIST}?index={index}", 1000),
+        ("2,000 unread lists", read_nothing, LIST, 2000),
+        ("2,000 half requests", send_half, "/v1/tags", 2000),
+        ("200 clients of /v1/health", read_all, "/v1/health", 200),
+    ]
+    results = Results()
+    for title, *arguments in attacks:
+        attacker = multiprocessing.Process(target=attack, args=arguments)
+        measure(results, title, agent, attacker, seconds)
+    results.figures["forged DNS queries: amplification"] = f"{amplification():.0f}"
+    return results
+
+
+def start_cluster(nodes):
+    """Starts the agents and the health-checked service, and returns the agent to attack."""
+    server = socket.create_server((TARGET, CHECKED_PORT), backlog=128)
+    multiprocessing.Process(target=serve_checks, args=[server]).start()
+    check = f'check = {{ target = "http://{TARGET}:{CHECKED_PORT}/" }}'
+    services = [f'[[service]]\nname = "checked{n}"\nport = 80\n{check}\n' for n in range(CHECKS)]
+    listeners = [f"--http={TARGET}:{HTTP_PORT}", f"--dns={TARGET}:{DNS_PORT}", "--http-write=true"]
+    agent = start_agent(1, "".join(services), *listeners)
+    for number in range(2, nodes + 1):
+        start_agent(number, "")
+    wait_until(
+        "the agent lists all instances",
+        lambda: len(json.loads(get(LIST, BYSTANDER, 30)[1])) == nodes,
+        timeout=120,
+        interval=0.5,
+    )
+    return agent
+
+
+def start_agent(number, config, *flags):
+    """Starts an agent with the service `billing` added to `config`."""
+    agent = Agent(CHISME, f"n{number}@measure.test")
     metadata = ", ".join(f'key{key} = "value"' for key in range(20))
     config += f'[[service]]\nname = "billing"\nport = 9000\nmetadata = {{ {metadata} }}\n'
-    (home / "agent.toml").write_text(config)
-    address = f"{NET}.{number // 250}.{number % 250 + 1}:4747"
-    command = [CHISME, "agent", "--name", f"n{number}@measure.test", "--bind", address]
-    command += ["--connect", f"{TARGET}:4747", "--config", home / "agent.toml", *arguments]
-    environment = dict(os.environ, CHISME_COOKIE="for measurements only", CHISME_RUNTIME_DIR=home)
-    with open(home / "log", "w") as log:
-        agent = subprocess.Popen(command, env=environment, stderr=log)
-    while " is listening on " not in (home / "log").read_text():
-        assert agent.poll() is None, (home / "log").read_text()
-        time.sleep(0.01)
+    config_file = agent.folder / "agent.toml"
+    config_file.write_text(config)
+    addresses = [f"--bind={loopback_address(number)}:4747", f"--connect={TARGET}:4747"]
+    agent.start(*addresses, f"--config={config_file}", *flags)
+    agent.wait_until_listening()
     return agent
 
 
 def serve_checks(server):
-    """Is a healthy HTTP service."""
+    """Responds to every health check with 200."""
     while True:
         with server.accept()[0] as connection:
             connection.recv(4096)
@@ -65,7 +101,7 @@ def serve_checks(server):
 
 
 def renew_lease():
-    """Is a healthy service with a lease of 2 s."""
+    """Keeps a service registered by renewing its 2 s lease."""
     while True:
         client = http.client.HTTPConnection(TARGET, HTTP_PORT, 5, (BYSTANDER, 0))
         with contextlib.suppress(OSError, http.client.HTTPException), contextlib.closing(client):
@@ -74,16 +110,10 @@ def renew_lease():
         time.sleep(0.5)
 
 
-def faults(log):
-    """Returns how often a check has failed or a lease has expired."""
+def count_failures(log):
+    """Counts the failed health checks and expired leases in an agent's log."""
     text = log.read_text()
     return text.count(" failed its health check: ") + text.count(" has expired")
-
-
-def figure(name, value):
-    if "FIGURES" in os.environ:
-        with open(os.environ["FIGURES"], "a") as figures:
-            print(f"{name} = {value}", file=figures)
 
 
 def get(path, source, timeout):
@@ -100,7 +130,9 @@ def get(path, source, timeout):
 
 
 async def send(port, request):
-    reader, writer = await asyncio.open_connection(TARGET, port, local_addr=(ATTACKER, 0), limit=4096)
+    reader, writer = await asyncio.open_connection(
+        TARGET, port, local_addr=(ATTACKER, 0), limit=4096
+    )
     writer.write(request)
     return reader, writer
 
@@ -129,7 +161,7 @@ async def send_half(path):
     writer.close()
 
 
-async def ask_by_tcp(_):
+async def query_over_tcp(_):
     reader, writer = await send(DNS_PORT, (len(SRV_QUERY).to_bytes(2, "big") + SRV_QUERY) * 200)
     while await reader.read(1 << 16):
         writer.write(len(SRV_QUERY).to_bytes(2, "big") + SRV_QUERY)
@@ -137,7 +169,7 @@ async def ask_by_tcp(_):
 
 
 def attack(client, path, connections):
-    """Runs so many clients again and again, until the process is ended."""
+    """Runs `client` in a loop on each connection, until the process is killed."""
 
     async def repeat():
         while True:
@@ -152,47 +184,47 @@ def attack(client, path, connections):
     asyncio.run(all_clients())
 
 
-def time_requests(path, source, timeout, times):
-    """Adds the seconds of each request to `times`, and infinity for one that fails."""
-    end = time.monotonic() + SECONDS
+def time_requests(path, source, timeout, seconds, times):
+    """Polls `path`, and appends each request's duration to `times`, or infinity if it fails."""
+    end = time.monotonic() + seconds
     while time.monotonic() < end:
         started = time.monotonic()
         response = get(path, source, timeout)
-        times.append(time.monotonic() - started if response else float("inf"))
+        times.append(time.monotonic() - started if response else math.inf)
         time.sleep(0.2)
 
 
-def measure(title, agent, log, *arguments):
-    """Prints what others see during one attack. Returns whether all is well."""
-    failures = faults(log)
-    attacker = multiprocessing.Process(target=attack, args=arguments)
+def measure(results, title, agent, attacker, seconds):
+    """Runs one attack, and adds its effect on well-behaved clients to `results`."""
+    earlier_failures = count_failures(agent.log)
     attacker.start()
     time.sleep(1)
     probes, lists = [], []
-    # The probe comes from the attacker's own address, as on a host with a faulty local client.
-    prober = threading.Thread(target=time_requests, args=("/v1/health", ATTACKER, 1, probes))
+    # Probe from the attacker's own address, as on a host with a faulty local client.
+    prober = threading.Thread(
+        target=time_requests, args=["/v1/health", ATTACKER, 1, seconds, probes]
+    )
     prober.start()
-    time_requests(LIST, BYSTANDER, 5, lists)
+    time_requests(LIST, BYSTANDER, 5, seconds, lists)
     prober.join()
     attacker.kill()
     attacker.join()
     time.sleep(2)
-    failures = faults(log) - failures
-    missed = sum(seconds > 1 for seconds in probes)
-    status = pathlib.Path(f"/proc/{agent.pid}/status").read_text()
-    peak = int(status.split("VmHWM:")[1].split()[0]) / 1000
+
+    failures = count_failures(agent.log) - earlier_failures
+    missed_probes = sum(duration > 1 for duration in probes)
     print(
-        f"{title}: {missed} of {len(probes)} probes missed their second (slowest {max(probes):.3f} s); "
-        f"slowest list of another client {max(lists):.3f} s; {failures} failed checks or leases; peak memory {peak:.0f} MB",
-        flush=True,
+        f"{title}: slowest probe {max(probes):.3f} s, slowest list {max(lists):.3f} s, "
+        f"peak memory {agent.process.peak_resident_kib() / 1000:.0f} MB"
     )
-    figure(f"{title}: missed probes", missed)
-    figure(f"{title}: failed checks or leases", failures)
-    return missed == 0 and failures == 0 and max(lists) != float("inf")
+    results.figures[f"{title}: missed probes"] = missed_probes
+    results.figures[f"{title}: failed checks or leases"] = failures
+    if missed_probes or failures or math.inf in lists:
+        results.missed.append(f"{title}: the attack disrupted other clients")
 
 
 def amplification():
-    """Prints how many bytes the victim of 10,000 forged queries a second gets for each byte."""
+    """Returns the bytes that a victim receives per byte of forged queries, at 10,000 a second."""
     victim = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     victim.bind((ATTACKER, 0))
     victim.connect((TARGET, DNS_PORT))
@@ -205,56 +237,4 @@ def amplification():
         for _ in range(100):
             received += len(victim.recv(2048))
         time.sleep(max(0, started + (batch + 1) / 100 - time.monotonic()))
-    print(f"30,000 forged DNS queries in {time.monotonic() - started:.1f} s: {received / sent:.1f} times the bytes")
-    figure("forged DNS queries: amplification", f"{received / sent:.0f}")
-
-
-def run(folder, agents):
-    server = socket.create_server((TARGET, CHECKED_PORT), backlog=128)
-    service = multiprocessing.Process(target=serve_checks, args=(server,), daemon=True)
-    service.start()
-    check = f'check = {{ target = "http://{TARGET}:{CHECKED_PORT}/" }}'
-    config = "".join(f'[[service]]\nname = "checked{n}"\nport = 80\n{check}\n' for n in range(CHECKS))
-    listeners = ["--http", f"{TARGET}:{HTTP_PORT}", "--dns", f"{TARGET}:{DNS_PORT}", "--http-write", "true"]
-    agents.append(start_agent(folder, 0, config, *listeners))
-    for number in range(1, AGENTS):
-        agents.append(start_agent(folder, number, ""))
-    end = time.monotonic() + 120
-    while len(json.loads(get(LIST, BYSTANDER, 30)[1])) < AGENTS:
-        assert time.monotonic() < end, "the cluster does not form"
-        time.sleep(0.5)
-    multiprocessing.Process(target=renew_lease, daemon=True).start()
-    index = get(LIST, BYSTANDER, 30)[0].getheader("x-consul-index")
-
-    attacks = [
-        ("60 lists with 1,300 tags", read_all, "/v1/catalog/services?" + "tag=a&" * 1300, 60),
-        ("60 lists with 32 tags", read_all, "/v1/catalog/services?" + "tag=key9=value&" * 32, 60),
-        ("60 long lists", read_all, LIST, 60),
-        ("60 connections for SRV records", ask_by_tcp, None, 60),
-        ("60 unread lists", read_nothing, LIST, 60),
-        ("1,000 blocking queries", read_all, f"{LIST}?index={index}", 1000),
-        ("2,000 unread lists", read_nothing, LIST, 2000),
-        ("2,000 half requests", send_half, "/v1/tags", 2000),
-        ("200 clients of /v1/health", read_all, "/v1/health", 200),
-    ]
-    log = pathlib.Path(folder, "0", "log")
-    results = [measure(title, agents[0], log, *arguments) for title, *arguments in attacks]
-    amplification()
-    return all(results)
-
-
-def main():
-    _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
-    agents = []
-    with tempfile.TemporaryDirectory() as folder:
-        try:
-            return 0 if run(folder, agents) else 1
-        finally:
-            for agent in agents:
-                agent.kill()
-                agent.wait()
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    return received / sent

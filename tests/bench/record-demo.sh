@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Records `chisme demo` for the README, as an animated SVG. Needs `pip install termtosvg 'setuptools<80'`.
+# Records `chisme demo` for the README, as an animated SVG.
+# Needs `pip install termtosvg 'setuptools<80'`.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/../.." && pwd)
 termtosvg "$root/crates/chisme-book/src/demo.svg" --command "${CHISME:-$root/target/release/chisme} demo" \

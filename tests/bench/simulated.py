@@ -1,14 +1,15 @@
 #!/usr/bin/env python3
 """Runs the simulator, and records the results in tests/figures/figures.toml.
 
-    simulated.py scenarios JOB NAME...  each scenario with its own seeds; fails on a miss that is not a known miss
-    simulated.py baseline               chisme and foca alone under the same faults, for benchmarks.md
-    simulated.py capacity MEMBERS...    what a member costs in clusters of these sizes, for benchmarks.md
+    simulated.py scenarios JOB NAME...  runs each scenario with its own seeds and targets
+    simulated.py baseline               compares chisme with plain foca under the same faults
+    simulated.py capacity MEMBERS...    measures the cost per member in clusters of these sizes
 
-From 1,000 members on, `capacity` also runs crowd.sh, which needs root. 5,000 and 10,000 take 1.5 hours and 15 GB.
+For 1,000 members or more, `capacity` also runs the `crowd` benchmark, which needs root. Measuring
+5,000 and 10,000 members takes 1.5 hours and 15 GB.
 
 CHISME_SIM=FILE  use this simulator instead of building one
-KEEP=FOLDER      keep the raw results there, and reuse those that exist. Empty it after any change of code or scenarios.
+KEEP=FOLDER      cache the raw results in this folder; empty it after changing code or scenarios
 """
 
 import json
@@ -23,7 +24,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 
-# From this size on, a simulation takes minutes, so each figure comes from one run.
+# Clusters of this size or more take minutes to simulate, so their figures come from a single run.
 LARGE = 1000
 
 # The scenarios that benchmarks.md compares with foca alone.
@@ -39,7 +40,7 @@ PARTITIONS = {
     "one-way": '{ from = "half", to = "rest" }',
 }
 
-# When the partition of the scenario `partition-kinds` ends, in seconds.
+# When the partition in the `partition-kinds` scenario ends, in seconds.
 PARTITION_END = 65
 
 
@@ -56,7 +57,7 @@ class Simulator:
             self.program = Path(os.environ.get("CARGO_TARGET_DIR", "target"), "release/chisme-sim")
 
     def run(self, label, *args):
-        """Returns the JSON document of `chisme-sim run ARGS`, with the `seconds` and `kilobytes` that it took."""
+        """Returns the JSON report of `chisme-sim run ARGS`, plus its run time and peak memory."""
         file = self.folder / f"{label}.json"
         if not file.exists():
             file.write_text(json.dumps(self.simulate(args)))
@@ -68,12 +69,13 @@ class Simulator:
 
     def simulate(self, args):
         start = time.monotonic()
-        # If the allocator returns memory to the kernel, it splits huge pages, and each access takes longer.
+        # Stop mimalloc from returning memory to the kernel, which splits huge pages and slows down
+        # memory access.
         environment = {**os.environ, "MIMALLOC_PURGE_DELAY": "-1"}
         process = subprocess.Popen([self.program, "run", *args, "--json"], stdout=subprocess.PIPE, env=environment)
         output = process.stdout.read()
         _, status, usage = os.wait4(process.pid, 0)
-        # Status 1 comes with a document that says what failed.
+        # Accept status 1: a run failed, but the report is complete.
         if os.waitstatus_to_exitcode(status) not in (0, 1):
             sys.exit(f"chisme-sim run {' '.join(args)} did not finish")
         return {**json.loads(output), "seconds": time.monotonic() - start, "kilobytes": usage.ru_maxrss}
@@ -121,7 +123,7 @@ def scenarios(simulator, job, *names):
 
 
 def overview(name, result):
-    """Returns the figures that show whether a change affects a scenario. Each is that of the worst grid point."""
+    """Returns a scenario's headline figures, taking the worst grid point for each."""
     points = [point["chisme"] for point in result["points"]]
     columns = [
         ("converged.max", [point["converged"] for point in points], 2, "s"),
@@ -139,7 +141,8 @@ def overview(name, result):
 
 def known_misses(name, result):
     """Returns the expectations of all runs for each key in the `known_misses` of the scenario file."""
-    # Not the flag `known_miss` of the results: `swarm` also sets it for some of the networks that it generates.
+    # Read the scenario file instead of the report's `known_miss` flag, which `swarm` also sets for
+    # some generated networks.
     (file,) = Path("simulations").glob(f"*/{name}.toml")
     keys = tomllib.loads(file.read_text()).get("known_misses", [])
     lines = [line for run in result["runs"] for line in run["expectations"]]
@@ -182,7 +185,7 @@ def detection_times(result):
 
 
 def tolerated_pauses(result):
-    """Returns for each setting the longest tested pause that causes no Down."""
+    """Returns the longest tested pause that caused no Down, for each `down_after` value."""
     figures = {}
     for point in result["points"]:
         number, unit = re.fullmatch(r"(\d+)(ms|s)", point["point"]["fault.0.for"]).groups()
@@ -239,7 +242,7 @@ def baseline(simulator):
 
 
 def partition(simulator, kind, nodes, detector):
-    """Returns what the nodes believe at the end of a partition, and how long it takes to heal."""
+    """Returns the nodes' views at the end of a partition, and how long healing takes."""
     changes = settings(f"nodes.count={nodes}", f"fault.0.cut={PARTITIONS[kind]}", f'detector="{detector}"', "grid={}")
     result = simulator.run(f"partition-{kind}-{nodes}-{detector}", "partition-kinds", "--seeds", "1..20", *changes)
     times = sorted(run["converged"] for run in result["runs"] if run["converged"] is not None)
@@ -260,7 +263,7 @@ def partition(simulator, kind, nodes, detector):
 
 
 def final_states(history):
-    """Returns how each node sees each other node at the end of the partition, by (observer, subject)."""
+    """Returns the member states at the end of the partition, keyed by (observer, subject)."""
     states = {}
     for at, observer, state, subject in re.findall(r"^ *([0-9.]+) s  n(\d+): (\w+) n(\d+)$", history, re.MULTILINE):
         if float(at) < PARTITION_END:
@@ -271,7 +274,7 @@ def final_states(history):
 
 
 def beliefs(states, *groups):
-    """Describes how observers see subjects, such as `88.3 % down, 2 % suspected`. A group is a pair of both."""
+    """Summarizes views, as in `88.3 % down, 2 % suspected`. A group is (observers, subjects)."""
     views = []
     for observers, subjects in groups:
         views += [states.get((observer, subject)) for observer in observers for subject in subjects if observer != subject]
@@ -303,7 +306,7 @@ def capacity(simulator, *sizes):
     for nodes in map(int, sizes):
         count = f"nodes.count={nodes}"
         start = settings("grid={}", count, 'nodes.spread="60s"', 'nodes.formed_within="60s"')
-        # All members restart within ten minutes.
+        # Space the restarts so that the rolling restart takes ten minutes.
         restart = settings(
             count,
             'nodes.seeds="first(2)"',
@@ -335,12 +338,15 @@ def capacity(simulator, *sizes):
 
 
 def crowd(folder, nodes):
-    """Returns what one real agent costs among this many simulated members."""
+    """Measures one real agent among `nodes` simulated members, and returns the figures."""
     file = folder / f"crowd-{nodes}.txt"
     if not file.exists():
         unfinished = file.with_suffix(".new")
         unfinished.write_text("")
-        subprocess.run(["tests/bench/crowd.sh", str(nodes)], env={**os.environ, "FIGURES": unfinished}, check=True)
+        for target in (["--bin", "chisme"], ["-p", "chisme-sim", "--example", "crowd"]):
+            subprocess.run(["cargo", "build", "--release", "--quiet", *target], check=True)
+        command = ["tests/bench/run", "crowd", f"--nodes={nodes}"]
+        subprocess.run(command, env={**os.environ, "FIGURES": unfinished}, check=True)
         unfinished.rename(file)
     return dict(line.split(" = ") for line in file.read_text().splitlines())
 

@@ -120,10 +120,7 @@ fn pod_termination_drops_no_requests() {
     let drain = hook(&pod["initContainers"][0])["exec"]["command"].clone();
     assert_eq!(drain, json!(["/chisme", "services", "drain", "billing", "--until-restart"]));
     let pause = hook(&pod["containers"][0])["sleep"]["seconds"].as_u64().expect("a time");
-    assert!(
-        pause >= 1,
-        "`tests/bench/records.sh` allows a second for a change to reach all members"
-    );
+    assert!(pause >= 1, "a change may take a second to reach all members");
 
     let fixture = AgentFixture::new();
     let config = fixture.path().join("agent.toml");

@@ -1,5 +1,5 @@
-//! A node of chitchat that takes the arguments of `chisme agent` and prints the same events, so that the scripts of this
-//! folder measure it as they measure chisme.
+//! A chitchat node that takes the same flags and prints the same events as `chisme agent`, so that
+//! the benchmarks can measure both in the same way.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use chitchat::{ChitchatConfig, ChitchatId, FailureDetectorConfig, ProtocolVersio
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
     let (mut name, mut bind, mut seeds) = (None, None, Vec::new());
-    let mut args = std::env::args().skip(2); // without the program and "agent"
+    let mut args = std::env::args().skip(2); // Skip the program name and `agent`.
     while let (Some(flag), Some(value)) = (args.next(), args.next()) {
         match flag.as_str() {
             "--name" => name = Some(value),
@@ -22,7 +22,7 @@ async fn main() -> anyhow::Result<()> {
         }
     }
     let (name, addr) = (name.context("--name is missing")?, bind.context("--bind is missing")?);
-    // Each start is a new generation.
+    // Use the start time as the generation, which must increase with each restart.
     let started = u64::try_from(UNIX_EPOCH.elapsed()?.as_millis())?;
     let config = ChitchatConfig {
         chitchat_id: ChitchatId::new(name.clone(), started, addr),

@@ -1,4 +1,4 @@
-//! The part of the agent's command line and output that `footprint.sh` relies on.
+//! The part of the agent's command line and output that the `footprint` benchmark relies on.
 
 use anyhow::Context;
 

@@ -3,7 +3,7 @@
 use kinship::{Cluster, Config, Key};
 use libraries::{flag, print_members};
 
-/// kinship authenticates by encrypting. This key is for measurements only.
+/// A benchmark-only key. Encryption is enabled because kinship relies on it for authentication.
 const KEY: &str = "a2tra2tra2tra2tra2tra2tra2tra2tra2tra2tra2s=";
 
 #[tokio::main(flavor = "current_thread")]

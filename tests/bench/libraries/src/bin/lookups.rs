@@ -76,7 +76,7 @@ async fn time<T>(call: impl Fn([u8; 4]) -> T) -> f64 {
             black_box(call(key.to_be_bytes()));
         }
         batches.push(start.elapsed() / BATCH);
-        // The leases are renewed on this runtime.
+        // Yield to the runtime, so that the nodes can renew their leases.
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     batches.sort_unstable();

@@ -1,0 +1,142 @@
+"""The membership systems that the benchmarks can measure, and a cluster of their nodes.
+
+A system has one method, `start(name, address, seed, host)`. It returns a node with a `name`, a
+`process`, and the node's `events` in the format of `chisme agent --events json`.
+"""
+
+import argparse
+import base64
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import threading
+import time
+from dataclasses import dataclass
+from ipaddress import IPv4Address
+from pathlib import Path
+
+from lab.testbed.agent import Agent, EventFile
+from lab.testbed.network import LOCAL
+from lab.testbed.process import Child
+from lab.testbed.sandbox import wait_until
+
+RELEASE = Path(__file__).parents[2] / os.environ.get("CARGO_TARGET_DIR", "target") / "release"
+CHISME = Path(os.environ.get("CHISME", RELEASE / "chisme")).resolve()
+CROWD = Path(os.environ.get("CROWD", RELEASE / "examples/crowd")).resolve()
+
+
+def parse_system(text):
+    """Parses `chisme`, `serf` or the path of an agent-like program, followed by optional flags."""
+    name, *flags = shlex.split(text)
+    program = CHISME if name == "chisme" else name
+    path = shutil.which(program)
+    if path is None:
+        raise argparse.ArgumentTypeError(f"{program} is missing: see tests/bench/README.md")
+    system = Serf if name == "serf" else AgentLike
+    return system(Path(path).resolve(), flags)
+
+
+@dataclass
+class AgentLike:
+    """The chisme agent, or a program that takes the same flags and prints the same events."""
+
+    program: Path
+    flags: list[str]
+
+    def start(self, name, address, seed, host):
+        agent = Agent(self.program, f"{name}@measure.test", host)
+        addresses = ["--bind", f"{address}:4747", "--connect", f"{seed}:4747"]
+        agent.start(*addresses, "--log", "warn", *self.flags)
+        return agent
+
+
+@dataclass
+class Serf:
+    """The Serf agent, with encryption and its default LAN profile."""
+
+    program: Path
+    flags: list[str]
+
+    def start(self, name, address, seed, host):
+        key = base64.b64encode(b"k" * 32).decode()
+        command = [self.program, "agent", f"-node={name}", f"-encrypt={key}", "-log-level=info"]
+        command += [f"-bind={address}:7946", f"-rpc-addr={address}:7373"]
+        command += [f"-retry-join={seed}:7946", "-retry-interval=2s", *self.flags]
+        return SerfNode(name, Child(command, f"{name}.log", host, stdout=subprocess.PIPE))
+
+
+class SerfNode:
+    """Derives events from Serf's log, because Serf delays its event handlers to coalesce events."""
+
+    def __init__(self, name, process):
+        self.name = name
+        self.process = process
+        self.events = EventFile(Path(f"serf-{process.pid}.jsonl"))
+        threading.Thread(target=self._translate_log).start()
+
+    def _translate_log(self):
+        """Timestamps each line as it arrives, because Serf logs only whole seconds."""
+        states = {}
+        for line in self.process.stdout:
+            if match := re.search(r"EventMember(Join|Failed): (\S+)", line):
+                change, peer = match.groups()
+                states[peer] = "up" if change == "Join" else "down"
+                count = list(states.values()).count("up")
+                event = {"t": time.time_ns(), "event": states[peer], "peer": peer, "n": count}
+                with self.events.path.open("a") as file:
+                    print(json.dumps(event), file=file)
+
+
+def loopback_address(number):
+    return str(IPv4Address("127.100.0.0") + number)
+
+
+class Cluster:
+    """Numbered nodes of one system. The first node started is the seed."""
+
+    def __init__(self, system):
+        self.nodes = {}
+        self._system = system
+        self._seed = None
+
+    @classmethod
+    def form(cls, system, size):
+        """Starts nodes 1 to `size` on loopback, and waits until they all see each other."""
+        cluster = cls(system)
+        for number in range(1, size + 1):
+            cluster.start(number)
+        cluster.wait_until_complete()
+        return cluster
+
+    def __iter__(self):
+        return iter(self.nodes.values())
+
+    def start(self, number, host=LOCAL):
+        address = loopback_address(number) if host is LOCAL else host.address
+        self._seed = self._seed or address
+        self.nodes[number] = self._system.start(f"n{number}", address, self._seed, host)
+
+    def kill(self, number):
+        self.nodes[number].process.kill()
+        self.nodes[number].process.wait()
+
+    def is_complete(self):
+        """Returns whether every node sees every node as up. Raises if a process has exited."""
+        for node in self:
+            node.process.expect_running()
+        return all(node.events.members_up() == len(self.nodes) for node in self)
+
+    def wait_until_complete(self, timeout=300):
+        wait_until(f"all {len(self.nodes)} nodes see each other", self.is_complete, timeout)
+
+    def count_downs(self, peer=None):
+        return sum(len(node.events.downs(peer)) for node in self)
+
+    def cpu_seconds(self):
+        return sum(node.process.cpu_seconds() for node in self)
+
+    def wakeups(self):
+        return sum(node.process.wakeups() for node in self)
