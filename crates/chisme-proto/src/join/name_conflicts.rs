@@ -140,10 +140,13 @@ impl Join {
     pub(crate) fn dispute_report(&mut self, update: &Update, cx: &mut Context<'_>) {
         if let Some(conflict) = self.conflicts.open.get_mut(&update.hash())
             && let Claimant::Report(known) = &mut conflict.claimant
-            && !update.status().is_up()
         {
-            // The newer process left or crashed mid-conflict, so keep its latest status.
-            **known = update.clone();
+            // Track the latest state of the name, so that it doesn't go to a process that has since
+            // exited or been replaced.
+            let has_ended = update.session == known.session && !update.status().is_up();
+            if has_ended || update.session > known.session {
+                **known = update.clone();
+            }
             return;
         }
         let claimant = Claimant::Report(Box::new(update.clone()));

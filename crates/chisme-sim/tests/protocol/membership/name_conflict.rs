@@ -1,7 +1,11 @@
 //! Name conflicts: two running nodes with the same name. Both report the error.
 
+use std::collections::BTreeMap;
+
 use chisme_proto::{ContactResult, Event, NodeState, Refusal};
-use chisme_sim::{Simulation, few_seeds, secs};
+use chisme_sim::outcome::Verdict;
+use chisme_sim::scenario::Scenario;
+use chisme_sim::{Simulation, few_seeds, run, secs};
 
 fn names(event: &Event) -> Option<&str> {
     match event {
@@ -172,4 +176,26 @@ fn duplicate_name_resolves_when_partition_heals() {
 fn has_given_way(cluster: &Simulation, label: &str) -> bool {
     let health = cluster.connectivity(label);
     health.state == NodeState::Joining && health.is_refused && cluster.up_view(label).is_empty()
+}
+
+#[test]
+fn resumed_node_does_not_give_a_name_to_an_exited_process() {
+    let text = r#"
+        why = "n1 resumes, and reads a stale update about a duplicate of n5 that has exited."
+        expected = "The name goes to the session that n5 has started since."
+        source = "A failure of the swarm."
+        config.down_after = "30s"
+        nodes.count = 8
+        network.latency = { min = "7ms", max = "54ms" }
+        fault = [
+            { at = "5s", for = "23s", cut = { bridge = "node[4]" } },
+            { at = "13s", for = "31s", cut = { from = "node[0]", to = "rest" } },
+            { at = "21s", for = "18s", duplicate_name = "node[5]" },
+            { at = "34s", for = "29s", freeze = "node[1]" },
+        ]
+    "#;
+    let scenario = Scenario::parse("stale-claimant", text).expect("a valid scenario");
+    for seed in few_seeds(3, 30) {
+        assert_eq!(run(&scenario, &BTreeMap::new(), seed).verdict, Verdict::Passed, "seed {seed}");
+    }
 }
