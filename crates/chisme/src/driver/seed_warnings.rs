@@ -86,6 +86,7 @@ impl SeedWarnings {
     /// Warns that the seeds resolve only to this node's `own` addresses, if that warning is due.
     fn check_own(&mut self, own: &[SocketAddr], full_names: &[String]) {
         if own.is_empty() {
+            self.own_due = None;
             return;
         }
         let now = Instant::now();
@@ -168,5 +169,15 @@ mod tests {
             Some(Instant::now() + FIRST_WARNING_DELAY),
             "another node appeared"
         );
+    }
+
+    // A deadline that stays in the past would make the driver spin.
+    #[tokio::test(start_paused = true)]
+    async fn removing_the_seeds_cancels_the_warning() {
+        let own = vec![([10, 0, 0, 1], 4747).into()];
+        let mut warnings = SeedWarnings::default();
+        warnings.check(true, None, || SeedAddresses { own: own.clone(), ..Default::default() });
+        warnings.check(true, None, SeedAddresses::default);
+        assert_eq!(warnings.due(), None);
     }
 }
