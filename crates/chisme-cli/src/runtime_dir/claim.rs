@@ -32,23 +32,21 @@ impl RuntimeDir {
     /// If an agent with that name is already running here, or the socket cannot be created.
     pub(crate) fn claim(&self, name: &NodeName) -> anyhow::Result<(Claim, UnixListener)> {
         let stem = self.stem(name.as_str())?;
-        let claim = Claim {
-            json: self.path.join(format!("{stem}.json")),
-            socket: self.path.join(format!("{stem}.sock")),
-        };
+        let json = self.path.join(format!("{stem}.json"));
+        let socket = self.path.join(format!("{stem}.sock"));
         let lock = self.lock()?;
-        if is_listening(&claim.socket) {
-            let pid = match read_node(&claim.json) {
+        if is_listening(&socket) {
+            let pid = match read_node(&json) {
                 Some(node) => format!(", pid {}", node.pid),
                 None => String::new(),
             };
-            // The files belong to the other agent: do not remove them.
-            std::mem::forget(claim);
             bail!(
                 "{name} is already running on this host{pid}: choose another name, or another \
                  --runtime-dir for another cluster"
             );
         }
+        // Create the claim only now, because dropping it removes the files.
+        let claim = Claim { json, socket };
         claim.remove_files();
         let listener = UnixListener::bind(&claim.socket).with_context(|| {
             format!("cannot create the control socket {}", claim.socket.display())
