@@ -15,7 +15,7 @@ use super::check_status::CheckStatus;
 use super::definition::{
     ANY_IPV4, CheckDefinition, CheckUpdate, ServiceDefinition, parse, shorten,
 };
-use super::parameters::ConsulQuery;
+use super::parameters::{ConsulQuery, parse_switch};
 use super::rows::{AgentConfig, AgentSelf, CheckRow, MemberRow, ServiceRow};
 use crate::agent::desired::change::{Change, OtherChecks, Scope};
 use crate::agent::state::AgentState;
@@ -141,8 +141,12 @@ pub(crate) async fn register_service(
     Query(query): Query<BTreeMap<String, String>>,
     JsonBody(body): JsonBody<Value>,
 ) -> Response {
-    let replaces = query.get("replace-existing-checks").is_some_and(|value| value != "false");
-    let others = if replaces { OtherChecks::Remove } else { OtherChecks::Keep };
+    let replace = query.get_key_value("replace-existing-checks");
+    let others = match replace.map(|(key, value)| parse_switch(key, value)) {
+        Some(Ok(true)) => OtherChecks::Remove,
+        Some(Ok(false)) | None => OtherChecks::Keep,
+        Some(Err(error)) => return problem(StatusCode::BAD_REQUEST, error),
+    };
     let (mut service, checks) = match parse(body).and_then(ServiceDefinition::translate) {
         Ok(translated) => translated,
         Err(error) => return problem(StatusCode::BAD_REQUEST, error),

@@ -64,7 +64,7 @@ impl ConsulQuery {
         };
         for (key, value) in parameters {
             match key.as_str() {
-                "passing" => query.only_passing = parse_switch(&value)?,
+                "passing" => query.only_passing = parse_switch(&key, &value)?,
                 // As in Consul, any other parameter is ignored if its value is empty.
                 _ if value.is_empty() => {}
                 "index" => query.known = Some(parse_index(&value)?),
@@ -159,11 +159,11 @@ fn parse_wait(text: &str) -> Result<Duration, String> {
 }
 
 /// Parses a boolean parameter, treating an empty value as true.
-fn parse_switch(text: &str) -> Result<bool, String> {
+pub(super) fn parse_switch(key: &str, text: &str) -> Result<bool, String> {
     match text.to_ascii_lowercase().as_str() {
         "" | "1" | "true" => Ok(true),
         "0" | "false" => Ok(false),
-        _ => Err(format!("invalid passing {text:?}: expected true or false")),
+        _ => Err(format!("invalid {key} {text:?}: expected true or false")),
     }
 }
 
