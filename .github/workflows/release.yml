@@ -27,7 +27,13 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+          # `.ci/nightly status` compares this commit with earlier ones.
+          fetch-depth: 0
       - run: .ci/release check "$GITHUB_REF_NAME"
+      - name: Require that every nightly job has passed on this code
+        env:
+          OVERRIDDEN_JOBS: ${{ vars.OVERRIDDEN_JOBS }}
+        run: xargs .ci/nightly status --override <<<"$OVERRIDDEN_JOBS"
       - name: Require private vulnerability reporting, which SECURITY.md relies on
         env:
           GH_TOKEN: ${{ github.token }}

@@ -8,4 +8,5 @@ mod kubernetes;
 mod linux {
     mod containers;
     mod packages;
+    mod release_gate;
 }
