@@ -56,14 +56,15 @@ install_cargo_deny() {
     cargo deny --version 2>/dev/null || install_requirements
 }
 
-# Installs the tools in requirements.txt, and adds them to PATH.
+# Installs the tools listed in requirements.txt and adds them to PATH.
 install_requirements() {
     install_missing python3 python3-pip
     python3 -m pip install --quiet --root-user-action ignore --no-deps --require-hashes --upgrade --target target/tools -r .ci/requirements.txt
     PATH=$PWD/target/tools/bin:$PATH
 }
 
-# actionlint has no official wheel. Use micromamba, or Go on GitHub's runners, which lack it.
+# actionlint has no official wheel, so install it with micromamba. GitHub's runners lack micromamba
+# and use Go instead.
 install_actionlint() {
     local version=1.7.12 folder
     folder=$PWD/target/actionlint-$version

@@ -9,7 +9,8 @@ product=(
     ':!crates/chisme-book' ':!*.md' ':!*.webp' ':(exclude,glob)crates/*/tests/**'
 )
 
-# is_unchanged_since COMMIT JOB: compares the product and the job's script in the working tree.
+# is_unchanged_since COMMIT JOB: succeeds if the product's code and JOB's script are the same in the
+# working tree as in COMMIT.
 is_unchanged_since() {
     local paths=("${product[@]}" ".ci/jobs/$2")
     git diff --quiet "$1" -- "${paths[@]}" 2>/dev/null &&
@@ -54,7 +55,8 @@ state_of() {
     fi
 }
 
-# print_status [JOB...]: prints the state of every job. Fails if a job other than these is stale.
+# print_status [JOB...]: prints the state of every job. Fails if any job is stale, except for those
+# given as arguments.
 print_status() {
     local format='%-20s %-9s %-11s %8s  %s\n' file job commit date seconds state stale=()
     printf "$format" JOB PASSED DATE SECONDS STATE

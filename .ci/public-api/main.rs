@@ -105,7 +105,8 @@ fn print(mut krate: Crate, scratch_file: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Removes impls of unlisted traits, and the methods of trait impls, which the trait determines.
+/// Removes impls of the traits that the listing omits. Also removes the methods of all other trait
+/// impls, since the trait already determines their signatures.
 fn prune_trait_impls(krate: &mut Crate) {
     let mut pruned = HashSet::new();
     for item in krate.index.values() {
@@ -136,7 +137,7 @@ fn hide_private_modules(krate: &mut Crate) {
     }
 }
 
-/// Describes properties that affect compatibility, but that `public-api` does not render.
+/// Describes properties that affect compatibility but are not rendered by `public-api`.
 fn annotation(item: &ItemEnum) -> String {
     match item {
         ItemEnum::Struct(Struct {

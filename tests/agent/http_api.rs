@@ -23,7 +23,7 @@ fn expect_schema(description: &Value, schema: &Value, answer: &Value) {
     }
 }
 
-/// Makes a schema reject unknown fields, which the published schema allows for forward
+/// Makes a schema reject unknown fields. The published schema allows them for forward
 /// compatibility.
 fn forbid_other_fields(schema: &mut Value) {
     match schema {
@@ -79,7 +79,7 @@ fn responses_match_the_openapi_schema() {
             assert_eq!(answer.status, 200, "{path}: {answer:?}");
             expect_schema(&description, &schema, &answer.json());
         }
-        // Send an unsupported method, and compare the `Allow` header with the documented methods.
+        // Send an unsupported method and compare the `Allow` header with the documented methods.
         let answer = api.send("TRACE", &path.replace("{name}", "x").replace("{key}", "x"), "", "");
         let allowed =
             answer.head.lines().find_map(|line| line.strip_prefix("allow: ")).expect("a list");

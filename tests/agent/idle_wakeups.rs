@@ -19,8 +19,8 @@ const OBSERVATION: Duration = secs(6);
 /// A time limit shorter than the agent's fallback poll interval for its runtime directory.
 const WITHOUT_POLL: Duration = secs(30);
 
-/// Waits for `condition`, and fails if it takes so long that the agent's fallback poll could be the
-/// cause.
+/// Waits for `condition`. Fails if the wait is so long that the agent may have noticed the change
+/// through its fallback poll rather than a notification.
 #[track_caller]
 fn before_next_poll(what: &str, condition: impl FnMut() -> bool) {
     let started = Instant::now();
@@ -44,7 +44,7 @@ fn sleeps(agent: &Agent) -> BTreeMap<String, u64> {
     sleeps
 }
 
-/// Returns the number of `read` system calls. Needs root, because the agent is not dumpable.
+/// Returns the number of `read` system calls. Needs root because the agent is not dumpable.
 fn reads(agent: &Agent) -> u64 {
     let io = fs::read_to_string(format!("/proc/{}/io", agent.pid().as_raw_nonzero()));
     field(&io.expect("root may read it"), "syscr:").expect("a counter")
@@ -54,7 +54,7 @@ fn field(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name))?.trim().parse().ok()
 }
 
-/// Watches an agent for `OBSERVATION`, and returns the wake-up count of each thread that woke.
+/// Watches an agent for `OBSERVATION` and returns the wake-up count of each thread that woke.
 fn observe(agent: &Agent) -> Vec<u64> {
     let before = sleeps(agent);
     std::thread::sleep(OBSERVATION);
@@ -140,8 +140,8 @@ fn idle_agent_detects_runtime_directory_changes() {
     fs::rename(&run, dir.path().join("gone")).expect("rename the file");
     before_next_poll("it has a new socket", || chisme(&run, &["status"]).succeeded());
 
-    // Check that n1 also watches the new directory: it must give a caller the port of a sibling
-    // agent that starts later.
+    // Check that n1 also watches the recreated directory. Start a sibling agent there, which n3 can
+    // only reach if n1 has noticed the sibling and reports its port.
     until("the agent sleeps again", || main_thread_sleeps(first.pid()));
     let name = format!("n2@{}", loopback.ip(1));
     let sibling =

@@ -49,7 +49,7 @@ impl Directories {
         Run::of(&mut self.command(&["status"]))
     }
 
-    /// Starts an agent as root without `--runtime-dir`, and waits until commands can reach it.
+    /// Starts an agent as root without `--runtime-dir` and waits until commands can reach it.
     fn start_agent(&self) -> Program {
         let arguments = ["agent", "--sname", "own", "--connect", "none", "--bind", "127.0.0.1:0"];
         let agent = Program::start(self.command(&arguments).env("CHISME_COOKIE", "5a".repeat(32)));
@@ -74,8 +74,8 @@ fn foreign_directory_blocks_neither_agent_nor_commands() {
     assert!(nobody.status == Some(1) && nobody.stderr.contains("no agent is running"), "{nobody}");
 
     let _agent = host.start_agent();
-    // Stop the trap agents first. They actually run as root, so they would recreate the renamed
-    // directory with root as its owner, which another user could not do.
+    // Stop the trap agents before the rename. They stand in for another user but actually run as
+    // root, so they would recreate the directory with root as its owner.
     drop(traps);
     // The agent must stay reachable after the other user frees the default directory name.
     fs::rename(host.path("tmp/chisme-0"), host.path("tmp/other")).expect("rename the file");
@@ -99,7 +99,8 @@ fn root_finds_the_system_agent_despite_other_directories() {
     let _trap = agent_of_another_user("trap", &host.path("tmp/chisme-0"));
     assert!(host.status().expect_success().contains("system@"));
 
-    // Root's own agent takes precedence while it runs, but its leftover directory must not.
+    // Start and stop root's own agent. The directory that it leaves behind must not hide the system
+    // agent.
     drop(host.start_agent());
     assert!(host.status().expect_success().contains("system@"));
 }

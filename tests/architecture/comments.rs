@@ -11,7 +11,7 @@ use crate::{entries, files, repository};
 
 const MAX_WIDTH: usize = 100;
 
-/// The folders to check. Listing them keeps out untracked ones, such as editor settings.
+/// The folders to check. An explicit list excludes untracked folders, such as editor settings.
 const FOLDERS: [&str; 6] = [".cargo", ".ci", ".github", "crates", "simulations", "tests"];
 
 /// A language's comment syntax.
@@ -143,7 +143,7 @@ enum State {
 }
 
 impl State {
-    /// Consumes a line, and returns whether it contains a comment.
+    /// Consumes a line and returns whether it contains a comment.
     fn advance(&mut self, line: &str, syntax: &Syntax) -> bool {
         let (close, is_comment) = match *self {
             Self::Code => return self.advance_in_code(line, syntax),

@@ -160,7 +160,7 @@ impl Tree {
         }
     }
 
-    /// Follows the leading module names in `path`, and returns that module and the rest of `path`.
+    /// Follows the leading module names in `path` and returns that module and the rest of `path`.
     pub(crate) fn descend<'a>(
         &self,
         scope: &[String],
@@ -181,7 +181,7 @@ impl Tree {
 }
 
 impl Module {
-    /// Collects paths from raw tokens, because macro arguments may have any syntax.
+    /// Collects paths from raw tokens because macro arguments may have any syntax.
     fn add_paths_in(&mut self, tokens: TokenStream) {
         let mut path = Segments::new();
         let mut colons = 0;
@@ -254,7 +254,7 @@ impl Visit<'_> for Module {
         }
     }
 
-    /// Skips visibilities, because the path in `pub(in crate::wire)` is not an import.
+    /// Skips visibilities because the path in `pub(in crate::wire)` is not an import.
     fn visit_visibility(&mut self, _: &syn::Visibility) {}
 
     fn visit_macro(&mut self, call: &syn::Macro) {

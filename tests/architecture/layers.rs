@@ -1,7 +1,7 @@
 //! Checks that each module imports only from lower layers.
 //!
-//! A crate's root file declares its modules from the bottom up, and starts each layer with a `//
-//! Layer N:` comment. Modules in the same layer must not import each other.
+//! A crate's root file declares its modules from the bottom up. A `// Layer N:` comment starts each
+//! layer. Modules in the same layer must not import each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -20,7 +20,7 @@ fn only_os_modules_are_platform_specific() {
     assert!(problems.is_empty(), "move the `cfg` of these files to a module `os`: {problems:#?}");
 }
 
-/// Git for Windows checks a symbolic link out as a text file.
+/// Symbolic links are not portable: by default, Git for Windows checks them out as text files.
 #[test]
 fn repository_has_no_symbolic_links() {
     for folder in ["crates", "simulations", "tests"] {

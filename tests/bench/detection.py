@@ -1,4 +1,4 @@
-"""Failure detection benchmarks: crashes, partitions and false downs."""
+"""Failure detection benchmarks: crashes, partitions and false positives."""
 
 import random
 import time
@@ -31,7 +31,7 @@ def crash(system, fault, nodes, victims):
     for index in range(victims):
         # Spread the victims across the cluster, but spare node 1, which is the seed.
         number = 2 + (index * 7 + 3) % (nodes - 1)
-        # Wait a random time, so that crashes are not in phase with the probe period.
+        # Wait a random time so that crashes are not in phase with the probe period.
         time.sleep(random.uniform(1, 3))
         times.append(time_detection(cluster, cluster.nodes[number], signal))
         print(f"{fault} {index + 1} of {victims}: {show_seconds(times[-1])}")
@@ -42,7 +42,7 @@ def crash(system, fault, nodes, victims):
 
 
 def time_detection(cluster, victim, signal):
-    """Signals the victim, and returns the seconds until the last node reported it down."""
+    """Signals the victim and returns the seconds until the last node reported it down."""
     observers = [node for node in cluster if node is not victim]
     crashed = time.time()
     victim.process.send_signal(signal)
@@ -82,7 +82,8 @@ def time_healing(system, nodes, seconds):
     partition = [
         f"ip saddr {first} ip daddr {second} drop",
         f"ip saddr {second} ip daddr {first} drop",
-        # Drop all TCP: Serf does not bind outgoing connections, so they match neither half.
+        # Drop all TCP. Serf does not bind its outgoing connections to the node's address, so the
+        # rules above would miss them.
         "meta l4proto tcp drop",
     ]
     LOCAL.set_rules(partition)
@@ -120,7 +121,7 @@ def false_downs(system, fault, nodes, seconds):
 
 
 def freezes(system, nodes, rounds):
-    """Counts the 9 s freezes that get a node reported down, with and without packet loss.
+    """Counts how often a node frozen for 9 s is reported down, with and without packet loss.
 
     Each round freezes two nodes. Every node has its own network namespace, because Linux does not
     rate-limit ICMP errors on loopback.
@@ -143,7 +144,7 @@ def freezes(system, nodes, rounds):
 
 
 def freeze_two(cluster):
-    """Freezes two random nodes, and returns how many of them were reported down."""
+    """Freezes two random nodes and returns how many of them were reported down."""
     victims = random.sample(list(cluster), 2)
     before = {victim.name: cluster.count_downs(victim.name) for victim in victims}
     for victim in victims:

@@ -81,7 +81,7 @@ def wait_for_instances(client, count):
 
 
 def measure_memory():
-    """Compares idle agents with and without `--dns`. Uses medians, because RSS varies by run."""
+    """Compares idle agents with and without `--dns`. Uses medians because RSS varies by run."""
     figures = {}
     for label, flags in [("enabled", [f"--dns={SERVER}:8600"]), ("disabled", [])]:
         samples = []
@@ -96,7 +96,7 @@ def measure_memory():
 
 
 def measure_latency(client):
-    """Alternates between the agent and an echo server, which shows the machine's own latency."""
+    """Times DNS queries, interleaved with requests to an echo server as a baseline."""
     echo = Child([sys.executable, "-c", ECHO_SERVER, SERVER], "echo.log", stdout=subprocess.PIPE)
     echo.stdout.readline()
     clients = {"dns": client, "echo": connect(SERVER, 8601, timeout=5)}

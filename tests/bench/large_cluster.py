@@ -34,9 +34,9 @@ class Crowd:
         assert "ready" in self.process.stdout.readline(), "the crowd failed to start"
 
     def add_agent(self, *flags):
-        """Starts a real agent, and waits until it sees all members."""
+        """Starts a real agent and waits until it sees all members."""
         agent = Agent(CHISME, "n1@measure.test")
-        # Use port 4748, because the crowd binds port 4747 on all addresses.
+        # Use port 4748 because the crowd binds port 4747 on all addresses.
         agent.start(f"--bind={AGENT_ADDRESS}:4748", "--connect=10.0.0.1:4747", "--log=warn", *flags)
 
         def has_joined():
@@ -52,7 +52,7 @@ class Crowd:
 
 def crowd(nodes, seconds):
     """Measures one agent among simulated members, at rest and while members leave and rejoin."""
-    # Make fewer changes in a larger crowd, so that the simulation keeps up with real time.
+    # Make fewer changes in a larger crowd so that the simulation keeps up with real time.
     change_interval = math.ceil(nodes / 500)
     members = Crowd(nodes, change_interval)
     LOCAL.set_rules([f"ip saddr {AGENT_ADDRESS} counter"], hook="output")
@@ -133,7 +133,7 @@ def watch_service(service):
 
 
 def send_dns_queries(names, seconds):
-    """Sends DNS queries at a steady rate, and returns how many were answered."""
+    """Sends DNS queries at a steady rate and returns how many were answered."""
     client = dns.connect("127.0.0.1", DNS_PORT, timeout=10)
     queries = [dns.encode_query(f"s{index}.service.chisme.internal") for index in range(names)]
     started = time.monotonic()

@@ -72,7 +72,7 @@ def summarize(results, name, times, limit):
 
 
 def fail_over(fault):
-    """Returns the seconds until the first election, without a leader, and with two leaders."""
+    """Returns (time to first election, time without a leader, time with two), in seconds."""
     hosts = create_lan([1, 2, 3])
     agents = {n: Agent(CHISME, f"n{n}@h{n}.test", host) for n, host in hosts.items()}
     for agent in agents.values():
@@ -85,7 +85,7 @@ def fail_over(fault):
     sandbox.wait_until("a leader is elected", term_files)
     elected = int(term_files()[0].name.split("-")[2])
 
-    # Wait a random time, so that the fault is not in phase with lease renewals.
+    # Wait a random time so that the fault is not in phase with lease renewals.
     time.sleep(random.uniform(2, 3))
     inject(fault, agents[elected], candidates[elected], hosts.values())
     sandbox.wait_until(f"a successor is elected ({fault})", lambda: len(term_files()) > 1)

@@ -21,7 +21,7 @@ STATE = {
 
 
 def call(browser, method, session=None, **params):
-    """Calls a DevTools protocol method, and returns its result. Messages are NUL-terminated."""
+    """Calls a DevTools protocol method and returns its result. Messages are NUL-terminated."""
     request = {"id": 1, "method": method, "params": params, **({"sessionId": session} if session else {})}
     browser.stdin.write(json.dumps(request).encode() + b"\0")
     browser.stdin.flush()

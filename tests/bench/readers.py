@@ -185,7 +185,7 @@ def attack(client, path, connections):
 
 
 def time_requests(path, source, timeout, seconds, times):
-    """Polls `path`, and appends each request's duration to `times`, or infinity if it fails."""
+    """Polls `path` and appends each request's duration to `times`, or infinity if it fails."""
     end = time.monotonic() + seconds
     while time.monotonic() < end:
         started = time.monotonic()
@@ -195,7 +195,7 @@ def time_requests(path, source, timeout, seconds, times):
 
 
 def measure(results, title, agent, attacker, seconds):
-    """Runs one attack, and adds its effect on well-behaved clients to `results`."""
+    """Runs one attack and adds its effect on well-behaved clients to `results`."""
     earlier_failures = count_failures(agent.log)
     attacker.start()
     time.sleep(1)
@@ -224,7 +224,7 @@ def measure(results, title, agent, attacker, seconds):
 
 
 def amplification():
-    """Returns the bytes that a victim receives per byte of forged queries, at 10,000 a second."""
+    """Sends 10,000 forged queries a second and returns the ratio of response to query bytes."""
     victim = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     victim.bind((ATTACKER, 0))
     victim.connect((TARGET, DNS_PORT))

@@ -14,7 +14,7 @@ NUMBERS_PER_CLUSTER = 250
 
 
 def idle(system, nodes, seconds):
-    """Measures the idle cost per node, and then the datagrams that one crash causes."""
+    """Measures the idle cost per node and then the datagrams that one crash causes."""
     cluster = Cluster.form(system, nodes)
     # Let the gossip about the joins die down.
     time.sleep(20)
@@ -38,7 +38,7 @@ def idle(system, nodes, seconds):
 
 
 def count_crash_datagrams(cluster, number):
-    """Kills a node, and returns how many more datagrams are sent after the crash than before."""
+    """Kills a node and returns how many more datagrams are sent after the crash than before."""
     at_start = LOCAL.sent_datagrams()
     time.sleep(CRASH_SECONDS)
     at_crash = LOCAL.sent_datagrams()
@@ -79,7 +79,7 @@ def footprint(systems, nodes, seconds):
 
 def rates(counters, seconds):
     """Calls each counter before and after sleeping, and returns its increase per second."""
-    # Timestamp each reading separately, because reading from many processes takes a while.
+    # Timestamp each reading separately because reading from many processes takes a while.
     before = [(counter(), time.monotonic()) for counter in counters]
     time.sleep(seconds)
     return [

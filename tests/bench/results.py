@@ -8,7 +8,8 @@ from dataclasses import dataclass, field
 class Results:
     # Maps each figure's name to its value and unit, as recorded in figures.toml.
     figures: dict[str, object] = field(default_factory=dict)
-    # The missed targets, for benchmarks that check their own. Jobs check all other targets.
+    # The targets that the benchmark missed. Only some benchmarks check their own targets; CI jobs
+    # check the rest.
     missed: list[str] = field(default_factory=list)
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the simulator, and records the results in tests/figures/figures.toml.
+"""Runs the simulator and records the results in tests/figures/figures.toml.
 
     simulated.py scenarios JOB NAME...  runs each scenario with its own seeds and targets
     simulated.py baseline               compares chisme with plain foca under the same faults
@@ -45,7 +45,7 @@ PARTITION_END = 65
 
 
 class Simulator:
-    """Runs `chisme-sim`, and collects the problems that it finds."""
+    """Runs `chisme-sim` and collects the problems that it finds."""
 
     def __init__(self, folder):
         self.folder = Path(folder).resolve()
@@ -69,8 +69,8 @@ class Simulator:
 
     def simulate(self, args):
         start = time.monotonic()
-        # Stop mimalloc from returning memory to the kernel, which splits huge pages and slows down
-        # memory access.
+        # Stop mimalloc from returning memory to the kernel. Returning it splits huge pages, which
+        # slows down memory access.
         environment = {**os.environ, "MIMALLOC_PURGE_DELAY": "-1"}
         process = subprocess.Popen([self.program, "run", *args, "--json"], stdout=subprocess.PIPE, env=environment)
         output = process.stdout.read()
@@ -140,7 +140,7 @@ def overview(name, result):
 
 
 def known_misses(name, result):
-    """Returns the expectations of all runs for each key in the `known_misses` of the scenario file."""
+    """Maps each expectation in the scenario's `known_misses` to its results from all runs."""
     # Read the scenario file instead of the report's `known_miss` flag, which `swarm` also sets for
     # some generated networks.
     (file,) = Path("simulations").glob(f"*/{name}.toml")
@@ -159,7 +159,7 @@ def limits(name, result):
     for what, lines in known_misses(name, result).items():
         missed = [line for line in lines if not line["met"]]
         figures[f"{name} known miss: {what} runs"] = f"{len(missed)} of {len(lines)}"
-        # `quiet` is met or missed, and has no value.
+        # Skip the `quiet` expectation, which only passes or fails and has no worst value.
         values = [line["got"] for line in missed if line["got"] is not None and what != "quiet"]
         if values:
             figures[f"{name} known miss: {what} worst"] = show_limit(lines[0], max(values))
@@ -185,7 +185,7 @@ def detection_times(result):
 
 
 def tolerated_pauses(result):
-    """Returns the longest tested pause that caused no Down, for each `down_after` value."""
+    """Returns the longest tested pause that caused no down report, for each `down_after`."""
     figures = {}
     for point in result["points"]:
         number, unit = re.fullmatch(r"(\d+)(ms|s)", point["point"]["fault.0.for"]).groups()
@@ -338,7 +338,7 @@ def capacity(simulator, *sizes):
 
 
 def crowd(folder, nodes):
-    """Measures one real agent among `nodes` simulated members, and returns the figures."""
+    """Measures one real agent among `nodes` simulated members and returns the figures."""
     file = folder / f"crowd-{nodes}.txt"
     if not file.exists():
         unfinished = file.with_suffix(".new")

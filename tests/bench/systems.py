@@ -69,7 +69,7 @@ class Serf:
 
 
 class SerfNode:
-    """Derives events from Serf's log, because Serf delays its event handlers to coalesce events."""
+    """Derives events from Serf's log because Serf delays its event handlers to coalesce events."""
 
     def __init__(self, name, process):
         self.name = name
@@ -78,7 +78,7 @@ class SerfNode:
         threading.Thread(target=self._translate_log).start()
 
     def _translate_log(self):
-        """Timestamps each line as it arrives, because Serf logs only whole seconds."""
+        """Timestamps each line as it arrives because Serf logs only whole seconds."""
         states = {}
         for line in self.process.stdout:
             if match := re.search(r"EventMember(Join|Failed): (\S+)", line):
@@ -104,7 +104,7 @@ class Cluster:
 
     @classmethod
     def form(cls, system, size):
-        """Starts nodes 1 to `size` on loopback, and waits until they all see each other."""
+        """Starts nodes 1 to `size` on loopback and waits until they all see each other."""
         cluster = cls(system)
         for number in range(1, size + 1):
             cluster.start(number)

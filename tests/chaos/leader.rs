@@ -51,7 +51,7 @@ async fn report_terms(cluster: &Cluster, nodes: usize) -> anyhow::Result<()> {
     }
 }
 
-/// Reads the system-wide monotonic clock, because an `Instant` cannot be compared across processes.
+/// Reads the system-wide monotonic clock because an `Instant` cannot be compared across processes.
 #[cfg(unix)]
 fn monotonic_seconds() -> f64 {
     use rustix::time::{ClockId, clock_gettime};
@@ -60,7 +60,7 @@ fn monotonic_seconds() -> f64 {
     now.tv_sec as f64 + now.tv_nsec as f64 / 1e9
 }
 
-/// A stub, so that the library's examples compile on Windows.
+/// A stub so that the library's examples compile on Windows.
 #[cfg(not(unix))]
 fn monotonic_seconds() -> f64 {
     unimplemented!("the chaos test runs only on Linux")

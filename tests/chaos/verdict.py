@@ -1,4 +1,4 @@
-"""Judges histories: applies each promise's checker, and groups the violations by cause."""
+"""Judges histories: applies each promise's checker and groups the violations by cause."""
 
 from collections import defaultdict
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-//! The demo runs all its steps, and always stops its agents on exit.
+//! The demo runs all its steps and always stops its agents on exit.
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
@@ -47,7 +47,7 @@ fn demo_shows_a_table_and_a_result_for_each_step() {
 struct Running {
     demo: Child,
     agents: Vec<u32>,
-    /// Keeps the stdout pipe open, because the demo exits when the pipe closes.
+    /// Keeps the stdout pipe open because the demo exits when the pipe closes.
     _stdout: BufReader<ChildStdout>,
     /// Cleans up the temporary files that a killed demo leaves behind.
     _dir: TempDir,
@@ -87,7 +87,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // Ignore errors, because the demo may have exited already.
+        // Ignore errors because the demo may have exited already.
         let _ = self.demo.kill();
         let _ = self.demo.wait();
     }

@@ -62,7 +62,7 @@ fn wait_blocks_until_members_and_services_are_up() {
     let loopback = Loopback::new();
     let (n1, _) = agent(&loopback, 1, &[]);
     let args = ["wait", "--members", "2", "--service", "billing", "--timeout"];
-    // Retry, because on a busy machine the command may time out before the agent responds.
+    // Retry because on a busy machine the command may time out before the agent responds.
     until("the command reports what is missing", || {
         let early = chisme(n1.dir(), &[&args[..], &["300ms"]].concat());
         assert_eq!(early.status, Some(1), "{early}");

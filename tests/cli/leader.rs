@@ -71,7 +71,7 @@ impl Election {
         Self { commands, agents, dir, _loopback: loopback }
     }
 
-    /// Waits for a node other than `old` to start the program, and returns that node's index.
+    /// Waits for a node other than `old` to start the program and returns that node's index.
     #[track_caller]
     fn leader_after(&self, old: Option<usize>) -> usize {
         until_some("another node leads", || {
@@ -249,7 +249,7 @@ fn check_that_fails_during_a_graceful_stop_does_not_cut_it_short() {
     assert_eq!(command.expect_end(), Some(7));
 }
 
-/// `chisme run` needs Linux to kill a child that has left the process group.
+/// Linux only: elsewhere, `chisme run` cannot kill a child that has left the process group.
 #[cfg(target_os = "linux")]
 mod linux {
     use super::{expect_no_overlap_after_faults, expect_stop_without_a_majority};

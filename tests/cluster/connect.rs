@@ -132,7 +132,8 @@ fn node_logs_likely_reason_for_silent_seeds() {
     let other = Spec::named("n2").cookie("the second of two secrets").seeds(&[&loopback.at(1)]);
     let other = other.bind(&loopback.at(2)).start_ready();
     one.expect_log(&["failed authentication", "cookie"]);
-    // No peer dials this node, so it only sees that its seed does not answer.
+    // n2 receives no datagrams, so it sees no authentication failures. It can only report that its
+    // seed does not answer.
     other.expect_log(&["no seed answers", "different cookie or cluster name"]);
     let status = other.run(&["status"]).expect_success();
     assert!(status.contains("has answered") && !status.contains("secrets"), "{status}");
@@ -144,7 +145,7 @@ fn cluster_dns_name_joins_through_aaaa_records() {
     let loopback = Loopback::new();
     let Some(dns) = Dns::on_loopback(&loopback) else { return };
     dns.publish(&[("six.test", &[std::net::Ipv6Addr::LOCALHOST])]);
-    // Bind explicit addresses, because a wildcard bind could collide with concurrent tests.
+    // Bind explicit addresses because a wildcard bind could collide with concurrent tests.
     let start = |name: &str, bind: &str| {
         let spec = Spec::named(name).cookie("for the test of AAAA records").dns(&dns).bind(bind);
         spec.env("CLUSTER_DNS_NAME", "six.test").start_ready()

@@ -7,7 +7,7 @@ use crate::harness::http::Api;
 use crate::harness::terminal::Terminal;
 use crate::harness::{Agent, Loopback, Spec, until};
 
-/// Starts `N` agents, and waits until they have a full mesh of lifelines.
+/// Starts `N` agents and waits until they have a full mesh of lifelines.
 fn agents<const N: usize>(loopback: &Loopback) -> [Agent; N] {
     let agents: [Agent; N] = std::array::from_fn(|index| {
         let number = u8::try_from(index + 1).expect("a few agents");
@@ -72,8 +72,8 @@ fn agent_names_the_member_that_detected_the_failure() {
     bystander.expect_view(&[&detector.name, &victim.name]);
     detector.expect_view(&[&victim.name, &bystander.name]);
 
-    // Freeze the bystander, which has no lifelines, so that it learns of the crash by gossip
-    // instead of through its own probes.
+    // Freeze the bystander so that its own probes cannot detect the crash. It has no lifelines
+    // either, so it must learn of the crash by gossip.
     bystander.freeze();
     victim.crash();
     detector.expect("down", &victim.name);

@@ -21,7 +21,7 @@ fn message_reaches_subscribers_of_other_agent() {
     let command = format!("cat > {}; echo $CHISME_EVENT $CHISME_FROM", file.display());
     let mut copies = Follower::start(there, &["subscribe", "my settings/50 %", "--exec", &command]);
     copies.expect(&["missed"]);
-    // Publish repeatedly, because the JSON subscriber gives no sign when it has connected.
+    // Publish repeatedly because the JSON subscriber gives no sign when it has connected.
     until("both subscribers have the message", || {
         chisme(here, &["publish", "my settings/50 %", "new"]).expect_success();
         lines.find(&["\"message\"", &one.name, "\"data\":\"new\""]).is_some()
@@ -31,7 +31,7 @@ fn message_reaches_subscribers_of_other_agent() {
         std::fs::read_to_string(&file).is_ok_and(|text| text == "new")
     });
 
-    // Both subscribers must survive an agent restart, and report `missed`.
+    // Both subscribers must survive an agent restart and report `missed`.
     two.crash();
     let _two = again.start_ready();
     lines.expect(&["\"missed\""]);

@@ -30,7 +30,8 @@ fn agent_with_silent_seeds_is_first_unless_it_requires_them() {
     until("the strict agent has joined", || readiness(&strict).0);
 }
 
-/// In Kubernetes, the seed's DNS records also include pods whose agent has failed to start.
+/// On Kubernetes, the seed also resolves to pods whose agent has failed to start. Such pods must
+/// not keep the other agents unready.
 #[test]
 fn seed_with_a_closed_port_does_not_block_readiness() {
     let loopback = Loopback::new();
@@ -78,7 +79,8 @@ fn two_agents_with_the_same_wrong_cookie_stay_unready() {
     until("a good agent is ready", || readiness(&newcomer).0);
 }
 
-/// A service mesh proxy accepts every connection, even to a host that does not exist.
+/// An open port does not prove that a node is running: a service mesh proxy accepts every
+/// connection, even to a host that does not exist.
 #[test]
 fn open_tcp_port_without_a_greeting_is_not_a_node() {
     let loopback = Loopback::new();

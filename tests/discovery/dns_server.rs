@@ -77,7 +77,7 @@ mod linux {
             fixture
         }
 
-        /// Queries the agent for `billing`, and returns the number of A records.
+        /// Queries the agent for `billing` and returns the number of A records.
         #[track_caller]
         fn instances(&self) -> u8 {
             let mut question = vec![0, 7, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
@@ -145,7 +145,7 @@ mod linux {
         assert_eq!(dig(&fixture.ip(9), 5353, &[BILLING]), [fixture.ip(3)]);
     }
 
-    /// Needs root, because the libc resolver only queries port 53.
+    /// Needs root because the libc resolver only queries port 53.
     #[test]
     fn c_library_finds_services() {
         if !needs::namespaces() {
@@ -187,7 +187,7 @@ mod linux {
         let defaults = "defaults\n    mode tcp\n    timeout connect 1s\n    timeout client 5s\n    timeout server 5s\n\n";
         fs::write(&config, format!("{defaults}{recipe}")).expect("write the file");
         let _haproxy = Program::start(Command::new(haproxy).arg("-db").arg("-f").arg(&config));
-        // Connects through HAProxy, and returns the backend's host number.
+        // Connects through HAProxy and returns the backend's host number.
         let call = || {
             let mut answer = [0];
             let mut client = TcpStream::connect((fixture.loopback.ip(9), 80)).ok()?;
@@ -202,7 +202,7 @@ mod linux {
         until("only the other one gets requests", || (0..8).all(|_| call() == Some(3)));
     }
 
-    /// `tests/bench/run dns` measures how quickly instances are removed.
+    /// Checks only that the instances are removed. `tests/bench/run dns` measures how quickly.
     #[test]
     fn crashed_and_failing_instances_are_removed_from_dns() {
         let mut fixture = DnsFixture::start(8600);

@@ -73,7 +73,7 @@ pub(crate) fn put(agent: &Agent, path: &str, body: &Value) {
     assert_eq!(answer.status, 200, "{answer:?}");
 }
 
-/// Queries `server` with `dig`, and returns the response code and the sorted record data.
+/// Queries `server` with `dig` and returns the response code and the sorted record data.
 #[track_caller]
 pub(crate) fn resolve(server: SocketAddr, name: &str, kind: &str) -> (String, Vec<String>) {
     let mut command = Command::new("dig");
@@ -89,7 +89,7 @@ pub(crate) fn resolve(server: SocketAddr, name: &str, kind: &str) -> (String, Ve
     (code.expect("a response").to_owned(), answers)
 }
 
-/// Queries `/v1/health/service`, and returns each instance's id and whether all its checks pass.
+/// Queries `/v1/health/service` and returns each instance's id and whether all its checks pass.
 #[track_caller]
 pub(crate) fn health(api: &Api, path: &str) -> Vec<(String, bool)> {
     let rows = api.get(&format!("/v1/health/service/{path}")).json();

@@ -79,7 +79,7 @@ fn check(url: &str) -> Value {
     json!({ "target": url, "interval": "400ms", "timeout": "1m" })
 }
 
-/// Waits until service `id` has the given status, and its check output contains `reason`.
+/// Waits until service `id` has the given status and its check output contains `reason`.
 #[track_caller]
 fn expect_status(api: &Api, id: &str, status: &str, reason: &str) {
     until(&format!("{id} is {status}: {reason}"), || {
@@ -261,7 +261,7 @@ while True: print(server.accept()[0].close(), flush=True)
         let Some(net) = Net::build(2) else { return };
         let dns = Dns::start(&net);
         dns.publish(&[("web.chisme.test", &[net.host(1).ip()])]);
-        // Add an unreachable second name server, so that looking up an unknown name takes 5 s.
+        // Add an unreachable second name server so that looking up an unknown name takes 5 s.
         net.partition(&[1], &[2]);
         let silent = format!("{}:53", net.host(2).ip());
         let spec = Spec::named("n1").on(net.host(1)).no_seeds();

@@ -111,8 +111,8 @@ mod linux {
         agents[1].freeze();
         agents[2].freeze();
         until("both members are down", || {
-            // One instance may drop out until both members are suspect, but the list must never be
-            // empty.
+            // While only one member is suspect, its instance may be omitted. The list must never be
+            // empty, though.
             assert_ne!(health(&api, "web?passing"), [], "all instances were dropped");
             agents[0].view().is_empty()
         });

@@ -31,8 +31,8 @@ fn targets(program: &Api) -> BTreeMap<String, Value> {
     targets
 }
 
-/// Runs a scraper with the book's configuration snippet that contains `way`, and asserts that it
-/// discovers five agents and notices a crash. Returns the second agent's labels.
+/// Runs a scraper and asserts that it discovers five agents and notices a crash. Returns the second
+/// agent's labels. The configuration is the book's snippet that contains the text in `way`.
 ///
 /// In `arguments`, `DIR` expands to a temporary directory and `ADDR` to the listen address.
 #[track_caller]
@@ -89,14 +89,14 @@ fn prometheus_discovers_agents() {
     assert_eq!((&labels["job"], &labels["zone"]), (&json!("agent"), &json!("eu-1")));
 }
 
-/// Uses VictoriaMetrics, because Debian's Prometheus is built without `consul_sd_configs`.
+/// Uses VictoriaMetrics because Debian's Prometheus is built without `consul_sd_configs`.
 #[test]
 fn victoria_metrics_discovers_agents_through_the_consul_api() {
     let Some(program) = needs::tool("victoria-metrics") else { return };
     let arguments = [
         "-promscrape.config=DIR/scrape.yml",
-        // VictoriaMetrics takes the interval as a flag, and strict parsing rejects
-        // `refresh_interval`.
+        // Disable strict parsing, which would reject the snippet's `refresh_interval`.
+        // VictoriaMetrics takes the interval as a flag instead.
         "-promscrape.config.strictParse=false",
         "-promscrape.consulSDCheckInterval=1s",
         "-storageDataPath=DIR/data",

@@ -164,8 +164,8 @@ mod linux {
     use crate::harness::cpu_lock;
     use crate::harness::http::Api;
 
-    /// Every change copies the whole service list, so stored events must not keep those copies
-    /// alive.
+    /// Every change copies the whole service list. If stored events kept those copies alive, memory
+    /// use would balloon.
     #[test]
     fn many_registrations_take_little_memory() {
         cpu_lock::acquire();

@@ -59,7 +59,8 @@ print('ready', flush=True)
 while True: time.sleep(1)
 ";
 
-/// `timeout` and terminals signal the whole process group, unlike systemd with `KillMode=mixed`.
+/// Signals the whole process group, as terminals and the `timeout` command do. In contrast, systemd
+/// with `KillMode=mixed` sends SIGTERM only to the main process.
 #[test]
 fn signal_to_whole_group_arrives_once_after_drain() {
     let fixture = AgentFixture::new();
@@ -241,7 +242,7 @@ fn program_gets_each_signal_once() {
     expect_each_signal_once(&[]);
 }
 
-/// Presses Ctrl-C, sends the `interrupts`, and then SIGTERM.
+/// Presses Ctrl-C, sends each signal in `interrupts`, and then sends SIGTERM.
 fn expect_each_signal_once(interrupts: &[Signal]) {
     let loopback = Loopback::new();
     let n1 = Spec::named("n1").bind(&loopback.at(1)).no_seeds().start_ready();
@@ -263,7 +264,7 @@ fn expect_each_signal_once(interrupts: &[Signal]) {
     assert_eq!(status(), "running", "the program goes on");
     let mut words = ["second", "third"].into_iter();
     for signal in interrupts {
-        // Wait first, because the kernel coalesces identical pending signals.
+        // Wait first because the kernel coalesces identical pending signals.
         until("`chisme run` has received the last signal", || !has_pending_signal(pid));
         kill_process(pid, *signal).expect("send the signal");
         terminal.expect(words.next().expect("a word for each"));
@@ -329,7 +330,8 @@ fn program_on_a_terminal_ends_when_chisme_run_is_killed() {
     until("the server has ended", || !answers(port));
 }
 
-/// A container's entry point may start the agent in the background, and then exec `chisme run`.
+/// A container's entry point may start the agent in the background and then exec `chisme run`,
+/// which inherits the agent as a child and must not kill it.
 #[test]
 fn earlier_child_of_chisme_run_keeps_running() {
     let loopback = Loopback::new();
@@ -347,8 +349,8 @@ fn earlier_child_of_chisme_run_keeps_running() {
     kill_process(server, Signal::KILL).expect("send the signal");
 }
 
-/// `chisme run` needs Linux to find a process that has left the process group, and to distinguish
-/// `kill -INT` from Ctrl-C.
+/// Linux only: elsewhere, `chisme run` can neither find a process that has left the process group
+/// nor distinguish `kill -INT` from Ctrl-C.
 #[cfg(target_os = "linux")]
 mod linux {
     use crate::discovery::fixtures::AgentFixture;

@@ -151,7 +151,8 @@ fn seeds_come_from_a_command() {
     first.expect("Up(");
 }
 
-/// The README uses plain `cargo run`, which fails if the default members have several binaries.
+/// The README uses plain `cargo run`, which fails if the workspace's `default-members` contain more
+/// than one binary.
 #[test]
 fn cargo_run_finds_one_program() {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());

@@ -52,7 +52,7 @@ def statements(page):
             if output:
                 yield shlex.join(["expect", command, *map(pattern, output)])
             else:
-                # Use `eval`, because `set -e` alone would ignore a failure on the left of `&&`.
+                # Use `eval` because `set -e` alone would ignore a failure on the left of `&&`.
                 yield command if command.endswith("&") else shlex.join(["eval", command])
 
 

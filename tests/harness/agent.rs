@@ -1,4 +1,4 @@
-//! Runs a `chisme agent` process, and captures its events, log and exit status. The process is
+//! Runs a `chisme agent` process and captures its events, log and exit status. The process is
 //! killed on drop.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -119,7 +119,7 @@ impl Agent {
         later.find(|change| change.event == event && change.peer == peer).map(|change| change.at)
     }
 
-    /// Replays the agent's events, and returns the names of the peers that are up.
+    /// Replays the agent's events and returns the names of the peers that are up.
     pub(crate) fn view(&self) -> BTreeSet<String> {
         let mut view = BTreeSet::new();
         let mut last_events = BTreeMap::new();
@@ -158,7 +158,7 @@ impl Agent {
         }
     }
 
-    /// Waits for the agent to report `event` for `peer`, and returns when the event arrived.
+    /// Waits for the agent to report `event` for `peer` and returns when the event arrived.
     #[track_caller]
     pub(crate) fn expect(&self, event: &str, peer: &str) -> Instant {
         let what = format!("{} prints {event} {peer}", self.name);
@@ -220,7 +220,7 @@ impl Agent {
         self.child.wait().expect("wait for the child");
     }
 
-    /// Sends SIGSTOP, and waits until every thread has stopped. Until then, a thread on another CPU
+    /// Sends SIGSTOP and waits until every thread has stopped. Until then, a thread on another CPU
     /// could still answer a datagram.
     pub(crate) fn freeze(&self) {
         self.signal(Signal::STOP);
@@ -236,7 +236,7 @@ impl Agent {
         self.signal(Signal::CONT);
     }
 
-    /// Triggers a graceful leave with SIGTERM, and waits for the agent to exit with status 0.
+    /// Triggers a graceful leave with SIGTERM and waits for the agent to exit with status 0.
     #[track_caller]
     pub(crate) fn leave(&mut self) {
         self.signal(Signal::TERM);
@@ -249,7 +249,7 @@ impl Agent {
         self.ended().code()
     }
 
-    /// Waits for the agent to exit, and returns its full exit status.
+    /// Waits for the agent to exit and returns its full exit status.
     #[track_caller]
     pub(crate) fn ended(&mut self) -> ExitStatus {
         let what = format!("{} has ended", self.name);

@@ -1,4 +1,4 @@
-//! Drives headless Chromium, so that tests can inspect and interact with a live page.
+//! Drives headless Chromium so that tests can inspect and interact with a live page.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -89,7 +89,7 @@ impl Browser {
         }
     }
 
-    /// Runs a script in the page, and returns its value.
+    /// Runs a script in the page and returns its value.
     #[track_caller]
     pub(crate) fn eval(&mut self, script: &str) -> Value {
         let params = json!({ "expression": script, "returnByValue": true, "awaitPromise": true });
@@ -119,7 +119,7 @@ impl Browser {
         self.call("Emulation.setEmulatedMedia", json!({ "features": [feature] }));
     }
 
-    /// Grants clipboard access, and emulates the focus that the clipboard API requires.
+    /// Grants clipboard access and emulates the focus that the clipboard API requires.
     pub(crate) fn allow_clipboard(&mut self) {
         let permissions = json!(["clipboardReadWrite", "clipboardSanitizedWrite"]);
         self.call("Browser.grantPermissions", json!({ "permissions": permissions }));

@@ -1,4 +1,4 @@
-//! Starts a cluster of agents, and checks their membership views.
+//! Starts a cluster of agents and checks their membership views.
 
 use std::collections::BTreeSet;
 use std::ops::{Index, IndexMut};
@@ -37,7 +37,7 @@ impl Cluster {
         Spec::named(&format!("n{number}")).on(host).dns(dns).seeds(&[NAME])
     }
 
-    /// Makes [`NAME`] resolve to the addresses of these hosts.
+    /// Makes [`NAME`] resolve to the addresses of the given hosts.
     pub(crate) fn publish(net: &Net, dns: &Dns, numbers: &[u8]) {
         let addresses: Vec<_> = numbers.iter().map(|&number| net.host(number).ip()).collect();
         dns.publish(&[(NAME, &addresses)]);

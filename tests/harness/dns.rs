@@ -143,8 +143,8 @@ impl Drop for Dns {
     }
 }
 
-/// Returns whether the process has installed a SIGHUP handler. dnsmasq binds its port first, so an
-/// early SIGHUP would kill it.
+/// Returns whether the process has installed a SIGHUP handler. dnsmasq binds its port before it
+/// installs the handler, and a SIGHUP in between would kill it.
 fn catches_hangup(process: u32) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));

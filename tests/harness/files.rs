@@ -1,4 +1,4 @@
-//! Writes secret files, and reads the files in `crates/chisme-cli/packaging`.
+//! Writes secret files and reads the files in `crates/chisme-cli/packaging`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

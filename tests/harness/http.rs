@@ -43,7 +43,7 @@ impl Api {
         )
     }
 
-    /// Sends a request, and returns the response. Uses HTTP/1.0 to avoid chunked encoding.
+    /// Sends a request and returns the response. Uses HTTP/1.0 to avoid chunked encoding.
     #[track_caller]
     pub(crate) fn send(&self, method: &str, path: &str, headers: &str, body: &str) -> Response {
         self.try_send(method, path, headers, body).expect("an answer")

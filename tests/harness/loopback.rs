@@ -1,4 +1,4 @@
-//! Reserves loopback ports for each test, so that tests can run in parallel.
+//! Reserves loopback ports for each test so that tests can run in parallel.
 //!
 //! macOS only has 127.0.0.1 and ::1 on loopback, so a test's hosts share one IP address by default.
 //! Linux-only tests can give each host its own address.
@@ -45,13 +45,13 @@ impl Loopback {
         until_some("a block of ports is free", Self::reserve_next)
     }
 
-    /// Reserves a block, and gives each host its own address in 127.0.0.0/8. Linux only.
+    /// Reserves a block and gives each host its own address in 127.0.0.0/8. Linux only.
     pub(crate) fn with_own_addresses() -> Self {
         Self { has_own_addresses: true, ..Self::new() }
     }
 
     fn reserve_next() -> Option<Self> {
-        // Rotate through the blocks, so that one test's late datagrams do not reach the next test.
+        // Rotate through the blocks so that one test's late datagrams do not reach the next test.
         let attempt = std::process::id() + BLOCKS_TRIED.fetch_add(1, Ordering::Relaxed);
         let block = u8::try_from(attempt % BLOCKS).expect("fewer than 256 blocks");
         let first = first_port(block);

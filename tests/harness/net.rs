@@ -51,7 +51,7 @@ impl Host {
         in_namespace(&self.namespace, "route replace default dev eth0");
     }
 
-    /// Runs `ip` with these arguments on the host.
+    /// Runs `ip` on the host with the given arguments.
     pub(crate) fn ip_command(&self, arguments: &str) {
         in_namespace(&self.namespace, arguments);
     }
@@ -159,7 +159,7 @@ impl Net {
         self.hosts.push(host);
     }
 
-    /// Returns the host with this number.
+    /// Returns the host with the given number.
     #[track_caller]
     pub(crate) fn host(&self, number: u8) -> &Host {
         self.hosts.iter().find(|host| host.number == number).expect("a host of this network")
@@ -198,7 +198,7 @@ impl Net {
         in_namespace(&self.switch(), &format!("link set p{number} up"));
     }
 
-    /// Drops this percentage of all IP packets at random.
+    /// Drops the given percentage of all IP packets at random.
     pub(crate) fn lose(&self, percent: u8) {
         let rule = "add rule bridge faults loss meta protocol { ip, ip6 }";
         let switch = self.switch();

@@ -1,4 +1,4 @@
-//! A two-agent cluster. Tests make changes on the first agent, and observe them on the second.
+//! A two-agent cluster. Tests make changes on the first agent and observe them on the second.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Runs a background process other than an agent, and captures its output.
+//! Runs a background process other than an agent and captures its output.
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, Command, Stdio};
@@ -52,7 +52,7 @@ impl Program {
         self.expect_after(0, text)
     }
 
-    /// Waits for the program to exit, and returns its exit code.
+    /// Waits for the program to exit and returns its exit code.
     #[track_caller]
     pub(crate) fn expect_end(&mut self) -> Option<i32> {
         let status = until_some("the program has ended", || {
@@ -72,7 +72,7 @@ impl Program {
 
 impl Drop for Program {
     fn drop(&mut self) {
-        // Ignore errors, because the process may have exited already.
+        // Ignore errors because the process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
         if std::thread::panicking() {

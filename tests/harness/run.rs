@@ -1,4 +1,4 @@
-//! Runs commands, and collects their output and exit status.
+//! Runs commands and collects their output and exit status.
 
 use std::fmt;
 use std::io::Read;
@@ -60,7 +60,7 @@ impl Run {
         self.status == Some(0)
     }
 
-    /// Asserts that the command succeeded, and returns its stdout.
+    /// Asserts that the command succeeded and returns its stdout.
     #[track_caller]
     pub(crate) fn expect_success(self) -> String {
         assert!(self.succeeded(), "it should succeed: {self}");
@@ -100,7 +100,7 @@ pub(crate) fn clean(command: &mut Command) -> &mut Command {
     command.env("NO_COLOR", "1").env("HOME", "/nonexistent")
 }
 
-/// Drains a pipe on a separate thread, so that the child never blocks on a full pipe.
+/// Drains a pipe on a separate thread so that the child never blocks on a full pipe.
 fn read_to_end(mut pipe: impl Read + Send + 'static) -> JoinHandle<Vec<u8>> {
     std::thread::spawn(move || {
         let mut bytes = Vec::new();

@@ -1,4 +1,4 @@
-"""Runs a shell command on a pseudo-terminal, and exits with its status.
+"""Runs a shell command on a pseudo-terminal and exits with its status.
 
 Usage: terminal.py COMMAND
 
@@ -35,7 +35,7 @@ def forward(terminal, shell):
                 sys.exit("the test has ended")
             os.write(terminal, keys)
         if not ready:
-            # Poll for the shell's exit, because a background job may keep the terminal open.
+            # Poll for the shell's exit because a background job may keep the terminal open.
             ended, status = os.waitpid(shell, os.WNOHANG)
             if ended:
                 return status

@@ -34,7 +34,7 @@ impl Terminal {
         Self { process, keys, screen }
     }
 
-    /// Waits for `text` to appear, and returns the output after it.
+    /// Waits for `text` to appear and returns the output after it.
     #[track_caller]
     pub(crate) fn expect(&self, text: &str) -> String {
         until_some(&format!("the terminal shows {text:?}"), || {

@@ -1,4 +1,4 @@
-//! Polls conditions with a deadline, so that tests need no fixed sleeps.
+//! Polls conditions with a deadline so that tests need no fixed sleeps.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -56,8 +56,8 @@ pub(crate) fn holds_for(what: &str, span: Duration, mut invariant: impl FnMut() 
     }
 }
 
-/// Sleeps at least as long as the last poll took. Many polls spawn a process, and would otherwise
-/// starve the agents of CPU.
+/// Sleeps at least as long as the last poll took. Polls often spawn a process, so running them back
+/// to back would starve the agents of CPU.
 fn sleep_after_poll(started: Instant) {
     thread::park_timeout(POLL_INTERVAL.max(started.elapsed()));
 }

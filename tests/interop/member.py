@@ -240,7 +240,7 @@ class Reader:
         return words
 
     def sync(self):
-        """Reads a Sync body, and returns its variant and content."""
+        """Reads a Sync body and returns its variant and content."""
         variant = self.number(32)
         if variant == DIGEST:
             return variant, self.number(64)
@@ -279,7 +279,7 @@ class Reader:
         return int.from_bytes(self.take(length), "little")
 
     def item(self):
-        """Reads a Transfer item, and returns its variant and fields."""
+        """Reads a Transfer item and returns its variant and fields."""
         variant = self.number(32)
         if variant in (NEW, REQUESTED):
             return variant, self.fragment()
@@ -413,7 +413,7 @@ class Published:
     last: int = 0        # the highest known message number
     checkpoint: int = 0
     holder: str = ""     # the peer that last announced content that we lack
-    ticks: int = 0       # ticks spent requesting since the last new fragment
+    ticks: int = 0       # request ticks since a new fragment last arrived
 
 
 @dataclass
@@ -485,7 +485,7 @@ class Packet:
 # ---------------------------------------------------------------- records and messages
 
 def remember(table, key, value):
-    """Adds an entry to an OrderedDict, and drops the oldest entry if there are too many."""
+    """Adds an entry to an OrderedDict and drops the oldest entry if there are too many."""
     table[key] = value
     if len(table) > MAX_KEPT:
         table.popitem(last=False)
@@ -542,7 +542,7 @@ class Transfers:
     # ------------------------------------------------------------ sending
 
     def send(self, member, variant, fields):
-        """Sends a Transfer of one item, which always fits in 750 bytes."""
+        """Sends a Transfer datagram with one item, which always fits in 750 bytes."""
         self.node.send_to(member, TRANSFER, varint(1) + varint(variant) + fields)
 
     def send_fragment(self, member, variant, content_id, content, index):
@@ -563,7 +563,7 @@ class Transfers:
             self.unconfirmed[own.last] = set()
 
     def repeat(self, others):
-        """Retransmits unconfirmed messages, and sends a checkpoint once none remain."""
+        """Retransmits unconfirmed messages and sends a checkpoint once none remain."""
         me, own = self.node.me, self.node.me.published
         self.confirm_ticks += 1
         for number, names in list(self.unconfirmed.items()):
@@ -711,7 +711,7 @@ class Transfers:
             self.request(member, content_id)
 
     def give_up(self, owner):
-        """Skips to the next available message, and leaves a missing record to anti-entropy."""
+        """Skips to the next available message and leaves a missing record to anti-entropy."""
         published = owner.published
         published.offered, published.ticks = published.version, 0
         if published.next <= published.last:
@@ -740,7 +740,7 @@ class Node:
         self.probed, self.token, self.probe_end = None, bytes(4), 0.0
         self.told_down = 0.0         # when we last notified a member that it is down
         self.stopping = self.leaving = False
-        self.acknowledged = set()    # the peers that have acknowledged our Leaving
+        self.acknowledged = set()    # the peers that have acknowledged our leave
         self.transfers = Transfers(self, tags, messages)
 
     def log(self, *words):
@@ -786,7 +786,7 @@ class Node:
         self.send_to(to, SWIM, packet, relay)
 
     def probe(self, member):
-        """Sends a Probe, which includes the incarnation to refute unless the member is alive."""
+        """Probes a member. If it is not listed as alive, the probe asks it to refute that."""
         known = self.members.get(member.name, member)
         to_exceed = {ALIVE: None, LEFT: varint(0xFFFF)}.get(known.status, varint(known.incarnation))
         self.send_to(known, PROBE, self.token + option(to_exceed))
@@ -816,7 +816,7 @@ class Node:
         return next((m for m in self.members.values() if m.short_id == short_id), None)
 
     def store(self, new):
-        """Stores a member in the table, and prints the resulting events."""
+        """Stores a member in the table and prints the resulting events."""
         old = self.members.get(new.name)
         if old is None and len(self.members) >= MAX_MEMBERS:
             return
@@ -848,7 +848,8 @@ class Node:
             if reporter and reporter.status == SUSPECT:
                 return  # distrust a suspect reporter, which may itself be isolated
             if new.status == DOWN:
-                # Accept Down only if we already suspect the member. Otherwise, suspect it first.
+                # Accept a down report only if we already suspect the member. Otherwise, suspect it
+                # first.
                 if old.session == new.session and old.status == SUSPECT:
                     if time.monotonic() - old.since < 0.1:
                         return
@@ -1179,7 +1180,7 @@ class Node:
     # ------------------------------------------------------------ running
 
     def read(self, timeout):
-        """Waits up to `timeout` for datagrams, and handles any that are queued."""
+        """Waits up to `timeout` for datagrams and handles any that are queued."""
         select.select([self.socket], [], [], timeout)
         for _ in range(256):
             try:

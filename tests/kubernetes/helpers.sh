@@ -35,7 +35,7 @@ eventually() {
     done
 }
 
-# Creates a namespace with a cookie Secret, and enforces the `restricted` Pod Security level.
+# Creates a namespace with a cookie Secret and enforces the `restricted` Pod Security level.
 create_namespace() {
     kube kubectl create namespace "$namespace" >/dev/null &&
         kube kubectl label namespace "$namespace" pod-security.kubernetes.io/enforce=restricted >/dev/null &&
@@ -95,8 +95,8 @@ set_dns_replicas() {
     [ "$1" != 0 ] || kube kubectl --namespace kube-system wait --for delete pod --selector app=coredns >/dev/null
 }
 
-# ready_pods_have_joined APP SECONDS COMMAND...: polls until the command succeeds. Fails if two
-# ready pods ever have no peers, or if one still has none at the end.
+# ready_pods_have_joined APP SECONDS COMMAND...: polls until the command succeeds. Meanwhile, at
+# most one ready pod may be without peers. At the end, every ready pod must have peers.
 ready_pods_have_joined() {
     local end=$((SECONDS + $2)) address alone is_done=no
     while [ $is_done = no ]; do
@@ -122,7 +122,7 @@ stays_stuck() {
     for pod in $2; do kubectl wait "$pod" --for condition=Ready --timeout 1s >/dev/null || return; done
 }
 
-# Prints every pod's keys. Runs the CLI in the pod, because only the Unix socket exposes key ids.
+# Prints every pod's keys. Runs the CLI in the pod because only the Unix socket exposes key ids.
 key_lines() {
     local pod
     for pod in $(live_pods chisme); do in_pod "$pod" status | awk '$1 == "key"'; done

@@ -17,8 +17,8 @@ fn blocked_address_family_causes_no_false_down() {
     expect_no_down(&cluster);
 }
 
-/// Neither of these may pass for a sign of life from a dead host: a router that rejects all UDP
-/// except gossip, or a service mesh that accepts every TCP connection.
+/// Two middleboxes respond on behalf of a dead host: a router that rejects all UDP except gossip,
+/// and a service mesh that accepts every TCP connection. Neither must make the host look alive.
 #[test]
 fn dead_host_is_detected_despite_middlebox_responses() {
     let Some(net) = Net::build(5) else { return };
@@ -56,13 +56,13 @@ fn dead_host_is_detected_despite_middlebox_responses() {
 fn brief_firewall_reject_causes_no_false_down() {
     let Some(net) = Net::build(5) else { return };
     let cluster = members(&net, &[1, 2, 3, 4, 5]);
-    // Use a set with a kernel timeout, so that a slow test cannot prolong the outage.
+    // Use a set with a kernel timeout so that a slow test cannot prolong the outage.
     net.host(3).nft(
         "add table inet f; add chain inet f in { type filter hook input priority 0; }; \
          add set inet f ports { type inet_service; flags timeout; }; \
          add rule inet f in udp dport @ports reject with icmpx type port-unreachable",
     );
-    // Repeat the 1.5 s outage until it hits a ping, because pings can be 2 s apart.
+    // Repeat the 1.5 s outage until it hits a ping because pings can be 2 s apart.
     until("a ping was refused", || {
         net.host(3).nft("add element inet f ports { 4747 timeout 1500ms }");
         expect_no_down(&cluster);

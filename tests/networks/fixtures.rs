@@ -1,4 +1,4 @@
-//! Starts clusters for the network tests, and checks that no member goes down.
+//! Starts clusters for the network tests and checks that no member goes down.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use crate::harness::{Agent, Cluster, Net, Spec, holds_for, secs};
 /// Longer than it takes to declare an unresponsive node down.
 pub(crate) const LONG: Duration = secs(12);
 
-/// Starts an agent on each of these hosts, with host 1 as the seed, and waits until all have
+/// Starts an agent on each of the given hosts, with host 1 as the seed, and waits until all have
 /// joined.
 #[track_caller]
 pub(crate) fn members(net: &Net, numbers: &[u8]) -> Cluster {

@@ -27,7 +27,8 @@ fn vpn_that_takes_the_default_route_changes_nothing() {
     expect_no_down(&cluster);
 }
 
-/// The `subnet-path-breaks` scenario also checks that the failover causes no suspicion.
+/// Checks failover to another address. The simulator's `subnet-path-breaks` scenario additionally
+/// checks that the failover causes no suspicion.
 #[test]
 fn broken_path_is_replaced() {
     let Some(net) = Net::build(4) else { return };

@@ -68,7 +68,7 @@ fn dns_agent(net: &Net, number: u8, more: &[&str]) -> Agent {
     spec.args(&["--dns", "127.0.0.1:8600"]).args(more).start_ready()
 }
 
-/// Returns the lines of a DNS answer from the agent on this host.
+/// Queries the agent on `host` with `dig` and returns the lines of the answer.
 fn dig(host: &Host, query: &[&str]) -> Vec<String> {
     let mut command = host.command("dig");
     let printed = Run::of(command.args(["@127.0.0.1", "-p", "8600", "+short"]).args(query)).stdout;

@@ -25,8 +25,8 @@ fn docker(arguments: &[&str]) -> String {
     run(Command::new("docker").args(arguments)).trim().to_owned()
 }
 
-/// Builds the image from the binary under test. Unlike a release binary, it is dynamically linked,
-/// so it needs a base image with its libraries.
+/// Builds the image from the binary under test. Unlike a release build, that binary is dynamically
+/// linked, so the base image must provide its libraries.
 fn build_image() {
     let build = || {
         let mut build = build_script();
@@ -107,11 +107,11 @@ impl Node {
 
     /// Returns how many members the agent considers alive.
     fn alive(&self) -> u64 {
-        // Default to 0, because the agent may still be starting.
+        // Default to 0 because the agent may still be starting.
         self.query("status")["health"]["alive"].as_u64().unwrap_or_default()
     }
 
-    /// Runs a client command in the container, and returns its JSON output or null. Ignores the
+    /// Runs a client command in the container and returns its JSON output or null. Ignores the
     /// exit status, which is nonzero for an empty result.
     fn query(&self, command: &str) -> Value {
         let mut docker = Command::new("docker");
@@ -120,7 +120,7 @@ impl Node {
         serde_json::from_str(&run.stdout).unwrap_or_default()
     }
 
-    /// Waits for `event` about `peer`, and returns how long after `since` it occurred.
+    /// Waits for `event` about `peer` and returns how long after `since` it occurred.
     fn expect(&self, event: &str, peer: &str, since: SystemTime) -> Duration {
         let start = u64::try_from(since.duration_since(UNIX_EPOCH).expect("after 1970").as_nanos())
             .expect("before 2554");
@@ -212,14 +212,15 @@ fn containers_form_cluster_and_survive_faults() {
     ));
 }
 
-/// Each health check leaves an orphan, which the kernel reparents to the agent as PID 1.
+/// Each health check leaves an orphan process. The agent runs as PID 1, so it inherits the orphans
+/// and must reap them.
 #[test]
 fn agent_reaps_orphans_as_pid_1() {
     if !needs::namespaces() {
         return;
     }
     let folder = tempfile::tempdir().expect("create a temp dir");
-    // Keep the name short, because the kernel truncates process names to 15 characters.
+    // Keep the name short because the kernel truncates process names to 15 characters.
     let name = format!("orphan{}", std::process::id() % 10_000_000);
     let script = folder.path().join(&name);
     std::fs::copy("/bin/sleep", &script).expect("copy the file");
@@ -239,7 +240,7 @@ fn agent_reaps_orphans_as_pid_1() {
     until("twelve checks have run", || {
         std::fs::read_to_string(&checks).is_ok_and(|lines| lines.lines().count() >= 12)
     });
-    // Allow for two recent zombies. Without reaping, there would be about a dozen by now.
+    // Allow up to two recent zombies. Without reaping, there would be about a dozen by now.
     until("the orphans are reaped", || {
         let processes =
             std::fs::read_dir("/proc").expect("list the directory").filter_map(Result::ok);
@@ -249,6 +250,6 @@ fn agent_reaps_orphans_as_pid_1() {
         });
         zombies.count() <= 2
     });
-    // Check that the agent is still running, because its exit would also have cleared the zombies.
+    // Check that the agent is still running because its exit would also have cleared the zombies.
     chisme(&folder.path().join("run"), &["status"]).expect_success();
 }

@@ -72,7 +72,7 @@ fn find(list: &Value, is_wanted: impl Fn(&Value) -> bool) -> &Value {
     entries.find(|one| is_wanted(one)).unwrap_or_else(|| panic!("not in {list:#}"))
 }
 
-/// Checks that a manifest is consistent, and runs an agent with its arguments and environment.
+/// Checks that a manifest is consistent and runs an agent with its arguments and environment.
 fn expect_agent_to_run(file: &str) {
     let documents = yaml(&format!("kubernetes/{file}"));
     let kind = |kind: &str| documents.iter().find(|one| one["kind"] == kind);

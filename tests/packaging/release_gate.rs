@@ -1,4 +1,5 @@
-//! `.ci/nightly status`, which stops a release until every job has passed on the code.
+//! Tests `.ci/nightly status`, which blocks a release until every job has passed on the current
+//! code.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-"""A web server on port 9002. SIGTERM closes the port, and lets open requests finish."""
+"""A web server on port 9002. SIGTERM closes the port and lets open requests finish."""
 
 import signal
 import threading

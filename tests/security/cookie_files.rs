@@ -145,7 +145,7 @@ fn revocation_fails_if_an_attacker_rotated_the_key_first() {
     first.signal(Signal::HUP);
     first.expect_log(&["SIGHUP"]);
     thief.run(&["keys", "rotate"]).expect_success();
-    // The files must still hold the operator's cookie, so that a restart locks the attacker out.
+    // The files must still hold the operator's cookie so that a restart locks the attacker out.
     for host in [1, 2] {
         assert_eq!(fs::read_to_string(cluster.file(host)).expect("read the file"), operators);
     }

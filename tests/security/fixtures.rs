@@ -34,13 +34,13 @@ impl Recorded {
         Self { loopback, relay, one, two, datagrams }
     }
 
-    /// Sends `datagrams` from the relay's address, and waits until the agent has rejected them all.
+    /// Sends `datagrams` from the relay's address and waits until the agent has rejected them all.
     #[track_caller]
     pub(crate) fn expect_rejected(&self, what: &str, to: &Agent, at: &str, datagrams: &[Vec<u8>]) {
         let before = rejected(to);
         for (sent, datagram) in (1..).zip(datagrams) {
             self.relay.send(datagram, at);
-            // Wait after every 64 datagrams, so that the agent's socket buffer does not overflow.
+            // Wait after every 64 datagrams so that the agent's socket buffer does not overflow.
             if sent % 64 == 0 || usize::try_from(sent) == Ok(datagrams.len()) {
                 until(what, || rejected(to) >= before + sent);
             }

@@ -34,7 +34,7 @@ impl AttackedPair {
         Self { loopback, one, two, stranger }
     }
 
-    /// Sends one datagram to the first member, and waits until it is counted under one of
+    /// Sends one datagram to the first member and waits until it is counted under one of
     /// `reasons`.
     #[track_caller]
     fn expect_rejected(&self, bytes: &[u8], reasons: &[&str]) {
@@ -98,7 +98,7 @@ fn flood_leaves_views_and_memory_unchanged() {
     let target: SocketAddr = pair.loopback.at(1).parse().expect("an address");
     let sent = 500_000;
     for payload in payloads.iter().cycle().take(sent) {
-        // Ignore send errors, because the flood may fill the socket buffer.
+        // Ignore send errors because the flood may fill the socket buffer.
         let _ = pair.stranger.send_to(payload, target);
     }
     let after = resident_kib(&pair.one);
@@ -106,7 +106,7 @@ fn flood_leaves_views_and_memory_unchanged() {
     let counted: u64 = ANY.iter().map(|reason| pair.one.counter(reason)).sum();
     assert!(counted > 1000, "{counted} of {sent} were counted");
     assert!(after < before + 4096, "{before} KiB before, {after} KiB after {sent} datagrams");
-    // Tolerate brief suspicions, because the flood may crowd acks out of the socket buffer.
+    // Tolerate brief suspicions because the flood may crowd acks out of the socket buffer.
     let up = |agent: &Agent| {
         agent.view().len() == 1 && agent.changes().iter().all(|c| c.event != "down")
     };

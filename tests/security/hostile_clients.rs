@@ -136,12 +136,13 @@ mod linux {
     use crate::harness::wait::DEADLINE;
     use crate::harness::{Agent, Loopback, cpu_lock, needs, secs, until};
 
-    /// Exceeds the HTTP listener's connection limit.
+    /// The number of connections in a flood. It exceeds the HTTP listener's connection limit.
     const FLOOD: usize = 1400;
 
     impl Target {
-        /// Registers enough data that a full service list overflows the kernel's send buffer. Each
-        /// row repeats the tags, whose quotes double in size when escaped.
+        /// Registers enough data that a full service list overflows the kernel's send buffer. The
+        /// tags consist of quote characters, which double in size in JSON, and every row repeats
+        /// them.
         fn publish_long_lists(&self) {
             let quotes = "\"".repeat(4000);
             self.put("/v1/tags", &json!({ "a": quotes, "b": quotes, "c": quotes }));
@@ -260,7 +261,8 @@ mod linux {
         target.publish_long_lists();
         let before = cpu_of_main_thread(&target.agent);
         let total_before = cpu_of_process(&target.agent);
-        // Generate 0.5 s of CPU load with reads. Almost none of it may land on the main thread.
+        // Send read requests until the agent has used 0.5 s of CPU time. Its main thread should
+        // account for almost none of that time.
         until("the readers have used half a second", || {
             body(&target.get(2, "/v1/prometheus"));
             for _ in 0..50 {
@@ -330,7 +332,8 @@ mod linux {
     fn forged_dns_queries_are_not_amplified_beyond_the_rate_limit() {
         const BYTES_PER_SECOND: u64 = 64 * 1024;
         let target = Target::start(Loopback::with_own_addresses());
-        // Use a long name, which the response repeats, to reach the byte limit in fewer queries.
+        // Responses repeat the service name, so use a long name to reach the byte limit in fewer
+        // queries.
         let service = "w".repeat(60);
         target.put(&format!("/v1/services/{service}"), &json!({ "port": 80 }));
         let query = srv_query(&service);

@@ -70,7 +70,7 @@ fn every_write_needs_the_token_and_reads_stay_open() {
         for method in methods.as_object().expect("methods").keys() {
             let is_protected =
                 method != "get" || path.starts_with("/v1/messages") || path == "/v1/keys";
-            // Use HEAD instead of GET, so that streaming endpoints return immediately.
+            // Use HEAD instead of GET so that streaming endpoints return immediately.
             let method = if method == "get" { "HEAD".to_owned() } else { method.to_uppercase() };
             let status = api.send(&method, &path, "", "{}").status;
             assert_eq!(status == 403, is_protected, "{method} {path}: {status}");

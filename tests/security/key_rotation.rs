@@ -44,7 +44,7 @@ fn old_cookie_is_accepted_until_it_is_revoked() {
     configure(1, "new", &accept_new);
     first.signal(Signal::HUP);
     until("the new cookie seals", || keys(first)[0]["key"] != old.as_str());
-    // Remove `accept_cookie_file`, because the new cookie is now primary. The old cookie must still
+    // Remove `accept_cookie_file` because the new cookie is now primary. The old cookie must still
     // be accepted.
     configure(1, "new", "");
     let reloads = || first.log().matches("SIGHUP: reloaded the cookies").count();
@@ -96,8 +96,8 @@ fn old_cookie_is_accepted_until_it_is_revoked() {
     assert!(printed.contains("need the new cookie to rejoin: n3@chisme.test"), "{printed}");
     let (last, _) = printed.split_once(':').expect("a key");
     assert!([&first, &second].iter().all(|agent| keys(agent).len() == 1));
-    // The agent must switch keys before it drops the old key, or it would reject peers that have
-    // not switched yet.
+    // The agent must keep accepting the old key for a while after switching to the new one.
+    // Otherwise, it would reject peers that have not switched yet.
     second.expect_log(&[&format!("seals={last} keys=1")]);
     let log = second.log();
     let step = |keys: usize| log.rfind(&format!("seals={last} keys={keys}"));
@@ -205,7 +205,8 @@ fn member_that_returns_during_a_rotation_gets_the_new_cookie() {
     assert_eq!(saved(3), saved(1));
 }
 
-/// Until the switch, a member holds the new key only in memory, so a restart loses the key.
+/// A member holds the new key only in memory until it switches to that key, so an earlier restart
+/// loses the key.
 #[test]
 fn rotation_fails_if_a_restart_locks_a_member_out() {
     let mut rotating = RotatingAgents::start();
@@ -220,15 +221,15 @@ fn rotation_fails_if_a_restart_locks_a_member_out() {
         assert!(failed.stderr.contains(part), "{failed}");
     }
 
-    // Follow the error's advice, and check that it recovers the member.
+    // Follow the error's advice and check that it recovers the member.
     fs::copy(rotating.file(1), rotating.file(3)).expect("copy the file");
     let _restarted = rotating.spec(3).start_ready();
     first.expect_view(&["n2@chisme.test", "n3@chisme.test"]);
     first.run(&revoke_others(&rotating.file(1))).expect_success();
 }
 
-/// n3 misses the switch, and then starts a new rotation while sending with a key that its peers
-/// have retired.
+/// n3 misses the switch to the new key. It then starts another rotation while still sending with
+/// the old key, which its peers have retired.
 #[test]
 fn member_that_missed_the_switch_can_complete_the_rotation() {
     let rotating = RotatingAgents::start();
@@ -326,7 +327,7 @@ fn agent_that_cannot_save_a_cookie_is_named() {
     let weak = extra.run(&["keys", "rotate", "--cookie-file", new]);
     assert!(weak.succeeded() && weak.stderr.contains("can be guessed"), "{weak}");
     write(Path::new(new), &cookie);
-    // Delete n3's cookie directory, so that n3 only discovers the problem when it tries to save.
+    // Delete n3's cookie directory so that n3 only discovers the problem when it tries to save.
     fs::remove_dir_all(rotating.file(3).parent().expect("a folder")).expect("remove the directory");
     let rotated = extra.run(&["keys", "rotate", "--cookie-file", new]);
     let unsaved = "cannot save the new cookie, and need it before they restart: n3@chisme.test n4@chisme.test\n";
@@ -418,7 +419,7 @@ mod linux {
     fn old_cookie_stays_if_a_member_is_lost() {
         let rotating = RotatingAgents::on(Loopback::with_own_addresses());
         let [first, _, lost] = rotating.agents.as_slice() else { panic!("three agents") };
-        // Bind the host probe port, so that the kernel sends no ICMP reply and the host looks dead.
+        // Bind the host probe port so that the kernel sends no ICMP reply and the host looks dead.
         let _silent = UdpSocket::bind((rotating.loopback.ip(3), 4746)).expect("nobody else has it");
         lost.freeze();
         // The timeout is normally long enough for n3 to be declared down during the rotation.

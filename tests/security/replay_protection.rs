@@ -27,7 +27,7 @@ fn recorded_datagrams_are_rejected() {
     }
 }
 
-/// Every datagram except a Hello is bound to its receiver's session.
+/// Every datagram kind except `Hello` is bound to its receiver's session, so other nodes reject it.
 #[test]
 fn recorded_datagrams_are_rejected_by_other_nodes() {
     let mut recorded = Recorded::start();

@@ -52,7 +52,7 @@ impl ScenarioDir {
 /// An expectation that no run meets.
 pub(crate) const MISSED: &str = "\n[expect]\nconverged_within = \"1ms\"\n";
 
-/// Finds the first `again:` line in `text`, and runs its replay command in a shell.
+/// Finds the first `again:` line in `text` and runs its replay command in a shell.
 #[cfg(unix)]
 #[track_caller]
 pub(crate) fn run_printed_command(text: &str) -> Run {

@@ -22,8 +22,8 @@ fn run_prints_table_or_json() {
 
 #[test]
 fn baseline_is_compared_but_never_fails() {
-    // foca accepts any report that a node is down, so the baseline misses this expectation. Both
-    // detectors share a row of the table.
+    // The baseline (plain foca) accepts any report that a node is down, so it misses the
+    // `false_downs` expectation. Its results appear in the same table row as chisme's.
     let dir = ScenarioDir::with(&format!("{SPLIT}\n[expect]\nfalse_downs = 0\n"));
     let both = ["run", "split", "--seeds", "1..2", "--baseline"];
     let table = dir.sim(&both).expect_success();

@@ -41,7 +41,7 @@ fn swarm_passes_until_time_limit() {
 mod unix {
     use crate::fixtures::{ScenarioDir, run_printed_command};
 
-    /// A swarm whose scenarios all fail, because no cluster converges within 10 ms.
+    /// A swarm whose scenarios all fail because no cluster converges within 10 ms.
     const FAILING_SWARM: &str = "why = 'a'\nexpected = 'b'\nsource = 'c'\nliveness = '10ms'\n\
     [swarm]\nnodes = '4..6'\nfaults = '1..2'\nbegin_within = '5s'\nlast_at_most = '5s'\n";
 

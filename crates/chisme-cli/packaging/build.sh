@@ -44,7 +44,8 @@ generate_notices() {
     notices=$target/THIRD-PARTY-NOTICES
     # Reuse up-to-date notices, because generating them takes a minute.
     if [ -f "$notices" ] && [ -z "$(find "${inputs[@]}" -newer "$notices")" ]; then return; fi
-    # Optimise spdx and regex-automata, or matching the licence texts takes minutes.
+    # Build spdx and regex-automata with optimisations. Otherwise, matching the licence texts takes
+    # minutes.
     install_tool cargo-about@0.9.3 --features cli --config profile.dev.debug-assertions=false \
         --config profile.dev.package.spdx.opt-level=3 --config profile.dev.package.regex-automata.opt-level=1
     # Fetch first, so that --frozen can read licence texts from the locked crates rather than from

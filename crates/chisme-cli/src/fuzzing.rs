@@ -119,15 +119,14 @@ impl Agent {
         let served =
             self.runtime.spawn(serve_connection(theirs, client.clone(), Some(loopback), router));
         let status = self.runtime.block_on(exchange(ours, bytes, limit));
-        // Wait for the worker to run the handler, so that a panic reproduces on slow machines too.
+        // Wait for the worker to run the handler so that a panic reproduces on slow machines too.
         _ = self.runtime.block_on(client.run(|| ()));
         served.abort();
         status
     }
 }
 
-/// Starts a node without services, because a full record would prevent the fuzzer from registering
-/// any.
+/// Starts a node with no services, which leaves room in its record for the fuzzer to register some.
 async fn start_node(dir: &Path) -> Arc<AgentState> {
     let loopback = "127.0.0.1:0".parse().expect("an address");
     let nameserver = "127.0.0.1:9".parse().expect("an address");

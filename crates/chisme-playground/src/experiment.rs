@@ -38,7 +38,7 @@ impl Detector {
             Difference::DownAfter(time) => {
                 let value = toml::Value::from(format!("{}ms", time.as_millis()));
                 let mut settings = Point::from([("config.down_after".to_owned(), value.clone())]);
-                // Raise `max_freeze` if needed, because it must be at least `down_after`.
+                // Raise `max_freeze` if needed because it must be at least `down_after`.
                 if scenario.config.max_freeze.is_some_and(|max_freeze| max_freeze < time) {
                     settings.insert("config.max_freeze".to_owned(), value);
                 }
@@ -53,7 +53,7 @@ impl Detector {
     }
 }
 
-/// The available detectors. The page always runs the first, and offers the rest for comparison.
+/// The available detectors. The page always runs the first and offers the rest for comparison.
 pub(crate) static DETECTORS: [Detector; 5] = [
     Detector { name: "chisme", title: "chisme", difference: Difference::None },
     Detector {

@@ -175,7 +175,7 @@ impl Part {
         }
         for change in &events.processes {
             if let Some(node) = shown.index_of(change.node) {
-                // Add one, because the page reserves code 0 for a process that has not started.
+                // Add one because the page reserves code 0 for a process that has not started.
                 let state = change.to as u8 + 1;
                 self.processes.push((seconds_to_micros(change.at), node, state));
             }

@@ -51,7 +51,7 @@ struct Simulation {
     runs: Vec<Live>,
 }
 
-/// Applies the `set` overrides to a scenario, and selects the first point of its parameter grid.
+/// Applies the `set` overrides to a scenario and selects the first point of its parameter grid.
 pub(crate) fn with_overrides(scenario: &Scenario, set: &Point) -> Result<Scenario, ScenarioError> {
     let scenario = scenario.with(set)?;
     scenario.at(&scenario.points().remove(0))
@@ -172,7 +172,7 @@ impl Simulations {
         let length = Duration::from_micros(request.to);
         let mut experiment = request.experiment.clone();
         let history = self.history(request)?;
-        // Drop the faults here, because the report reads them from the history.
+        // Drop the faults here because the report reads them from the history.
         experiment.faults.clear();
         let names = (0..experiment.nodes).map(|node| format!("n{node}")).collect();
         Ok(page::with_history(&text, &experiment, names, length, &history))
@@ -195,7 +195,7 @@ fn faults(scenario: &Scenario) -> Vec<Value> {
 }
 
 impl Simulation {
-    /// Advances every detector's run to `to`, and returns the new part of the history.
+    /// Advances every detector's run to `to` and returns the new part of the history.
     fn advance_to(&mut self, to: Duration) -> History {
         self.at = micros(to);
         let shown = &ShownNodes((0..self.experiment.nodes).collect());

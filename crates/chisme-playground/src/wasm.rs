@@ -23,7 +23,7 @@ extern "C" fn initialize() {
     panic::set_hook(Box::new(|info| *lock(&RESPONSE) = info.to_string().into_bytes()));
 }
 
-/// Discards the last response, and returns the address of a buffer for a request of `length` bytes.
+/// Discards the last response and returns the address of a buffer for a request of `length` bytes.
 #[unsafe(no_mangle)]
 extern "C" fn request_buffer(length: usize) -> *mut u8 {
     lock(&RESPONSE).clear();
@@ -32,7 +32,7 @@ extern "C" fn request_buffer(length: usize) -> *mut u8 {
     request.as_mut_ptr()
 }
 
-/// Responds to the request in the buffer, and returns the HTTP status code.
+/// Responds to the request in the buffer and returns the HTTP status code.
 #[unsafe(no_mangle)]
 extern "C" fn respond() -> u16 {
     let request = mem::take(&mut *lock(&REQUEST));

@@ -49,7 +49,7 @@ impl Connections {
             writer
         });
         if let Err(TrySendError::Disconnected(_)) = writer.try_send(bytes) {
-            // The connection failed. Remove it, so that the next datagram reconnects.
+            // The connection failed. Remove it so that the next datagram reconnects.
             self.writers.remove(&to);
         }
     }

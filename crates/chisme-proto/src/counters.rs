@@ -81,7 +81,7 @@ counters! {
     lifelines_opened,
     /// Lifelines that closed, or could not be opened.
     lifelines_ended,
-    /// Probes that the host of a member refused, because no process listens there.
+    /// Probes that the host of a member refused because no process listens there.
     pings_refused,
     /// Members that this node declared down because their processes had exited.
     crashes_found,
@@ -124,7 +124,7 @@ counters! {
     /// Times that a member's record was refused or dropped, because the records of all members took
     /// too much memory.
     records_over_limit,
-    /// Members that were reported without their record, because it did not arrive in time.
+    /// Members that were reported without their record because it did not arrive in time.
     records_timed_out,
     /// Records and messages that were dropped: malformed, or not from a member.
     transfers_refused,

@@ -121,7 +121,7 @@ pub(crate) struct OncePer<K> {
 }
 
 impl<K: Ord> OncePer<K> {
-    /// Creates a limiter that tracks at most `max` keys, and denies new keys while it is full.
+    /// Creates a limiter that tracks at most `max` keys and denies new keys while it is full.
     pub(crate) const fn new(period: Duration, max: usize) -> Self {
         Self { period, max, last: BTreeMap::new(), tidy_at: 0, full_until: Instant::from_nanos(0) }
     }

@@ -39,7 +39,7 @@ impl Metadata {
         self.published.as_ref().map(|(published, _)| published)
     }
 
-    /// Applies an edit, and returns whether it changed the record.
+    /// Applies an edit and returns whether it changed the record.
     pub(crate) fn edit(
         &mut self,
         edit: RecordEdit,

@@ -23,7 +23,7 @@ fn member(n: usize) -> Identity {
     }
 }
 
-/// Returns a member whose name is so long that only four fit in a page.
+/// Returns a member with a name so long that only four such members fit in a page.
 fn member_with_long_name(n: usize) -> Identity {
     let name = format!("n{n}-{}@host", "x".repeat(200));
     Identity { name: NodeName::parse(&name).expect("valid"), ..member(n) }
@@ -56,7 +56,8 @@ fn assume(net: &mut Network, n: u8, members: impl Iterator<Item = Identity>) {
     net.command(n, Command::Assume(members.collect()));
 }
 
-/// Runs an exchange after a delay that lets the rate limits recover. No timer fires.
+/// Advances the clock so that the rate limits recover, then connects node `n` to node `to` to
+/// trigger a sync. No timers fire.
 fn connect_later(net: &mut Network, n: u8, to: u8) {
     net.skip(millis(300));
     net.connect(n, to);
@@ -94,7 +95,8 @@ fn rate_limited_sync_continues_later() {
     let first = view(net.node(0)).len();
     assert!((300..800).contains(&first), "{first} members is what the limit of one address holds");
     assert!(net.node(1).status().counters.sync_limited > 0);
-    // The limit is per address, so a second node syncing at the same time gets just as much.
+    // The rate limit is per address, so a second node syncing at the same time learns of at least
+    // as many members.
     net.connect(2, 1);
     assert!(view(net.node(2)).len() >= first, "{} of {first}", view(net.node(2)).len());
     for n in [0, 2, LEAVER] {
@@ -147,7 +149,7 @@ fn next_sync_completes_a_changed_table() {
     assert_eq!(view(net.node(0)), view(net.node(1)));
 }
 
-/// Picks a node number from `first` up to, but excluding, the leaver.
+/// Generates a node number in `first..LEAVER`.
 fn a_node(first: usize) -> impl Strategy<Value = u8> {
     (first..usize::from(LEAVER)).prop_map(|n| n as u8)
 }

@@ -72,7 +72,7 @@ fn all_members_detect_crash_immediately() {
     }
 }
 
-/// No other member can confirm the crash, so the node waits for more refusals.
+/// No other member can confirm the crash, so the node waits until several probes have been refused.
 #[test]
 fn last_member_detects_crash_alone() {
     let mut net = cluster(2, Lifelines::On);
@@ -170,7 +170,7 @@ fn brief_refusals_cause_no_down() {
 }
 
 /// A firewall rejects everything that node 0 sends, including relay requests. Node 0 wrongly
-/// declares other members down, and they refute it.
+/// declares other members down, and they refute those reports.
 #[test]
 fn false_downs_from_firewalled_node_do_not_spread() {
     let mut net = cluster(8, Lifelines::On);

@@ -1,4 +1,4 @@
-//! Ctrl-C handling: cancels the simulations, and lets the command print the results so far.
+//! Ctrl-C handling: cancels the simulations and lets the command print the results so far.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

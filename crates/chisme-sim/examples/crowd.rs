@@ -29,8 +29,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// How long to sleep once the simulation has caught up with real time.
 const TICK: Duration = Duration::from_millis(1);
 
-/// The maximum virtual time simulated between socket polls. One change keeps 10,000 nodes busy for
-/// seconds, and small steps keep them responsive to real agents in the meantime.
+/// The maximum virtual time simulated between socket polls. Simulating one change across 10,000
+/// nodes takes seconds, so steps must be small for the nodes to keep answering real agents.
 const STEP: Duration = Duration::from_micros(200);
 
 /// Abort if a step takes longer than this. Real agents would see the nodes as overloaded, which
@@ -109,7 +109,7 @@ fn main() -> anyhow::Result<()> {
                 unsent.push(change_service(&mut cluster, changes % (nodes - DOWN_NODES), names));
                 continue;
             }
-            // Odd changes make a node leave, and even changes bring the same node back.
+            // Alternate between making a node leave and restarting that node.
             let nth = (changes - 1) / 2 % (nodes - FIRST_TO_LEAVE);
             let label = format!("n{}", FIRST_TO_LEAVE + nth);
             if changes % 2 == 1 { cluster.leave(&label) } else { cluster.start(&label) }
@@ -136,10 +136,11 @@ fn register_services(cluster: &mut Simulation, nodes: usize, names: usize) {
     cluster.run_live(Duration::from_secs(5));
 }
 
-/// Gives one of a node's services a unique new tag, and returns the service.
+/// Gives one of a node's services a unique new tag and returns the service.
 fn change_service(cluster: &mut Simulation, node: usize, names: usize) -> Service {
     let mut changed = service(node, node / 7 % SERVICES_PER_NODE, names);
-    // Scramble the tag so that it appears verbatim in the delta, where `report_sent` can find it.
+    // Record changes are sent as deltas. Use a random-looking tag that shares no text with the old
+    // record, so that it is sent verbatim and `report_sent` can find it.
     let unique = cluster.event_count().wrapping_mul(0x9e37_79b9_7f4a_7c15);
     changed.tags = vec![format!("{unique:016x}")];
     cluster.edit_record(&format!("n{node}"), RecordEdit::Put(changed.clone()));

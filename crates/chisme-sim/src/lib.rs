@@ -104,17 +104,17 @@ pub use world::{Datagram, Network, ProcessLog, Setup, describe, describe_cause, 
 
 use std::time::Duration;
 
-/// Returns a duration of this many seconds.
+/// Creates a duration from a number of seconds.
 pub const fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// Returns a duration of this many milliseconds.
+/// Creates a duration from a number of milliseconds.
 pub const fn millis(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)
 }
 
-/// Returns a duration of this many microseconds.
+/// Creates a duration from a number of microseconds.
 pub const fn micros(microseconds: u64) -> Duration {
     Duration::from_micros(microseconds)
 }

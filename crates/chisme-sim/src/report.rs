@@ -1,4 +1,4 @@
-//! Summarizes run results per grid point, and renders them as JSON.
+//! Summarizes run results per grid point and renders them as JSON.
 
 use std::collections::BTreeMap;
 

@@ -10,16 +10,18 @@ use tokio::sync::watch;
 use tokio::task::unconstrained;
 use tonic::transport::{Channel, Endpoint};
 
-/// The open connections, each as its member's session and a sender that closes it.
+/// The open connections. Each entry holds the member's session and a sender that closes the
+/// connection.
 type Open = Arc<Mutex<Vec<(Session, watch::Sender<bool>)>>>;
 
 /// Creates a lazily connecting channel for an endpoint.
 pub(crate) type Connect = Box<dyn Fn(Endpoint) -> Channel + Send>;
 
-/// Opens connections, and closes them when their member goes down.
+/// Opens connections and closes them when their member goes down.
 pub(crate) struct Connections {
     open: Open,
-    /// The membership events, until the first connection hands them to [`close_on_member_down`].
+    /// The membership event stream. Moved into the [`close_on_member_down`] task when the first
+    /// connection is opened.
     events: Option<Events>,
     connect: Connect,
 }
@@ -44,7 +46,7 @@ impl Connections {
         Self { open: Arc::default(), events: Some(events), connect }
     }
 
-    /// Returns a connection that connects on first use, and closes when `member` goes down.
+    /// Returns a connection that is established on first use and closes when `member` goes down.
     pub(crate) fn open(&mut self, endpoint: Endpoint, member: Session) -> Connection {
         let (close, closed) = watch::channel(false);
         self.open.lock().unwrap_or_else(PoisonError::into_inner).push((member, close));
@@ -81,7 +83,7 @@ async fn close_on_member_down(mut events: Events, open: Open) {
     }
 }
 
-/// Returns whether `event` implies that the member with this session is down.
+/// Returns whether `event` implies that the member with the given session is down.
 fn shows_down(event: &Event, session: Session) -> bool {
     match event {
         Event::Down(member) => member.session == session,

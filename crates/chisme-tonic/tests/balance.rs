@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 
 async fn node(name: &str, cookie: &Cookie) -> Cluster {
     let addr = "127.0.0.1:0".parse().expect("an address");
-    // Lower `max_freeze` from its default of 10 s, so that a frozen server is reported down sooner.
+    // Lower `max_freeze` from its default of 10 s so that a frozen server is reported down sooner.
     let max_freeze = Duration::from_secs(4);
     let builder = Cluster::builder(name).cookie(cookie.clone()).bind(addr).max_freeze(max_freeze);
     builder.start().await.expect("start the node")
@@ -49,7 +49,7 @@ async fn call(client: &mut HealthClient<ServiceChannel>) -> Result<(), Status> {
 async fn request_without_an_instance_fails_at_once() {
     let client = node("client@h", &Cookie::random()).await;
     let mut health = HealthClient::new(chisme_tonic::channel(&client, "health"));
-    // Pause the clock, so that time elapses only if the call waits for a timer.
+    // Pause the clock so that time elapses only if the call waits for a timer.
     tokio::time::pause();
     let begun = Instant::now();
     let error = call(&mut health).await.expect_err("nothing runs");
@@ -62,7 +62,7 @@ async fn routed_request_reaches_its_instance_and_no_other() {
     let (a, b) = (node("a@h", &cookie).await, node("b@h", &cookie).await);
     b.connect(&a.local_addrs()[0].to_string()).await.expect("connect");
     let _server = serve(&a, Server::builder()).await;
-    // Register a closed port on b, so that a call succeeds only if it is routed to a.
+    // Register a closed port on b so that a call succeeds only if it is routed to a.
     let _closed = b.register(Service::new("health", 1)).await.expect("register the service");
     let mut instances = a.watch("health");
     while instances.next().await.expect("it runs").len() < 2 {}
@@ -161,8 +161,8 @@ async fn requests_to_a_frozen_server_end_when_it_is_down() {
     frozen.await.expect("it runs");
     let error = call(&mut hasty).await.expect_err("it is frozen");
     assert_eq!(error.code(), Code::Cancelled, "{error}");
-    // The server's node runs on its own thread and is not frozen, so block its traffic to get it
-    // declared down.
+    // Blocking the server's thread does not freeze its chisme node, which has its own thread. Block
+    // the node's traffic too so that it is declared down.
     let silence = async { server.block(vec![seed]).await.expect("block the peer") };
     let ended = async { tokio::join!(call(&mut health), stream.message(), silence) };
     let (called, streamed, ()) = tokio::time::timeout(TIMEOUT, ended).await.expect("they end");

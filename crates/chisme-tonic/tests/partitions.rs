@@ -33,7 +33,7 @@ fn connect(endpoint: Endpoint) -> Channel {
     }))
 }
 
-/// Accepts turmoil connections, and bridges each to a `DuplexStream` that tonic's server can use.
+/// Accepts turmoil connections and bridges each to a `DuplexStream` that tonic's server can use.
 async fn incoming() -> io::Result<ReceiverStream<io::Result<DuplexStream>>> {
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT)).await?;
     let (sender, connections) = mpsc::channel(1);
@@ -47,7 +47,7 @@ async fn incoming() -> io::Result<ReceiverStream<io::Result<DuplexStream>>> {
     Ok(ReceiverStream::new(connections))
 }
 
-/// Calls `stock` for 15 s, and returns the results.
+/// Calls `stock` for 15 s and returns the results.
 async fn results(cluster: &Cluster) -> Vec<String> {
     let mut lines = Vec::new();
     let calls = calls::call(cluster, "stock", connect, |line| lines.push(line));

@@ -36,7 +36,7 @@ pub(crate) async fn run(
     mut say: impl FnMut(String),
 ) -> anyhow::Result<()> {
     let mut end = pin!(end);
-    // Register as `Starting`, so that peers see the service but do not use it yet.
+    // Register as `Starting` so that peers see the service but do not use it yet.
     let billing = Service::new("billing", port).version("2.3").status(ServiceStatus::Starting);
     let registered = cluster.register(billing).await?;
     // A real service would open its port and fill its caches here.

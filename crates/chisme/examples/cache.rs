@@ -31,7 +31,7 @@ impl Store {
     }
 
     fn write(&self, key: &str, value: &str) -> io::Result<()> {
-        // Write to a temporary file and rename it, so that readers never see a partial value.
+        // Write to a temporary file and rename it so that readers never see a partial value.
         let new = self.0.join(format!(".{key}"));
         fs::write(&new, value)?;
         fs::rename(new, self.0.join(key))
@@ -61,7 +61,7 @@ fn read_all(cache: &mut HashMap<String, String>, store: &Store) -> io::Result<us
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    // Install the signal handlers first, so that a signal during startup does not kill the process.
+    // Install the signal handlers first so that a signal during startup does not kill the process.
     let asked_to_end = shutdown_signal();
     let mut args = std::env::args().skip(1);
     let folder = args.next().context("usage: cache FOLDER NAME@HOST [SEED...]")?;
@@ -85,7 +85,7 @@ pub(crate) async fn run(
 ) -> anyhow::Result<()> {
     let mut end = pin!(end);
     let name = cluster.name().as_str();
-    // Subscribe before caching anything, so that no invalidation is missed.
+    // Subscribe before caching anything so that no invalidation is missed.
     let mut changes = cluster.subscribe("cache");
     let mut cache = HashMap::new();
     let mut second = tokio::time::interval(Duration::from_secs(1));

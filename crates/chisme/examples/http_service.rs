@@ -36,7 +36,8 @@ async fn main() -> anyhow::Result<()> {
 
     let cookie = Cookie::new(&std::env::var("CHISME_COOKIE").context("set CHISME_COOKIE")?)?;
     let mut builder = Cluster::builder(&name).cookie(cookie);
-    // On Kubernetes the seed lists all pods, so a pod that cannot join must not become ready.
+    // On Kubernetes, the seed resolves to every pod. A pod that cannot reach the others should stay
+    // unready rather than start its own cluster.
     builder = builder.require_seeds(std::env::var_os("KUBERNETES_SERVICE_HOST").is_some());
     for seed in args {
         builder = builder.seed(&seed);
@@ -63,7 +64,7 @@ pub(crate) async fn run(
     let drained = drained(end, registered);
     axum::serve(listener, routes).with_graceful_shutdown(drained).await?;
 
-    // Leave gracefully, so that peers do not report a failure.
+    // Leave gracefully so that peers do not report a failure.
     cluster.leave().await;
     Ok(())
 }

@@ -57,8 +57,8 @@ struct Quota {
     cached_limits: Mutex<BTreeMap<String, u64>>,
 }
 
-/// Usage counts by key. Each count is a sum of uniquely named parts, which makes handovers
-/// idempotent.
+/// Usage counts by key. Each count is a sum of uniquely named parts, so a part that is handed over
+/// twice is only counted once.
 #[derive(Default)]
 struct Counts {
     parts: BTreeMap<String, BTreeMap<String, u64>>,
@@ -103,7 +103,7 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// Sends one line to an instance, and returns its answer.
+/// Sends one line to an instance and returns its answer.
 pub(crate) async fn call(addr: SocketAddr, request: &str) -> anyhow::Result<String> {
     let exchange = async {
         let mut stream = BufReader::new(TcpStream::connect(addr).await?);

@@ -57,7 +57,7 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// Returns the shards that this node owns, and reports which ones it has gained and lost.
+/// Returns the shards that this node owns and reports which ones it has gained and lost.
 fn rebalance(
     owners: &Owners,
     before: &BTreeSet<u64>,

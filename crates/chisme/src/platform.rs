@@ -24,7 +24,7 @@ pub(crate) type Bound = Result<Box<dyn Transport>, (SocketAddr, io::Error)>;
 
 /// The host of a node.
 pub(crate) trait Platform: Debug + Send + Sync {
-    /// Spawns a node, and drops `on_end` once the node's sockets are closed. Returns the node's
+    /// Spawns a node and drops `on_end` once the node's sockets are closed. Returns the node's
     /// thread, if it has a dedicated one.
     fn spawn(
         &self,
@@ -48,7 +48,7 @@ pub(crate) trait Platform: Debug + Send + Sync {
     /// Creates a timer. Must be called from the node's task.
     fn alarm(&self) -> Alarm;
 
-    /// Returns random bytes for the node with this name.
+    /// Returns random bytes for the node named `node`.
     fn random_bytes(&self, node: &str) -> io::Result<[u8; 32]>;
 
     /// Binds all of `addrs`, or none if any bind fails. Must be called from the node's task.
@@ -64,7 +64,7 @@ pub(crate) trait Platform: Debug + Send + Sync {
 }
 
 impl dyn Platform {
-    /// Runs blocking work without stalling other tasks, and returns its result.
+    /// Runs blocking work without stalling other tasks and returns its result.
     pub(crate) fn unblock<T, W>(&self, work: W) -> impl Future<Output = T> + Send + use<T, W>
     where
         T: Send + 'static,

@@ -25,7 +25,7 @@ class Delivery:
 
 
 def deliveries(history: History, since: float, until: float) -> Iterator[Delivery]:
-    """Yields the deliveries of the confirmed messages that were sent in this period.
+    """Yields the deliveries of the confirmed messages sent between `since` and `until`.
 
     All readers subscribe before the first message, and outlive their agents.
     """

@@ -50,7 +50,7 @@ class Connection(Enum):
 
     # Stays connected for as long as the agent runs.
     STEADY = "steady"
-    # Disconnects every few seconds, and reconnects with Last-Event-ID.
+    # Disconnects every few seconds and reconnects with Last-Event-ID.
     FLAKY = "flaky"
 
 
@@ -115,7 +115,7 @@ class Checkpoint(Entry):
 
 @dataclass(frozen=True)
 class Repairing(Entry):
-    """The lab restarts these agents with a common cookie, between two rounds."""
+    """The lab restarts the agents in `nodes` with a common cookie, between two rounds."""
 
     nodes: list[int]
 
@@ -138,7 +138,7 @@ class Stopped(Entry):
 
 @dataclass(frozen=True)
 class PowerLost(Entry):
-    """The host dies silently, and loses its runtime directory."""
+    """The host dies silently and loses its runtime directory."""
 
     node: int
 
@@ -278,7 +278,8 @@ class TakenOut(Entry):
 
     node: int
     service: str
-    # True if the agent confirmed a client's request, False if its own probe found the failure.
+    # True if a client requested the change and the agent confirmed it. False if the agent's own
+    # health check found the failure.
     is_confirmed: bool
 
 

@@ -79,7 +79,7 @@ class Api:
         if socket is None:
             raise RequestFailed("the agent has no socket")
         content = "" if body is None else json.dumps(body)
-        # Use HTTP/1.0, so that the response is not chunked and ends when the connection closes.
+        # Use HTTP/1.0 so that the response is not chunked and ends when the connection closes.
         lines = [f"{method} {path} HTTP/1.0", "Host: localhost", f"Content-Length: {len(content)}"]
         lines += [f"{name}: {value}" for name, value in headers.items()]
         try:

@@ -1,4 +1,4 @@
-"""The end of a round: waits for the agents to converge, and records what they report."""
+"""The end of a round: waits for the agents to converge and records what they report."""
 
 import asyncio
 import os
@@ -21,19 +21,20 @@ CONVERGENCE_TIMEOUT = 60
 DELIVERY_TIMEOUT = 25
 # How long to keep waiting for a message whose reader has already received `missed`.
 CATCH_UP_TIMEOUT = 10
-# Agents that reject each other's keys cannot converge, so the lab gives up sooner.
+# A shorter timeout for when agents reject each other's keys, since they cannot converge.
 LOCKOUT_TIMEOUT = 10
-# How long to let the cluster settle, because the single-fault promises assume a steady state. A
-# node may skip messages for 5 s after it joins, and repeats a departed sender's last message number
-# after 9.4 s. Both can cause a late `missed` (protocol.md, Records and messages).
+# How long to let the cluster settle because the single-fault promises assume a steady state. Until
+# then, readers may still get `missed` events: a node may skip messages for 5 s after it joins, and
+# it announces a departed sender's last message number again after 9.4 s (protocol.md, Records and
+# messages).
 WARM_UP = 12
-# How long writers continue after the faults end, so that some writes overlap with recovery.
+# How long writers continue after the faults end so that some writes overlap with recovery.
 WRITING_AFTER_HEALING = 1
 POLL_SECONDS = 0.1
 
 
 async def checkpoint(cluster: Cluster, round_start: float) -> Checkpoint:
-    """Waits for convergence after the faults end, and records the state. Leaves writers paused."""
+    """Waits for convergence after the faults end and records the state. Leaves writers paused."""
     recorder = cluster.recorder
     healed = recorder.now()
     recorder.add(Healed(healed))

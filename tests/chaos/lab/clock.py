@@ -10,7 +10,7 @@ def build_library(folder: Path) -> Path:
     library = folder / "clock.so"
     source = Path(__file__).with_name("clock.c")
     command = ["cc", "-shared", "-fPIC", "-O1", "-o", str(library), str(source), "-ldl"]
-    # Set TMPDIR, so that files left by an interrupted compiler are removed with the folder.
+    # Set TMPDIR so that files left by an interrupted compiler are removed with the folder.
     subprocess.run(command, env=os.environ | {"TMPDIR": str(folder)}, check=True)
     return library
 

@@ -56,7 +56,7 @@ class Cluster:
 
 
 def fork(rng: random.Random) -> random.Random:
-    """Derives a per-task random generator, so that scheduling does not affect a task's choices."""
+    """Derives a per-task random generator so that scheduling does not affect a task's choices."""
     return random.Random(rng.getrandbits(64))
 
 

@@ -1,7 +1,7 @@
 """Fault injection. Each function returns once its fault has ended.
 
-In a single-fault round, a fault stays within the limits for which guarantees.md promises that no
-member is reported down. In a mixed round it goes beyond them.
+guarantees.md promises that faults within certain limits cause no false down reports. Single-fault
+rounds stay within those limits, while mixed rounds may exceed them.
 """
 
 import asyncio
@@ -71,7 +71,7 @@ async def leave(context: Context) -> None:
 
 
 async def restart_all(context: Context) -> None:
-    """Stops all agents at once, and starts them at different times."""
+    """Stops all agents at once and starts them at different times."""
     how = context.rng.choice([SIGKILL, SIGTERM])
     restarts = []
     for host in context.take_hosts(len(context.cluster.hosts)):

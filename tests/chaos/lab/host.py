@@ -45,7 +45,7 @@ class Host:
         self.node = node
         # The current or most recent agent process.
         self.process = Process(node, run=0)
-        # Set once the agent responds, and cleared when it is stopped.
+        # Set once the agent responds and cleared when it is stopped.
         self.ready = asyncio.Event()
         # The boot number, incremented on each power loss.
         self.boot = 1
@@ -82,14 +82,14 @@ class Host:
         return self.process.run > 0 and self._agent.process.returncode is None
 
     async def start(self) -> None:
-        """Starts the host's processes, and waits until the agent responds or exits."""
+        """Starts the host's processes and waits until the agent responds or exits."""
         self.process = Process(self.node, self.process.run + 1)
         self._is_stopping = False
         self._recorder.add(Started(self._recorder.now(), self.process))
         self._start_agent()
         self._watcher = asyncio.create_task(self._record_exit(self._agent.process))
         with self.leader_log.open("a") as log:
-            # Close any open term, because a killed leader cannot log that its term ended.
+            # Close any open term because a killed leader cannot log that its term ended.
             log.write("no\n")
         variables = self.clock.environment | {"CHISME_COOKIE": LEADER_COOKIE}
         self._leader = Child(self._leader_command(), self.leader_log, self._namespace, variables)

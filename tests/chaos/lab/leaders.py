@@ -3,13 +3,17 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-# A longer gap between two leadership checks means that the process was stalled, and ends the term.
+# The longest gap between two leadership checks in one term. A longer gap means that the process was
+# stalled, so the term is treated as ended.
 MAX_PAUSE_SECONDS = 0.25
 
 
 @dataclass
 class Term:
-    """Proven leadership in monotonic time, from after the first "yes" check to before the last."""
+    """A period in which a node was certainly the leader, in monotonic time.
+
+    It runs from the end of the first successful lease check to the start of the last one.
+    """
 
     since: float
     until: float

@@ -36,7 +36,7 @@ class Network:
         self._recorder = recorder
         self._addresses: dict[int, str] = {}
         self._impairments: list[Impairment] = []
-        # Serialises network changes, because faults can overlap.
+        # Serialises network changes because faults can overlap.
         self._lock = asyncio.Lock()
 
     async def create(self, nodes: range) -> None:

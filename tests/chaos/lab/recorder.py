@@ -11,7 +11,7 @@ class Recorder:
     def __init__(self, folder: Path) -> None:
         self.entries: list[Entry] = []
         self._origin = time.monotonic()
-        # Use line buffering, so that the history survives an interrupted run.
+        # Use line buffering so that the history survives an interrupted run.
         self._file = (folder / file.FILE_NAME).open("w", buffering=1)
 
     def now(self) -> float:

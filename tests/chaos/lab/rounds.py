@@ -13,18 +13,18 @@ from lab.cluster import Cluster, fork
 from lab.faults import RECIPES, Context
 from lab.options import Options
 
-# Choices for a sender's mean interval between messages, in seconds. Infrequent senders matter most,
-# because no follow-up message reveals a gap.
+# Choices for a sender's mean interval between messages, in seconds. Long intervals are the hardest
+# case, because a lost message is not soon followed by another that reveals the gap.
 MESSAGE_PAUSES = [0.3, 2, 15, 15, 60]
 # The duration and mean message interval of the initial, fault-free round.
 FAULTLESS_SECONDS = 8
 FAULTLESS_MESSAGE_PAUSE = 0.3
-# Several times the length of the longest round, so that only a hung process triggers it.
+# Several times the length of the longest round so that only a hung process triggers it.
 ROUND_TIMEOUT = 600
 
 
 def run_rounds(options: Options) -> None:
-    """Runs the whole test, and writes its history. Must be called in a sandbox."""
+    """Runs the whole test and writes its history. Must be called in a sandbox."""
     asyncio.run(_run_with_clients(options))
 
 
@@ -75,7 +75,8 @@ async def _play_round(
     cluster: Cluster, faults: list[Fault], is_first: bool, options: Options, rng: random.Random
 ) -> None:
     if set(faults) == {Fault.LEAVE}:
-        # Graceful restarts must not cause `missed`, so wait out any from the previous round first.
+        # This round must cause no `missed` events, so first wait for any that are still due from
+        # the previous round.
         await asyncio.sleep(WARM_UP)
     start = _begin_round(cluster, faults)
     for writer in cluster.writers:

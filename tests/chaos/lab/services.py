@@ -161,7 +161,7 @@ class Services:
         return boot
 
     async def _observe(self) -> None:
-        """Polls the agent's own services, and records the first response and every change."""
+        """Polls the agent's own services and records the first response and every change."""
         last = None
         while True:
             process, boot, asked = self._host.process, self._host.boot, self._recorder.now()
@@ -223,7 +223,7 @@ class Proxy:
             self._backends = sorted(row["Service"]["Address"] for row in rows)
 
     async def call_backends(self) -> list[str]:
-        """Sends a request to each backend, and returns the addresses with failures marked."""
+        """Sends a request to each backend and returns the addresses with failures marked."""
         return [await asyncio.to_thread(_call, address) for address in self._backends]
 
 

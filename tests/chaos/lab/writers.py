@@ -70,7 +70,10 @@ class Writer:
 
     @asynccontextmanager
     async def _turn(self, mean_pause: Callable[[], float]) -> AsyncIterator[None]:
-        """Sleeps for a random time, tracking changes to the mean, then waits until it may send."""
+        """Sleeps for a random time, then waits until the writer is unpaused and the agent is ready.
+
+        Calls `mean_pause` every 0.5 s so that a new mean also affects the current sleep.
+        """
         remaining_share = self._rng.expovariate(1)
         while remaining_share * mean_pause() > 0.5:
             remaining_share -= 0.5 / mean_pause()
@@ -145,7 +148,7 @@ class Writer:
 
     def _set_tag(self) -> Change:
         key = self._rng.choice("abc")
-        # Occasionally pad the value, so that it spans more than one datagram.
+        # Occasionally pad the value so that it spans more than one datagram.
         value = str(next(self._numbers)) + "x" * self._rng.choice([0, 0, 0, 1500])
         tags = self.record.tags | {key: abbreviate(value)}
         return Change("PATCH", "/v1/tags", {key: value}, Record(tags, self.record.web))

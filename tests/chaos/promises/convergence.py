@@ -13,7 +13,7 @@ from promises.promise import Cases, Held, Kind, Quote, Violation, promise
     ),
 )
 def views_converge(history: History) -> Cases:
-    """Every agent has joined, and sees all members as alive at their current addresses."""
+    """Every agent has joined and sees all members as alive at their current addresses."""
     for round_ in history.rounds:
         state = round_.checkpoint.state
         if state.is_split_by_keys() and history.during(round_, Rotated):

@@ -4,8 +4,8 @@ from history.entries import Connection, Fault, Frozen, MemberEvent, Stopped
 from history.index import History, Round
 from promises.promise import Cases, Held, Kind, Quote, Violation, promise
 
-# Tight enough to fail without lifelines, where detection takes over 3 s. The benchmarks measure the
-# exact time.
+# The deadline for detecting a process crash. Without lifelines, detection takes over 3 s, so the
+# check fails if they stop working. The benchmarks measure the exact time.
 CRASH_DETECTION_SECONDS = 1
 DEAD_HOST_DETECTION_SECONDS = 12
 
@@ -79,7 +79,7 @@ def _check_detection(history: History, fault: Fault, seconds: float) -> Cases:
 
 
 def check_nobody_down(history: History, fault: Fault) -> Cases:
-    """No agent reports a member down in a round that has only this fault."""
+    """No agent reports a member down in a round whose only fault is `fault`."""
     for round_ in history.single_fault_rounds(fault):
         yield _check_none(round_, _events(history, round_, "down"))
 

@@ -67,7 +67,7 @@ def last_event_id(history: History) -> Cases:
 
 def _replay(history: History, reader: Reader) -> Cases:
     up: set[int | None] = set()
-    # The members whose last event is `down`, and those that the snapshot does not list.
+    # The members that may be down: their last event was `down`, or the snapshot did not list them.
     down: set[int | None] = set()
     for entry in history.seen_by(reader):
         if isinstance(entry, Snapshot):

@@ -44,8 +44,8 @@ ORDER = Quote(
 def no_silent_loss(history: History) -> Cases:
     """Each reader gets each confirmed message, or a `missed` after the message was sent.
 
-    The `missed` must arrive by the next checkpoint without a partition. Any later `missed` has a
-    different cause.
+    The `missed` must arrive by the next checkpoint at which the cluster is not partitioned. A later
+    `missed` does not count, because it has a different cause.
     """
     for delivery, deadline in _due_deliveries(history):
         message = delivery.message
@@ -171,8 +171,8 @@ def message_content(history: History) -> Cases:
 def publish_confirmation(history: History) -> Cases:
     """A publish fails if the sender's host is isolated for the whole request.
 
-    Agents without peers are exempt. In the lab, an agent can only be `First` after a power loss has
-    erased its memory of earlier peers.
+    An agent is exempt if all its peers have stopped, or if it may consider itself the first node of
+    a new cluster. In the lab, the latter only happens after a power loss erases its saved peers.
     """
     for message in history.messages.values():
         if not _was_isolated(history, message):
@@ -191,7 +191,7 @@ def publish_confirmation(history: History) -> Cases:
     Quote("If `PublishError::may_have_been_delivered` is false, no reader gets the message."),
 )
 def publish_error(history: History) -> Cases:
-    """An error says whether the message may have been delivered. If not, no reader gets it."""
+    """A publish error says "not sent" or "maybe delivered". No reader gets an unsent message."""
     receivers = {entry.message: entry.reader for entry in history.all(Received)}
     for answer in history.all(Published):
         if answer.outcome is Outcome.OTHER_ERROR:
@@ -215,8 +215,8 @@ def publish_error(history: History) -> Cases:
 def catch_up(history: History) -> Cases:
     """No message is lost to a single fault that lasts under a minute and stops no process.
 
-    Packet loss is excluded, because it can delay a repair beyond 3 s. The `missed_per_loss_round`
-    figure tracks that case.
+    Packet loss is excluded: a node gives up on a lost message after 3 s, and under packet loss the
+    retransmission can take longer. The `missed_per_loss_round` figure tracks that case.
     """
     faults = [Fault.PARTITION, Fault.PARTIAL, Fault.FREEZE]
     faults += [Fault.ADDRESS, Fault.CLOCK, Fault.ROTATE]
@@ -272,7 +272,7 @@ def _may_be_first(history: History, process: Process, time: float) -> bool:
 
 
 def _has_outlived_peers(history: History, process: Process, time: float) -> bool:
-    """Returns whether the process had peers, and all of them had left or exited by that time."""
+    """Returns whether the process had peers, and all of them had left or exited by `time`."""
     peers = history.processes_met(process, time)
     return bool(peers) and all(history.stopped(peer) < time for peer in peers)
 

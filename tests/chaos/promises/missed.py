@@ -21,9 +21,11 @@ from promises.promise import Cases, Held, Kind, Quote, Violation, promise
 # The maximum skew between two readers of one agent, in seconds. Includes the 500 ms window in which
 # `missed` events are coalesced (protocol.md, Records and messages).
 EVENT_DELAY = 1.5
-# How long a join may cause `missed` (protocol.md, Records and messages, rule 5).
+# How long after joining a node may still report `missed` (protocol.md, Records and messages, rule
+# 5).
 JOIN_SECONDS = 5
-# Long enough for each side of a partition to declare the other side down, or itself cut off.
+# Long enough for each side of a partition to declare the other side down or notice that it is cut
+# off.
 PARTITION_DETECTION_SECONDS = 15
 
 REASONS = Quote(
@@ -38,7 +40,10 @@ REASONS = Quote(
     Quote("If a member that is down turns out to have left, `Missed` comes then"),
 )
 def missed_when_in_doubt(history: History) -> Cases:
-    """`missed` accompanies `cut_off`, `reconnected`, `down`, and `up` or `left` after `down`."""
+    """A reader gets `missed` with each event that suggests that messages were lost.
+
+    These events are `cut_off`, `reconnected` and `down`, plus `up` or `left` for a down member.
+    """
     for node in history.nodes:
         missed = history.missed_at(Reader(node, CACHE))
         for event in _doubts(history, node):
@@ -52,7 +57,7 @@ def missed_when_in_doubt(history: History) -> Cases:
 
 @promise(Kind.TIMING, REASONS)
 def partition_causes_missed(history: History) -> Cases:
-    """Each reader gets `missed` during a long partition and after it, whatever the events say."""
+    """Readers get `missed` during and after a long partition, regardless of membership events."""
     for round_ in history.single_fault_rounds(Fault.PARTITION):
         began, healed = history.during(round_, LinksChanged)
         if healed.time - began.time < PARTITION_DETECTION_SECONDS:
@@ -77,7 +82,7 @@ def partition_causes_missed(history: History) -> Cases:
     Quote("The first 5 s after this node joins are exempt."),
 )
 def no_needless_missed(history: History) -> Cases:
-    """Without a fault, or with graceful restarts only, a reader gets `missed` only for a join."""
+    """In a round with no faults other than graceful restarts, only a join may cause `missed`."""
     for round_ in history.rounds:
         if not {Fault.LEAVE}.issuperset(round_.faults):
             continue
@@ -121,7 +126,7 @@ def _deadline(history: History, node: int, time: float) -> float:
 
 
 def _is_settled_member(history: History, node: int, time: float) -> bool:
-    """Returns whether the agent is running, and has had peers for longer than a join takes."""
+    """Returns whether the agent is running and has had peers for longer than a join takes."""
     since = time - JOIN_SECONDS - EVENT_DELAY
     process = history.process_at(node, time)
     if history.started(process) > since or history.stopped(process) < time:

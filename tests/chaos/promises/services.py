@@ -87,7 +87,7 @@ def _was_killed_before_saving(history: History, out: TakenOut) -> bool:
     for stopped in history.all(Stopped):
         if stopped.process.node != out.node or stopped.signal != "SIGKILL":
             continue
-        # Allow a negative interval, because the lab may log the result just after the kill.
+        # Allow a negative interval because the lab may log the result just after the kill.
         if -1 < history.running_time(out.node, out.time, stopped.time) < UNSAVED_SECONDS:
             return True
     return False

@@ -111,7 +111,7 @@ class SampleRun:
         self.add(*(dataclasses.replace(entry, **fields) for entry in entries))
 
     def change_agents(self, nodes: list[int], **fields: Any) -> None:
-        """Changes what these agents report at the checkpoint."""
+        """Changes what the agents in `nodes` report at the checkpoint."""
         (checkpoint,) = self.find(Checkpoint)
         agents = checkpoint.state.agents
         for node in nodes:

@@ -1,4 +1,4 @@
-//! Parses `figures.toml`, and merges new measurements into it.
+//! Parses `figures.toml` and merges new measurements into it.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +47,7 @@ impl Figures {
         Some(self.0.get(section)?.figures.get(name)?)
     }
 
-    /// Replaces the figures of one section, and returns a line for each figure that differs.
+    /// Replaces the figures of one section and returns a line for each figure that differs.
     pub(crate) fn record(
         &mut self,
         section: &str,
@@ -133,7 +133,7 @@ mod tests {
         figures = { crash = "4 s" }
     "#;
 
-    /// Records `lines`, and returns the changes and the figures after a round trip through TOML.
+    /// Records `lines` and returns the changes and the figures after a round trip through TOML.
     fn record(section: &str, lines: &str) -> Result<(Vec<String>, Figures)> {
         let mut figures = Figures::parse(FILE)?;
         let changes = figures.record(section, "measure", "2026-02-02", parse_lines(lines)?);

@@ -1,4 +1,4 @@
-//! Records measured figures in `figures.toml`, and keeps the documents that quote them up to date.
+//! Records measured figures in `figures.toml` and keeps the documents that quote them up to date.
 //!
 //! The measurements come from the `.ci/nightly` jobs and the scripts in `tests/bench`.
 

@@ -28,7 +28,7 @@ struct Table {
 }
 
 impl Page {
-    /// Parses `quotes.toml`, and returns the pages by path.
+    /// Parses `quotes.toml` and returns the pages by path.
     pub(crate) fn parse_all(text: &str) -> Result<BTreeMap<String, Self>> {
         Ok(toml::from_str(text)?)
     }
@@ -129,7 +129,7 @@ fn look_up(placeholder: &str, figures: &Figures) -> Result<String> {
     let (section, name) = placeholder
         .split_once(':')
         .with_context(|| format!("expected `section: name`, found {placeholder:?}"))?;
-    // Collapse whitespace, because an empty cell leaves a double space in the name.
+    // Collapse whitespace because an empty cell leaves a double space in the name.
     let name = name.split_whitespace().collect::<Vec<_>>().join(" ");
     match figures.value(section, &name) {
         Some(value) => Ok(value.to_owned()),

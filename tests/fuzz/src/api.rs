@@ -14,14 +14,14 @@ use chisme_cli::fuzzing::{Agent, OPENAPI, Socket, paths};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha512};
 
-/// How long to wait for a response. Kept short, because some requests block on the network.
+/// How long to wait for a response. Kept short because some requests block on the network.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// Raw requests that contain these strings are skipped. A health check could contact other hosts,
 /// and a JSON `\u` escape could disguise the word `check`.
 const FORBIDDEN: [&[u8]; 2] = [b"check", b"\\u"];
 
-/// Loopback targets for generated health checks, so that fuzzing never contacts other hosts.
+/// Loopback targets for generated health checks so that fuzzing never contacts other hosts.
 const CHECK_TARGETS: [&str; 2] = ["tcp://127.0.0.1:9", "http://127.0.0.1:9/"];
 
 const CONSUL: &str = include_str!("consul.json");
@@ -29,9 +29,9 @@ const CONSUL: &str = include_str!("consul.json");
 /// Boundary values for integer fields.
 const INTEGERS: [u64; 5] = [0, 1, u16::MAX as u64, u32::MAX as u64, u64::MAX];
 
-/// Numbers to embed in strings, which random mutation rarely finds: a small value, a value that
-/// carries into the next unit, and two that overflow. Keep the list short, because every entry
-/// makes each combination less likely.
+/// Numbers to embed in strings, since random mutation rarely produces them: a small value, a value
+/// that carries into the next unit (1,000 ms), and two that cause overflows. Keep the list short,
+/// because every entry makes each combination less likely.
 const NUMBERS: [u64; 4] = [1, 1_000, u32::MAX as u64, u64::MAX];
 
 /// Duration suffixes to append to [`NUMBERS`].
@@ -90,7 +90,7 @@ impl Api {
         Self { agent: Agent::start(), description, operations }
     }
 
-    /// Sends one request, and checks that the agent's state survives a restart.
+    /// Sends one request and checks that the agent's state survives a restart.
     pub fn fuzz(&mut self, input: &[u8]) {
         self.send(input);
         self.agent.restart_state();
@@ -202,7 +202,7 @@ fn text(input: &mut Unstructured<'_>) -> Result<String> {
     };
     let mut text = String::new();
     for _ in 0..terms {
-        // Derive the number and the unit from one byte, so that a single mutation can change both.
+        // Derive the number and the unit from one byte so that a single mutation can change both.
         let term = input.choose_index(NUMBERS.len() * UNITS.len())?;
         text += &NUMBERS[term % NUMBERS.len()].to_string();
         text += UNITS[term / NUMBERS.len()];
@@ -234,7 +234,8 @@ mod tests {
     fn every_operation_is_reached() {
         let mut api = Api::start();
         assert!(api.operations.len() > paths().len());
-        // Sort so that services are registered before they are updated or deleted, and leave last.
+        // Order the operations so that services are registered before they are updated or deleted.
+        // The `/leave` request comes last.
         api.operations.sort_by_key(|operation| {
             let Operation { method, path, .. } = operation;
             let removes = method == "DELETE" || path.contains("deregister");
@@ -243,7 +244,7 @@ mod tests {
         let mut most_services = 0;
         for operation in &api.operations {
             if operation.method == "DELETE" {
-                // Register `web` again, because the Consul deregister route may have removed it.
+                // Register `web` again because the Consul deregister route may have removed it.
                 let register =
                     b"PUT /v1/services/web HTTP/1.1\r\nContent-Length: 10\r\n\r\n{\"port\":1}";
                 api.agent.request(Socket::Control, register, Duration::from_secs(60));

@@ -50,8 +50,8 @@ pub enum FuzzCommand {
     Assume(u8),
     /// Accept another cookie.
     SetAccepted(u8),
-    /// Act as a candidate for the golden vectors' job (`true`) or sharded service (`false`). The
-    /// byte selects the command.
+    /// Issue a candidacy command, selected by the byte. It applies to the job (`true`) or the
+    /// sharded service (`false`) named in the golden vectors.
     Candidacy(bool, u8),
 }
 

@@ -16,7 +16,7 @@ const LAST_INCARNATION: u16 = u16::MAX - 256;
 pub enum DetectorMessage {
     /// A foca packet.
     Swim(Swim),
-    /// A probe, optionally with an incarnation that the receiver must refute.
+    /// A probe. It may carry an incarnation at which the receiver must refute a suspicion.
     Probe(Option<u8>),
     /// An ack for the node's last probe, with the sender's incarnation.
     ProbeAck(u8),
@@ -27,9 +27,9 @@ pub enum DetectorMessage {
 pub enum Route {
     /// Sent straight to the node under test.
     Direct,
-    /// The node under test is asked to relay the message to this member.
+    /// The node under test is asked to relay the message to the given member.
     To(u8),
-    /// Relayed to the node under test on behalf of this member.
+    /// Relayed to the node under test on behalf of the given member.
     From(u8),
 }
 
@@ -87,7 +87,7 @@ impl DetectorMessage {
         (Kind::Relay, body)
     }
 
-    /// Returns the message's datagram kind, its variant tag inside a Relay, and its encoded fields.
+    /// Returns the message's datagram kind, its variant tag when relayed, and its encoded fields.
     fn fields(&self, author: [u8; 8], receiver: [u8; 8], token: [u8; 4]) -> (Kind, u8, Vec<u8>) {
         let mut fields = token.to_vec();
         match self {
@@ -149,7 +149,8 @@ impl Claim {
         let state = self.status % 5;
         body.push(state);
         if state == DOWN {
-            // A Down update also carries a reason, the silence in ms, and an optional reporter.
+            // A `Down` update also carries a reason, how long the member was silent (in ms), and an
+            // optional reporter.
             let has_reporter = self.status >= 128;
             body.extend([self.status / 5 % 4, 100, has_reporter.into()]);
             if has_reporter {
@@ -161,7 +162,7 @@ impl Claim {
     }
 }
 
-/// Returns the body of an Updates datagram.
+/// Returns the body of an `Updates` datagram.
 pub(crate) fn updates(claims: &[Claim]) -> Vec<u8> {
     let claims = &claims[..claims.len().min(MAX_CLAIMS)];
     let mut body = vec![0, claims.len() as u8];

@@ -28,10 +28,10 @@ pub use self::command::FuzzCommand;
 pub use self::detector::{Claim, DetectorMessage, Route, Swim};
 pub use self::samples::Sample;
 
-/// The initial number of peers. Kept small, so that random inputs often hit the same member.
+/// The initial number of peers. Kept small so that random inputs often hit the same member.
 const PEERS: u8 = 5;
 
-/// The number of distinct node names. Numbers above [`PEERS`] are not members initially.
+/// The number of distinct node names. Nodes numbered above [`PEERS`] start out as non-members.
 const NAMES: u8 = 16;
 
 /// The member limit, low enough that a few joins reach it.
@@ -44,7 +44,7 @@ pub enum Step {
     Wait(u8),
     /// A member sends a datagram of any kind.
     Body(u8, u8, Vec<u8>),
-    /// A member sends a foca packet, a Probe or a ProbeAck.
+    /// A member sends a foca packet, a probe or a probe ack.
     Detector(u8, Route, DetectorMessage),
     /// An unauthenticated datagram arrives.
     Garbage(Vec<u8>),
@@ -64,7 +64,7 @@ pub enum Step {
     Updates(u8, Vec<Claim>),
 }
 
-/// A message fragment. Its fields map to small ranges, so that random fragments often reassemble.
+/// A message fragment. Its fields map to small ranges so that random fragments often reassemble.
 #[derive(Arbitrary, Clone, Debug)]
 pub struct Fragment {
     is_requested: bool,
@@ -83,7 +83,7 @@ pub enum Report {
     HostAnswered,
     /// The last lifeline closed. The flag says whether it had been established.
     LifelineEnded(bool),
-    /// The seeds resolve to this member.
+    /// The seeds resolve to the given member.
     Seed(u8),
     /// The seed lookup failed.
     NoSeeds,
@@ -205,7 +205,7 @@ impl Member {
         member
     }
 
-    /// Delivers an unauthenticated datagram, and asserts that it has no effect.
+    /// Delivers an unauthenticated datagram and asserts that it has no effect.
     pub fn expect_silence(&mut self, bytes: &[u8]) {
         let before = self.node.members();
         self.node.handle_input(Input::Datagram { from: addr(1), bytes }, self.now);
@@ -251,7 +251,7 @@ impl Member {
 
     fn seal(&mut self, from: u8, kind: u8, sections: &[u8]) -> Vec<u8> {
         self.sequence += 1;
-        // Every datagram except a Hello is addressed to the receiver's session.
+        // Every datagram kind except `Hello` is addressed to the receiver's session.
         let receiver = if kind == Kind::Hello as u8 {
             Session::from_u64(0)
         } else {
@@ -262,8 +262,8 @@ impl Member {
             bytes.extend(number.to_be_bytes());
         }
         bytes.extend(&sections[..sections.len().min(1_178)]);
-        // If the node encrypts, encrypt seven in eight datagrams. Keys datagrams are always
-        // encrypted.
+        // If the node has encryption enabled, encrypt seven out of eight datagrams. `Keys`
+        // datagrams are always encrypted.
         let others_encrypt =
             self.node.status().encryption != Encryption::Off && !self.sequence.is_multiple_of(8);
         if others_encrypt || kind == Kind::Keys as u8 {
@@ -273,7 +273,7 @@ impl Member {
         }
     }
 
-    /// Runs up to 200 steps, and then advances the clock by two seconds.
+    /// Runs up to 200 steps and then advances the clock by two seconds.
     pub fn run_steps(&mut self, steps: &[Step]) {
         let mut last = &Step::Wait(0);
         for step in steps.iter().take(200) {
@@ -377,7 +377,7 @@ impl Member {
         }
     }
 
-    /// Drains the node's outputs, and checks the invariants that must hold after every input.
+    /// Drains the node's outputs and checks the invariants that must hold after every input.
     fn check_outputs(&mut self) {
         while let Some(output) = self.node.poll_output() {
             match output {
@@ -401,7 +401,8 @@ impl Member {
                     assert!(self.up.remove(&member.name), "it was not up: {member:?}");
                     self.down.insert(member.name);
                 }
-                // Left may follow Down, when a down member turns out to be gone for good.
+                // A `Left` event may follow a `Down` event if the member turns out to be gone for
+                // good.
                 Output::Event(Event::Left(member)) => {
                     let was_known = self.up.remove(&member.name) || self.down.remove(&member.name);
                     assert!(was_known, "it was neither up nor down: {member:?}");
@@ -419,7 +420,8 @@ impl Member {
 }
 
 impl Secrets {
-    /// Captures the nonce, challenge or token from an unencrypted Hello, HelloAck or Probe.
+    /// Captures the nonce, challenge or token from an unencrypted `Hello`, `HelloAck` or `Probe`
+    /// datagram.
     fn read(&mut self, datagram: &[u8]) {
         // Skip the 30-byte header and the Sender section to reach the body.
         let sender_len = usize::from(u16::from_be_bytes([datagram[31], datagram[32]]));
@@ -435,7 +437,7 @@ impl Secrets {
 }
 
 impl Fragment {
-    /// Returns the body of a Transfer with this fragment.
+    /// Returns the body of a `Transfer` datagram that carries this fragment.
     fn to_bytes(&self) -> Vec<u8> {
         const FRAGMENT_BYTES: u16 = 272;
         const MESSAGE: u8 = 1;
@@ -449,7 +451,7 @@ impl Fragment {
         body.extend((u16::from(count) * FRAGMENT_BYTES).to_le_bytes());
         body.extend([self.shape / 4 % count, U16_FOLLOWS]);
         body.extend(FRAGMENT_BYTES.to_le_bytes());
-        // Fill with ones, so that the reassembled message starts with a valid one-byte topic.
+        // Fill with ones so that the reassembled message starts with a valid one-byte topic.
         body.extend([1; FRAGMENT_BYTES as usize]);
         body
     }
@@ -465,11 +467,11 @@ fn append_name_and_address(number: u8, out: &mut Vec<u8>) {
     out.push(0);
 }
 
-/// Returns the sections of a datagram with this body.
+/// Returns the encoded sections of a datagram that carries `body`.
 fn sections(from: u8, kind: u8, body: &[u8]) -> Vec<u8> {
     let mut sender = Vec::new();
     append_name_and_address(from, &mut sender);
-    // Use incarnation 0, and vary the flags by member.
+    // Use incarnation 0 and vary the flags by member.
     sender.extend([0, from % 4]);
     let mut bytes = Vec::new();
     for (section, payload) in [(1, &sender[..]), (2, &body[..body.len().min(1_000)])] {
@@ -477,7 +479,8 @@ fn sections(from: u8, kind: u8, body: &[u8]) -> Vec<u8> {
         bytes.extend((payload.len() as u16).to_be_bytes());
         bytes.extend(payload);
     }
-    // Hello and Proof are padded to 448 bytes, of which 46 are header and tag.
+    // Pad `Hello` and `Proof` datagrams to 448 bytes. The header and tag take 46 bytes, which
+    // leaves 402 for the sections.
     if matches!(Kind::from_u8(kind), Some(Kind::Hello | Kind::Proof)) && bytes.len() < 402 {
         let padding = 402_usize.saturating_sub(bytes.len() + 3);
         bytes.push(4);
@@ -487,7 +490,7 @@ fn sections(from: u8, kind: u8, body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Derives the key for `purpose`, and writes its id into the header of a datagram.
+/// Derives the key for `purpose` and writes its id into the header of a datagram.
 fn key_for(purpose: &str, datagram: &mut [u8]) -> Vec<u8> {
     let mut key = [0; 36];
     Hkdf::<Sha256>::new(None, &[0x5a; 32])

@@ -32,7 +32,7 @@ fn ctrl_c_prints_results_so_far() {
     assert!(output.contains("interrupted"), "{output}");
 }
 
-/// Starts a command, and sends SIGINT once it has installed a handler. Returns the exit code and
+/// Starts a command and sends SIGINT once it has installed a handler. Returns the exit code and
 /// stderr.
 fn interrupted(mut command: Command) -> (Option<i32>, String) {
     let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("spawn");

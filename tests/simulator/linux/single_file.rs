@@ -1,4 +1,4 @@
-//! The single-file playground works offline, and gives the same results as `chisme-sim play`.
+//! The single-file playground works offline and gives the same results as `chisme-sim play`.
 //!
 //! Building the file takes minutes, so these tests are skipped unless `CHISME_PLAYGROUND` points to
 //! it. `.ci/nightly playground` builds the file and runs them.
@@ -128,7 +128,7 @@ fn open_offline(url: &str) -> Option<Playground> {
 /// image of the view matrix.
 fn wait_for_partition(playground: &mut Playground) -> Value {
     playground.page.expect("(cut off) down.");
-    // Wait two animation frames, so that the canvas is up to date.
+    // Wait two animation frames so that the canvas is up to date.
     playground
         .page
         .eval("new Promise(drawn => requestAnimationFrame(() => requestAnimationFrame(drawn)))");
@@ -145,8 +145,8 @@ fn download_report(mut playground: Playground) -> String {
     report
 }
 
-/// Hooks the page's next worker request to define `send(path, body)`, which lets the test call the
-/// same worker and WebAssembly module.
+/// Intercepts the page's next request to its web worker and defines `send(path, body)`. The test
+/// can then use `send` to call the page's own worker and WebAssembly module.
 fn expose_worker(playground: &mut Playground) {
     playground.page.eval(
         "{ const post = Worker.prototype.postMessage; \
@@ -168,7 +168,7 @@ fn request_in_page(playground: &mut Playground, path: &str, body: &Value) -> Str
     response.as_str().expect("a string").to_owned()
 }
 
-/// Posts `body` to the native server at `url`, and returns the response body.
+/// Posts `body` to the native server at `url` and returns the response body.
 fn request_natively(url: &str, path: &str, body: &Value) -> String {
     let address = url.trim_start_matches("http://").trim_end_matches('/');
     let mut stream = TcpStream::connect(address).expect("connect");

@@ -49,7 +49,7 @@ impl Playground {
         Some(Self { page, _server: Some(server) })
     }
 
-    /// Presses the button with this text.
+    /// Presses the button labelled `text`.
     #[track_caller]
     pub(crate) fn press(&mut self, text: &str) {
         let found =
@@ -58,7 +58,7 @@ impl Playground {
         self.page.eval(&format!("{found}.click()"));
     }
 
-    /// Sets an input's value, and fires the same events as a user's edit.
+    /// Sets an input's value and fires the same events as a user's edit.
     pub(crate) fn set(&mut self, id: &str, value: &str) {
         self.page.eval(&format!(
             "{{ const input = document.getElementById({id:?}); input.value = {value:?}; \
@@ -93,7 +93,7 @@ impl Playground {
     }
 }
 
-/// Waits for a download, and returns its text.
+/// Waits for a download and returns its text.
 pub(crate) fn saved(path: &Path) -> String {
     let read = || std::fs::read_to_string(path).ok().filter(|text| !text.is_empty());
     until_some(&format!("{path:?} is saved"), read)

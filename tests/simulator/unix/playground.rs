@@ -45,7 +45,7 @@ fn playground_buttons_inject_faults() {
         all.press("End");
         all.page.expect(&format!("Ended: {}", fault.replace("Cut", "cut")));
     }
-    // Leave also works on a frozen node.
+    // The "Leave" button also works on a frozen node.
     all.press("Freeze");
     all.page.expect("n5 is frozen.");
     all.press("Leave");
@@ -71,7 +71,8 @@ fn playground_explains_wrong_views() {
     let story = all.page.eval(STORY);
     let story = story.as_str().expect("a string");
     assert!(story.contains("n1 (cut off) down.") && !story.contains("it is running"), "{story}");
-    // The partitioned nodes suspect n6 before the majority does, which must not read as unanimous.
+    // The cut-off nodes suspect n6 earlier than the majority does. The event log must not merge
+    // these suspicions into "All others suspect n6".
     assert!(!story.contains("All others suspect n6"), "{story}");
     let colour = |of| format!("getComputedStyle(document.querySelector('{of}')).color");
     assert!(all.is(&format!("{} === {}", colour("#runs .views"), colour("#story .bad"))));
@@ -279,7 +280,7 @@ fn playground_compares_detectors_and_saves_what_happened() {
     all.press("Kill");
     all.step();
     all.page.expect("All others know that n3 is down");
-    // foca alone has not detected the crash yet.
+    // The baseline detector, "foca alone", has not detected the crash yet.
     all.press("foca alone");
     all.page.expect("What happens: foca alone");
     let story = all.page.eval(STORY);
@@ -318,7 +319,7 @@ fn report_shows_the_history_of_a_run() {
     page.expect("64 of 66 nodes are shown");
     page.expect("chisme-sim replay split-half-heal --seed 1");
     assert_eq!(page.eval("document.getElementById('now').textContent"), "5.000 s");
-    // A report is read-only: it has no fault controls, and ignores their keyboard shortcuts.
+    // A report is read-only: it has no fault controls and ignores their keyboard shortcuts.
     let controls = "[...document.querySelectorAll('button:not(.node), select')] \
          .filter(one => one.checkVisibility()).map(one => one.id).join()";
     assert_eq!(page.eval(controls), ",play,step,speed");
@@ -346,7 +347,8 @@ fn playground_adds_faults_on_top_of_a_scenario() {
     all.page.expect("n2 is frozen.");
     all.set("scenario", "split-half-heal");
     all.page.expect("Cut off half.");
-    // A log line's timestamp is its latest update: here, the crash at 5 s plus the detection time.
+    // A log line shows the time of its latest update. Here, that is the crash time (5 s) plus the
+    // detection time.
     all.set("scenario", "crash-one");
     all.page.expect("All others know that n13 is down");
     assert!(all.is(

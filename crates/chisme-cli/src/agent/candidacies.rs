@@ -30,8 +30,8 @@ struct State {
     open: watch::Sender<()>,
 }
 
-/// A program that is a candidate for a job. Dropping this value releases the votes, so the
-/// program's work or the node must have stopped first.
+/// A program that is a candidate for a job. Dropping this value lets another candidate be elected,
+/// so drop it only after the program has stopped working or the node has stopped.
 struct Client {
     holder: String,
     quorum: Quorum,
@@ -127,7 +127,7 @@ impl Candidacies {
         };
         let leader = elected.map_err(|Stopped| RenewError::Closed)?;
         let mut state = self.state.lock();
-        // Look the client up again, because it may have resigned while we were waiting.
+        // Look the client up again because it may have resigned while we were waiting.
         let Some(client) = state.client(job, holder)? else { return Ok(Role::Waiting) };
         client.term = Some(CurrentTerm { leader, health: ServiceHealth::StillFailing });
         Ok(client.renew(service))
@@ -206,8 +206,8 @@ impl State {
 }
 
 impl Client {
-    /// Returns the program's role, and extends the candidacy to cover the time that the role allows
-    /// the program to keep working.
+    /// Renews the candidacy and returns the program's role. A leader's candidacy is kept for at
+    /// least as long as the program is allowed to keep working.
     fn renew(&mut self, service: Option<Health>) -> Role {
         self.keep_for(idle_timeout(self.lease));
         let Some(current) = &mut self.term else { return Role::Waiting };
@@ -241,8 +241,8 @@ impl ServiceHealth {
     }
 }
 
-/// Returns how long a waiting candidate is kept after its last request. Capped at the default
-/// lease, because a restarted program has to wait for its old candidacy to expire.
+/// Returns how long a waiting candidate is kept after its last request. Capped at the default lease
+/// because a restarted program has to wait for its old candidacy to expire.
 fn idle_timeout(lease: LeaseTime) -> Duration {
     lease.min(LeaseTime::DEFAULT).length()
 }
@@ -255,7 +255,7 @@ async fn expire(candidacies: Weak<Candidacies>, job: String, mut expiry: Instant
         let by_job = &mut candidacies.state.lock().by_job;
         let Some(client) = by_job.get_mut(&job) else { return };
         if expiry.elapsed() > client.lease.command_interval() {
-            // The timer fired late, so the agent was paused. Extend the candidacy, because renewal
+            // The timer fired late, so the agent was paused. Extend the candidacy because renewal
             // requests may still be queued.
             client.keep_for(idle_timeout(client.lease));
         }

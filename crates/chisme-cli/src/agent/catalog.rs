@@ -120,7 +120,7 @@ struct Isolation {
 
 struct Cached {
     source: Weak<Snapshot>,
-    /// `None` if no down member is retained, so that the source itself is the listing.
+    /// `None` if no down member is retained, in which case the source snapshot is served unchanged.
     listing: Option<Arc<Snapshot>>,
     made: SystemTime,
 }
@@ -139,7 +139,7 @@ enum Visibility {
 }
 
 impl Catalog {
-    /// Creates a catalog, and spawns a task that tracks the node's state until the node stops.
+    /// Creates a catalog and spawns a task that tracks the node's state until the node stops.
     pub(crate) fn follow(cluster: &Cluster, retention: Retention) -> Arc<Self> {
         let catalog = Self { cluster: cluster.clone(), retention, history: Mutex::default() };
         let catalog = Arc::new(catalog);
@@ -170,10 +170,10 @@ impl Catalog {
 
     /// Returns the current listing. Fails rather than waits if the node is not ready.
     pub(crate) fn listing(&self) -> Result<Listing, Unavailable> {
-        // Check readiness first, because a snapshot taken while joining may lack members.
+        // Check readiness first because a snapshot taken while joining may lack members.
         self.cluster.readiness().map_err(Unavailable::NotReady)?;
         let snapshot = self.cluster.snapshot();
-        // Check again, because a node that has just stopped is missing from its own snapshot.
+        // Check again because a node that has just stopped is missing from its own snapshot.
         self.cluster.readiness().map_err(Unavailable::NotReady)?;
         let mut history = self.history.lock();
         let (state, since) = self.cluster.state_since();
@@ -285,8 +285,8 @@ impl FailingRecord {
 }
 
 impl Isolation {
-    /// Returns whether a member that went down at `down_since` may be alive, and only appear down
-    /// because this node was isolated.
+    /// Returns whether this isolation could be the only reason that a member has appeared down
+    /// since `down_since`.
     fn explains(self, down_since: SystemTime, retention: Retention, now: SystemTime) -> bool {
         if down_since < self.start || elapsed(self.start, now) >= retention.stale_timeout {
             return false;

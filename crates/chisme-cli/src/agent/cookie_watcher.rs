@@ -1,4 +1,4 @@
-//! Reads the cookie files when they change, and applies the resulting `CookieState` to the node.
+//! Reads the cookie files when they change and applies the resulting `CookieState` to the node.
 
 use std::time::Duration;
 
@@ -103,7 +103,7 @@ impl CookieWatcher {
     ) -> Result<(), Stopped> {
         let next = match event {
             CookieEvent::FilesChanged => {
-                // Record the versions before reading, so that a concurrent write is not missed.
+                // Record the versions before reading so that a concurrent write is not missed.
                 self.versions = FileVersions::of(&settings.cookie_files());
                 self.read_at = Instant::now();
                 self.read(settings, agent).await?
@@ -127,7 +127,7 @@ impl CookieWatcher {
         }
     }
 
-    /// Reads the configured cookies, and returns the next state without applying it.
+    /// Reads the configured cookies and returns the next state without applying it.
     pub(crate) async fn read(
         &mut self,
         settings: &Settings,

@@ -42,7 +42,7 @@ impl EventLog {
         line
     }
 
-    /// Records a node event, and returns the lines appended. A redundant event appends nothing.
+    /// Records a node event and returns the lines appended. A redundant event appends nothing.
     pub(crate) fn add(&self, event: &Event, at: SystemTime) -> Vec<EventLine> {
         let mut lines = Vec::new();
         let mut view = self.view.lock();
@@ -145,7 +145,7 @@ impl EventReader {
         {
             return Some((cursor.id(), line));
         }
-        // The client is new, or has fallen too far behind.
+        // Send a snapshot, since the client is either new or too far behind to catch up.
         let (line, cursor) = self.event_log.snapshot();
         let id = cursor.id();
         self.cursor = Some(cursor);

@@ -45,7 +45,7 @@ impl MemberDiff {
     pub(crate) fn apply(&mut self, event: &Event) -> Vec<Change> {
         match event {
             Event::Snapshot(snapshot) => self.replace(snapshot),
-            // Report updates to the local node directly, because `up` does not track it.
+            // Report updates to the local node directly because `up` does not track it.
             Event::Updated(member, changes) if member.is_local => {
                 vec![self.updated(member, changes)]
             }
@@ -83,7 +83,7 @@ impl MemberDiff {
         changes
     }
 
-    /// Diffs a live member against its last reported state, and returns the changes.
+    /// Diffs a live member against its last reported state and returns the changes.
     fn update(&mut self, member: &Member) -> Vec<Change> {
         let mut events = Vec::new();
         let before = self.up.insert(member.name.clone(), member.clone());
@@ -130,8 +130,8 @@ impl MemberDiff {
         let has_left = member.state == MemberState::Left;
         match self.up.get(&member.name) {
             Some(known) if known.session <= member.session => {}
-            // Report `Left` even after `Down`. The leave may have arrived late, or an operator may
-            // have removed the member.
+            // Emit a `Left` event even if the member was already reported down. Its leave
+            // announcement may have arrived late, or an operator may have removed it.
             None if has_left && !member.is_local => {}
             _ => return Vec::new(),
         }

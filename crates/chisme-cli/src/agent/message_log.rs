@@ -15,7 +15,7 @@ pub(crate) struct MessageLog {
 }
 
 impl MessageLog {
-    /// Creates a log, and spawns a task that records received messages until the node stops.
+    /// Creates a log and spawns a task that records received messages until the node stops.
     pub(crate) fn follow(cluster: &Cluster) -> Arc<Self> {
         let session = cluster.snapshot().local().session.to_string();
         let recent = Arc::new(Self::new(session));
@@ -52,7 +52,7 @@ impl MessageLog {
 pub(crate) struct MessageReader {
     cursor: Cursor<MessageLine>,
     topic: String,
-    /// Whether a `missed` event is due, because the client tried to resume from an unknown ID.
+    /// Whether a `missed` event is due because the client tried to resume from an unknown ID.
     has_gap: bool,
 }
 
@@ -95,7 +95,8 @@ impl MessageLine {
         }
     }
 
-    /// Returns whether subscribers of `topic` receive this line. All of them receive `missed`.
+    /// Returns whether subscribers of `topic` receive this line. A `missed` event has no topic and
+    /// goes to every subscriber.
     fn belongs_to(&self, topic: &str) -> bool {
         self.topic.as_ref().is_none_or(|own| own == topic)
     }

@@ -1,4 +1,4 @@
-//! Records the process's metrics, and renders them in the Prometheus text format.
+//! Records the process's metrics and renders them in the Prometheus text format.
 //!
 //! See <https://prometheus.io/docs/instrumenting/exposition_formats/#text-based-format>.
 
@@ -188,7 +188,7 @@ mod tests {
             counter!("sent_total", "kind" => "a \"b\"\\\n").absolute(7);
             counter!("sent_total", "kind" => "ping").increment(1);
             gauge!("members").set(2.5);
-            // This gauge is ignored, because the series already exists as a counter.
+            // This gauge is ignored because the series already exists as a counter.
             gauge!("sent_total", "kind" => "ping").set(9.0);
         });
         let expected = "# HELP members \n# TYPE members gauge\nmembers 2.5\n\

@@ -73,7 +73,7 @@ impl Reason {
     }
 }
 
-/// Recent refusals. Limits apply per reason, so that a flood of one kind cannot hide other kinds.
+/// Recent refusals. Limits apply per reason so that a flood of one kind cannot hide other kinds.
 pub(crate) struct Refusals {
     by_reason: BTreeMap<Reason, Mutex<History>>,
     /// A notice about the first client that sent a token even though no token file is configured.
@@ -110,7 +110,7 @@ impl Refusals {
     }
 
     /// Records a refusal. `why` should name the setting that would allow the request, if any.
-    /// Neither string may contain secrets, because reading the status needs no token.
+    /// Neither string may contain secrets because reading the status needs no token.
     pub(crate) fn add(&self, reason: Reason, client: Source, request: &str, why: &str) {
         let text = format!("refused {} from {client}: {}", printable(request), printable(why));
         let mut history = self.by_reason[&reason].lock();
@@ -159,7 +159,7 @@ impl LogLimit {
     }
 }
 
-/// Truncates client input, and replaces characters that could forge log lines or control a
+/// Truncates client input and replaces characters that could forge log lines or control a
 /// terminal.
 fn printable(text: &str) -> String {
     let mut safe = String::new();

@@ -12,7 +12,7 @@ use super::state::AgentState;
 use crate::config::seed_setting;
 use crate::config::settings::Settings;
 
-/// Holds the current settings, and applies the differences on reload.
+/// Holds the current settings and applies the differences on reload.
 pub(crate) struct Reloader {
     settings: Settings,
     cookies: CookieWatcher,
@@ -65,8 +65,9 @@ impl Reloader {
         }
 
         let cluster = &state.cluster;
-        // Apply the tags and services first, because they can still be rejected as too large. Don't
-        // wait for the save, because a restart would apply the configuration file again.
+        // Apply the tags and services first so that nothing else has changed if they are rejected
+        // as too large. There is no need to wait until they are saved, since a restart applies the
+        // configuration file again.
         state.registry.submit(configuration(&settings)?).await?;
         let has_new_record = settings.services != self.settings.services
             || settings.sources.file.tags != self.settings.sources.file.tags;

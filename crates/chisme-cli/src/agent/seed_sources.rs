@@ -21,7 +21,7 @@ impl SeedSources {
         Self { resolver, node: watch::Sender::new(None), commands: BTreeMap::new() }
     }
 
-    /// Provides the started node. Seed commands wait for this, because they need its address.
+    /// Hands the started node to the seed commands, which cannot run until they know its address.
     pub(crate) fn set_node(&self, cluster: Cluster) {
         self.node.send_replace(Some(cluster));
     }

@@ -35,7 +35,7 @@ impl ProcessGroup {
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
         if let Some(leader) = self.0 {
-            // Ignore errors, because the processes may have already exited.
+            // Ignore errors because the processes may have already exited.
             let _ = kill_process_group(leader, Signal::KILL);
         }
     }

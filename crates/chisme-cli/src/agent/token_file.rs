@@ -16,21 +16,21 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// The file containing the tokens that authorize writes.
 pub(crate) struct TokenFile {
     path: PathBuf,
-    /// Held during a read, so that a hanging disk blocks only one thread.
+    /// Held during a read so that a hanging disk blocks only one thread.
     reading: Arc<tokio::sync::Mutex<()>>,
     /// The problems found by the last read, kept to avoid logging them again.
     logged: Mutex<Vec<String>>,
 }
 
 impl TokenFile {
-    /// Creates the handle and reads the file once, so that problems are logged at startup.
+    /// Creates the handle and reads the file once so that problems are logged at startup.
     pub(crate) async fn open(path: PathBuf) -> Self {
         let file = Self { path, reading: Arc::default(), logged: Mutex::default() };
         file.read().await;
         file
     }
 
-    /// Reads the current tokens, and logs any new problems. Cancel safe.
+    /// Reads the current tokens and logs any new problems. Cancel safe.
     pub(crate) async fn read(&self) -> Tokens {
         let read = async {
             let reading = Arc::clone(&self.reading).lock_owned().await;

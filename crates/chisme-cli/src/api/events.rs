@@ -119,7 +119,7 @@ pub(crate) enum EventKind {
 
 impl std::fmt::Display for EventKind {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // Serialize into the formatter, so that the name matches the JSON.
+        // Serialize into the formatter so that the name matches the JSON.
         self.serialize(f)
     }
 }

@@ -156,8 +156,8 @@ impl FromStr for CheckTarget {
 
     fn from_str(text: &str) -> Result<Self, ParseCheckError> {
         let check = Self::parse(text)?;
-        // Measure the normalized form, which may have gained a slash. That is the form the agent
-        // saves and must be able to parse again.
+        // Check the length of the normalized target, which may have gained a trailing slash. The
+        // agent saves this form and must be able to parse it again after a restart.
         let length = check.to_string().len();
         if length > MAX_CHECK_BYTES {
             return Err(ParseCheckError::TooLong(length));
@@ -176,7 +176,7 @@ impl CheckTarget {
         if kind == "exec" && !rest.trim().is_empty() {
             return Ok(Self::Command(rest.to_owned()));
         }
-        // Require the slashes, because `Uri` would parse a bare `http:` as a host name.
+        // Require the slashes because `Uri` would parse a bare `http:` as a host name.
         let Some(rest) = rest.strip_prefix("//") else { return Err(unknown) };
         match kind {
             "http" | "https" => match text.parse::<Uri>() {
@@ -210,7 +210,7 @@ fn without_password(url: &str) -> String {
 
 /// Returns whether `server` has the form `HOST:PORT`.
 fn has_port(server: &str) -> bool {
-    // Reject URL syntax, because a failing check would publish any embedded password in its output.
+    // Reject URL syntax because a failing check would publish any embedded password in its output.
     if server.contains(['@', '/']) {
         return false;
     }

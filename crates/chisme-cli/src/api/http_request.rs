@@ -10,8 +10,8 @@ use hyper::{HeaderMap, Method};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
-/// The size limit for the combined headers, and separately for the body. Bounds the size of the
-/// state file, which holds all checks.
+/// The maximum size of a check's body, and also the maximum total size of its headers. This bounds
+/// the size of the state file, which holds all checks.
 const MAX_BYTES: usize = 4_096;
 
 /// The maximum length of a method in bytes.

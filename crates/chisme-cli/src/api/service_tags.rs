@@ -22,7 +22,8 @@ pub(crate) fn has_tag(service: &Service, tag: &str) -> bool {
     if is_version(&service.version, tag) {
         return true;
     }
-    // Only a `key=value` tag can match metadata, so avoid formatting the metadata otherwise.
+    // Tags derived from metadata have the form `key=value`, so build them only if `tag` contains
+    // `=`.
     let tags = if tag.contains('=') { &tags(service) } else { &service.tags };
     tags.iter().any(|own| own.eq_ignore_ascii_case(tag))
 }

@@ -85,8 +85,8 @@ impl<'a> Candidacy<'a> {
                 notice(&status);
                 printed = status;
             }
-            // Rate-limit the requests. This rarely sleeps, because the agent already holds a
-            // waiting candidate's request for the same interval.
+            // Rate-limit the requests. This rarely sleeps because the agent already delays its
+            // response to a waiting candidate by one request interval.
             self.wait_for_next_request().await;
         }
     }
@@ -95,7 +95,7 @@ impl<'a> Candidacy<'a> {
         format!("waiting to lead {}: `chisme leaders` shows the candidates", self.job)
     }
 
-    /// Renews `term` until it ends, and returns the reason. Passes each new deadline to `extend`.
+    /// Renews `term` until it ends and returns the reason. Passes each new deadline to `extend`.
     pub(super) async fn renew_until_lost(
         &mut self,
         term: &mut Term,
@@ -120,7 +120,7 @@ impl<'a> Candidacy<'a> {
         }
     }
 
-    /// Resigns from `term`, or ends the whole candidacy if `term` is `None`. Errors are ignored,
+    /// Resigns from `term`, or ends the whole candidacy if `term` is `None`. Errors are ignored
     /// because the lease will expire anyway.
     pub(super) async fn resign(&self, term: Option<u64>) {
         if let Some(agent) = &self.agent {
@@ -158,7 +158,7 @@ impl<'a> Candidacy<'a> {
         }
         let role = agent.renew_candidacy(self.job, &self.holder, &self.request).await;
         if matches!(role, Err(ClientError::NoAgent { .. })) {
-            // Look up the agent again next time, because its socket may have moved.
+            // Look up the agent again next time because its socket may have moved.
             self.agent = None;
         }
         Ok(role?)

@@ -1,4 +1,4 @@
-//! Finds a running agent, and exchanges HTTP requests and event streams with it over its control
+//! Finds a running agent and exchanges HTTP requests and event streams with it over its control
 //! socket.
 
 use std::io;
@@ -215,7 +215,7 @@ impl EventStream {
     }
 }
 
-/// Timeouts are capped at a year, so that `Instant` cannot overflow.
+/// Timeouts are capped at a year so that `Instant` cannot overflow.
 pub(super) const MAX_WAIT_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Returns a client for the agent that `target` selects.
@@ -253,7 +253,7 @@ pub(crate) fn exit_status(result: Result<(), ClientError>) -> anyhow::Result<Exi
     Ok(ExitCode::SUCCESS)
 }
 
-/// Maps an invalid request to a usage error, and passes other errors through.
+/// Maps an invalid request to a usage error and passes other errors through.
 pub(super) fn usage_error(error: ClientError) -> anyhow::Error {
     match error {
         ClientError::Invalid(why) => UsageError::new(why).into(),

@@ -75,8 +75,8 @@ impl<'a> Registration<'a> {
                 return self.outcome(registered);
             }
         }
-        // Look up the agent, by name if we have used it before. Its socket can move when the user
-        // logs out.
+        // Find the agent's socket, which can move when the user logs out. If we have used an agent
+        // before, select the same one by name.
         let mut target = self.target.clone();
         target.node = known.map(|(_, name)| name).or(target.node);
         let agent = find_agent(&target)?;

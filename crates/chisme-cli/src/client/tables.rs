@@ -44,7 +44,7 @@ pub(super) fn member_table(members: &[Member], now: SystemTime, has_colours: boo
     table.render()
 }
 
-/// Replaces an empty cell with a dash, so that scripts can split rows on whitespace.
+/// Replaces an empty cell with a dash so that scripts can split rows on whitespace.
 pub(super) fn or_dash(text: String) -> String {
     if text.is_empty() { "-".to_owned() } else { text }
 }

@@ -1,4 +1,4 @@
-//! Parses `--advertise`, and resolves the host names in it.
+//! Parses `--advertise` and resolves the host names in it.
 
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
@@ -59,8 +59,8 @@ pub(crate) fn without_host_names(entries: &[Advertised]) -> Result<Vec<SocketAdd
     host_address::advertised(&addresses)
 }
 
-/// Resolves the addresses to advertise. Host names only supply address families that no other entry
-/// has provided.
+/// Resolves the addresses to advertise. An address from a host name is used only if no other entry
+/// has provided an address of the same family.
 ///
 /// # Errors
 /// Fails if an entry cannot be resolved or is unusable by other nodes.

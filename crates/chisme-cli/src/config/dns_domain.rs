@@ -19,7 +19,7 @@ impl Domain {
         if text.len() > MAX_DOMAIN_BYTES || !text.split('.').all(is_label) {
             return None;
         }
-        // Reject an all-numeric last label, because the domain could be mistaken for an IPv4
+        // Reject an all-numeric last label because the domain could be mistaken for an IPv4
         // address.
         let last = text.rsplit('.').next()?;
         if last.bytes().all(|byte| byte.is_ascii_digit()) {

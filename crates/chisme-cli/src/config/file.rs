@@ -20,8 +20,10 @@ use crate::api::services::{one, running};
 /// The maximum size of the file in bytes.
 const MAX_CONFIG_BYTES: u64 = 4 * chisme::MAX_RECORD_BYTES as u64;
 
-/// Keys that must not disappear on reload, in groups of alternatives. A missing key may mean that
-/// the file is only partly written, and would silently fall back to its default.
+/// Keys that must not disappear on reload. Keys in the same group can replace each other.
+///
+/// If a key disappears, the file may be only partly written, and applying it would silently reset
+/// that setting to its default.
 const REQUIRED_ON_RELOAD: [&[&str]; 3] = [&["cookie", "cookie_file"], &["encrypt"], &["connect"]];
 
 /// A parsed configuration file.
@@ -77,7 +79,7 @@ impl ConfigFile {
             UsageError::new(format!("config file {shown}: {}", io_message(&error)))
         })?;
         if !metadata.is_file() {
-            // Reject pipes and other special files, because SIGHUP has to read the file again.
+            // Reject pipes and other special files because SIGHUP has to read the file again.
             return Err(UsageError::new(format!("config file {shown} is not a file")));
         }
         if metadata.len() > MAX_CONFIG_BYTES {
@@ -113,7 +115,7 @@ impl ConfigFile {
             if key == "tags" || key == "service" {
                 continue;
             }
-            // Reject the `config` key, because one configuration file cannot include another.
+            // Reject the `config` key because one configuration file cannot include another.
             let setting = known.iter().find(|setting| *setting.get_id() == *key && key != "config");
             let Some(setting) = setting else {
                 return Err(format!("line {line}: unknown key `{key}`: expected {}", keys(&known)));

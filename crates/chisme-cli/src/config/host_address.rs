@@ -118,8 +118,8 @@ pub(super) fn split(text: &str, default_port: u16) -> (&str, u16) {
     }
 }
 
-/// Returns whether `ip` is link-local. Such addresses are skipped, because a peer would also need
-/// to know which of its interfaces to use.
+/// Returns whether `ip` is link-local. Such addresses are skipped because a peer would also need to
+/// know which of its interfaces to use.
 const fn is_link_local(ip: IpAddr) -> bool {
     match ip {
         IpAddr::V4(ip) => ip.is_link_local(),

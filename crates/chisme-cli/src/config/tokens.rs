@@ -111,7 +111,7 @@ fn name_of(path: &Path) -> String {
 
 /// Returns a file's contents and permission bits.
 fn read_file(path: &Path) -> Result<(Zeroizing<Vec<u8>>, u32), String> {
-    // Use `O_NONBLOCK`, so that a named pipe is rejected below instead of blocking the open.
+    // Use `O_NONBLOCK` so that a named pipe is rejected below instead of blocking the open.
     let no_wait = OFlags::NONBLOCK.bits().cast_signed();
     let file = OpenOptions::new().read(true).custom_flags(no_wait).open(path);
     let file = file.map_err(|error| io_message(&error))?;

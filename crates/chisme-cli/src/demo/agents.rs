@@ -1,4 +1,4 @@
-//! Runs the demo's agents as child processes, and collects their events and logs.
+//! Runs the demo's agents as child processes and collects their events and logs.
 //!
 //! This module only starts and stops them. `steps` decides when.
 
@@ -33,7 +33,8 @@ const EXIT_STATUS_TIMEOUT: Duration = Duration::from_millis(100);
 pub(super) enum Output {
     /// One line of `--events json`.
     Event(Box<EventLine>),
-    /// The agent closed its stdout. `agent` is its index, and `run` tells its restarts apart.
+    /// The agent closed its stdout. `agent` is its index, and `run` identifies which of its runs
+    /// has ended.
     Ended { agent: usize, run: u32 },
 }
 
@@ -41,7 +42,7 @@ pub(super) enum Output {
 pub(super) struct Home {
     /// The directory that contains the agents' runtime directories.
     pub(super) dir: tempfile::TempDir,
-    /// The cookie. Passed in the environment, because process arguments are visible to all users.
+    /// The cookie. Passed in the environment because process arguments are visible to all users.
     pub(super) cookie: String,
     /// The demo's DNS server, which is the agents' only name server.
     pub(super) dns: SocketAddr,
@@ -77,7 +78,7 @@ impl Agent {
         self.child.as_ref().and_then(Child::id).unwrap_or_default()
     }
 
-    /// Starts the agent on the `bind` addresses, and forwards its events to `outputs`.
+    /// Starts the agent on the `bind` addresses and forwards its events to `outputs`.
     pub(super) fn start(
         &mut self,
         home: &Home,
@@ -127,7 +128,8 @@ impl Agent {
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(File::create(&self.log).context("cannot write the log of an agent")?)
-            // Ctrl-C must reach only the demo, which then stops its agents.
+            // Use a separate process group so that Ctrl-C reaches only the demo, which then stops
+            // its agents.
             .process_group(0)
             .kill_on_drop(true);
         for addr in &self.addrs {
@@ -142,7 +144,7 @@ impl Agent {
         Ok(Client::open(dir.select(Some(&self.name))?))
     }
 
-    /// Returns the agent's exit status and last log lines, if it exited without being stopped.
+    /// Returns the agent's exit status and last log lines if it exited on its own.
     pub(super) async fn unexpected_end(&mut self) -> Option<String> {
         let child = self.child.as_mut()?;
         let status = tokio::time::timeout(EXIT_STATUS_TIMEOUT, child.wait()).await.ok()?.ok()?;
@@ -155,7 +157,7 @@ impl Agent {
         Some(text)
     }
 
-    /// Kills the agent with SIGKILL, so that it cannot leave gracefully.
+    /// Kills the agent with SIGKILL so that it cannot leave gracefully.
     pub(super) async fn kill(&mut self) -> anyhow::Result<()> {
         if let Some(mut child) = self.child.take() {
             child.kill().await.with_context(|| format!("cannot kill {}", self.name))?;
@@ -163,7 +165,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Waits for the agent to exit, and fails unless it exits successfully.
+    /// Waits for the agent to exit and fails unless it exits successfully.
     pub(super) async fn wait(&mut self) -> anyhow::Result<()> {
         if let Some(mut child) = self.child.take() {
             let status = child.wait().await?;

@@ -39,7 +39,7 @@ pub(super) struct Environment {
     outputs: mpsc::Receiver<Output>,
     output_sender: mpsc::Sender<Output>,
     pub(super) net: Net,
-    // Declared last, so that on drop the agents are killed before their directories are removed.
+    // Declared last so that on drop the agents are killed before their directories are removed.
     home: Home,
 }
 
@@ -72,7 +72,7 @@ impl Environment {
         Ok(Self { agents, dns, screen, events, outputs, output_sender, net, home })
     }
 
-    /// Starts agent `index` at a port `offset` that is either `index` or [`MOVED`].
+    /// Starts agent `index` on the base port plus `offset`, which is either `index` or [`MOVED`].
     pub(super) fn start(&mut self, index: usize, offset: usize) -> anyhow::Result<()> {
         let mut bind = self.net.addrs(offset);
         if self.net.has_v6 && index + 1 == AGENTS {
@@ -98,7 +98,7 @@ impl Environment {
         for mut agent in self.agents.drain(..) {
             ends.push(tokio::spawn(async move { agent.stop().await }));
         }
-        // Close the channel, so that agents do not block on events that will never be read.
+        // Close the channel so that agents do not block on events that will never be read.
         self.outputs.close();
         for end in ends {
             _ = end.await;
@@ -110,7 +110,8 @@ impl Environment {
     pub(super) fn publish(&mut self) {
         let mut entries = Vec::new();
         let mut hosts = Vec::new();
-        // A/AAAA records carry no port, so the apex only lists addresses that use the seed's port.
+        // The addresses for the zone apex. A/AAAA records carry no port, so include only the
+        // addresses of an agent that listens on the port given in the seed.
         let mut ips = BTreeSet::new();
         for agent in self.agents.iter().filter(|agent| agent.child.is_some()) {
             let host = format!("{}.{ZONE}", agent.name.split('@').next().unwrap_or_default());
@@ -223,8 +224,8 @@ impl Net {
         bail!("found no free UDP ports on loopback")
     }
 
-    /// Returns the addresses for a port offset, IPv4 first. Agents differ by port rather
-    /// than by IP, because macOS only has 127.0.0.1 and ::1 on loopback.
+    /// Returns the addresses for a port offset, IPv4 first. Agents differ by port rather than by IP
+    /// because macOS only has 127.0.0.1 and ::1 on loopback.
     fn addrs(&self, offset: usize) -> Vec<SocketAddr> {
         let port = self.port + u16::try_from(offset).expect("at most MOVED");
         let mut addrs = vec![(Ipv4Addr::LOCALHOST, port).into()];

@@ -19,7 +19,7 @@ use crate::process::signals::interrupted;
 /// The timeout for the whole demo. Stopping the agents takes up to three more seconds.
 const DEMO_TIMEOUT: Duration = Duration::from_secs(85);
 
-/// Runs the demo, and fails if any step fails.
+/// Runs the demo and fails if any step fails.
 pub(crate) fn run() -> anyhow::Result<ExitCode> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(show())
 }

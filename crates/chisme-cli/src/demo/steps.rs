@@ -132,7 +132,7 @@ async fn partition(env: &mut Environment) -> anyhow::Result<f64> {
             env.agents[index].client()?.block(addrs.clone()).await?;
         }
     }
-    // Wait for both sides at once, because their events are interleaved.
+    // Wait for both sides at once because their events are interleaved.
     env.until(|env| SIDES.iter().all(|side| env.sees_exactly(side))).await?;
     let took = step.last_event(env);
     let reason = step.first_down_reason(env)?;
@@ -168,7 +168,7 @@ async fn leave(env: &mut Environment) -> anyhow::Result<f64> {
     Ok(took)
 }
 
-/// Prints a step's result, and pauses so that the user can read it.
+/// Prints a step's result and pauses so that the user can read it.
 async fn end_step(env: &mut Environment, result: &str) -> anyhow::Result<()> {
     env.screen.end_step(result)?;
     env.pause(READING_TIME).await
@@ -204,7 +204,7 @@ struct Step {
 }
 
 impl Step {
-    /// Prints the step's title, and pauses so that the user can read it.
+    /// Prints the step's title and pauses so that the user can read it.
     async fn begin(env: &mut Environment, title: &str) -> anyhow::Result<Self> {
         env.screen.begin_step(title)?;
         env.pause(READING_TIME).await?;

@@ -31,7 +31,7 @@ pub(super) struct Row {
 }
 
 impl Row {
-    /// Marks the agent as running, and clears the view from its previous run.
+    /// Marks the agent as running and clears the view from its previous run.
     pub(super) fn start(&mut self) {
         self.gone = None;
         self.view.fill(None);
@@ -111,13 +111,13 @@ impl Screen {
         }
         let table = self.table();
         self.drawn = Some(table.lines().count());
-        // Turn off line wrapping while writing the table, so that `drawn` is right on a narrow
+        // Turn off line wrapping while writing the table so that `drawn` is right on a narrow
         // terminal.
         text.push_str(&format!("\x1b[?7l{table}\x1b[?7h"));
         print(&text)
     }
 
-    /// Prints the final table of a step, and its result.
+    /// Prints the final table of a step and its result.
     pub(super) fn end_step(&mut self, result: &str) -> io::Result<()> {
         if self.live {
             self.refresh()?;

@@ -47,7 +47,7 @@ struct MemberNames {
     /// The member names that `tree` is built from, and whether each member is up.
     source: Vec<(NodeName, bool)>,
     /// Maps each DNS name to the member's index in the snapshot, or to `None` if it is ambiguous.
-    /// Built lazily, because most queries are for services.
+    /// Built lazily because most queries are for services.
     tree: OnceLock<Tree<Option<usize>>>,
 }
 
@@ -139,13 +139,14 @@ impl Directory {
             let Some((_, shorter)) = name.split_once('.') else { break };
             name = shorter;
         }
-        // `_tcp` must exist, because some resolvers query it before `_billing._tcp`.
+        // Treat a bare protocol label such as `_tcp` as an existing name, because some resolvers
+        // query it before `_billing._tcp`.
         let is_protocol = queried.starts_with('_') && !queried.contains('.');
         (is_protocol || self.services.tree.has_below(queried)).then(Vec::new)
     }
 
     /// Returns the preferred instances among those that have `tag`. Returns `None` if the service
-    /// has instances, but none of them has the tag, regardless of status.
+    /// has instances but none of them, healthy or not, has the tag.
     fn select(&self, service: &KnownService, tag: Option<&str>) -> Option<Vec<&Instance>> {
         let all = self.snapshot.all_instances(&service.name);
         let preference = self.snapshot.preference();
@@ -158,7 +159,7 @@ impl Directory {
     }
 }
 
-/// Shuffles `instances`, so that an instance's chance of being first is proportional to its weight.
+/// Shuffles `instances` so that an instance's chance of being first is proportional to its weight.
 fn shuffled(mut instances: Vec<&Instance>) -> Vec<&Instance> {
     if instances.windows(2).all(|pair| pair[0].service.weight == pair[1].service.weight) {
         instances.shuffle(&mut rand::rng());

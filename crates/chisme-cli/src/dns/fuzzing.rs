@@ -45,7 +45,7 @@ impl NameServer {
         }))
     }
 
-    /// Answers a message over each transport, and validates the responses.
+    /// Answers a message over each transport and validates the responses.
     ///
     /// # Panics
     /// If a response is too long, or if hickory cannot parse it.

@@ -52,7 +52,7 @@ impl HostCache {
         Self { resolver, runtime, hosts: Arc::default(), lookups }
     }
 
-    /// Returns a host's cached addresses, and starts a lookup if they are stale or missing. Adds
+    /// Returns a host's cached addresses and starts a lookup if they are stale or missing. Adds
     /// the lookup to `pending` if the query should wait for it.
     pub(super) fn addresses(&self, name: &str, pending: &mut Pending) -> Vec<IpAddr> {
         let mut hosts = self.hosts.lock();
@@ -108,8 +108,9 @@ impl Host {
         !self.is_resolving() && self.started.elapsed() >= RESULT_LIFETIME
     }
 
-    /// Returns whether queries should wait for the next lookup. A name that is in constant use, or
-    /// whose name server fails, is refreshed in the background.
+    /// Returns whether queries should wait for the next lookup. They don't wait if the name was
+    /// looked up recently or its name server is failing. The name is then refreshed in the
+    /// background.
     fn is_worth_waiting_for(&self) -> bool {
         self.is_answered && self.started.elapsed() >= 2 * RESULT_LIFETIME
     }

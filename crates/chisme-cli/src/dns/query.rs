@@ -1,4 +1,4 @@
-//! Parses a DNS query, and rejects malformed ones (RFC 1035, section 4).
+//! Parses a DNS query and rejects malformed ones (RFC 1035, section 4).
 
 use hickory_proto::op::{
     self, Edns, Header, HeaderCounts, Message, MessageType, Metadata, OpCode, ResponseCode,

@@ -18,7 +18,8 @@ use crate::agent::refusals::{Reason, Refusals};
 use crate::config::dns_domain::Domain;
 use crate::listener::source::Source;
 
-/// The maximum number of instance host names in the agent's own domain to resolve per query.
+/// An instance's address can be a host name in the agent's own domain. This limits how many such
+/// names are resolved for one query.
 const MAX_OWN_NAMES: usize = 32;
 
 /// Builds the responses to DNS queries.
@@ -109,7 +110,7 @@ impl Responder {
         zone::strip_domain(&name, &self.zone.domain).is_some().then_some(name)
     }
 
-    /// Resolves a host name outside the agent's domain. Skips names inside the domain, because the
+    /// Resolves a host name outside the agent's domain. Skips names inside the domain because the
     /// lookup would loop back to this agent and keep stale addresses cached.
     fn resolve_foreign(&self, host: &str, pending: &mut Pending) -> Vec<IpAddr> {
         match &self.hosts {

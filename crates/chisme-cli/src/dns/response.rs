@@ -1,4 +1,4 @@
-//! Encodes DNS responses with hickory, and truncates them to the size that the client can receive
+//! Encodes DNS responses with hickory and truncates them to the size that the client can receive
 //! (RFC 1035, section 4).
 //!
 //! hickory compresses only the first 120 names of a message, so a TCP response holds about 1,400
@@ -35,8 +35,8 @@ pub(super) fn write(query: &Query, answer: &Answer, zone: &Zone, transport: Tran
     let mut metadata = Metadata::response_from_request(&query.request);
     metadata.response_code = answer.code;
     metadata.authoritative = answer.zone_at.is_some();
-    // `nslookup` and `host` skip to the next server unless this flag is set. Set it only for names
-    // in the zone, so that they do skip this server for other names.
+    // `nslookup` and `host` move on to the next server unless "recursion available" is set. Set the
+    // flag only for names in our zone, so that other names are still tried elsewhere.
     metadata.recursion_available = answer.zone_at.is_some();
 
     let entries: Vec<Entry> =
@@ -60,8 +60,9 @@ pub(super) fn write(query: &Query, answer: &Answer, zone: &Zone, transport: Tran
 /// Encodes as many entries as fit into `limit` bytes. `complete_len` is the length with all
 /// entries, if known.
 ///
-/// hickory's own truncation would keep SRV records without their addresses, and drop the OPT
-/// record. Entries have similar sizes, so an interpolation search mostly needs one attempt.
+/// hickory's own truncation is unsuitable because it drops the OPT record and keeps SRV records
+/// without their addresses. Instead, an interpolation search finds how many entries fit. Entries
+/// have similar sizes, so one attempt is usually enough.
 fn encode_longest_prefix(
     query: &Query,
     metadata: Metadata,
@@ -116,8 +117,8 @@ fn encode(
     authority: Option<&rr::Record>,
 ) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
-    // The encoder doesn't get the client's size limit, because it needs room for each name in full
-    // before compressing it.
+    // Don't pass the client's size limit to the encoder. It writes each name in full before
+    // compressing it, so it temporarily needs more space than the final message.
     let header = emit_message_parts(
         &metadata,
         &mut [&query.question].into_iter(),

@@ -187,7 +187,8 @@ async fn answer_datagrams(udp: UdpSocket, messages: UdpSocketState, mut responde
             }
         };
         if let Err(error) = received {
-            // A receive error reports that an earlier response could not be delivered.
+            // UDP reports the failed delivery of an earlier response as a receive error, so log it
+            // and keep serving.
             tracing::debug!(%error, "cannot send a DNS response");
             continue;
         }

@@ -13,7 +13,7 @@ use super::names;
 use super::query::Query;
 use crate::config::dns_domain::Domain;
 
-/// The priority of every SRV record. One level is enough, because answers only list instances that
+/// The priority of every SRV record. One level is enough because answers only list instances that
 /// should receive traffic.
 const PRIORITY: u16 = 1;
 
@@ -178,7 +178,7 @@ impl Zone {
         limit: usize,
         resolve: Resolve<'_>,
     ) -> Option<Vec<Record>> {
-        // Take one more record than can fit, so that the encoder sets the truncation flag.
+        // Take one more record than can fit so that the encoder sets the truncation flag.
         let max_records = limit / MIN_RECORD_BYTES + 1;
         match content {
             Content::Members => {
@@ -242,7 +242,8 @@ fn service_addresses(
     }
     let mut all = instances.iter().flat_map(|instance| ips(instance, resolve)).peekable();
     match host {
-        // No host name resolved, so fall back to a CNAME that the client's resolver can try.
+        // None of the host names could be resolved, so return a CNAME for the client's resolver to
+        // try.
         Some(host) if all.peek().is_none() => vec![Record::Alias(host.to_owned(), Vec::new())],
         _ => addresses(all, kind, max_records),
     }

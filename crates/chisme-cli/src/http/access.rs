@@ -86,7 +86,7 @@ enum Denied {
     WrongToken,
 }
 
-/// Middleware that rejects unauthorized requests, and ends subscriptions whose token is revoked.
+/// Middleware that rejects unauthorized requests and ends a subscription once its token is revoked.
 pub(super) async fn authorize(
     State((agent, access)): State<(Arc<AgentState>, Access)>,
     Extension(connection): Extension<Connection>,
@@ -130,7 +130,7 @@ pub(super) async fn authorize(
 }
 
 async fn respond(request: Request, next: Next) -> Response {
-    // Accept any `OPTIONS` request, because load balancers use them as health checks.
+    // Accept all `OPTIONS` requests because load balancers use them as health checks.
     if request.method() == Method::OPTIONS {
         return StatusCode::NO_CONTENT.into_response();
     }
@@ -192,7 +192,7 @@ fn is_allowed_host(headers: &HeaderMap) -> bool {
 }
 
 /// The tokens from a request's `X-Consul-Token` header, bearer authorization and `token` parameter.
-/// One valid token is enough, because a proxy may add its own `Authorization` header.
+/// One valid token is enough because a proxy may add its own `Authorization` header.
 struct Credentials(Vec<Vec<u8>>);
 
 impl Credentials {

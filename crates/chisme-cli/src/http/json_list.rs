@@ -1,4 +1,4 @@
-//! Streams long JSON lists, so that only a small part is in memory at a time.
+//! Streams long JSON lists so that only a small part is in memory at a time.
 
 use std::convert::Infallible;
 use std::sync::Arc;

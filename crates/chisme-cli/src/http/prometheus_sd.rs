@@ -14,8 +14,8 @@ use super::openapi::responses::Unavailable;
 use super::service_entries::by_service;
 use crate::agent::catalog::Listing;
 
-/// The prefix of every label. Prometheus drops `__` labels after relabeling, so a changed tag only
-/// starts a new time series if the user opts in.
+/// The prefix of every label. Prometheus drops labels that start with `__` after relabeling, so
+/// changing a tag does not start a new time series unless the user has chosen to keep its label.
 const LABEL_PREFIX: &str = "__meta_chisme_";
 
 /// An instance of a service, with its labels.
@@ -73,7 +73,8 @@ impl TargetGroup {
         let mut labels = BTreeMap::from([
             (format!("{LABEL_PREFIX}service"), service.name.clone()),
             (format!("{LABEL_PREFIX}id"), service.id.clone()),
-            // Add a comma at both ends, as for Consul tags, so that a regex can match `,primary,`.
+            // Wrap the list in commas, as Prometheus does for Consul tags, so that a regex such as
+            // `,primary,` matches a tag in any position.
             (format!("{LABEL_PREFIX}tags"), format!(",{},", service.tags.join(","))),
             (format!("{LABEL_PREFIX}node"), member.name.to_string()),
             (format!("{LABEL_PREFIX}status"), service.status.to_string()),

@@ -1,4 +1,4 @@
-//! Enforces the request body size limit, and the request and response timeouts.
+//! Enforces request and response timeouts and limits the size of request bodies.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ const MAX_BODY_BYTES: usize = 4 * chisme::MAX_RECORD_BYTES;
 pub(crate) async fn limit_request(request: Request, next: Next) -> Response {
     let (parts, mut body) = request.into_parts();
     if parts.method.is_safe() {
-        // Discard the body of a read request, so that unauthenticated clients cannot use it to
+        // Discard the body of a read request so that unauthenticated clients cannot use it to
         // exhaust memory.
         body = Body::empty();
     }
@@ -37,8 +37,8 @@ pub(crate) async fn limit_request(request: Request, next: Next) -> Response {
         Err(_) => return problem(StatusCode::REQUEST_TIMEOUT, "the body timed out"),
     };
     let answer = next.run(Request::from_parts(parts, Body::from(body)));
-    // Exclude freezes from the timeout. Otherwise a request that is about to complete would time
-    // out on resume, and the client would not know whether it took effect.
+    // Don't count time that the agent spends frozen. Otherwise a nearly complete request would time
+    // out as soon as the agent resumes, and the client would not know whether it took effect.
     match within(RESPONSE_TIMEOUT, answer).await {
         Some(response) => response,
         None => {

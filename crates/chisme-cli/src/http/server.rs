@@ -27,7 +27,7 @@ use crate::listener::{descriptors, socket};
 /// The connection limit per listener: 1,000 blocking queries, plus headroom for other clients.
 pub(crate) const MAX_CONNECTIONS: usize = 1280;
 
-/// The timeout for receiving a request's headers, and separately for its body.
+/// The timeout for receiving a request. It applies separately to the headers and the body.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a response write may stall. There is no matching read timeout, because a client that

@@ -31,7 +31,7 @@ impl Exclusion {
 }
 
 /// Returns the instances grouped by service, optionally only for `name`. Omits instances on another
-/// host's loopback address, because a client would connect to its own host instead.
+/// host's loopback address because a client would connect to its own host instead.
 pub(super) fn by_service<'a>(snapshot: &'a Snapshot, name: Option<&str>) -> Vec<Vec<&'a Instance>> {
     match name {
         Some(name) => vec![in_reach(snapshot.all_instances(name))],
@@ -44,7 +44,7 @@ fn in_reach(instances: &[Instance]) -> Vec<&Instance> {
 }
 
 /// Returns an entry for each of a service's instances, marking the running instances that
-/// [`select::best`] excludes. Ignores `--prefer`, because a distant instance is still healthy.
+/// [`select::best`] excludes. Ignores `--prefer` because a distant instance is still healthy.
 pub(super) fn all<'a>(instances: &[&'a Instance]) -> Vec<Entry<'a>> {
     // `best` preserves the input order, so both lists can be walked in one pass.
     let mut best = select::best(instances, &Preference::default()).into_iter().peekable();
@@ -59,8 +59,9 @@ pub(super) fn all<'a>(instances: &[&'a Instance]) -> Vec<Entry<'a>> {
 
 /// Returns a service's nearest instances among those that the Consul API reports as passing.
 pub(super) fn passing<'a>(instances: &[&'a Instance], preference: &Preference) -> Vec<Entry<'a>> {
-    // Select in two passes. Instances with a warning count when deciding whether too many instances
-    // are suspect or unreachable to exclude, but not when choosing the nearest instances.
+    // The first pass drops suspect and unreachable instances, unless they make up too much of the
+    // service. That share is computed with the `Warning` instances included, so those are removed
+    // only afterwards. The second pass picks the nearest of the remaining instances.
     let mut passing = select::best(instances, &Preference::default());
     passing.retain(|one| one.service.status == ServiceStatus::Running);
     let nearest = select::best(&passing, preference);

@@ -1,8 +1,8 @@
-//! Chooses the thread that serves a request, and turns a handler panic into an error response.
+//! Chooses the thread that serves a request and turns handler panics into error responses.
 //!
-//! Reads are unauthenticated, so they run on the listener's worker thread, which serves client
-//! addresses round-robin. That includes the response body, one chunk per turn. Probes and writes,
-//! such as lease renewals, bypass the queue.
+//! Anyone can send read requests, so they are queued for the listener's worker thread, which serves
+//! client addresses round-robin. Response bodies are also rendered there, one chunk per turn.
+//! Health probes and write requests, such as lease renewals, bypass the queue.
 
 use axum::BoxError;
 use axum::body::{Body, BodyDataStream, Bytes, HttpBody};
@@ -30,7 +30,8 @@ struct Chunks {
     retained: Option<ResponseMemory>,
 }
 
-/// Middleware that runs reads on the worker thread, and probes and writes on the current thread.
+/// Middleware that moves read requests to the worker thread. Health probes and write requests stay
+/// on the current thread.
 pub(super) async fn schedule(
     Extension(client): Extension<Client>,
     request: Request,
@@ -70,7 +71,7 @@ impl Chunks {
         Ok(Some((chunk, rest)))
     }
 
-    /// Waits for the next part of the body, and batches it with any other parts that are ready.
+    /// Waits for the next part of the body and batches it with any other parts that are ready.
     async fn render(mut self) -> Result<Option<(Bytes, Self)>, BoxError> {
         let Some(first) = self.body.next().await else { return Ok(None) };
         let mut chunk = Vec::from(first?);

@@ -42,8 +42,8 @@ pub(super) async fn follow(
     }
 }
 
-/// Waits until a bound address has disappeared and its interface or network has a new address,
-/// which is returned. The agent must then restart, because its sockets cannot be rebound.
+/// Waits until a bound address is replaced by a new one on the same interface or network. Returns
+/// the new address. The agent must then restart because its sockets cannot be rebound.
 pub(super) async fn wait_for_other_bind(
     configured: &[HostAddress],
     known: &[SocketAddr],

@@ -13,7 +13,7 @@ use crate::config::flags;
 use crate::config::settings::Settings;
 use crate::config::tokens::Tokens;
 
-/// Validates the agent's settings, and prints each with its origin.
+/// Validates the agent's settings and prints each with its origin.
 pub(crate) fn check(argv: &[OsString]) -> anyhow::Result<ExitCode> {
     let mut settings = Settings::load(argv)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -34,7 +34,8 @@ pub(crate) fn check(argv: &[OsString]) -> anyhow::Result<ExitCode> {
         }
         let Some(mut value) = settings.text(key) else { continue };
         if key == "connect" && !settings.seeds.is_empty() {
-            // Format the seeds with `Display`, which hides possibly secret command arguments.
+            // Format the seeds with `Display`, which hides command arguments in case they contain
+            // secrets.
             value = settings.seeds.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
         }
         let value = if setting.is_hide_env_values_set() { "(secret)".to_owned() } else { value };

@@ -1,4 +1,4 @@
-//! Serves the control socket, and recreates it if it is deleted.
+//! Serves the control socket and recreates it if it is deleted.
 //!
 //! A user's runtime directory, including the socket, is removed at logout and created again at the
 //! next login.

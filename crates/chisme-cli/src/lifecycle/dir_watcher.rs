@@ -1,5 +1,5 @@
 //! Watches the runtime directory for `siblings` and `control_socket`, and the cookie files for the
-//! reloader. They share one inotify instance, because the default limit is 128 per user.
+//! reloader. They share one inotify instance because the default limit is 128 per user.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -75,7 +75,7 @@ fn add_watches(dirs: &DirWatch, named: Option<&Path>, files: &[PathBuf]) -> bool
         }
     }
     if named.is_none() {
-        // Watch for logins, which move the default runtime directory. Ignore errors, because these
+        // Watch for logins, which move the default runtime directory. Ignore errors because these
         // paths do not exist on a host without login sessions.
         for parent in session_parents() {
             _ = dirs.add(&parent);

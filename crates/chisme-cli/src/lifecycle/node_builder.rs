@@ -1,4 +1,4 @@
-//! Builds the node from the settings, and formats its startup errors.
+//! Builds the node from the settings and formats its startup errors.
 
 use std::sync::Arc;
 

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use chisme::{Cluster, MemberState, NodeState, Snapshot, in_background};
 
-/// How often to poll the node's state while it is joining, since it can finish without an event.
+/// How often to poll the node's state while it is joining. Polling is needed because the node can
+/// finish joining without emitting an event.
 const JOINING_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct PeerMarker {
@@ -63,7 +64,7 @@ impl PeerMarker {
     }
 }
 
-/// Returns whether there is another member that has not left. Down members count, because they may
+/// Returns whether there is another member that has not left. Down members count because they may
 /// be merely unreachable and will try to reconnect.
 fn has_peers(snapshot: &Snapshot) -> bool {
     let mut all = snapshot.members().iter().chain(snapshot.departed());

@@ -1,4 +1,4 @@
-//! Handles signals until the node stops, and chooses the exit status.
+//! Handles signals until the node stops, then chooses the exit status.
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use crate::agent::state::AgentState;
 use crate::process::signals::{SignalRequest, Signals};
 use crate::process::systemd;
 
-/// Signals within this window count as one, because `timeout(1)` signals both the process and its
+/// Signals within this window count as one because `timeout(1)` signals both the process and its
 /// process group.
 const REPEATED_SIGNAL_WINDOW: Duration = Duration::from_millis(100);
 
@@ -88,7 +88,7 @@ pub(super) async fn until_stopped(
 /// Discards standard input until EOF, then leaves the cluster.
 pub(super) fn leave_when_stdin_closes(state: Arc<AgentState>) -> io::Result<()> {
     let runtime = tokio::runtime::Handle::current();
-    // Use a plain thread, because a `spawn_blocking` read of stdin would block runtime shutdown.
+    // Use a plain thread because a `spawn_blocking` read of stdin would block runtime shutdown.
     std::thread::Builder::new().name("stdin".to_owned()).spawn(move || {
         _ = io::copy(&mut io::stdin(), &mut io::sink());
         runtime.spawn(async move { leave(&state, "standard input was closed") });

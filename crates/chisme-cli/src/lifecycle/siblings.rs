@@ -14,7 +14,7 @@ use crate::runtime_dir::node_file::NodeFile;
 /// can share a timestamp.
 const MTIME_GRANULARITY: Duration = Duration::from_secs(5);
 
-/// Scans the runtime directory for sibling nodes. Uses blocking I/O, because a few system calls on
+/// Scans the runtime directory for sibling nodes. Uses blocking I/O because a few system calls on
 /// an in-memory file system are cheaper than another thread.
 pub(crate) struct Siblings {
     /// The `--runtime-dir` setting, if any.
@@ -33,7 +33,7 @@ impl Siblings {
 
     /// Returns the siblings that are currently running.
     pub(crate) fn scan(&mut self) -> Vec<Sibling> {
-        // Reopen the directory on every scan, because the default directory is removed at logout.
+        // Reopen the directory on every scan because the default directory is removed at logout.
         let Ok(dir) = RuntimeDir::open(self.runtime_dir.as_deref()) else { return Vec::new() };
         let modified = dir.modified();
         if modified != self.modified || !is_settled(modified) {

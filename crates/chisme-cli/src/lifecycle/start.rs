@@ -68,7 +68,7 @@ pub(crate) fn run(argv: &[OsString]) -> anyhow::Result<ExitCode> {
     die_with_parent();
     disable_core_dumps();
     let settings = Settings::load(argv)?;
-    // Record the file versions before reading the cookies, so that no change is missed.
+    // Record the file versions before reading the cookies so that no change is missed.
     let versions = FileVersions::of(&settings.cookie_files());
     let cookies = Cookies::read(&settings.cookie, &settings.args)?;
 
@@ -196,7 +196,7 @@ async fn run_node(
     finish_node(&ended, &state.cluster, record_events).await;
     systemd.abort();
     if !matches!(ended, Err(Ended::Forced(_))) {
-        // Finish saving state first, because a new agent with this name can start as soon as the
+        // Finish saving state first because a new agent with this name can start as soon as the
         // control socket is gone.
         state.registry.close().await;
         stop.send_replace(true);
@@ -223,7 +223,7 @@ fn record_metrics() -> anyhow::Result<Metrics> {
     Ok(metrics)
 }
 
-/// Drains the remaining events after a graceful leave. Otherwise, stops the node.
+/// Drains the remaining events if the node left gracefully, and stops the node otherwise.
 async fn finish_node(ended: &Result<(), Ended>, cluster: &Cluster, record_events: impl Future) {
     if ended.is_ok() {
         _ = tokio::time::timeout(LAST_EVENTS_TIMEOUT, record_events).await;

@@ -1,4 +1,4 @@
-//! Accepts connections, and under overload refuses the addresses that have the most connections.
+//! Accepts connections. Under overload, refuses the addresses that have the most connections.
 
 use std::io;
 use std::sync::Arc;
@@ -78,18 +78,18 @@ impl Clients {
                     }
                 });
             }
-            // Yield, so that evicted connections free their descriptors before the next accept.
+            // Yield so that evicted connections free their descriptors before the next accept.
             tokio::task::yield_now().await;
         }
-        // Use a timeout, because event streams never finish on their own.
+        // Use a timeout because event streams never finish on their own.
         _ = tokio::time::timeout(STOP_TIMEOUT, tasks.join_all()).await;
     }
 
-    /// Accepts a batch of the connections queued behind `first`, and returns those to serve.
+    /// Accepts a batch of the connections queued behind `first` and returns the ones to serve.
     ///
-    /// A full batch indicates overload, so addresses that already have their fair share are
-    /// refused. The kernel's accept queue is not fair: serving all of it would delay health probes
-    /// by over a second when 8,000 clients reconnect.
+    /// A full batch indicates overload, so connections from addresses that already have their fair
+    /// share are refused. If every queued connection were served, a health probe arriving behind
+    /// 8,000 reconnecting clients would wait for over a second.
     fn burst<L>(&self, first: (L::Io, L::Addr), listener: &mut L) -> Vec<(L::Io, Source)>
     where
         L: Listener<Addr: Into<Source>>,
@@ -97,7 +97,8 @@ impl Clients {
         let max_burst = self.connections.lock().max_burst();
         let mut burst = vec![(first.0, first.1.into())];
         while burst.len() < max_burst {
-            // Without `unconstrained`, tokio would end the burst after 128 connections.
+            // Without `unconstrained`, tokio's cooperative scheduling budget would end the burst
+            // after 128 connections.
             let Some((stream, addr)) = unconstrained(listener.accept()).now_or_never() else {
                 return burst;
             };

@@ -1,8 +1,9 @@
-//! Tracks the open connections of a listener, and evicts connections to enforce its limits.
+//! Tracks the open connections of a listener and evicts connections to enforce its limits.
 //!
 //! A full listener does not refuse new clients, because early clients could then lock everyone else
-//! out. Instead, the address that uses the most of the exhausted resource loses a connection: its
-//! oldest at the connection limit, or its largest at the memory limit.
+//! out. Instead, it evicts a connection from the address that uses the most of the exhausted
+//! resource. At the connection limit, it evicts that address's oldest connection. At the memory
+//! limit, it evicts the connection that holds the most memory.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -13,7 +14,8 @@ use tokio::sync::oneshot;
 use super::source::Source;
 use super::worker::Turn;
 
-/// The memory limit for a listener's unsent responses. A single response may exceed it.
+/// The memory limit for a listener's unsent responses. Each response is charged at most half of the
+/// limit, so even a larger response can still be sent.
 const MAX_MEMORY_BYTES: usize = 16 * 1024 * 1024;
 
 const EVICTED_METRIC: &str = "chisme_client_connections_evicted_total";
@@ -72,7 +74,7 @@ impl Connections {
         }
     }
 
-    /// Adds a connection. Returns its ID, and the worker turn shared by all connections from
+    /// Adds a connection. Returns its ID and the [`Turn`] lock shared by all connections from
     /// `source`.
     pub(super) fn add(&mut self, source: Source, evict: oneshot::Sender<()>) -> (Id, Turn) {
         self.last_number += 1;
@@ -87,13 +89,13 @@ impl Connections {
         (id, turn)
     }
 
-    /// Returns how many connections to accept in one batch. This is below the connection limit, so
+    /// Returns how many connections to accept in one batch. This is below the connection limit so
     /// that connections in the same batch do not evict each other.
     pub(super) fn max_burst(&self) -> usize {
         self.max_connections * 4 / 5
     }
 
-    /// Returns whether `source` already has its fair share of connections, and should be refused
+    /// Returns whether `source` already has its fair share of connections and should be refused
     /// under overload. Also records the refusal in the metrics.
     pub(super) fn refuses(&self, source: Source) -> bool {
         let Some(group) = self.by_source.get(&source) else { return false };

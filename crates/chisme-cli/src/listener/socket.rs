@@ -1,4 +1,4 @@
-//! Opens a TCP listener, and starts the thread that owns it.
+//! Opens a TCP listener and starts the thread that owns it.
 
 use std::io;
 use std::net::SocketAddr;

@@ -12,8 +12,8 @@ use tokio::sync::{Mutex, Notify, mpsc, oneshot};
 
 use crate::process::panics::{self, Panicked};
 
-/// How many jobs the worker can run without waking the I/O thread. Senders wait when the queue is
-/// full.
+/// The capacity of the job queue. Queueing lets the worker run several jobs in a row without waking
+/// the I/O thread. Senders wait when the queue is full.
 const QUEUE_LENGTH: usize = 8;
 
 type Job = Box<dyn FnOnce() + Send>;

@@ -36,9 +36,9 @@ enum Message {
 }
 
 impl LogWriter {
-    /// Spawns a thread that writes lines to `sink`, and flushes whenever the queue is empty.
+    /// Spawns a thread that writes lines to `sink` and flushes whenever the queue is empty.
     pub(crate) fn to(name: &str, sink: impl Write + Send + 'static) -> io::Result<Self> {
-        // Use tokio's channel, because std's bounded channel allocates its full capacity up front.
+        // Use tokio's channel because std's bounded channel allocates its full capacity up front.
         let (queue, waiting) = channel(MAX_WAITING_LINES);
         std::thread::Builder::new()
             .name(name.to_owned())

@@ -16,7 +16,7 @@ pub(crate) const DEFAULT_FILTER: &str = "info,foca=warn,hickory_proto=error,hick
 /// Parses the value of `--log`: a level, or `target=level,...`.
 pub(crate) fn filter(text: &str) -> Result<Targets, String> {
     for part in text.split(',') {
-        // Validate bare levels here, because `Targets` would parse a misspelled level as a target.
+        // Validate bare levels here because `Targets` would parse a misspelled level as a target.
         if !part.contains('=') && (part.is_empty() || part.parse::<LevelFilter>().is_err()) {
             return Err(INVALID_FILTER.to_owned());
         }

@@ -19,8 +19,8 @@ use rustix::net::{
     SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
 };
 
-/// The longest that the supervisor waits before rechecking the clock. Timeouts pause while the host
-/// is suspended, but the lease keeps running.
+/// The longest that the supervisor waits before rechecking the clock. One long wait could overshoot
+/// the deadline, because timeouts pause while the host is suspended but the lease does not.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// An encoded [`Deadline`]: both fields as little-endian nanoseconds.
@@ -73,7 +73,7 @@ impl DeadlineSender {
         control.push(SendAncillaryMessage::ScmRights(&descriptors));
         let message = first.to_message();
         sendmsg(&ours, &[IoSlice::new(message.as_flattened())], &mut control, SendFlags::empty())?;
-        // Use non-blocking I/O, so that a frozen supervisor cannot block `chisme run`.
+        // Use non-blocking I/O so that a frozen supervisor cannot block `chisme run`.
         ours.set_nonblocking(true)?;
         Ok((Self(ours), theirs.into()))
     }
@@ -125,7 +125,7 @@ impl DeadlineReceiver {
     /// Blocks until the deadline has passed, or `chisme run` has ended the term or exited.
     pub(crate) fn wait_for_end_of_term(&self) {
         loop {
-            // Read pending extensions before checking the deadline, because they may have arrived
+            // Read pending extensions before checking the deadline because they may have arrived
             // while this process was frozen.
             let wait = self.deadline().time_left();
             match self.receive(wait.clamp(Duration::from_millis(1), CLOCK_CHECK_INTERVAL)) {
@@ -153,7 +153,8 @@ impl DeadlineReceiver {
         }
     }
 
-    /// Tells `chisme run` that the program was stopped, rather than exiting on its own.
+    /// Tells `chisme run` that the program was stopped by the supervisor and did not exit on its
+    /// own.
     pub(crate) fn report_stop(&self) {
         _ = (&self.socket).write(&[0]);
     }

@@ -1,4 +1,4 @@
-//! Finds the user's home directory, and abbreviates it in printed paths.
+//! Finds the user's home directory and abbreviates it in printed paths.
 
 use std::path::{Path, PathBuf};
 

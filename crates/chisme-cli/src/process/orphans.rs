@@ -15,10 +15,11 @@ const REAP_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Tracks the orphaned descendants of this process.
 ///
-/// On Linux, all orphans are found. Elsewhere, only those in the given process `groups` are.
+/// On Linux, this finds all orphans. On other systems, it finds only those in the process groups
+/// that the caller specifies.
 pub(crate) struct Orphans {
-    /// Processes to leave alone because they predate the program, such as the agent in `chisme
-    /// agent & exec chisme run`.
+    /// Processes to leave alone because they predate the program. One example is the agent in
+    /// `chisme agent & exec chisme run`.
     unrelated: Vec<Pid>,
 }
 
@@ -29,7 +30,7 @@ impl Orphans {
         Ok(Self { unrelated: os::orphans(os::process_group().as_slice()) })
     }
 
-    /// Reaps exited children, and returns the orphans that are still running.
+    /// Reaps exited children and returns the orphans that are still running.
     pub(crate) fn running(&self, groups: &[Pid]) -> Vec<Pid> {
         while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
         let mut running = os::orphans(groups);
@@ -37,8 +38,8 @@ impl Orphans {
         running
     }
 
-    /// Sends SIGTERM to all orphans, and SIGKILL after `timeout`. Rescans until none are left,
-    /// because an orphan's exit orphans its own children.
+    /// Sends SIGTERM to all orphans, followed by SIGKILL after `timeout`. Rescans until none are
+    /// left because the children of a terminated process become orphans in turn.
     pub(crate) fn terminate(&self, groups: &[Pid], timeout: Duration) {
         let start = Instant::now();
         let mut signalled = BTreeSet::new();

@@ -24,12 +24,12 @@ thread_local! {
 #[error("this request has triggered a bug in the agent: please report it, with the agent's log")]
 pub(crate) struct Panicked;
 
-/// Installs a panic hook that logs isolated panics, and aborts the process on any other panic.
+/// Installs a panic hook that logs isolated panics and aborts the process on any other panic.
 pub(crate) fn install_hook() {
     let report = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
         if IS_ISOLATED.get() {
-            // Report through the non-blocking log, because a direct write to stderr could block.
+            // Report through the non-blocking log because a direct write to stderr could block.
             tracing::error!("a request has failed because of a bug: {info}");
             return;
         }
@@ -38,7 +38,7 @@ pub(crate) fn install_hook() {
     }));
 }
 
-/// Runs a request's `work`, and turns a panic into an error.
+/// Runs a request's `work` and turns a panic into an error.
 pub(crate) fn isolate<T>(work: impl FnOnce() -> T) -> Result<T, Panicked> {
     let was_isolated = IS_ISOLATED.replace(true);
     let result = panic::catch_unwind(AssertUnwindSafe(work));

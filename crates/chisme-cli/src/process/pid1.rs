@@ -1,4 +1,4 @@
-//! Acts as PID 1 of a container: forwards signals to the agent, and reaps orphans.
+//! Acts as PID 1 of a container: forwards signals to the agent and reaps orphans.
 
 use std::env;
 use std::process::{Command, ExitCode};
@@ -10,8 +10,8 @@ use signal_hook::iterator::exfiltrator::WithOrigin;
 
 use super::os::disable_core_dumps;
 
-/// The signals to forward: those that the agent handles. Others could kill it without a graceful
-/// leave.
+/// The signals that the agent handles. Only these are forwarded, because an unhandled signal could
+/// kill the agent before it leaves the cluster.
 const AGENT_SIGNALS: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::HUP];
 
 /// If running as PID 1, re-executes this program as a child and reaps orphans until the child
@@ -23,7 +23,7 @@ pub(crate) fn run_as_init() -> Option<ExitCode> {
     }
     // This process may have the cookie in its environment or arguments, so protect it too.
     disable_core_dumps();
-    // Install handlers, because the kernel drops unhandled signals sent to PID 1.
+    // Install handlers because the kernel drops unhandled signals sent to PID 1.
     let mut received = SignalsInfo::<WithOrigin>::new(AGENT_SIGNALS.map(Signal::as_raw)).ok()?;
     let program = env::current_exe().ok()?;
     let child = Command::new(program).args(env::args_os().skip(1)).spawn().ok()?;

@@ -21,7 +21,8 @@ const TERMINAL_CLOSE_DELAY: Duration = Duration::from_millis(100);
 /// How often to poll the terminal if the session leader cannot be watched.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often to poll the terminal while watching the session leader, which may outlive it.
+/// How often to poll the terminal while the session leader is being watched. Polling is still
+/// needed because the terminal can close without the leader exiting.
 const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The agent's signal streams, which are registered before the node starts.
@@ -37,7 +38,7 @@ pub(crate) struct Signals {
 pub(crate) enum SignalRequest {
     /// Leave the cluster. `status` is the conventional exit status: 128 plus the signal number.
     Leave { signal: &'static str, status: u8 },
-    /// Leave the cluster, because the controlling terminal has closed.
+    /// Leave the cluster because the controlling terminal has closed.
     TerminalClosed,
     /// Reload the settings.
     Reload,
@@ -45,7 +46,7 @@ pub(crate) enum SignalRequest {
 
 impl Signals {
     pub(crate) fn listen() -> io::Result<Self> {
-        // Check for `nohup` first, because installing a handler overwrites SIGHUP's disposition.
+        // Check for `nohup` first because installing a handler overwrites SIGHUP's disposition.
         let ends_with_terminal = open_terminal().is_ok() && !os::ignores_hangup();
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,

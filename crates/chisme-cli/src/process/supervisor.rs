@@ -109,13 +109,15 @@ pub(crate) fn supervise(
 ) -> anyhow::Result<ExitCode> {
     let parent = i32::try_from(parent).ok().and_then(Pid::from_raw);
     let received = SignalsInfo::<WithOrigin>::new(forwarded())?;
-    // Catch these signals, so that the supervisor keeps running. Terminal I/O from the background
-    // stops the program's whole process group, which may include the supervisor.
+    // Catch SIGTTIN and SIGTTOU so that they do not suspend the supervisor. If the program uses the
+    // terminal from the background, they are sent to its whole process group, which may include the
+    // supervisor.
     for signal in [Signal::TTIN, Signal::TTOU] {
         signal_hook::flag::register(signal.as_raw(), Arc::default())?;
     }
     if kind == Program::Service {
-        // A leader's supervisor needs no signal: its deadline channel closes when the parent exits.
+        // Only a service needs the parent-death signal. A leader's supervisor notices the parent's
+        // exit when its deadline channel closes.
         os::signal_on_parent_exit(Signal::TERM)?;
     }
     let orphans = Orphans::adopt()?;
@@ -202,7 +204,7 @@ fn stop_after_term(term: &DeadlineReceiver, program: Pid) {
     }
 }
 
-/// Forwards signals from `chisme run` to the program, and stops the program if `chisme run` exits.
+/// Forwards signals from `chisme run` to the program and stops the program if `chisme run` exits.
 fn forward(mut received: SignalsInfo<WithOrigin>, program: Pid, parent: Option<Pid>) {
     let shares_terminal = parent == process_group();
     for origin in received.forever() {
@@ -213,8 +215,8 @@ fn forward(mut received: SignalsInfo<WithOrigin>, program: Pid, parent: Option<P
         let is_orphan = getppid() != parent;
         // Do not forward Ctrl-C, which the program gets directly from the terminal.
         let is_on_command_line = shares_terminal && os::is_from_terminal(&origin);
-        // Ignore senders other than `chisme run`. They may signal the whole process group, but the
-        // service must drain before the program gets the signal.
+        // Forward only signals sent by `chisme run`. A signal sent to the whole process group also
+        // arrives here, and forwarding it would stop the service before it has drained.
         if !is_orphan && (is_on_command_line || !os::may_be_from(&origin, parent)) {
             continue;
         }

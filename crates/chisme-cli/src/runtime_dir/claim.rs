@@ -1,4 +1,4 @@
-//! Claims a node name in the runtime directory, and creates the control socket. A second agent of
+//! Claims a node name in the runtime directory and creates the control socket. A second agent of
 //! that name is rejected here.
 
 use std::fs::{self, Permissions};
@@ -45,7 +45,8 @@ impl RuntimeDir {
                  --runtime-dir for another cluster"
             );
         }
-        // Create the claim only now, because dropping it removes the files.
+        // Create the `Claim` only after the check above. Dropping it on that error path would
+        // delete the running agent's files.
         let claim = Claim { json, socket };
         claim.remove_files();
         let listener = UnixListener::bind(&claim.socket).with_context(|| {

@@ -1,4 +1,4 @@
-//! Opens the runtime directory, and checks its owner and permissions.
+//! Opens the runtime directory and checks its owner and permissions.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -15,7 +15,7 @@ use super::location;
 /// The hint appended to runtime directory errors.
 const RUNTIME_DIR_ADVICE: &str = "choose another with --runtime-dir or CHISME_RUNTIME_DIR";
 
-/// A runtime directory that has the expected owner, and is not writable by other users.
+/// A runtime directory that has the expected owner and is not writable by other users.
 #[derive(Clone, Debug)]
 pub(crate) struct RuntimeDir {
     pub(super) path: PathBuf,
@@ -83,7 +83,7 @@ impl RuntimeDir {
         &self.path
     }
 
-    /// Locks the directory, so that claiming a name cannot race with cleaning up a dead agent.
+    /// Locks the directory so that claiming a name cannot race with cleaning up a dead agent.
     pub(super) fn lock(&self) -> io::Result<File> {
         let dir = File::open(&self.path)?;
         dir.lock()?;

@@ -19,7 +19,7 @@ pub(super) fn no_agent_message(path: &Path) -> String {
     // Search the kernel's socket table, which is world-readable, unlike other users' directories.
     let sockets = os::unix_socket_table();
     let Some((user, dir)) = agent_elsewhere(&sockets, path) else { return plain };
-    // Verify the owner, because anyone can create a directory named after another user's ID.
+    // Verify the owner because anyone can create a directory named after another user's ID.
     if dir != SYSTEM_DIR && fs::symlink_metadata(dir).is_ok_and(|found| found.uid() != user) {
         return plain;
     }

@@ -27,7 +27,7 @@ pub(crate) struct NodeFile {
     pub(crate) cookie_file: Option<PathBuf>,
 }
 
-/// Replaces a file atomically, so that readers never see a partial write. Sets its mode to 0600.
+/// Replaces a file atomically so that readers never see a partial write. Sets its mode to 0600.
 pub(crate) fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut unfinished = path.as_os_str().to_owned();
     unfinished.push(".new");

@@ -31,7 +31,7 @@ impl RuntimeDir {
         nodes
     }
 
-    /// Returns whether an agent appears to be running, and removes its files if not.
+    /// Returns whether an agent appears to be running. If it does not, its files are removed.
     ///
     /// Checks the PID first, which is cheap. Falls back to connecting to the socket, because the
     /// agent may be in another PID namespace.

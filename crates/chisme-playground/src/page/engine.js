@@ -6,7 +6,7 @@ const packedModule = document.getElementById("module")?.textContent;
 /** A promise for the compiled module and its worker, created on the first request. */
 let embedded;
 
-/** Sends a request, and returns the response body. Throws errors with user-facing messages. */
+/** Sends a request and returns the response body. Throws errors with user-facing messages. */
 export async function request(path, content = null) {
   const send = packedModule === undefined ? sendToServer : sendToWorker;
   const { status, body } = await send(path, JSON.stringify(content));

@@ -12,7 +12,7 @@ const TOGETHER = 10 * SECOND;
 const EXCUSES = {
   freeze: "frozen", pause: "paused", stall: "stalled", slow: "slow", cut: "cut off", crash: "restarted", restart: "restarted", rolling_restart: "restarted",
 };
-/** How long after it ends a fault can still explain a Down. Matches the simulator's counters. */
+/** How long after it ends a fault can still explain a down report, as in the simulator. */
 const GRACE = 20 * SECOND;
 /** The window over which the displayed traffic is averaged. */
 const TRAFFIC_WINDOW = 5 * SECOND;
@@ -80,7 +80,7 @@ class Views {
     return this.process.reduce((sum, process, node) => sum + (exists(process) && node !== except), 0);
   }
 
-  /** Returns whether a node has a live process, and its host is not paused. */
+  /** Returns whether a node has a live process and its host is not paused. */
   isOnline(node) {
     return this.exists(node) && !this.paused.has(node);
   }
@@ -109,7 +109,7 @@ class Views {
     return pairs;
   }
 
-  /** Recomputes reachability with Warshall's algorithm, and recounts the wrong views. */
+  /** Recomputes reachability with Warshall's algorithm and recounts the wrong views. */
   reassess() {
     const { count, paths, blocked } = this;
     paths.fill(1);
@@ -227,7 +227,7 @@ export class History {
     const last = this.wrong.at(-1);
     if (last[0] === Math.max(event.at, 0)) last[1] = views.wrong;
     else if (last[1] !== views.wrong) this.wrong.push([event.at, views.wrong]);
-    // Exclude cluster formation from the peak, because nearly all views are wrong then.
+    // Exclude cluster formation from the peak because nearly all views are wrong then.
     if (event.at > 0) this.mostWrong = Math.max(this.mostWrong, views.wrong);
   }
 
@@ -292,7 +292,7 @@ export class History {
     this.lines.push({ at, isBad: !exists(to), texts: [[at, `${name(node)} ${text}.`]] });
   }
 
-  /** Records a delivery, and updates the recipient count in the message's timeline entry. */
+  /** Records a delivery and updates the recipient count in the message's timeline entry. */
   logReceipt({ at, receiver, from, number }) {
     let message = this.messages.findLast((one) => one.from === from && one.number === number);
     if (!message) {
@@ -308,7 +308,8 @@ export class History {
   }
 
   logMissed({ at, receiver }) {
-    // Every join and Down triggers a `Missed`, so only show it once a message has been sent.
+    // Nodes report possibly missed messages whenever a member joins or goes down. Hide these
+    // reports until a message has actually been sent.
     if (this.messages.length === 0) return;
     const key = "missed";
     let line = this.openLines.get(key);
@@ -335,7 +336,7 @@ export class History {
    * why a running node was marked down.
    */
   faultSuffixes({ at, observer, subject }) {
-    // Search backwards, because the latest fault is the most likely cause.
+    // Search backwards because the latest fault is the most likely cause.
     for (const { from, to, kind, nodes } of [...this.faults].reverse()) {
       if (!EXCUSES[kind] || from > at || (to ?? at) + GRACE < at) continue;
       const [isBySubject, isByObserver] = [nodes.includes(subject), nodes.includes(observer)];
@@ -387,7 +388,7 @@ export class History {
   }
 
   /**
-   * Returns a sentence with the cause of an entry's first Down. It is empty for other entries, and
+   * Returns a sentence with the cause of an entry's first down report. Empty for other entries and
    * for the baseline detector.
    */
   reason({ who, whom, first: { observer, subject, cause } }) {

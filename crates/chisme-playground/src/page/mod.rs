@@ -52,7 +52,7 @@ pub fn single_file(module: &str) -> String {
     inline(PAGE, &data)
 }
 
-/// Replays a run, and returns an HTML report that shows the run below `text`.
+/// Replays a run and returns an HTML report that shows the run below `text`.
 ///
 /// # Errors
 /// [`ScenarioError`] if `run` is not a run of this scenario.
@@ -104,7 +104,7 @@ pub(crate) fn with_history(
 ) -> String {
     let offer = offer(experiment, &[], length);
     let saved = json!({ "offer": offer, "names": names, "history": history });
-    // Escape `<`, so that a `</script>` in the data cannot close the element.
+    // Escape `<` so that a `</script>` in the data cannot close the element.
     let saved = saved.to_string().replace('<', "\\u003c");
     let title = match experiment.scenario.as_str() {
         "" => "playground".to_owned(),
@@ -140,7 +140,7 @@ fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;")
 }
 
-/// Strips a module's imports and `export` keywords, so that modules can be joined into one script.
+/// Strips a module's imports and `export` keywords so that modules can be joined into one script.
 fn without_imports(module: &str) -> String {
     let mut script = String::new();
     for line in module.lines() {

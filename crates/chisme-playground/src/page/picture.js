@@ -13,7 +13,7 @@ const ONE_RING = 24;
 
 const css = (variable) => getComputedStyle(document.documentElement).getPropertyValue(variable).trim();
 
-/** Clears a canvas, and scales it to the device pixel ratio. */
+/** Clears a canvas and scales it to the device pixel ratio. */
 function paint(canvas) {
   const { clientWidth: width, clientHeight: height } = canvas;
   const scale = window.devicePixelRatio || 1;
@@ -114,7 +114,7 @@ export function drawFlights(canvas, history, places, now, speed) {
 /** A symbol for each member state, so that the matrix is readable without colour. */
 const SIGNS = ["", "", "?", "×", "–"];
 
-/** Draws the view matrix with one row per observer, and outlines `cell`. */
+/** Draws the view matrix with one row per observer and outlines `cell`. */
 export function drawMap(canvas, views, cell) {
   const { brush, width } = paint(canvas);
   const size = width / views.count;

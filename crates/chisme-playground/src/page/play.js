@@ -40,7 +40,7 @@ const NEED_PROCESS = ["kill", "leave", "freeze", "pause", "message"];
 const SUSPENDING = ["freeze", "pause"];
 /** The maximum duration of a graceful leave. */
 const LEAVE_TIME = 1.5 * SECOND;
-/** Faults without their own timeline entry, because their effects already appear there. */
+/** Faults without their own timeline entry because their effects already appear there. */
 const TOLD_BY_EFFECT = ["message", "crash", "restart", "leave", "rolling_restart", "freeze", "pause", "reuse_address"];
 
 const byId = (id) => document.getElementById(id);
@@ -171,7 +171,7 @@ function invalidateHistory(since) {
   saveToUrl();
 }
 
-/** Starts a new experiment with `changes` applied, and clears the user's faults. */
+/** Starts a new experiment with `changes` applied and clears the user's faults. */
 function begin(changes) {
   experiment = { ...experiment, faults: [], ...changes };
   now = 0;
@@ -185,7 +185,7 @@ function begin(changes) {
   play(true);
 }
 
-/** Removes the faults that start after `now`, and reopens those that would end after it. */
+/** Removes the faults that start after `now` and reopens those that would end after it. */
 function discardFuture() {
   complain("");
   now = Math.round(now);
@@ -207,7 +207,8 @@ function endFaults(kind, nodes, later = 0) {
     fault.lasts = now - fault.at + later;
     if (!rest.length) continue;
     if (SUSPENDING.includes(kind)) {
-      // Split the fault from its start, so that the remaining nodes do not briefly resume.
+      // Give the nodes that stay suspended their own fault with the original start time. A fault
+      // that started now would let them resume briefly.
       experiment.faults.push({ ...fault, nodes: rest, lasts: undefined });
       fault.nodes = fault.nodes.filter((node) => nodes.includes(node));
       since = Math.min(since, fault.at);
@@ -288,7 +289,8 @@ function showSliders() {
 /** Replays the same faults with other failure detection settings. */
 function changeSettings(changes) {
   settings = { ...settings, ...changes };
-  // Always set `down_after`, or a value from the scenario's grid might exceed `max_freeze`.
+  // Always set `down_after` explicitly. Otherwise the scenario's parameter grid could supply a
+  // value above the chosen `max_freeze`, which is invalid.
   settings.down_after ??= DEFAULT_DOWN_AFTER;
   settings.max_freeze &&= Math.max(settings.max_freeze, settings.down_after);
   for (const [key, time] of Object.entries(settings)) {
@@ -318,7 +320,7 @@ function withUnit(time) {
   return time % (60 * SECOND) ? `${time / SECOND} s` : `${time / (60 * SECOND)} min`;
 }
 
-/** Stores the experiment in the URL fragment, so that the link can be shared. */
+/** Stores the experiment in the URL fragment so that the link can be shared. */
 function saveToUrl() {
   const state = { ...experiment, now: Math.round(now), playing, speed };
   history.replaceState(null, "", `#${encodeURIComponent(JSON.stringify(state))}`);
@@ -461,7 +463,7 @@ function newCard(place) {
 let told;
 function drawStory() {
   const faults = planned.filter((fault) => fault.from <= now && !TOLD_BY_EFFECT.includes(fault.kind)).flatMap(({ from, to, kind, label }) => {
-    // Relabel the user's link faults, because the engine's label omits the scenario's own loss.
+    // Relabel the user's link faults because the engine's label omits the scenario's own loss.
     const own = kind === "link" && experiment.faults.find((fault) => fault.kind === kind && fault.at === from);
     const words = own ? describeLink(own.is) : label;
     return [{ at: from, text: `${capitalised(words)}.` }, ...(to !== null && from < to && to <= now ? [{ at: to, text: `Ended: ${words}.` }] : [])];
@@ -641,7 +643,7 @@ function listen() {
   let moved;
   for (const id of ["loss", "latency"]) {
     on(id, "input", showSliders);
-    // Debounce, because each arrow key press fires a change event.
+    // Debounce because each arrow key press fires a change event.
     on(id, "change", () => {
       clearTimeout(moved);
       moved = setTimeout(changeNetwork, 250);

@@ -11,7 +11,7 @@ async function instantiate(module) {
 }
 
 function readResponse(exports) {
-  // Convert to unsigned, because addresses above 2 GiB arrive as negative numbers.
+  // Convert to unsigned because addresses above 2 GiB arrive as negative numbers.
   const address = exports.response_address() >>> 0;
   return new TextDecoder().decode(new Uint8Array(exports.memory.buffer, address, exports.response_length()));
 }

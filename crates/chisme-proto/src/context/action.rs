@@ -16,9 +16,9 @@ pub(crate) enum Action {
     SendTo { to: Id, body: Body<'static> },
     /// Send a failure detector message to a member immediately, without waiting for a path.
     SendNow { to: Id, body: Body<'static>, transmission: Transmission },
-    /// Change a member's status, and broadcast the change.
+    /// Change a member's status and broadcast the change.
     Apply(Id, Status),
-    /// Declare a member down at the given incarnation, and broadcast the change.
+    /// Declare a member down at the given incarnation and broadcast the change.
     DeclareDown(Id, Incarnation, DownCause),
     /// Broadcast a member's current status and endpoints.
     Broadcast(Id),
@@ -28,7 +28,7 @@ pub(crate) enum Action {
     SendItems { to: Id, items: Vec<Item> },
     /// Fetch records or messages, trying `source` first.
     Fetch { ids: Vec<ContentId>, source: Id },
-    /// Give a member that is marked down or left, but may be alive, a chance to refute that status.
+    /// Give a member that is marked as down or left a chance to prove that it is alive.
     CheckReturn(Id),
     /// Tell a peer that a newer session exists under its name.
     NotifyStaleSession(Box<Peer>),
@@ -40,11 +40,11 @@ pub(crate) enum Action {
     Dial { addrs: Vec<SocketAddr>, member: Option<Id> },
     /// Add, change or remove a candidacy in this node's record.
     Announce(Subject, Option<Participant>),
-    /// Stop waiting for the member list, because this node knows every member that a peer knows.
+    /// Stop waiting for the member list because this node knows every member that a peer knows.
     MemberListComplete,
     /// Tell MTU discovery whether full-size datagrams are arriving.
     Mtu(MtuSignal),
-    /// Drop out of the cluster, because this node lost a name conflict.
+    /// Drop out of the cluster because this node lost a name conflict.
     YieldName,
     /// Stop the node.
     Stop(StopReason),

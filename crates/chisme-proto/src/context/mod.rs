@@ -22,7 +22,7 @@ use crate::{Config, Counters, Endpoints, Event, Instant, Output, Session};
 pub(crate) use action::{Action, Carrier, MtuSignal, Transmission};
 pub(crate) use timers::{LONG_STALL_THRESHOLD, Timer, Timers};
 
-/// A peer that has answered the handshake challenge, and is asking to join.
+/// A peer that has answered the handshake challenge and is asking to join.
 #[derive(Debug)]
 pub(crate) struct Newcomer {
     pub(crate) peer: Peer,

@@ -38,7 +38,7 @@ pub(crate) enum Timer {
     Pages(Index),
     /// Publish the next version of this node's record.
     Record,
-    /// Stop waiting for overdue records, and make their members visible to users.
+    /// Stop waiting for overdue records and make their members visible to users.
     AwaitedRecords,
     /// Drop departed members' expired records.
     Retention,
@@ -94,7 +94,7 @@ impl Timer {
         )
     }
 
-    /// Returns whether the timer only spreads updates, and is thus safe to fire right after a
+    /// Returns whether the timer only spreads updates and is thus safe to fire right after a
     /// stall. Other timers may treat a missing reply as a failure.
     const fn only_spreads_updates(self) -> bool {
         matches!(self, Self::Gossip | Self::Forward | Self::ForwardItems | Self::AntiEntropy)
@@ -172,7 +172,7 @@ impl Timers {
             if late >= LONG_STALL_THRESHOLD || !timer.timer.only_spreads_updates() {
                 timer.at = timer.at + late;
             } else {
-                // Move an overdue timer up to `now`, so that this stall is not counted twice.
+                // Move an overdue timer up to `now` so that this stall is not counted twice.
                 timer.at = timer.at.max(now);
             }
         }

@@ -64,7 +64,7 @@ impl Cookie {
     /// Hex-encodes `key` as a cookie.
     fn from_key(key: &[u8; 32]) -> Self {
         const DIGITS: &[u8; 16] = b"0123456789abcdef";
-        // Allocate up front, because reallocating would leave copies of the secret in memory.
+        // Allocate up front because reallocating would leave copies of the secret in memory.
         let mut text = Vec::with_capacity(64);
         for byte in key {
             text.push(DIGITS[usize::from(byte >> 4)]);
@@ -73,7 +73,7 @@ impl Cookie {
         Self(SecretBox::from(text))
     }
 
-    /// Returns the text of the cookie, so that it can be saved. Do not log it.
+    /// Returns the text of the cookie so that it can be saved. Do not log it.
     pub fn expose_secret(&self) -> &[u8] {
         self.0.expose_secret()
     }

@@ -59,7 +59,7 @@ impl FromStr for KeyId {
     type Err = ParseKeyIdError;
 
     fn from_str(text: &str) -> Result<Self, ParseKeyIdError> {
-        // Check the digits first, because `from_str_radix` also accepts a leading `+`.
+        // Check the digits first because `from_str_radix` also accepts a leading `+`.
         if text.len() != 8 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return Err(ParseKeyIdError);
         }
@@ -133,7 +133,7 @@ impl Key {
         self.id == id || self.encrypted_id == id
     }
 
-    /// Encrypts `body` in place, and returns a tag that authenticates both `header` and `body`.
+    /// Encrypts `body` in place and returns a tag that authenticates both `header` and `body`.
     pub(crate) fn encrypt(
         &self,
         nonce: [u8; NONCE_LEN],

@@ -25,12 +25,12 @@ numbered! {
     /// to `Required`. The names in text are `false`, `true` and `required`.
     #[derive(Default)]
     pub enum Encryption {
-        /// Sends plain datagrams, and accepts both kinds.
+        /// Sends plain datagrams and accepts both kinds.
         #[default]
         Off = 0 "false",
-        /// Sends encrypted datagrams, and accepts both kinds.
+        /// Sends encrypted datagrams and accepts both kinds.
         On = 1 "true",
-        /// Sends encrypted datagrams, and drops plain ones as
+        /// Sends encrypted datagrams and drops plain ones as
         /// [`Rejection::Unencrypted`](crate::Rejection::Unencrypted).
         Required = 2 "required",
     }
@@ -138,9 +138,12 @@ impl KeyRing {
 
     /// Carries over the state of `before`, the keyring that this one replaces.
     ///
-    /// Drops keys that are no longer configured, including the old primary key if no peer ever used
-    /// it. All other keys are kept until revoked, because peers may still use them. The oldest keys
-    /// are evicted beyond [`MAX_KEPT_KEYS`].
+    /// If this keyring does not list an old key, the key's role decides what happens to it:
+    ///
+    /// - A `Configured` key is dropped, as is an old primary key that no peer ever used.
+    /// - Any other key is carried over, because peers may still be using it.
+    ///
+    /// If that leaves more than [`MAX_KEPT_KEYS`] accepted keys, the oldest are evicted.
     pub(crate) fn inheriting_from(mut self, before: Self) -> Self {
         if before.find_revoked(self.primary.id).is_some() {
             let revoked = self.primary.id;
@@ -203,7 +206,7 @@ impl KeyRing {
         id
     }
 
-    /// Promotes an accepted key to primary, and retires the old primary key. Returns `false` if the
+    /// Promotes an accepted key to primary and retires the old primary key. Returns `false` if the
     /// key is already primary or is not accepted.
     pub(crate) fn seal_with(&mut self, id: KeyId) -> bool {
         let Some(key) = self.accepted.iter_mut().find(|key| key.id == id) else { return false };
@@ -223,7 +226,7 @@ impl KeyRing {
         }
     }
 
-    /// Returns whether a datagram that was sealed with this key may add, activate or revoke keys.
+    /// Returns whether a datagram sealed with key `id` may add, activate or revoke keys.
     pub(crate) fn may_change_keys(&self, id: KeyId) -> bool {
         self.find(id).is_some_and(|key| matches!(key.role, KeyRole::Primary | KeyRole::Next))
     }

@@ -16,7 +16,7 @@ use crate::{Instant, LifelineId, Output, Usage};
 /// The maximum number of outgoing lifelines.
 const MAX_LIFELINES: usize = 3;
 
-/// Debounces rebalancing, because many members may change at once.
+/// Debounces rebalancing because many members may change at once.
 const REBALANCE_DELAY: Duration = Duration::from_millis(50);
 
 /// Replaces [`REBALANCE_DELAY`] while churn is high.
@@ -30,8 +30,9 @@ const REBALANCE_DELAY_IN_CHURN: Duration = Duration::from_secs(2);
 const MIN_RECONNECT_BACKOFF: Duration = Duration::from_secs(1);
 const STABLE_LIFELINE_THRESHOLD: Duration = Duration::from_secs(10);
 
-/// Kept short, because without a lifeline a crash takes 4 s to detect instead of milliseconds
-/// (`lifelines_return_soon_after_a_firewall_has_reset_them`).
+/// The maximum reconnect delay. It is short because, while a lifeline is disconnected, detecting a
+/// crash takes 4 s instead of milliseconds. See the test
+/// `lifelines_return_soon_after_a_firewall_has_reset_them`.
 const MAX_RECONNECT_BACKOFF: Duration = Duration::from_secs(8);
 
 /// The initial retry delay while a member has no usable path. It doubles with each attempt, and is
@@ -105,7 +106,7 @@ impl Lifelines {
         }
     }
 
-    /// Updates the lifeline targets, and opens any connections that are due.
+    /// Updates the lifeline targets and opens any connections that are due.
     pub(crate) fn due(&mut self, cx: &mut Context<'_>) {
         self.is_postponed = false;
         self.choose(cx);
@@ -145,8 +146,8 @@ impl Lifelines {
         }
     }
 
-    /// Targets this node's next successors on the name hash ring, omitting those that do not accept
-    /// lifelines. Closes the lifelines to former targets.
+    /// Chooses this node's successors on the name hash ring as lifeline targets, omitting any that
+    /// do not accept lifelines. Closes the lifelines to former targets.
     fn choose(&mut self, cx: &mut Context<'_>) {
         let mut old = std::mem::take(&mut self.watched);
         for entry in cx.members.up_after(cx.local.hash).take(MAX_LIFELINES) {

@@ -1,8 +1,8 @@
 //! Times the probe periods. They alternate between foca, which probes a random member, and the
 //! verifier, which probes this node's successor on the name hash ring.
 //!
-//! Every member is therefore probed at least every other period. With random probes alone, the 99th
-//! percentile detection time in `crash-one` rises from 5.3 s to 7.7 s.
+//! Every member is therefore probed at least once every two periods. With random probes alone, the
+//! 99th percentile detection time in the `crash-one` scenario rises from 5.3 s to 7.7 s.
 
 use rand::RngExt;
 

@@ -31,8 +31,8 @@ const MAX_PENDING_ITEMS: usize = 2_048;
 const MIN_FORWARD_INTERVAL: Duration = Duration::from_millis(5);
 const MAX_FORWARD_INTERVAL: Duration = Duration::from_millis(1_280);
 
-/// Caps the batching delay for Down and Left updates, because other nodes keep sending requests to
-/// the member until they are notified.
+/// The maximum batching delay for `Down` and `Left` updates. These are urgent because other nodes
+/// keep sending requests to a departed member until they are notified.
 const MAX_DEPARTURE_DELAY: Duration = Duration::from_millis(160);
 
 /// The batching delay grows while broadcasts follow each other within this window.
@@ -82,8 +82,8 @@ impl Broadcast {
 
     /// Temporarily forwards updates to a peer that has just completed a handshake.
     ///
-    /// Other members cannot forward to a new member until they learn of it. It would miss any
-    /// graceful leaves in the meantime, and report those members as down.
+    /// Other members cannot forward updates to a new member until they learn of it. Without this
+    /// help, the new member could miss a graceful leave and report the departed member as down.
     pub(crate) fn welcomed(&mut self, newcomer: Id, now: Instant) {
         if self.newcomers.len() == MAX_NEWCOMERS {
             self.newcomers.pop_front();
@@ -172,7 +172,7 @@ impl Broadcast {
         self.items_sent = cx.now;
     }
 
-    /// Returns the recipients of this broadcast, and lengthens the batching delay if updates keep
+    /// Returns the recipients of this broadcast and lengthens the batching delay if updates keep
     /// arriving.
     fn start_forwarding(&mut self, cx: &Context<'_>) -> Vec<Id> {
         let is_busy = cx.now.saturating_since(self.last) < BURST_WINDOW.max(self.pause * 2);
@@ -198,7 +198,7 @@ impl Broadcast {
     }
 }
 
-/// The maximum length of `leaves`. Further leaves are queued in `changed`.
+/// The maximum number of updates in `PendingUpdates::leaves`. Any excess is queued in `changed`.
 const MAX_LEAVES: usize = 256;
 
 /// The changes that have not been sent to this node's neighbours yet.

@@ -23,9 +23,11 @@ const MAX_DELTAS_PER_ANSWER: u64 = 16;
 /// probes.
 const REBUILD_RATE: Rate = Rate { per_second: 8 << 20, burst: 16 << 20 };
 
-/// A lower bound on how much cheaper applying a delta is than verifying and decoding the result.
-/// Only the last version in a chain is decoded, so the other deltas get this discount on the rate
-/// limit, which lets a lagging node catch up.
+/// The factor by which the rate limit cost is reduced for each delta after the first in a chain,
+/// which helps a lagging node catch up.
+///
+/// A chain's result is verified and decoded only once. Each additional delta costs just a copy,
+/// which is at least this many times cheaper.
 const COPY_SPEEDUP: usize = 16;
 
 #[derive(Debug)]

@@ -186,8 +186,10 @@ impl Transfer {
         self.fetches.range(versions_of(origin)).next().is_some()
     }
 
-    /// Defers a request until this node's own fetch of the record completes. A join update spreads
-    /// faster than the new member's record, so each hop would otherwise have to wait for a retry.
+    /// Defers a request until this node has finished fetching the record itself.
+    ///
+    /// News of a join spreads faster than the new member's record, so requests often arrive early.
+    /// Dropping them would add a retry delay at every hop.
     pub(crate) fn answer_later(&mut self, request: Request, member: Id) {
         let mut fetches = self.fetches.range_mut(versions_of(request.id.origin));
         let Some((_, fetch)) = fetches.next() else { return };
@@ -227,7 +229,8 @@ impl Transfer {
         None
     }
 
-    /// Removes and returns a fetch for an older version or a delta that the record `id` supersedes.
+    /// Removes and returns a fetch that the record `id` makes obsolete, because it asked for an
+    /// older version or a delta.
     fn end_answered_by(&mut self, id: &ContentId) -> Option<Fetch> {
         if id.kind != ContentKind::Record {
             return None;
@@ -239,7 +242,7 @@ impl Transfer {
         self.end(&answered)
     }
 
-    /// Sends due requests, and drops fetches that are no longer needed or have run out of retries.
+    /// Sends due requests and drops fetches that are no longer needed or have run out of retries.
     pub(crate) fn due(
         &mut self,
         is_needed: impl Fn(&ContentId, &Context<'_>) -> bool,
@@ -304,7 +307,7 @@ impl Transfer {
     /// Sends items to one member, dropping any that exceed the rate limit.
     ///
     /// Uses minimum-size datagrams, because the items often replace a broadcast that was too large
-    /// for the path MTU (`narrow-tunnel`).
+    /// for the path MTU (see the `narrow-tunnel` scenario).
     pub(crate) fn send(&mut self, to: Id, items: &[Item], cx: &mut Context<'_>) {
         let Some(member) = cx.members.get(&to) else { return };
         let Some(addr) = cx.local.address_of(member) else { return };

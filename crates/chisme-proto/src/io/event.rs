@@ -157,7 +157,7 @@ pub enum Event<M = MemberView, S = Infallible> {
         /// The number of dropped datagrams since the last such event for this source.
         count: u64,
     },
-    /// The reader has fallen behind, and has lost this many events. A `Snapshot` follows.
+    /// The reader has fallen behind and has lost this many events. A `Snapshot` follows.
     Lagged(u64),
     /// The node has stopped. This is the last event.
     Stopped(StopReason),

@@ -62,7 +62,7 @@ pub enum Input<'a> {
 pub enum SeedPort {
     /// A node has accepted the connection, and sent this greeting.
     Node(crate::Greeting),
-    /// The host is up, and has refused the connection.
+    /// The host is up and has refused the connection.
     Closed,
     /// The host did not answer, or something other than a node did, such as a proxy.
     Silent,

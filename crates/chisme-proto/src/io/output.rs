@@ -158,6 +158,6 @@ pub enum Output {
     },
     /// The node has dropped the records of some departed members. No event reports that.
     RecordsDropped,
-    /// The node has stopped. It sends nothing more, and ignores all inputs.
+    /// The node has stopped. It sends nothing more and ignores all inputs.
     Stopped(StopReason),
 }

@@ -20,16 +20,17 @@ const HELLO_WAITS_MS: [u64; 5] = [200, 300, 500, 1000, 1000];
 /// Hello timeouts for seeds. These are longer, because an overloaded seed may take seconds to
 /// answer and each retry adds to its load.
 const SEED_WAITS_MS: [u64; 6] = [200, 300, 500, 1000, 2000, 4000];
-/// The number of Hellos after which a searching node also probes the seed over TCP, to find out
-/// whether a node is running there.
+/// The number of unanswered `Hello`s after which a node that is still looking for its cluster also
+/// probes the seed over TCP, to find out whether a node is running there.
 const HELLOS_BEFORE_SEED_PROBE: usize = 3;
-/// Hello timeouts for reconnects. Two tries are enough, because the member is redialled regularly.
+/// Hello timeouts for reconnects. Two tries are enough because the member is redialled regularly.
 const RECONNECT_WAITS_MS: [u64; 2] = [200, 300];
 /// The timeout after each Proof. The last is longer, because the peer may first have to probe the
 /// previous holder of this node's name.
 const PROOF_WAITS_MS: [u64; 5] = [200, 300, 500, 1000, 3000];
-/// How many times to redial a seed from a new source port when it leads back to this node or, for
-/// the lower limit, to a known member. The seed may be a virtual address in front of several nodes.
+/// How many times to redial a seed from a new source port if the dial reaches this node itself. The
+/// seed may be a virtual address, where another source port can reach another node.
+/// [`MAX_NEW_PORT_RETRIES_IF_KNOWN`] applies instead if the dial reaches a known member.
 const MAX_NEW_PORT_RETRIES: u8 = 8;
 const MAX_NEW_PORT_RETRIES_IF_KNOWN: u8 = 2;
 /// The maximum number of concurrent dials to seeds and missing members.
@@ -180,9 +181,9 @@ impl Join {
         }
         let mut due = cx.now + Duration::from_millis(wait);
         if attempt.tries == waits.len() {
-            // Make the final timeout long enough for a distant member to answer. Allow at least the
-            // default, so that a node whose `down_after` is too short still joins and gets the
-            // latency warning.
+            // Make the final timeout long enough for a distant member to answer. Never allow less
+            // than the default settings would, so that a node whose `down_after` is too short for
+            // its network can still join and warn about the latency.
             let default = Detector::default().max_round_trip();
             due = due.max(attempt.started + cx.config.detector.max_round_trip().max(default));
         }
@@ -332,7 +333,7 @@ impl Join {
         let Some(attempt) = self.attempts.get(&body.nonce) else { return false };
         let is_key_revoked = matches!(reason, Refusal::RevokedKey { .. });
         let is_answer = match &attempt.stage {
-            // Only a revoked key is refused at the Hello stage.
+            // The only valid reason to refuse a `Hello` is a revoked key.
             Stage::Hello => is_key_revoked,
             Stage::Proof { peer: dialled, .. } => dialled.session == peer.session,
         };

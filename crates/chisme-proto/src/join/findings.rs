@@ -62,8 +62,8 @@ impl Finding {
                 return if is_this_host { Verdict::Harmless } else { Verdict::Silent };
             }
         };
-        // If two starting nodes ignore each other, the lower address wins the tie and becomes
-        // ready.
+        // Two starting nodes that ignore each other's handshakes must not wait for each other
+        // forever. Break the tie by letting the node with the lower address become ready.
         let is_lower = local.endpoints.of_family(addr).is_none_or(|own| addr < own);
         match greeting {
             Greeting::Ready => Verdict::Rejects(NotReady::SeedIgnoresNode(addr)),

@@ -1,4 +1,4 @@
-//! Graceful leave: notifies some members, and stops the node once a few have acknowledged.
+//! Graceful leave: notifies some members and stops the node once a few have acknowledged.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

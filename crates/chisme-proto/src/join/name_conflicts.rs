@@ -141,8 +141,8 @@ impl Join {
         if let Some(conflict) = self.conflicts.open.get_mut(&update.hash())
             && let Claimant::Report(known) = &mut conflict.claimant
         {
-            // Track the latest state of the name, so that it doesn't go to a process that has since
-            // exited or been replaced.
+            // A conflict is already open. Keep its claimant up to date, so that the name doesn't go
+            // to a process that has since exited or been replaced.
             let has_ended = update.session == known.session && !update.status().is_up();
             if has_ended || update.session > known.session {
                 **known = update.clone();
@@ -281,8 +281,8 @@ impl Join {
                 self.refuse(&newcomer, Refusal::NameConflict { name, holder }, cx);
             }
             Claimant::Report(update) => {
-                // Notify the holder, which probes the newer process itself and yields if it is
-                // alive.
+                // Tell the holder about the newer process. The holder then probes that process
+                // itself and gives up the name if it keeps answering.
                 let conflict =
                     Notice::Conflict { session: update.session, holder: update.endpoints };
                 cx.send(holder, process.session, Body::Notice(conflict));
@@ -325,7 +325,7 @@ impl Join {
         cx.act(Action::YieldName);
     }
 
-    /// Returns whether this node has yielded its name to another process, and must stay silent.
+    /// Returns whether this node has yielded its name to another process and must stay silent.
     pub(crate) fn has_lost_name(&self) -> bool {
         self.own_name == OwnName::Lost
     }

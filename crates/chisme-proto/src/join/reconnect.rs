@@ -1,8 +1,8 @@
 //! Reconnects to members that are down, which heals partitions.
 //!
-//! If a member answers the handshake, the verifier probes it, and the member refutes the Down with
-//! a higher incarnation. This merges the two sides of a partition. Random dials back off the longer
-//! a member is missing.
+//! If a member answers the handshake, the verifier probes it, and the member refutes its down
+//! status with a higher incarnation. This merges the two sides of a partition. Random dials become
+//! less frequent the longer a member is missing.
 //!
 //! As in the probe schedule, random choice makes the usual case fast, and a [`Sweep`] in ring order
 //! bounds the worst case.
@@ -35,8 +35,10 @@ const DIALS_PER_CLUSTER: u32 = 3;
 /// survivor on the other side of a partition, and a healed partition must merge within 60 s.
 const SWEEP_PERIOD: Duration = Duration::from_secs(45);
 
-/// Dials this node's share of the down members, round-robin. With random dials alone,
-/// `heal-among-the-dead` takes 297 s to heal, or 1,109 s with only two survivors.
+/// Dials this node's share of the down members, round-robin.
+///
+/// With random dials alone, the partition in the `heal-among-the-dead` scenario takes 297 s to
+/// heal, or 1,109 s with only two survivors.
 #[derive(Debug, Default)]
 pub(crate) struct Sweep {
     /// The member that was dialled last.
@@ -63,8 +65,8 @@ impl Sweep {
 /// members that joined later have never heard of it.
 fn own_share<'a>(cx: &Context<'a>) -> Vec<&'a Entry> {
     let mut share = Vec::new();
-    // The earliest time at which a member between this node and `entry` came up. For a down
-    // member, `since` is when it went down.
+    // Track the earliest time at which any live member between this node and `entry` came up. If
+    // `entry` went down before then, none of those members saw it fail, so this node must dial it.
     let mut witnessed_since = cx.now;
     for entry in cx.members.after(cx.local.hash) {
         if entry.is_up() {
@@ -80,7 +82,7 @@ fn own_share<'a>(cx: &Context<'a>) -> Vec<&'a Entry> {
 /// Schedules reconnect attempts after a membership change.
 pub(crate) fn on_change(change: &StatusChange, cx: &mut Context<'_>) {
     if change.changes_who_is_up && cx.members.tombstones() > 0 {
-        // Bring the sweep forward, because this node's share of down members may have grown.
+        // Bring the sweep forward because this node's share of down members may have grown.
         cx.timers.set_earlier(Timer::ReconnectSweep, cx.now + SWEEP_PERIOD / 4);
     }
     if change.status.is_up() {
@@ -114,7 +116,7 @@ pub(crate) fn due(vacant_seeds: &BTreeSet<SocketAddr>, cx: &mut Context<'_>) {
     if cx.rng.random_range(0..nodes) >= DIALS_PER_CLUSTER {
         return;
     }
-    // Favour recent failures, so that long-dead members do not delay healing a new partition.
+    // Favour recent failures so that long-dead members do not delay healing a new partition.
     let chosen = missing.choose_weighted(cx.rng, |entry| {
         MAX_RECONNECT_INTERVAL.as_millis() / interval_for(entry, now).as_millis()
     });
@@ -132,8 +134,8 @@ fn should_reconnect(entry: &Entry, vacant_seeds: &BTreeSet<SocketAddr>, now: Ins
     match entry.state() {
         MemberState::Down => true,
         MemberState::Left if now - entry.since < RESTART_WINDOW => true,
-        // Keep dialling a seed that has left, because it may restart without knowing any peers. It
-        // would otherwise stay alone for 21 to 35 s.
+        // Keep dialling a seed that has left, because it may restart without knowing any peers.
+        // Without these dials, the cluster takes 21 to 35 s to find it again.
         MemberState::Left => {
             entry.endpoints().all().chain(entry.path()).any(|addr| vacant_seeds.contains(&addr))
         }
@@ -151,8 +153,8 @@ fn set_timer(interval: Duration, cx: &mut Context<'_>) {
     cx.timers.set(Timer::Reconnect, at);
 }
 
-/// Sends this node's path to `target` to a member that cannot reach it. Only applies if the path is
-/// an address that `target` does not advertise, such as a published container port.
+/// Tells member `to`, which cannot reach `target`, the address that works for this node. This is
+/// done only if `target` does not advertise that address, as with a published container port.
 pub(crate) fn introduce(target: &Entry, to: Id, cx: &mut Context<'_>) {
     let Some(path) = target.path() else { return };
     if !target.endpoints().contains(path) {

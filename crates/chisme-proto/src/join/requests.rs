@@ -53,7 +53,7 @@ pub(super) struct PingRequest {
 }
 
 impl Join {
-    /// Dials the application's contacts, and reports the results as [`Output::Connected`].
+    /// Dials the application's contacts and reports the results as [`Output::Connected`].
     pub(crate) fn connect(&mut self, id: RequestId, contacts: Vec<Contact>, cx: &mut Context<'_>) {
         let mut request = ConnectRequest { reports: Vec::new(), waiting: BTreeMap::new() };
         let has_room = self.requests.len() < MAX_REQUESTS;
@@ -145,7 +145,7 @@ impl Join {
         cx.output(Output::Connected { request: id, report });
     }
 
-    /// Measures the round-trip time to a member, and reports it as [`Output::Ponged`].
+    /// Measures the round-trip time to a member and reports it as [`Output::Ponged`].
     pub(crate) fn ping(&mut self, request: RequestId, name: &NodeName, cx: &mut Context<'_>) {
         match cx.members.find(NameHash::of(name)) {
             Some(entry) if entry.is_up() && self.pings.len() < MAX_PINGS => {

@@ -172,9 +172,9 @@ impl Candidacy {
 
     /// Updates the required majority.
     ///
-    /// While a grant is held, an increase is deferred for two leases, until new participants can
-    /// vote. Otherwise a healthy leader would lose its term when a crashed participant briefly
-    /// overlaps with its replacement.
+    /// While a grant is held, an increase is deferred for two lease periods, by which time new
+    /// participants are able to vote. Otherwise a healthy leader would lose its term when a crashed
+    /// participant and its replacement are briefly both counted.
     fn set_majority(&mut self, majority: usize, now: Instant) {
         if majority > self.majority && self.grant.is_some() {
             let since = *self.larger_majority_since.get_or_insert(now);

@@ -102,7 +102,7 @@ impl Election {
         self.release(term, Work::Stopped, round);
     }
 
-    /// Abandons the current campaign or term, and releases its votes.
+    /// Abandons the current campaign or term and releases its votes.
     pub(super) fn give_up(&mut self, work: Work, round: &mut Round<'_>) {
         match self.state {
             State::Campaigning { term, .. } => self.release(term, Work::Stopped, round),
@@ -118,7 +118,7 @@ impl Election {
         self.votes.clear();
     }
 
-    /// Performs time-based transitions, and sends any requests that are due.
+    /// Performs time-based transitions and sends any requests that are due.
     pub(super) fn step(&mut self, round: &mut Round<'_>) {
         let now = round.now;
         let may_campaign = now < self.campaign_until && now >= self.voter.free_at(round.lease);
@@ -184,7 +184,7 @@ impl Election {
             // When two campaigns collide, the candidate with the lower term yields.
             (&State::Campaigning { term, .. }, Purpose::Elect(other)) if other > term => {
                 self.fail_campaign(round);
-                // Release the local vote right away, so that it can go to the rival below.
+                // Release this node's own vote now so that `answer` can grant it to the rival.
                 let release = ReleaseTerm { holder: self.holder, term, work: Work::Stopped };
                 self.handle_release(release, round);
             }
@@ -233,7 +233,8 @@ impl Election {
         }
     }
 
-    /// Records a vote. Returns when the majority expires, or `None` if there is no majority.
+    /// Records a vote. Returns the time until which a majority of votes is valid, or `None` if
+    /// there is no majority.
     fn count(&mut self, voter: NameHash, vote: Vote, round: &Round<'_>) -> Option<Instant> {
         let latest = self.votes.entry(voter).or_insert(vote.sent);
         *latest = vote.sent.max(*latest);
@@ -247,7 +248,8 @@ impl Election {
         let time_of_day = round.unix_millis.saturating_mul(1_000).saturating_add(micros);
         let term = Term(time_of_day.max(self.highest_term.0 + 1)).min(Term::MAX);
         self.highest_term = term;
-        // Limit the campaign's duration, or it could win with a term older than the last leader's.
+        // Limit the campaign's duration. Otherwise another leader could come and go in the
+        // meantime, and this campaign could then win with an older term.
         let until = round.now + round.lease.length() * 3 / 5;
         let free = self.votes.keys().copied().collect();
         self.enter(State::Campaigning { term, until, free });

@@ -45,8 +45,8 @@ impl Round<'_> {
         last_vote.is_none_or(|sent| self.now - sent >= self.lease.renewal_age())
     }
 
-    /// Returns when the majority expires, given when each vote was requested, or `None` if there
-    /// are too few votes.
+    /// Returns the time until which a majority of votes is valid, or `None` if there are too few
+    /// votes. `requested` holds the time at which each vote was requested.
     ///
     /// Each lease is measured from the request, because the reply may have been delayed
     /// arbitrarily.

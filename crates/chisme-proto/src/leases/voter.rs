@@ -64,7 +64,7 @@ impl Voter {
         if self.released == Some((holder, term)) {
             return false;
         }
-        // A new leader needs a higher term, because the term is its fencing token.
+        // A new leader needs a higher term because the term is its fencing token.
         let is_repeated = binding.is_some_and(|promise| promise.term == term);
         matches!(purpose, Purpose::Renew(_)) || is_repeated || term > self.highest_term
     }

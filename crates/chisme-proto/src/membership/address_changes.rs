@@ -71,7 +71,7 @@ impl Members {
         })
     }
 
-    /// Applies `change` to a member's addresses, and returns the resulting events.
+    /// Applies `change` to a member's addresses and returns the resulting events.
     fn publish_addresses(&mut self, id: &Id, change: impl FnOnce(&mut AddressSet)) -> Vec<Event> {
         let Some(entry) = self.get(id) else { return Vec::new() };
         let old_view = self.view(entry);
@@ -84,8 +84,8 @@ impl Members {
         self.change_addresses(id, |all| all.seen = Some((from, now)));
     }
 
-    /// Modifies a member's addresses. No recount is needed, because totals and digests ignore
-    /// addresses.
+    /// Modifies a member's addresses. This bypasses `Members::change` because addresses do not
+    /// affect the table's totals or digests.
     fn change_addresses(&mut self, id: &Id, change: impl FnOnce(&mut AddressSet)) {
         if let Some(entry) = self.at_mut(id.index) {
             entry.change_addresses(change);

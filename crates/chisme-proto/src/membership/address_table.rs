@@ -1,4 +1,4 @@
-//! Tracks which of a member's addresses work, and derives the addresses shown to users.
+//! Tracks which of a member's addresses work and derives the addresses shown to users.
 //!
 //! A row changes only on an answer or a failed test, and never expires. `path::address_tests`
 //! schedules the tests.
@@ -51,7 +51,7 @@ impl AddressTable {
         self.rows.is_empty()
     }
 
-    /// Returns the addresses that have answered, and have not failed a test since.
+    /// Returns the addresses that have answered and have not failed a test since.
     pub(crate) fn working(&self) -> impl Iterator<Item = SocketAddr> {
         self.rows.iter().filter(|row| row.failed.is_none()).map(|row| row.addr)
     }

@@ -34,7 +34,7 @@ pub(super) struct AddressSet {
 }
 
 impl AddressSet {
-    /// Replaces the advertised addresses, and discards the test results for any that were removed.
+    /// Replaces the advertised addresses and discards the test results for any that were removed.
     pub(super) fn set_endpoints(&mut self, endpoints: Endpoints) {
         let old = std::mem::replace(&mut self.endpoints, endpoints);
         self.table.drop_withdrawn(&old, &endpoints);

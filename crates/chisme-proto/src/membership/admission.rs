@@ -9,9 +9,11 @@ use crate::types::{Id, LAST_INCARNATION};
 use crate::wire::Update;
 use crate::{Config, Counters, Instant, MemberState};
 
-/// Limits how many members a faulty peer can invent. Unknown members are accepted while the number
-/// of up members is below this allowance, plus [`UNVERIFIED_PER_VERIFIED`] for each member that has
-/// answered. A node that joins a large cluster therefore probes members as it syncs.
+/// Limits how many members a faulty peer can invent.
+///
+/// Unknown members are accepted while the number of up members is below this allowance, plus
+/// [`UNVERIFIED_PER_VERIFIED`] for each member that has answered a probe. A node that joins a large
+/// cluster raises its limit by probing members as it learns of them.
 const UNVERIFIED_ALLOWANCE: usize = 1_024;
 const UNVERIFIED_PER_VERIFIED: usize = 16;
 

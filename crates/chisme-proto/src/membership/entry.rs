@@ -54,7 +54,7 @@ pub(crate) struct Entry {
     pub(super) record_state: RecordState,
     /// Whether the process listens for lifelines.
     pub(crate) accepts_lifelines: bool,
-    /// Whether the process was already established at `since`.
+    /// Whether the process had already run for [`ESTABLISHED_AFTER`] at the time `since`.
     pub(super) was_established: bool,
     /// The state last reported to users, or `None` if they have never seen the member up.
     pub(super) shown: Option<MemberState>,
@@ -84,8 +84,10 @@ impl Entry {
         }
     }
 
-    /// Applies an update that this entry [accepts](Self::accepts). Known endpoints are replaced
-    /// only with a new session or incarnation, since only the member itself can create those.
+    /// Applies an update that this entry [accepts](Self::accepts).
+    ///
+    /// Known endpoints are replaced only if the update has a newer session or incarnation, which
+    /// must have originated from the member itself.
     pub(super) fn apply(&mut self, id: Id, status: Status, endpoints: Option<Endpoints>) {
         let is_new_process = id.session != self.session;
         let is_newer = is_new_process || status.incarnation > self.status.incarnation;

@@ -24,7 +24,7 @@ pub(super) fn events(old: Option<MemberView>, new: MemberView) -> Vec<Event> {
     events_of_arrival(new)
 }
 
-/// Returns the final, down view of a process that was replaced by a newer session.
+/// Returns `old` marked as down, for a process that was replaced by a newer session.
 pub(super) fn replaced(old: MemberView, at: Instant) -> MemberView {
     MemberView {
         state: MemberState::Down,

@@ -41,7 +41,7 @@ pub(crate) struct LocalMember {
     /// This node's latest published record version and message checkpoint.
     pub(crate) progress: Progress,
     accepts_lifelines: bool,
-    /// The state as the components see it. Users see `Joining` until `sync` has also finished.
+    /// The node's internal state. Users keep seeing `Joining` until `sync` has also finished.
     pub(crate) state: NodeState,
     pub(crate) state_since: Instant,
     pub(crate) sync: SyncState,
@@ -126,7 +126,7 @@ impl LocalMember {
 
     /// Returns the peer endpoints that are worth trying.
     ///
-    /// Skips this node's own addresses, and skips loopback unless this node is on loopback too.
+    /// Skips this node's own addresses and skips loopback unless this node is on loopback too.
     /// Falls back to the first endpoint if nothing is left.
     pub(crate) fn candidates(&self, endpoints: &Endpoints) -> Vec<SocketAddr> {
         let is_on_loopback = self.endpoints.all().any(|own| own.ip().is_loopback());
@@ -206,8 +206,9 @@ impl Clock {
 
     /// Returns whether a session is more than ten years ahead of this node's clock.
     ///
-    /// The reference is never earlier than the start time, so that members that all started with
-    /// fast clocks still accept each other once the clocks are corrected.
+    /// If the clock has been set back to before the startup time, the startup time is used instead.
+    /// Members that all started with clocks far in the future therefore still accept each other's
+    /// sessions once the clocks are corrected.
     pub(crate) fn is_too_far_ahead(&self, session: Session, now: Instant) -> bool {
         let today = self.unix_millis(now).max(self.started);
         session.unix_millis() > today.max(YEAR_2025_MILLIS).saturating_add(TEN_YEARS_MILLIS)

@@ -27,7 +27,8 @@ const MAX_RANDOM_DRAWS: usize = 32;
 /// Optional data that accompanies a status update.
 #[derive(Debug, Default)]
 pub(crate) struct Details {
-    /// The member's endpoints. They replace known endpoints only with a new session or incarnation.
+    /// The member's endpoints. They replace the known endpoints only if the update has a newer
+    /// session or incarnation.
     pub(crate) endpoints: Option<Endpoints>,
     /// The cause of the failure, if the new status is Down.
     pub(crate) cause: Option<DownCause>,
@@ -81,7 +82,8 @@ pub(crate) struct Members {
     /// The failure cause of each down member. Stored here because it would double the size of
     /// `Entry`.
     pub(super) causes: BTreeMap<Index, DownCause>,
-    /// The message checkpoint of each member that has published. Stored here to keep `Entry` small.
+    /// The message checkpoint of each member that has published messages. Stored here to keep
+    /// `Entry` small.
     checkpoints: BTreeMap<Index, u64>,
     /// A counter incremented for each new tombstone, used to order tombstones by age.
     pub(super) tombstone_clock: u64,
@@ -447,7 +449,7 @@ impl Members {
         self.digests.subtract(hash, session, progress);
     }
 
-    /// Removes a member from the table, and frees its slot.
+    /// Removes a member from the table and frees its slot.
     pub(crate) fn remove(&mut self, index: Index) {
         self.uncount(index);
         let Some(hash) = self.at(index).map(Entry::hash) else { return };

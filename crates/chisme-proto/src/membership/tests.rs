@@ -39,7 +39,7 @@ fn precedence_follows_the_swim_paper() {
         ((Suspect, 1), (Alive, 2), true),
         ((Suspect, 1), (Suspect, 2), true),
         ((Suspect, 1), (Down, 1), true),
-        // A stale Down loses: the member has already refuted incarnation 8.
+        // A stale `Down` update is rejected: the member has already refuted incarnation 8.
         ((Suspect, 9), (Down, 8), false),
         ((Down, 1), (Suspect, 1), false),
         ((Down, 1), (Alive, 1), false),

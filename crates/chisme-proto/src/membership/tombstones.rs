@@ -24,17 +24,19 @@ impl Members {
         self.tombstones.keys().filter_map(|index| self.at(*index))
     }
 
-    /// Returns the maximum number of tombstones, which covers the cluster's peak size. If a dead
-    /// member were forgotten too early, anti-entropy with a slower survivor would resurrect it
-    /// (`power-failure`).
+    /// Returns the maximum number of tombstones, which is at least the cluster's peak size.
+    ///
+    /// If a dead member were forgotten too early, a peer that has not yet detected the failure
+    /// would reintroduce it through anti-entropy. See the `power-failure` scenario.
     pub(crate) fn max_tombstones(&self) -> usize {
         MIN_TOMBSTONES.max(self.peak + 1)
     }
 
-    /// Returns the next tombstone to evict: the oldest Left member, or else the oldest Down member.
+    /// Returns the next tombstone to evict. Members that have left go before members that are down,
+    /// and older tombstones go before newer ones.
     ///
     /// Down members are kept longer because this node still tries to reconnect to them. The newest
-    /// tombstone goes last, because a datagram from that member may still be being processed.
+    /// tombstone always goes last, because this node may still be handling that member's datagram.
     pub(crate) fn tombstone_to_forget(&self) -> Option<Id> {
         let first = self.gone().min_by_key(|entry| {
             let created = self.tombstones[&entry.index];

@@ -105,8 +105,8 @@ impl Node {
                 endpoints.prefer(addr);
             }
         }
-        // Give top priority to the address that peers last observed, which restores it after an
-        // interface flap.
+        // Give top priority to the address at which peers last saw this node. If an interface goes
+        // down and comes back, its address thus becomes the preferred one again.
         if let Some(observed) = self.local.observed
             && self.config.addresses.contains(&observed.ip())
             && endpoints.contains(observed)

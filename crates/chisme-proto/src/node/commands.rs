@@ -103,7 +103,7 @@ impl Node {
                 self.set_path(id, path);
             }
         }
-        // Reset the churn detector, because these were not real joins.
+        // Reset the churn detector because these were not real joins.
         self.members.churn = Churn::default();
         self.stop_awaiting_members();
         self.run(|components, cx| components.anti_entropy.postpone_round(cx));

@@ -25,7 +25,7 @@ struct Origin {
 }
 
 impl Node {
-    /// Ends the current probe period, and starts the next.
+    /// Ends the current probe period and starts the next.
     pub(super) fn begin_probe_period(&mut self) {
         let Some(ProbeCycle { failed, ping }) = self.run(Components::begin_probe_period) else {
             return;
@@ -118,7 +118,7 @@ impl Node {
         }
     }
 
-    /// Passes a packet to foca, and applies the statuses that it carries to the member table.
+    /// Passes a packet to foca and applies the statuses that it carries to the member table.
     fn hand_to_foca(&mut self, packet: &[u8], contents: &Contents, origin: Origin) {
         let is_up = self.members.by_short_id(origin.author).is_some_and(Entry::is_up);
         if contents.author != origin.author || !is_up {
@@ -241,8 +241,8 @@ impl Components {
         }
         if turn == Turn::Ring {
             self.verifier.probe_successor(cx);
-            // Skip foca on the ring's turn, unless it has an unanswered Ping that must time out
-            // now.
+            // The verifier probes in this period, so skip foca unless it has an unanswered `Ping`
+            // that must time out now.
             if !self.verifier.has_open_ping() {
                 return None;
             }
@@ -261,14 +261,14 @@ impl Components {
         }
     }
 
-    /// Gives a member that is marked down or left a chance to refute that status.
+    /// Gives a member that is marked as down or left a chance to prove that it is alive.
     pub(super) fn check_return(&mut self, id: Id, cx: &mut Context<'_>) {
         let Some(member) = cx.members.get(&id) else { return };
         if member.state() == MemberState::Down {
             self.verifier.handle(id, Evidence::SignOfLife, cx);
         } else if self.security.unrequested.allow(id.index, cx.now) {
-            // A Left cannot be refuted within a session, so send an Echo that prompts the member to
-            // start a new session.
+            // The `Left` state is final within a session, so send an `Echo` that prompts the member
+            // to start a new session.
             self.paths.probe_path(&id, cx);
         }
     }
@@ -289,8 +289,8 @@ impl Components {
             }
         }
         let body = Body::Relay(Relay::From(author.short_id(), message));
-        // Attach a digest, because this relay may be the target's only link to the cluster
-        // (`reader_behind_a_single_link_gets_the_message`).
+        // Attach a digest so that the target can detect missed gossip even if this relay is its
+        // only link to the cluster. See the test `reader_behind_a_single_link_gets_the_message`.
         cx.send_now(target.id(), body, Transmission::WithDigest);
     }
 }

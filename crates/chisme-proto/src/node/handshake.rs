@@ -28,7 +28,7 @@ impl Node {
             None => {}
             Some(NextStep::Supersede(session)) => self.supersede_session(session),
             Some(NextStep::Prove) => {
-                // Correct the advertised endpoint first, because the Proof carries it.
+                // Correct the advertised endpoint first because the Proof carries it.
                 self.observed(ack.observed);
                 self.run(|components, cx| components.join.prove(peer, ack, cx));
             }
@@ -44,14 +44,14 @@ impl Node {
         let rejection = self.components.join.rejection(&self.config, self.now);
         let welcome = Body::Welcome(Welcome { nonce: proof.nonce, is_ready, rejection });
         self.send(peer.from, peer.session, &welcome, Carrier::Datagram);
-        // There is no need to start a sync here: the newcomer starts a two-way sync on Welcome.
+        // Don't start a sync here. The newcomer starts a two-way sync when it gets the `Welcome`.
         self.admit_proven(&peer);
     }
 
     pub(super) fn handle_welcome(&mut self, peer: &Peer, welcome: &Welcome) {
         let Some(from) = self.components.join.proved_address(peer, welcome) else { return };
         let peer = &Peer { from, ..peer.clone() };
-        // Admit the peer, and start a sync to fetch its member list.
+        // Admit the peer and start a sync to fetch its member list.
         if let Some(id) = self.admit_proven(peer) {
             if welcome.is_ready {
                 self.accepted_by_ready_node();
@@ -71,8 +71,8 @@ impl Node {
         }
     }
 
-    /// Admits a peer that has proved its address. A peer that is marked down is probed instead, so
-    /// that it can refute.
+    /// Admits a peer that has proved its address. A peer that is marked down is probed instead,
+    /// which lets it refute that status.
     fn admit_proven(&mut self, peer: &Peer) -> Option<Id> {
         if let Some(entry) = self.members.in_session(peer.hash, peer.session) {
             self.set_path(entry.id(), peer.from);
@@ -81,8 +81,8 @@ impl Node {
         self.set_endpoints(&id, peer.sender.endpoints);
         self.set_path(id, peer.from);
         self.member_answered(&id);
-        // Do this on both sides of the handshake, because the new node may be the one that was
-        // dialled, for example after a restart.
+        // Forward updates directly to the peer for a while, in case it is new to the cluster. Both
+        // sides of the handshake do this, because either of them may be the new node.
         self.components.broadcast.welcomed(id, self.now);
         Some(id)
     }

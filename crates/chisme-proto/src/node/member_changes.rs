@@ -35,12 +35,12 @@ impl Node {
         id
     }
 
-    /// Changes a member's status, and gossips the change.
+    /// Changes a member's status and gossips the change.
     pub(super) fn apply(&mut self, id: Id, status: Status) {
         self.apply_update(id, status, Details::default(), Spread::Yes);
     }
 
-    /// Marks a member as down, and broadcasts the change.
+    /// Marks a member as down and broadcasts the change.
     pub(super) fn declare_down(&mut self, id: Id, incarnation: Incarnation, cause: DownCause) {
         let details = Details { cause: Some(cause), ..Details::default() };
         self.apply_update(id, Status::new(MemberState::Down, incarnation), details, Spread::Yes);
@@ -70,7 +70,7 @@ impl Node {
         self.forget_tombstones();
     }
 
-    /// Counts a member admitted beyond `max_members`, and logs a warning the first time.
+    /// Counts a member admitted beyond `max_members` and logs a warning the first time.
     fn note_over_limit(&mut self) {
         self.counters.members_over_limit += 1;
         if self.counters.members_over_limit == 1 {
@@ -96,7 +96,7 @@ impl Node {
         self.run(|components, cx| components.isolation.answered(cx));
     }
 
-    /// Replaces a member's advertised endpoints, and publishes any change.
+    /// Replaces a member's advertised endpoints and publishes any change.
     pub(super) fn set_endpoints(&mut self, id: &Id, all: Endpoints) {
         let events = self.members.set_endpoints(id, all);
         self.publish_move(*id, events);
@@ -118,7 +118,7 @@ impl Node {
         self.answered_at(&id, path, Socket::Main);
     }
 
-    /// Routes a member's gossip to `path`, and flushes datagrams that were waiting for a path. Does
+    /// Routes a member's gossip to `path` and flushes datagrams that were waiting for a path. Does
     /// not mark the address as working for the member's services.
     pub(super) fn use_path(&mut self, id: Id, path: SocketAddr) {
         let old_path = self.members.at(id.index).and_then(|entry| entry.path());

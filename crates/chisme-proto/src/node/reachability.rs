@@ -51,7 +51,7 @@ impl Node {
         }
     }
 
-    /// Sends due address probes, and concludes finished tests.
+    /// Sends due address probes and concludes finished tests.
     pub(super) fn run_address_tests(&mut self) {
         while let Some(step) = self.run(|components, cx| components.address_tests.next_step(cx)) {
             match step {

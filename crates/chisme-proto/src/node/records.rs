@@ -1,4 +1,4 @@
-//! Publishes this node's record, and fetches, stores and evicts other members' records.
+//! Publishes this node's record and fetches, stores and evicts other members' records.
 //!
 //! Records are stored in the member table. `transfer` sends and receives them, and `record_history`
 //! keeps their deltas.

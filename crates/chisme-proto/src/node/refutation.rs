@@ -21,20 +21,20 @@ impl Node {
     /// Handles a status reported for this node's current session, refuting it if it is false.
     pub(super) fn handle_status_about_self(&mut self, status: Status) {
         match status.state {
-            // A faulty member made up this incarnation. Jump past it, or peers would ignore our
-            // real, lower one.
+            // This node never used that incarnation, so a faulty member must have made it up. Move
+            // past it, or peers would ignore this node's updates as outdated.
             MemberState::Alive if status.incarnation > self.local.incarnation => {
                 self.refute(status.incarnation);
             }
             MemberState::Alive => {}
             MemberState::Suspect | MemberState::Down => self.refute(status.incarnation),
-            // Left is final within a session, so refuting it requires a new session.
+            // The `Left` state is final within a session, so refuting it requires a new session.
             MemberState::Left => self.start_session_above(self.local.session),
         }
     }
 
-    /// Refutes a suspicion or Down by raising the incarnation, unless `accused` is already
-    /// outdated.
+    /// Refutes a suspicion or down report by raising this node's incarnation above `accused`,
+    /// unless it is already higher.
     pub(super) fn refute(&mut self, accused: Incarnation) {
         if accused >= LAST_INCARNATION {
             // The incarnation counter is exhausted, so refute with a new session instead.

@@ -30,7 +30,7 @@ impl Node {
         }
     }
 
-    /// Seals `body` for the process with the given session, and sends it to `to`.
+    /// Seals `body` for the process with the given session and sends it to `to`.
     pub(super) fn send(&mut self, to: SocketAddr, session: Session, body: &Body<'_>, by: Carrier) {
         let bytes = self.run(|components, cx| components.security.seal(session, body, None, cx));
         self.output(match by {

@@ -15,8 +15,9 @@ use crate::{Connectivity, Greeting, NodeState, NotReady};
 /// How long to wait for the complete member list after first contact with a member.
 const MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a node that isn't ready sends `Greeting::Starting`, which makes other clusters wait for
-/// it. Long enough for a 30 s negative DNS cache entry to expire and for the seeds to be dialled.
+/// How long a node that isn't ready greets callers with `Greeting::Starting`, which can make other
+/// starting nodes wait for it. This is long enough for a 30 s negative DNS cache entry to expire
+/// and for the seeds to be dialled.
 const STARTUP_TIME: Duration = Duration::from_secs(60);
 
 impl Node {
@@ -137,8 +138,7 @@ impl Node {
         }
     }
 
-    /// Returns what this node is still waiting for before it can join or found a cluster, if
-    /// anything.
+    /// Returns why this node cannot yet join or start a cluster, or `None` if it can.
     fn not_ready_reason(&self) -> Option<NotReady> {
         if self.members.answered() > 0 {
             return self.components.join.awaited_with_peers(&self.config, &self.local, self.now);

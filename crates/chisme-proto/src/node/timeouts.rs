@@ -6,7 +6,7 @@ use crate::join::{NameWinner, reconnect};
 use crate::{Detector, Output};
 
 impl Node {
-    /// Detects a process pause from an overdue timer, and returns whether there was one.
+    /// Detects a process pause from an overdue timer and returns whether there was one.
     ///
     /// Timers and suspicions are postponed by the length of the pause, so that queued datagrams are
     /// read before any member is declared down.
@@ -22,8 +22,8 @@ impl Node {
             self.timers.set_earlier(Timer::Seeds, self.now);
             self.run(|components, cx| components.pubsub.resumed(cx));
         }
-        // Only warn about longer pauses: with a short `down_after`, a busy host would flood the
-        // log.
+        // Use the default probe timeout as the warning threshold. With a short `down_after`, even
+        // brief delays count as pauses, and a busy host would flood the log.
         if late > Detector::default().probe_timeout {
             tracing::warn!(
                 late_ms = late.as_millis(),

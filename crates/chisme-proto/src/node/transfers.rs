@@ -60,8 +60,8 @@ impl Node {
         self.run(|components, cx| components.transfer.send(from, &replies, cx));
     }
 
-    /// Fetches any record version or messages that an anti-entropy row shows this node to be
-    /// missing.
+    /// Fetches a member's record or messages if its anti-entropy row shows that this node is
+    /// behind.
     pub(super) fn handle_progress(&mut self, row: &SyncRow, from: Id) {
         let SyncRow { update, progress } = row;
         let origin = Origin { hash: update.hash(), session: update.session };
@@ -92,8 +92,8 @@ impl Node {
         id.origin == self.local.origin() && id.number > last_used
     }
 
-    /// Starts a new session after a number was forged. Peers would otherwise discard this node's
-    /// next records or messages as outdated.
+    /// Starts a new session after a peer reports a record version or message number that this node
+    /// never used. Peers would otherwise discard this node's next records or messages as outdated.
     fn abandon_session(&mut self) {
         tracing::warn!(
             "a member reported a record version or message number this node has not used"
@@ -178,8 +178,8 @@ impl Node {
         }
     }
 
-    /// Broadcasts overdue checkpoints on behalf of their publishers. If a number was forged, this
-    /// alerts the publisher, which then starts a new session.
+    /// Broadcasts overdue checkpoints on behalf of their publishers. This also lets a publisher
+    /// discover a message forged in its name, in which case it starts a new session.
     pub(super) fn announce_for_senders(&mut self) {
         for (sender, checkpoint) in self.run(|components, cx| components.pubsub.unannounced(cx)) {
             self.handle_checkpoint(checkpoint, sender, Spread::Yes);

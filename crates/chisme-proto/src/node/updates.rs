@@ -40,8 +40,9 @@ impl Node {
             {
                 self.adopt_endpoints(entry.id(), update);
             }
-            // The update may have sat in a buffer while the member died, so probe the member before
-            // reviving it (`stale_broadcast_revives_nobody`).
+            // Right after an outage, updates may have been buffered and be stale. Probe a down
+            // member rather than trust an update that says it is up. See the test
+            // `stale_broadcast_revives_nobody`.
             if self.local.health.is_catching_up(self.now) && self.verify_return(update) {
                 continue;
             }
@@ -88,14 +89,14 @@ impl Node {
             return;
         }
         self.set_endpoints(&id, all);
-        // Rebroadcast, because this node has already spread the incomplete list.
+        // Rebroadcast because this node has already spread the incomplete list.
         if spread == Spread::Yes {
             self.run(|components, cx| components.broadcast.spread_member(&id, cx));
         }
     }
 
-    /// If `update` would revive a down member, has the verifier probe the member instead and
-    /// returns `true`.
+    /// Asks the verifier to probe a down member if `update` claims that it is up. Returns `true` in
+    /// that case, and the caller must not apply the update.
     fn verify_return(&mut self, update: &Update) -> bool {
         let Some(entry) = self.members.in_session(update.hash(), update.session) else {
             return false;
@@ -113,8 +114,8 @@ impl Node {
         true
     }
 
-    /// Applies an update that passes the admission checks. A Down for a member this node considers
-    /// up is passed to the verifier instead.
+    /// Applies an update if it passes the admission checks. A down report about a member that this
+    /// node considers up is passed to the verifier instead.
     fn handle_update(&mut self, update: &Update, by: &Peer, source: Source, mut spread: Spread) {
         if update.hash() == self.local.hash {
             return;
@@ -141,8 +142,8 @@ impl Node {
         {
             let id = entry.id();
             let evidence = match update.cause() {
-                // A Down from anti-entropy may be stale. Process exits are exempt, because a
-                // refused probe confirms an exit however old the report is.
+                // Treat a down report from anti-entropy as possibly stale. Process exits are
+                // exempt, because a refused probe confirms an exit however old the report is.
                 Some(cause)
                     if source == Source::Page && cause.reason != DownReason::ProcessExited =>
                 {
@@ -158,8 +159,8 @@ impl Node {
         self.accept_update(update, reporter, spread);
     }
 
-    /// Fills in `reported_by` for a Down. If the field is empty, the sender `by` detected the
-    /// failure itself.
+    /// Fills in the `reported_by` field of a down report. An empty field means that the sender,
+    /// `by`, detected the failure itself.
     fn name_reporter(&self, update: Update, by: &Peer) -> Update {
         let Some(mut cause) = update.cause().cloned() else { return update };
         let reporter = cause.reported_by.unwrap_or_else(|| by.sender.name.clone());

@@ -1,4 +1,4 @@
-//! Schedules reachability tests for members' addresses, and picks the addresses to probe in each
+//! Schedules reachability tests for members' addresses and picks the addresses to probe in each
 //! round.
 //!
 //! Gossip needs a path only when it has something to send, and any path will do. Clients, however,
@@ -23,8 +23,8 @@ use crate::{Instant, Usage};
 /// test in 800.
 const ROUNDS: u8 = 10;
 
-/// The maximum random delay before a test, per cluster member. This paces a new node to test, and
-/// be tested by, 200 members per second.
+/// Multiplied by the cluster size to give the maximum random delay before a test. A new node
+/// therefore tests about 200 members per second and is tested at the same rate.
 const SPREAD_PER_MEMBER: Duration = Duration::from_millis(5);
 
 /// The lower bound on a reachable member's retest interval, in probe periods and before jitter. In
@@ -86,7 +86,7 @@ impl AddressTests {
         self.tests.get(&member.index).is_some_and(|test| test.member == *member && test.rounds > 0)
     }
 
-    /// Starts a test after a random delay, because all nodes learn of a new service at once.
+    /// Starts a test after a random delay because all nodes learn of a new service at once.
     pub(crate) fn start_soon(&mut self, member: Id, cx: &mut Context<'_>) {
         let members = u32::try_from(cx.members.up()).unwrap_or(u32::MAX);
         let delay = SPREAD_PER_MEMBER * cx.rng.random_range(0..=members);
@@ -116,10 +116,11 @@ impl AddressTests {
         if let Some(lost) = entry.address_table().last_loss()
             && cx.now.saturating_since(lost) < wait
         {
-            // Exponential backoff: an address that has just failed is likely to return soon.
+            // An address that has just failed is likely to return soon, so retest early. Waiting as
+            // long as it has been failing gives an exponential backoff.
             self.start_at(member, cx.now + cx.now.saturating_since(lost).max(period), cx);
         } else if entry.has_services() && entry.has_several_addresses() {
-            // Add jitter, so that members discovered together aren't retested together.
+            // Add jitter so that members discovered together aren't retested together.
             let wait = wait / 100 * cx.rng.random_range(50..=100);
             self.start_at(member, cx.now + wait, cx);
         }
@@ -244,8 +245,8 @@ fn candidates(entry: &Entry, cx: &Context<'_>) -> Vec<SocketAddr> {
 
 /// Picks the socket for probing `addr`, given the number of rounds already sent.
 fn socket(entry: &Entry, addr: SocketAddr, rounds: u8) -> Socket {
-    // Probe unadvertised addresses from a new socket. A NAT router forwards flows opened from
-    // inside, such as the main socket's, but would block a client's new flow.
+    // Probe unadvertised addresses from a new socket, as a client would. The member's NAT may let
+    // the main socket through only because the member has already sent datagrams to it.
     if !entry.endpoints().contains(addr) {
         return Socket::New;
     }

@@ -80,13 +80,13 @@ impl MtuDiscovery {
         }
     }
 
-    /// Counts a lost page, and lowers the MTU after repeated losses during which no large datagram
+    /// Counts a lost page and lowers the MTU after repeated losses during which no large datagram
     /// arrived.
     fn page_lost(&mut self, in_use: usize, now: Instant) {
         self.page_requested_at = None;
         let Some(shorter) = fallback(in_use) else { return };
-        // If large datagrams still arrive, the MTU isn't to blame: interleaved pages from several
-        // members can look like loss.
+        // Reset the count if large datagrams are still arriving, since the MTU cannot be the cause.
+        // Pages can appear lost merely because several members' pages were interleaved.
         let receives_long = now.saturating_since(self.long_received_at) < LONG_DATAGRAM_WINDOW;
         let is_old = now.saturating_since(self.lost_since) >= LOST_PAGES_WINDOW;
         if is_old || receives_long {

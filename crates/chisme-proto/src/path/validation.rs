@@ -47,8 +47,8 @@ const SEARCH_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How long datagrams stay queued while waiting for a path.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a probe on the current path may go unanswered before a new source address is probed
-/// too.
+/// How long a probe on a member's current path may go unanswered before this node also probes the
+/// address that the member is now sending from.
 const PATH_SILENCE_THRESHOLD: Duration = Duration::from_millis(100);
 
 /// The minimum interval between probes triggered by a member sending from an address other than its
@@ -141,7 +141,7 @@ impl Paths {
         self.unvalidated.allow(SocketAddr::new(addr.ip(), 0), now)
     }
 
-    /// Queues a datagram until the member's path is known, and starts a path search.
+    /// Queues a datagram until the member's path is known and starts a path search.
     pub(crate) fn hold(&mut self, to: &Id, datagram: Vec<u8>, cx: &mut Context<'_>) {
         self.search(to, cx);
         let Some(search) = self.searches.get_mut(&to.index) else { return };
@@ -282,8 +282,8 @@ impl Paths {
         self.send_echos(to, better, cx);
     }
 
-    /// Probes a member on its path, or at all candidate addresses if it has none. Used to tell a
-    /// running member that this node has it marked as left.
+    /// Probes a member on its path, or at all candidate addresses if it has no path. The probe
+    /// tells a member that is still running that this node believes it has left.
     pub(crate) fn probe_path(&mut self, to: &Id, cx: &mut Context<'_>) {
         let Some(entry) = cx.members.at(to.index) else { return };
         let mut addrs = addresses(entry, cx);
@@ -344,7 +344,7 @@ impl Paths {
         self.probes.back_mut()
     }
 
-    /// Matches an EchoReply to its probe, and returns the address that it validates.
+    /// Matches an EchoReply to its probe and returns the address that it validates.
     pub(crate) fn handle_echo_reply(
         &mut self,
         peer: &Peer,

@@ -7,8 +7,8 @@ use crate::context::{Context, Timer};
 use crate::membership::{Entry, RESTART_WINDOW, StatusChange};
 use crate::{Instant, MemberState, Output, Received};
 
-/// Reports within this period after a `Missed` are coalesced into one, unless a message is
-/// delivered in between.
+/// After a `Missed` is delivered, further losses within this period are coalesced into a single
+/// `Missed`. Delivering a message flushes the pending `Missed` early.
 const COALESCE_PERIOD: Duration = Duration::from_millis(500);
 
 /// Why messages may be missing.
@@ -52,19 +52,21 @@ impl Missed {
 
     fn reason_after(&self, change: &StatusChange, cx: &Context<'_>) -> Option<MissReason> {
         let is_down = change.status.state == MemberState::Down;
-        // The process ended without announcing its last message number.
+        // The member's process ended without announcing its last message number, so its final
+        // messages may have been lost.
         if change.was_up && (is_down || change.is_new_process) {
             return Some(MissReason::MemberDown);
         }
-        // A process that is already down when we first hear of it may also have published.
+        // If a process is already down when we first hear of it, we may have missed everything it
+        // published.
         if is_down {
             return change.is_new_process.then_some(MissReason::MemberDown);
         }
         if change.previous_state == Some(MemberState::Down) {
             return Some(MissReason::MemberReturned);
         }
-        // Suspicions and graceful leaves can't hide messages. The remaining cases handle a member
-        // coming up.
+        // Suspicions and graceful leaves don't cause undetected message loss. All checks below
+        // concern a member that has just come up.
         if change.was_up || !change.status.is_up() {
             return None;
         }
@@ -77,15 +79,15 @@ impl Missed {
         if change.previous_state.is_some() {
             return None;
         }
-        // An unknown member that has been running for a while comes from another cluster, or from
-        // across a partition that predates this node
-        // (`reader_that_joined_during_a_partition_gets_missed`).
+        // If a newly discovered member has been running for a while, we may have missed its
+        // messages. It was either in a separate cluster or behind a partition that began before
+        // this node started (see the test `reader_that_joined_during_a_partition_gets_missed`).
         let member = cx.members.get(&change.id)?;
         member.is_established(cx.now).then_some(MissReason::MemberReturned)
     }
 
-    /// Returns whether the only peer left and promptly restarted, in which case no message can have
-    /// been acknowledged without this node.
+    /// Returns whether this node's only peer left and promptly restarted. If so, nothing was
+    /// missed, because there was no other member to acknowledge the peer's messages.
     fn is_restart_of_only_peer(&self, change: &StatusChange, cx: &Context<'_>) -> bool {
         if change.previous_state != Some(MemberState::Left) {
             return false;
@@ -93,13 +95,14 @@ impl Missed {
         if self.alone_since.is_none_or(|since| cx.now - since >= RESTART_WINDOW) {
             return false;
         }
-        // Any other recently departed member may also have restarted, and acknowledged the peer's
-        // messages.
+        // Require that no other member departed recently, since it too may have restarted and
+        // acknowledged the peer's messages.
         cx.members.gone().all(|other| cx.now - other.since >= RESTART_WINDOW)
     }
 
-    /// Handles a down member becoming visible to users again. `Missed` was already reported when
-    /// the member returned, and is repeated if its record was slow to arrive.
+    /// Handles a previously down member becoming visible to users again. `Missed` was already
+    /// reported when the member returned. Reports it again if the member's record took
+    /// `COALESCE_PERIOD` or longer to arrive.
     pub(super) fn on_late_return(&mut self, member: &Entry, cx: &mut Context<'_>) {
         if cx.now - member.since >= COALESCE_PERIOD {
             self.report(MissReason::MemberReturned, cx);

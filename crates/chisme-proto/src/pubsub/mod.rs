@@ -63,8 +63,8 @@ impl PubSub {
         }
     }
 
-    /// Handles a down member becoming visible to users again, after the wait for its record has
-    /// ended.
+    /// Handles a previously down member becoming visible to users again, which happens once this
+    /// node stops waiting for the member's record.
     pub(crate) fn on_late_return(&mut self, member: &Id, cx: &mut Context<'_>) {
         if let Some(entry) = cx.members.get(member) {
             self.missed.on_late_return(entry, cx);

@@ -19,7 +19,7 @@ const MAX_IN_FLIGHT: usize = 64;
 /// otherwise overflow the broadcast queue and evict its own first messages from the log.
 const SEND_WINDOW_BYTES: usize = 32 * 1024;
 
-/// How long a message may wait to be sent. The same timeout then applies to its acknowledgement.
+/// How long a message may wait to be sent and, once sent, how long it may wait to be acknowledged.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -152,7 +152,7 @@ impl PubSub {
         self.outbox.in_flight.insert(id.number, in_flight);
     }
 
-    /// Records an acknowledgement, and completes the publish once it has enough of them.
+    /// Records an acknowledgement and completes the publish once it has enough of them.
     pub(crate) fn acknowledged(&mut self, number: u64, by: Id, cx: &mut Context<'_>) {
         let Some(message) = self.outbox.in_flight.get_mut(&number) else { return };
         if !message.confirmed_by.contains(&by.index) {

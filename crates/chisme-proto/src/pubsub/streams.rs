@@ -22,18 +22,18 @@ const REQUEST_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a stream may stall on a missing message before the gap is skipped.
 const GAP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// For this long after joining, a node treats the messages up to a sender's checkpoint as history,
-/// and skips them instead of fetching them.
+/// How long a node counts as a newcomer after joining. A newcomer skips the messages up to each
+/// sender's checkpoint instead of fetching them.
 const NEWCOMER_PERIOD: Duration = Duration::from_secs(5);
 
-/// How long to wait for a sender's checkpoint before announcing it on the sender's behalf. This is
-/// how a sender finds out that a faulty member has forged one of its message numbers
-/// (`forged_response_does_not_block_delivery`).
+/// How long to wait for a sender's checkpoint before announcing it on the sender's behalf. If a
+/// faulty member has forged a message number, this announcement alerts the real sender (see the
+/// test `forged_response_does_not_block_delivery`).
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The delay before a departed sender's final checkpoint is first resent to the neighbours.
-/// Anti-entropy covers only live members, and a neighbour may have missed a short-lived sender
-/// entirely.
+/// The delay before a departed sender's final checkpoint is first resent to the neighbours. A
+/// neighbour may never have heard of a short-lived sender, and anti-entropy can't repair that
+/// because it covers only live members.
 const FIRST_DEPARTURE_REPEAT: Duration = Duration::from_secs(2);
 const MAX_DEPARTURE_REPEATS: usize = 512;
 
@@ -68,8 +68,8 @@ struct Stream {
 /// Whether a stream is known to be complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
-    /// More messages may follow. Holds the time of the latest delivery, or `None` if nothing was
-    /// delivered or `Missed` has since marked the end.
+    /// More messages may follow. Holds the time of the latest delivery, or `None` if nothing has
+    /// been delivered or the latest delivery is known to have been followed by `Missed`.
     Open(Option<Instant>),
     /// The sender left gracefully and announced its final message number.
     Closed,
@@ -92,7 +92,8 @@ struct Gap {
     /// When the gap opened or the stream last advanced.
     since: RunTime,
     request_at: Instant,
-    /// The member that reported a later number, from which the missing messages are requested.
+    /// The member to request the missing messages from, because it reported a higher message
+    /// number.
     source: Id,
 }
 
@@ -195,9 +196,10 @@ impl PubSub {
         if entry.state() == MemberState::Left {
             stream.end = End::Closed;
         }
-        // Resend once more after the longest failure detection time. A neighbour that is
-        // unreachable for longer declares members down, so it reports `Missed` anyway. A short
-        // `down_after` doesn't reduce this delay, because a paused neighbour detects nothing.
+        // Resend the checkpoint twice: soon, and again after the longest failure detection time. A
+        // neighbour that stays unreachable for longer will declare members down, which makes it
+        // report `Missed` anyway. The second delay is never shorter than with the default settings,
+        // because a paused neighbour detects no failures however short `down_after` is.
         let default = Detector::default();
         let suspicion = cx.config.detector.longest_suspicion().max(default.longest_suspicion());
         let longest_detection = default.probe_period + suspicion;
@@ -327,8 +329,9 @@ impl PubSub {
         if is_up(&origin, cx) {
             return false;
         }
-        // If a clock was set back, a lower-numbered session may be the more recent one. So never
-        // start delivering a replaced session once any other session has been delivered.
+        // Session numbers come from the wall clock, so they can be out of order if the clock was
+        // set back. To be safe, don't start delivering from a replaced session if messages from any
+        // other session of this sender have been delivered.
         let sender = cx.members.find(origin.hash);
         let is_replaced = sender.is_some_and(|sender| sender.id().session > origin.session);
         let is_undelivered =
@@ -354,12 +357,12 @@ impl PubSub {
         self.mark_previous_end(origin, cx);
     }
 
-    /// Reports `Missed` if the sender's session before `origin` ended with neither a graceful leave
-    /// nor a trailing `Missed`.
+    /// Reports `Missed` for the sender's previous session (the one before `origin`), unless that
+    /// session left gracefully or its last delivered message was already followed by `Missed`.
     ///
-    /// The `Missed` reported for a crash doesn't count if repaired messages were delivered after
-    /// it. Without this rule, `missed_comes_before_each_gap_under_random_faults` fails for 17 of
-    /// 1,200 seeds.
+    /// A crash triggers `Missed` too, but refetched messages can still be delivered afterwards, so
+    /// a second `Missed` may be needed. Without it, the test
+    /// `missed_comes_before_each_gap_under_random_faults` fails for 17 of 1,200 seeds.
     pub(super) fn mark_previous_end(&mut self, origin: Origin, cx: &mut Context<'_>) {
         let oldest = Origin { session: Session::NONE, ..origin };
         let mut earlier = self.streams.all.range_mut(oldest..origin);

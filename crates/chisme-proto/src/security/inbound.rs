@@ -47,8 +47,8 @@ impl Security {
             self.refuse_revoked_key(from, bytes, cx);
         }
         let Opened { header, body, key, is_encrypted } = opened?;
-        // Check this after authentication, so that only senders with the cookie are reported as
-        // unencrypted.
+        // Check for encryption only after authentication, so that `Unencrypted` is reported only
+        // for senders that know the cookie.
         if !is_encrypted && self.keys.requires_encryption() {
             return Err(Rejection::Unencrypted);
         }
@@ -165,8 +165,8 @@ impl Security {
         known.max(self.windows.newest(hash))
     }
 
-    /// Tells a peer that a newer session exists under its name. The peer then supersedes that
-    /// session, or gives up the name if the session is still running.
+    /// Tells a peer that a newer session exists under its name. If that session is still running,
+    /// the peer gives up the name. Otherwise, the peer switches to an even newer session.
     pub(crate) fn notify_stale_session(&mut self, peer: &Peer, cx: &mut Context<'_>) {
         let Some(session) = self.newest_session(peer.hash, cx) else { return };
         if session <= peer.session || !self.may_answer(AnswerClass::Outdated, peer.from, cx) {

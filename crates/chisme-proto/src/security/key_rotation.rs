@@ -30,13 +30,14 @@ const MAX_KEY_CHANGE_TRIES: u8 = 25;
 /// The maximum number of key changes in progress.
 const MAX_CHANGES: usize = 16;
 
-/// How long a member refuses other keys after a change. This outlasts the change's retries, so that
-/// the lock still holds when the rotation's next step begins.
+/// How long a member stays locked to the key of the latest change, refusing orders for other keys.
+/// This is longer than a change is retried, so the lock still holds when the rotation's next step
+/// begins.
 const KEY_CHANGE_LOCK: Duration = Duration::from_secs(6);
 
-/// The extra time that a node waits before initiating a change to a different key. Other members'
-/// locks may have started up to [`KEY_CHANGE_RETRY_INTERVAL`] times [`MAX_KEY_CHANGE_TRIES`] later
-/// than its own.
+/// How long a node waits after its own lock expires before initiating a change to a different key.
+/// Other members' locks may expire later, because retries can delay a change by up to
+/// [`MAX_KEY_CHANGE_TRIES`] times [`KEY_CHANGE_RETRY_INTERVAL`].
 const KEY_CHANGE_LOCK_MARGIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
@@ -142,7 +143,7 @@ impl Security {
         })
     }
 
-    /// Retries pending key changes, and finishes those that are complete or out of retries.
+    /// Retries pending key changes and finishes those that are complete or out of retries.
     pub(crate) fn key_changes_due(&mut self, cx: &mut Context<'_>) {
         let mut finished = Vec::new();
         for (&request, change) in &mut self.key_changes.waiting {
@@ -158,7 +159,7 @@ impl Security {
         }
     }
 
-    /// Applies the change to this node's own keys, and outputs the collected reports.
+    /// Applies the change to this node's own keys and outputs the collected reports.
     fn finish(&mut self, request: RequestId, cx: &mut Context<'_>) {
         let Some(mut change) = self.key_changes.waiting.remove(&request) else { return };
         self.execute(&change.order, cx);
@@ -187,14 +188,15 @@ impl Security {
         match body {
             KeysBody::Change { request, order } => {
                 let result = self.handle_order(peer, &order, key, cx);
-                // Reply even if the order was refused: the unchanged keys in the report tell the
-                // sender so.
+                // Reply even if the order was refused. The sender detects the refusal by seeing
+                // that the reported keys haven't changed.
                 let report = KeysBody::Report { request, report: self.key_report() };
                 cx.send(peer.from, peer.session, Body::Keys(report));
                 result
             }
-            // A report must be sealed with the primary key that it claims. Otherwise anyone with an
-            // old key could confirm a change on any member's behalf.
+            // The first key in a report is the sender's primary key, so the report must be sealed
+            // with it. Otherwise, anyone with an old key could confirm a change on any member's
+            // behalf.
             KeysBody::Report { report, .. } if report.keys.first() != Some(&key) => {
                 Err(Rejection::Malformed)
             }

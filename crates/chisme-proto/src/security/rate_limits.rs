@@ -114,8 +114,8 @@ impl RecentTags {
     /// The maximum number of tags in one set.
     const MAX: usize = 16_384;
 
-    /// How long tags are kept. A Hello from a clock that is [`RECENT_HELLO_AGE`] ahead stays recent
-    /// for twice that long.
+    /// How long tags are kept. If the sender's clock is ahead by [`RECENT_HELLO_AGE`], its Hello
+    /// counts as recent for twice that duration.
     const RETENTION: Duration = Duration::from_secs(2 * RECENT_HELLO_AGE.as_secs());
 
     fn insert(&mut self, tag: Tag, now: Instant) -> bool {

@@ -1,4 +1,4 @@
-//! Counts rejected datagrams by source, and reports them at a bounded rate.
+//! Counts rejected datagrams by source and reports them at a bounded rate.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -59,7 +59,7 @@ impl Rejections {
 }
 
 impl Security {
-    /// Counts a rejected datagram, and reports its source at a bounded rate.
+    /// Counts a rejected datagram and reports its source at a bounded rate.
     pub(crate) fn reject(&mut self, from: SocketAddr, reason: Rejection, cx: &mut Context<'_>) {
         cx.counters.reject(reason);
         if let Some(count) = self.rejections.note(from, reason, cx.now) {

@@ -73,9 +73,9 @@ impl Security {
             }
             Verdict::OlderSession => {
                 self.notify_stale_session(peer, cx);
-                // If the sender is a member, we forgot it earlier and have since relearned it
-                // through gossip. Dial it, because only a handshake can prove that its datagrams
-                // aren't replays.
+                // If the sender is a current member, its replay window was dropped when we forgot
+                // it, and gossip has since reintroduced the member. Dial it, because only a
+                // handshake can prove that its datagrams aren't replays.
                 if cx.sender(peer).is_some() {
                     cx.dial_back(peer);
                 }
@@ -120,8 +120,8 @@ pub(crate) enum Verdict {
 #[derive(Debug, Default)]
 pub(crate) struct Windows {
     senders: NameMap<NameWindows>,
-    /// The newest session ever evicted. An unknown sender whose session isn't newer must complete a
-    /// handshake first.
+    /// The newest session ever evicted. To prevent replays from evicted sessions, an unknown sender
+    /// must complete a handshake unless its session is newer than this.
     floor: Option<Session>,
     /// The peak number of live members.
     most_live: usize,
@@ -226,7 +226,7 @@ impl Windows {
         self.senders.get(name).map(|sender| sender.newest.session)
     }
 
-    /// Removes a name's windows, and raises `floor` so that replays from its sessions are still
+    /// Removes a name's windows and raises `floor` so that replays from its sessions are still
     /// rejected.
     pub(crate) fn forget(&mut self, name: NameHash) {
         if let Some(sender) = self.senders.remove(name) {
@@ -273,7 +273,7 @@ impl Window {
         Self { highest: number, floor: number, seen: VecDeque::new() }
     }
 
-    /// Checks a sequence number, and records it if it is fresh.
+    /// Checks a sequence number and records it if it is fresh.
     fn accept(&mut self, Sequence(number): Sequence, is_proved: bool) -> Verdict {
         if number == 0 || self.highest.saturating_sub(number) >= REPLAY_WINDOW_LEN {
             return Verdict::TooOld;

@@ -21,8 +21,8 @@ pub(crate) const MAX_BUCKETS: usize = MIN_BUCKETS << MAX_BUCKET_BITS;
 /// The highest [`BucketBits`].
 const MAX_BUCKET_BITS: u8 = 3;
 
-/// The average bucket size above which the bucket count doubles, up to `MAX_BUCKETS` (enough for
-/// 8,192 members).
+/// The target number of members per bucket. The bucket count doubles when the average exceeds this,
+/// up to `MAX_BUCKETS` (enough for 8,192 members).
 const MEMBERS_PER_BUCKET: usize = 16;
 
 /// How much a member has published in its current session. Both counters start at 0.

@@ -119,7 +119,7 @@ impl Endpoints {
         if path.is_ipv6()
             && let Some(silent) = self.v4.take()
         {
-            // IPv4 always comes first, so demote it to a fallback to let the IPv6 path lead.
+            // The primary IPv4 address ranks above the IPv6 one, so demote it to a fallback.
             self.add_last(silent.into());
         }
     }
@@ -172,7 +172,7 @@ pub(crate) fn canonical(addr: SocketAddr) -> SocketAddr {
     SocketAddr::new(addr.ip().to_canonical(), addr.port())
 }
 
-/// Returns whether an address is in one of these networks. An empty list allows every address.
+/// Returns whether `ip` is in one of the given networks. An empty list allows every address.
 pub fn is_allowed(ip: IpAddr, networks: &[IpNet]) -> bool {
     let ip = ip.to_canonical();
     networks.is_empty() || networks.iter().any(|network| network.contains(&ip))

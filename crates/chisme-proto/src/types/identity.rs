@@ -32,8 +32,8 @@ const RANDOM_MASK: u64 = (1 << RANDOM_BITS) - 1;
 impl Session {
     pub(crate) const NONE: Self = Self::from_u64(0);
 
-    /// Returns a session that starts at `unix_millis`, with these random bits. 42 bits of the time
-    /// are used, until the year 2109, and 22 random bits.
+    /// Creates a session from its start time and random bits. Uses 42 bits of `unix_millis` (enough
+    /// until the year 2109) and 22 bits of `random`.
     pub const fn new(unix_millis: u64, random: u32) -> Self {
         let session = (unix_millis << RANDOM_BITS) | (random as u64 & RANDOM_MASK);
         // Zero is reserved for `Session::NONE`.

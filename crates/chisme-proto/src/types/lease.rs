@@ -49,7 +49,7 @@ impl LeaseTime {
     /// The longest lease.
     pub const MAX: Self = Self(60_000);
 
-    /// Returns the lease of this length, or `None` if the length is not from 1 s to 60 s.
+    /// Creates a lease time, or returns `None` if `length` is not between 1 s and 60 s.
     pub fn new(length: Duration) -> Option<Self> {
         let lease = Self(u16::try_from(length.as_millis()).ok()?);
         lease.is_valid().then_some(lease)
@@ -69,8 +69,8 @@ impl LeaseTime {
         self.length() / 5
     }
 
-    /// Returns the safety margin that a holder deducts from its lease, allowing for its own clock
-    /// running 1 % slow and a voter's 1 % fast.
+    /// Returns the safety margin that a holder deducts from its lease. The margin covers the
+    /// holder's clock running 1 % slow while a voter's clock runs 1 % fast.
     pub(crate) fn drift_margin(self) -> Duration {
         self.length() / 50
     }

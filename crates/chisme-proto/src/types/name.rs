@@ -63,8 +63,8 @@ impl NameHash {
         self.0.wrapping_sub(start.0)
     }
 
-    /// Scales the hash ring interval from `self` to `end` by four, and returns the resulting start
-    /// and length.
+    /// Multiplies both ends of the hash ring interval from `self` to `end` by four. Returns the
+    /// start and length of the new interval, from which a node picks its neighbours.
     pub(crate) const fn stretched_to(self, end: Self) -> (Self, u128) {
         (Self(self.0 << 2), end.distance_from(self).saturating_mul(4))
     }
@@ -356,7 +356,7 @@ mod tests {
 
     #[test]
     fn cached_names_equal_parsed_names() {
-        // Read twice as many names as the cache holds, twice over, to force evictions.
+        // Force evictions by making two passes over more names than the cache can hold.
         for n in (0..2 * MAX_CACHE_SLOTS).chain(0..2 * MAX_CACHE_SLOTS) {
             let text = format!("n{n}@host{}", n % 7);
             let name = NodeName::read(text.as_bytes()).expect("valid");

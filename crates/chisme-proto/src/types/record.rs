@@ -9,8 +9,8 @@ use super::{
     Tags,
 };
 
-/// An upper bound on the memory used per candidacy, in bytes. `TREE_NODE_MEMORY` is added once, for
-/// the unused part of a B-tree node.
+/// An upper bound on the memory used per candidacy, in bytes. It excludes the unused part of a
+/// B-tree node, which `TREE_NODE_MEMORY` accounts for.
 const CANDIDACY_MEMORY: usize = 160 + MAX_SERVICE_NAME_BYTES;
 const TREE_NODE_MEMORY: usize = 512;
 

@@ -112,7 +112,7 @@ impl Service {
         check_keys("metadata key", &self.metadata)
     }
 
-    /// Returns whether the service has this name, without regard to ASCII case, as in DNS.
+    /// Returns whether the service is called `name`, ignoring ASCII case as DNS does.
     pub fn has_name(&self, name: &str) -> bool {
         self.name.eq_ignore_ascii_case(name)
     }
@@ -168,12 +168,12 @@ impl ServiceStatus {
 pub struct Services(Vec<Arc<Service>>);
 
 impl Services {
-    /// Returns the service with this id.
+    /// Returns the service with the given id.
     pub fn get(&self, id: &str) -> Option<&Service> {
         Some(&self.0[self.find(id).ok()?])
     }
 
-    /// Returns whether a service has this id.
+    /// Returns whether a service has the given id.
     pub fn contains_key(&self, id: &str) -> bool {
         self.find(id).is_ok()
     }
@@ -213,7 +213,7 @@ impl Services {
         }
     }
 
-    /// Removes the service with this id, and returns it.
+    /// Removes and returns the service with the given id.
     pub fn remove(&mut self, id: &str) -> Option<Service> {
         Some(Arc::unwrap_or_clone(self.0.remove(self.find(id).ok()?)))
     }
@@ -234,7 +234,7 @@ impl Services {
     }
 }
 
-/// Panics if no service has this id.
+/// Panics if no service has the given id.
 impl Index<&str> for Services {
     type Output = Service;
 

@@ -1,5 +1,5 @@
-//! The status of a member, and the precedence between two statuses. A higher incarnation overrides
-//! a Down.
+//! The status of a member, and the precedence between two statuses. Even a `Down` status can be
+//! overridden by a higher incarnation.
 
 use super::numbered;
 
@@ -24,8 +24,8 @@ impl MemberState {
     }
 }
 
-/// A counter that a member increments to refute a suspicion or Down. It never decreases within a
-/// session.
+/// A counter that a member increments to refute a suspicion or a down report. It never decreases
+/// within a session.
 pub(crate) type Incarnation = u16;
 
 /// The incarnation at which a node starts a new session instead of incrementing further.
@@ -54,8 +54,8 @@ impl Status {
         self.state.is_up()
     }
 
-    /// Returns the incarnation that the member must exceed to refute this status, or `None` if it
-    /// is alive. Left can't be refuted, so it yields the maximum.
+    /// Returns the incarnation that the member must exceed to refute this status, or `None` if the
+    /// member is alive. Returns `Incarnation::MAX` for the `Left` state, which can't be refuted.
     pub(crate) const fn incarnation_to_exceed(self) -> Option<Incarnation> {
         match self.state {
             MemberState::Alive => None,
@@ -72,8 +72,9 @@ impl Status {
     /// Returns whether this status overrides the `known` status of the same session (SWIM paper,
     /// §4.2).
     ///
-    /// The higher incarnation wins. On a tie, Down overrides Suspect, which overrides Alive. As in
-    /// memberlist, Down isn't final: Alive with a higher incarnation reverses it. Left is final.
+    /// The higher incarnation wins. On a tie, `Down` overrides `Suspect`, which overrides `Alive`.
+    /// As in memberlist, an `Alive` status with a higher incarnation revives a down member. Only
+    /// the `Left` state is final.
     pub(crate) fn replaces(self, known: Self) -> bool {
         if known.state == MemberState::Left {
             return false;
@@ -89,7 +90,7 @@ impl Status {
         }
         if known.state == MemberState::Down && self.state == MemberState::Suspect {
             // A suspicion doesn't revive a down member. If the member is running, it will refute
-            // the suspicion with an Alive.
+            // the suspicion with an `Alive` update.
             return false;
         }
         if self.incarnation != known.incarnation {

@@ -34,7 +34,7 @@ pub(crate) const MAX_BODY: usize = MAX_DATAGRAM - OVERHEAD - SALT_LEN;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Salt(pub(crate) [u8; SALT_LEN]);
 
-/// A datagram's sequence number. It starts at 1 for each process, and isn't reset by a new session.
+/// A datagram's sequence number. It starts at 1 for each process and isn't reset by a new session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Sequence(pub(crate) u64);
 
@@ -56,7 +56,7 @@ pub(crate) fn start() -> Vec<u8> {
     datagram
 }
 
-/// Fills in the header of a buffer from [`start`], and appends the authentication tag. Encrypts the
+/// Fills in the header of a buffer from [`start`] and appends the authentication tag. Encrypts the
 /// body if `salt` is given.
 pub(crate) fn seal(key: &Key, salt: Option<Salt>, header: &Header, datagram: &mut Vec<u8>) {
     let id = if salt.is_some() { key.encrypted_id } else { key.id };

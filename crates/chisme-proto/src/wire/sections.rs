@@ -19,8 +19,8 @@ mod tag {
 /// The size of a section header: a type byte and a two-byte length.
 pub(crate) const SECTION_HEADER_LEN: usize = 3;
 
-/// Extra capacity reserved with a pre-encoded body, for its section header, a digest section and
-/// the tag.
+/// The extra capacity to reserve when appending a pre-encoded body. It covers the body's section
+/// header, a digest section and the authentication tag.
 const PACKET_OVERHEAD: usize = 2 * SECTION_HEADER_LEN + 9 + TAG_LEN;
 
 /// The sender of a datagram. Its session is in the envelope.
@@ -66,7 +66,7 @@ fn attach(tag: u8, content: &impl Encode, datagram: &mut Vec<u8>) {
     }
 }
 
-/// Appends a padding section, so that the sealed datagram is at least `total` bytes long.
+/// Appends a padding section so that the sealed datagram is at least `total` bytes long.
 pub(crate) fn pad_to(total: usize, datagram: &mut Vec<u8>) {
     let end = total - TAG_LEN;
     if datagram.len() < end {

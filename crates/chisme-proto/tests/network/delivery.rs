@@ -25,10 +25,12 @@ pub(super) enum Packet {
 }
 
 impl Network {
-    /// Advances the clock, delivering packets and firing timers in order. Packets win a tie.
+    /// Advances the clock, delivering packets and firing timers in order. If both are due at the
+    /// same time, packets go first.
     pub(crate) fn run_for(&mut self, time: Duration) {
         let end = self.now + time;
-        // Nodes have pending outputs after they start, and after a test calls them directly.
+        // First drain any outputs left over from node startup or from a test calling a node
+        // directly.
         for n in self.processes.keys().copied().collect::<Vec<_>>() {
             self.drain(n);
         }

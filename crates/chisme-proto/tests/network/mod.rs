@@ -1,4 +1,4 @@
-//! The test network: runs nodes in virtual time, and injects faults.
+//! The test network: runs nodes in virtual time and injects faults.
 //!
 //! ```text
 //! let mut net = Network::default();
@@ -36,7 +36,7 @@ pub(crate) struct Network {
     pub(crate) carries_tcp: bool,
     /// Whether hosts send ICMP errors for closed ports.
     pub(crate) sends_icmp: bool,
-    /// The node for which an attacker forges an ICMP error after each probe.
+    /// If set, this node receives a forged ICMP error in response to each of its probes.
     pub(crate) forges_icmp_to: Option<u8>,
     /// The result of each seed lookup. With `None`, lookups never complete.
     pub(crate) seeds: Option<Vec<Contact>>,
@@ -110,16 +110,16 @@ struct Process {
 
 enum ProcessState {
     Running,
-    /// Handles packets, but no timeouts.
+    /// The process handles packets, but its timers don't fire.
     WithoutTimers,
-    /// Holds the datagrams queued in the socket.
+    /// The process is paused. Holds the datagrams queued in its socket.
     Paused(Vec<Datagram>),
     Killed,
 }
 
-/// Starting nodes and giving them commands.
+/// Methods for starting nodes and sending them commands.
 impl Network {
-    /// Starts nodes 1 to `count`, and runs until they have formed a cluster.
+    /// Starts nodes 1 to `count` and runs until they have formed a cluster.
     pub(crate) fn form_cluster(&mut self, count: u8) {
         for n in 1..=count {
             self.start(n);
@@ -165,7 +165,7 @@ impl Network {
         self.input(n, Input::Command(command));
     }
 
-    /// Runs until `is_done` returns true, and returns how long that took. Panics after `timeout`.
+    /// Runs until `is_done` returns true and returns how long that took. Panics after `timeout`.
     #[track_caller]
     pub(crate) fn run_until(
         &mut self,
@@ -181,7 +181,7 @@ impl Network {
     }
 }
 
-/// Faults.
+/// Fault injection.
 impl Network {
     /// Advances the clock without running any node, as if all of them were paused.
     pub(crate) fn skip(&mut self, time: Duration) {
@@ -269,7 +269,7 @@ impl Network {
     }
 }
 
-/// Inspection.
+/// Methods for inspecting nodes and their traffic.
 impl Network {
     pub(crate) fn node(&self, n: u8) -> &Node {
         &self.processes[&n].node
@@ -298,7 +298,7 @@ impl Network {
         self.node(n).member(&name(member)).expect("the member has been up").state
     }
 
-    /// Returns how many datagrams of a kind node `n` has sent at or after `since`.
+    /// Returns the number of `kind` datagrams sent by node `n` at or after `since`.
     pub(crate) fn count_sent(&self, kind: Kind, n: u8, since: Instant) -> usize {
         let from = self.processes[&n].addr;
         let recent = self.sent.iter().filter(|datagram| datagram.sent_at >= since);

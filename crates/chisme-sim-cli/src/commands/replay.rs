@@ -1,4 +1,4 @@
-//! `chisme-sim replay`: runs one scenario with one seed, and prints all results.
+//! `chisme-sim replay`: runs one scenario with one seed and prints all results.
 
 use std::process::ExitCode;
 

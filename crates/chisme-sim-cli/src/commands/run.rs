@@ -1,4 +1,4 @@
-//! `chisme-sim run`: runs scenarios with many seeds, and prints a table of the results.
+//! `chisme-sim run`: runs scenarios with many seeds and prints a table of the results.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -110,8 +110,8 @@ fn print_results(
     let notes = results::targets(judged)
         + &results::known_misses(batches)
         + &results::downs_by_fault(batches);
-    // With `--json`, stdout must be a single document that includes the `--shrink` result, so it is
-    // printed below instead.
+    // With `--json`, print nothing yet. The output must be a single JSON document, which also has
+    // to include the `--shrink` result.
     if !args.json {
         out_if_read(&results::table(&outcomes, stdout_has_colours()))?;
         out_if_read(&notes)?;
@@ -175,7 +175,7 @@ fn write_report(
     }
 }
 
-/// Shrinks the first failed run's scenario, and prints the command to replay it.
+/// Shrinks the first failed run's scenario and prints the command to replay it.
 fn shrink_first(batches: &[Batch], stop: &Arc<AtomicBool>) -> Option<Shrunk> {
     for batch in batches {
         let Some(run) = batch.runs().find(|run| run.is_failure()) else { continue };
@@ -189,7 +189,7 @@ fn shrink_first(batches: &[Batch], stop: &Arc<AtomicBool>) -> Option<Shrunk> {
     None
 }
 
-/// Shrinks the scenario of a failed run, and prints each step.
+/// Shrinks the scenario of a failed run and prints each step.
 pub(crate) fn shrink(scenario: &Scenario, run: &Outcome, stop: &Arc<AtomicBool>) -> Option<Shrunk> {
     let patience = Patience { stop: Arc::clone(stop), ..Patience::default() };
     chisme_sim::shrink(scenario, &run.point, run.seed, &patience, |step| {

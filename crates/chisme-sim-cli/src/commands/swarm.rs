@@ -41,7 +41,7 @@ pub(crate) fn run(args: &SwarmArgs, stop: &Arc<AtomicBool>) -> anyhow::Result<Ex
 }
 
 /// Runs random scenarios until one fails, the time is up, or `stop` is set. Returns the number of
-/// runs, and the failure.
+/// runs and the failed outcome, if any.
 fn search(
     args: &SwarmArgs,
     scenarios: &RandomScenarios,
@@ -65,7 +65,7 @@ fn search(
     })
 }
 
-/// Collects outcomes until all workers have exited, and returns the run count and the first
+/// Collects outcomes until all workers have exited, then returns the run count and the first
 /// failure. Sets `is_over` to stop the workers after a failure, timeout or interrupt.
 fn collect(
     outcomes: &mpsc::Receiver<Outcome>,

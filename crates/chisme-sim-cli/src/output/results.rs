@@ -201,8 +201,8 @@ pub(crate) fn known_misses(batches: &[Batch]) -> String {
         }
         let all = batch.scenario.seeds.clone().count() * batch.scenario.points().len();
         if batch.runs().count() < all {
-            // A partial sweep can't show that a miss is fixed, since it may only occur with a
-            // skipped seed.
+            // Don't report a known miss as fixed after a partial sweep, since it may still occur
+            // with a seed that wasn't run.
             continue;
         }
         for name in chisme_sim::no_longer_missed(&batch.scenario, &batch.results) {
@@ -305,8 +305,8 @@ pub(crate) fn history(scenario: &Scenario, run: &Outcome) -> anyhow::Result<Stri
     for change in &part.changes {
         lines.push((change.at, view_change(change, &names)));
     }
-    // The sort is stable, so simultaneous events stay in the order faults, process changes, view
-    // changes.
+    // The sort is stable, so simultaneous events keep their order: faults first, then process
+    // changes, then view changes.
     lines.sort_by(|one, other| one.0.total_cmp(&other.0));
     let mut text = String::new();
     for (at, line) in lines {

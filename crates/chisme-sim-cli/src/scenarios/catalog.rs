@@ -91,8 +91,8 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// Finds the `*.toml` files in `root` and its subfolders. Follows links, and ignores hidden
-    /// files and folders.
+    /// Finds the `*.toml` files in `root` and its subfolders. Follows symlinks and ignores hidden
+    /// entries.
     pub(super) fn scan(root: &Path) -> Self {
         let mut catalog = Self::default();
         let walk = WalkDir::new(root).follow_links(true).max_depth(MAX_DEPTH + 1);
@@ -146,7 +146,7 @@ impl Catalog {
         self.entries.sort_by(|a, b| (&a.folder, &a.name).cmp(&(&b.folder, &b.name)));
     }
 
-    /// Returns the scenario with this path, or else all scenarios with this name.
+    /// Returns the scenario whose path is `selector`, or else all scenarios named `selector`.
     pub(super) fn matching(&self, selector: &str) -> Vec<&Entry> {
         if let Some(entry) = self.entries.iter().find(|entry| entry.path() == selector) {
             return vec![entry];

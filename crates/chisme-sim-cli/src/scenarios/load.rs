@@ -42,8 +42,8 @@ pub(crate) fn one(
     }
 }
 
-/// Loads the scenarios and folders selected by `selectors`. Expanding a folder skips scenarios that
-/// are already selected.
+/// Loads the scenarios that `selectors` refer to. A folder expands to those of its scenarios that
+/// aren't already selected.
 pub(crate) fn many(
     selectors: &[String],
     dir: Option<&Path>,

@@ -77,8 +77,8 @@ pub(super) fn select_folder(
     dir: Option<&Path>,
     catalog: Catalog,
 ) -> Result<Selection, UsageError> {
-    // Check the catalog first, since the user's project may have an unrelated `dns` or `data`
-    // folder.
+    // Prefer catalog folders to folders on disk, since the user's project may have an unrelated
+    // folder with the same name, such as `dns` or `data`.
     let folder = selector.trim_end_matches('/');
     if catalog.folders().contains(folder) {
         return Ok(Selection::CatalogFolder(catalog.below(folder)));

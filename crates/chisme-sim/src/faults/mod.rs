@@ -25,7 +25,8 @@ use ongoing::Ongoing;
 /// The number of bursts that an attacker sends per second.
 const VOLLEYS_PER_SECOND: u32 = 10;
 
-/// RNG stream ids that no machine uses, so that faults are independent of other random draws.
+/// The ids of the RNG streams used by faults. No machine uses these streams, so faults are
+/// independent of other random draws.
 const GROUPS: u64 = u64::MAX;
 const ATTACKS: u64 = u64::MAX - 1;
 const ORDERS: u64 = u64::MAX - 2;
@@ -125,7 +126,7 @@ impl Faults {
         FaultId { cluster: self.cluster, number }
     }
 
-    /// Ends a fault, and returns the number of times it took effect.
+    /// Ends a fault and returns the number of times it took effect.
     pub(crate) fn stop(&mut self, id: FaultId, world: &mut World) -> u64 {
         if self.cluster != id.cluster {
             panic!("the fault belongs to another cluster");
@@ -306,7 +307,7 @@ impl Faults {
         }
     }
 
-    /// Sends the attack datagrams that are due, and schedules the next volley.
+    /// Sends the attack datagrams that are due and schedules the next volley.
     fn volley(&mut self, number: usize, world: &mut World) {
         let one = &mut self.all[number];
         let Fault::Attack(attack) = &one.timed.fault else { return };
@@ -326,7 +327,7 @@ impl Faults {
         self.add(at, Action::Volley(number));
     }
 
-    /// Removes the faults' network rules, and returns how many times each effect occurred, per
+    /// Removes the faults' network rules and returns how many times each effect occurred, per
     /// fault.
     pub(crate) fn effect_counts(&mut self, world: &mut World) -> BTreeMap<String, u64> {
         let mut counts = BTreeMap::new();

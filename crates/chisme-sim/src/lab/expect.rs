@@ -18,8 +18,8 @@ pub(super) fn judge(
         lines.push(compare(Limit::time("formed", formed_within), summary.formed));
     }
     lines.extend(self::lines(&scenario.expect, &summary));
-    // Convergence and the quiet phase are checked separately in every run, so list them only if the
-    // scenario declares them as known misses.
+    // Every run already checks convergence and the quiet phase elsewhere. Add them to the
+    // expectations only if the scenario lists them in `known_misses`.
     for name in &scenario.known_misses {
         if name == CONVERGED {
             lines.push(compare(Limit::time(CONVERGED, scenario.liveness), figures.converged));

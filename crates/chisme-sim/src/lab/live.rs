@@ -75,7 +75,7 @@ pub struct Counts {
 }
 
 impl Live {
-    /// Starts the nodes, and waits until all views are complete.
+    /// Starts the nodes and waits until all views are complete.
     ///
     /// # Errors
     /// Fails if a fault is invalid for the scenario's nodes.
@@ -145,7 +145,7 @@ impl Live {
         links
     }
 
-    /// Runs until `time`, and returns the new events. Does not advance if `time` has passed or the
+    /// Runs until `time` and returns the new events. Does not advance if `time` has passed or the
     /// run has ended.
     pub fn advance_to(&mut self, time: Duration) -> HistoryPart {
         let end = self.start + time;

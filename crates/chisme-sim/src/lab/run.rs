@@ -26,13 +26,13 @@ use crate::simulation::Simulation;
 use crate::world::panics::{self, Cause};
 use crate::world::{End, NodeSet, Observer, RuleId, Scheduled, Scope, World, seconds};
 
-/// The minimum delays before the quiet phase, measured from the last fault and from convergence.
-/// They give suspicions caused by the faults time to resolve.
+/// The quiet phase starts at least `AFTER_FAULTS` after the last fault and `AFTER_VIEWS` after the
+/// views converge. This allows time for any remaining suspicions to resolve.
 const AFTER_FAULTS: Duration = Duration::from_secs(10);
 const AFTER_VIEWS: Duration = Duration::from_secs(3);
 
-/// A network setting must take effect if it is expected to hit at least this many datagrams. The
-/// odds of hitting none by chance are then below one in a hundred million.
+/// If a network setting is expected to affect at least this many datagrams but affects none, the
+/// run fails. The odds of that happening by chance are below one in a hundred million.
 const EXPECTED_EFFECTS_THRESHOLD: f64 = 20.0;
 
 /// The number of events between checks of the stop flag.
@@ -352,7 +352,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Injects all faults, and runs until they are over.
+    /// Injects all faults and runs until they are over.
     fn disturb(&mut self) {
         let before = Load::so_far(&self.cluster.world);
         for timed in &self.scenario.faults {
@@ -391,7 +391,7 @@ impl<'a> Run<'a> {
         self.stay_quiet(faults_ended)
     }
 
-    /// Checks that no view changes during the quiet phase, and measures idle traffic.
+    /// Checks that no view changes during the quiet phase and measures idle traffic.
     fn stay_quiet(&mut self, faults_ended: Instant) -> Result<(), Verdict> {
         if !self.scenario.faults.is_empty() {
             let settled = (self.cluster.now() + AFTER_VIEWS).max(faults_ended + AFTER_FAULTS);
@@ -426,8 +426,8 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Collects the final metrics from the observers. Fails the run on a false Down between
-    /// undisturbed nodes, unless the scenario sets a `false_downs` limit.
+    /// Collects the final metrics from the observers. Fails the run if one undisturbed node wrongly
+    /// declared another down, unless the scenario sets a `false_downs` limit.
     fn final_figures(&mut self) -> Figures {
         let world = &mut self.cluster.world;
         let invariants: &mut Invariants =
@@ -454,8 +454,8 @@ impl<'a> Run<'a> {
         figures
     }
 
-    /// Records how often each `[network]` setting took effect. A zero count is a harness error, so
-    /// it is only recorded if an effect was statistically all but certain.
+    /// Records how often each `[network]` setting took effect. A count of zero fails the run, so it
+    /// is omitted if the setting could have had no effect purely by chance.
     fn count_network_effects(&mut self) {
         let Some(rule) = self.network.take() else { return };
         let world = &mut self.cluster.world;

@@ -28,8 +28,8 @@ const OUTBOUND_NAT: &str = "[[subnet]]\nname = 'one'\nnodes = 'node[0..7]'\n\
 const PUBLISHED_PORT: &str = "[[subnet]]\nname = 'one'\nnodes = 'node[0..7]'\n\
     [[subnet]]\nname = 'container'\nnodes = 'node[7]'\nnat = { outside = 'one', publish = true }";
 
-/// Forms a cluster in which each node has a service. `settings` are lines of a scenario's `[nodes]`
-/// table, followed by further tables.
+/// Forms a cluster in which each node has a service. `settings` is TOML that is appended to the
+/// scenario's `[nodes]` table and may contain further tables.
 fn cluster(nodes: usize, settings: &str, seed: u64) -> Simulation {
     let text = format!("[nodes]\ncount = {nodes}\n{settings}");
     let scenario = Scenario::parse("test", &text).unwrap_or_else(|error| panic!("{error}"));

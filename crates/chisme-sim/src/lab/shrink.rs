@@ -116,7 +116,7 @@ impl<T: FnMut(&str), R: FnMut(&Scenario) -> Option<Outcome>> Search<'_, T, R> {
         Some((scenario, outcome))
     }
 
-    /// Applies `change` to the scenario, and keeps the result if it fails in the same way.
+    /// Applies `change` to the scenario and keeps the result if it fails in the same way.
     fn improve(&mut self, what: &str, change: impl FnOnce(&mut Table)) -> bool {
         let mut table = self.table.clone();
         change(&mut table);
@@ -234,8 +234,9 @@ impl<T: FnMut(&str), R: FnMut(&Scenario) -> Option<Outcome>> Search<'_, T, R> {
     }
 }
 
-/// Returns whether two outcomes fail in the same way. `Unexpected` verdicts must also share a
-/// missed expectation, measured either in both runs or in neither.
+/// Returns whether two outcomes fail in the same way. Two `Unexpected` verdicts match only if both
+/// runs missed the same expectation for the same reason: either the value was too high or there was
+/// nothing to measure.
 fn fails_alike(one: &Outcome, other: &Outcome) -> bool {
     match (&one.verdict, &other.verdict) {
         (Verdict::Unexpected(_), Verdict::Unexpected(_)) => {

@@ -134,9 +134,9 @@ const PROCESSES: [(&str, bool); 13] = [
     ("clock = { nodes = 'NODES', drift_ppm = <-500..500i32>, step_seconds = <-5..5i32> }", true),
 ];
 
-/// Extra faults that occasionally replace a scenario's last fault. They use a separate RNG stream,
-/// so adding an entry does not change the scenarios that use none of them. `PAIR` expands to two
-/// nodes that no process fault targets.
+/// Extra faults that occasionally replace a scenario's last fault. They are drawn from a separate
+/// RNG stream, so adding an entry affects only the scenarios that use this list. `PAIR` expands to
+/// two nodes that aren't targeted by any process fault.
 const OTHERS: [&str; 4] = [
     "record = { nodes = '<all|half|random(2)>', bytes = <1..8000>, every = '<0..2000ms>' }",
     "restart = { nodes = 'PAIR', swap_addresses = true }<return>",
@@ -157,7 +157,7 @@ struct Draw<'a> {
     nodes: usize,
     /// Nodes not yet targeted by a process fault.
     free: Vec<usize>,
-    /// Whether faults or loss may cause false downs of undisturbed nodes.
+    /// Whether faults or packet loss may cause undisturbed nodes to be wrongly declared down.
     may_cause_false_downs: bool,
 }
 
@@ -194,14 +194,15 @@ impl<'a> Draw<'a> {
         let mut known_misses = "";
         if let Some(drawn) = swarm_subnets::draw(seed, count, self.ranges) {
             subnets = drawn.tables;
-            // A node may learn of a member's preferred address long after the fault.
+            // Allow address changes in the quiet phase, because a node may learn of a member's
+            // preferred address long after the fault.
             quiet_allows = "quiet_allows = ['address_change']";
             faults.pop();
             faults.push(drawn.fault);
             if drawn.has_virtual_seed {
                 virtual_seed = "virtual_seed = true";
                 // Behind a load-balanced seed address, separate clusters meet only by chance, so
-                // they may miss any deadline.
+                // don't require them to merge within a time limit.
                 known_misses = "known_misses = ['formed', 'converged']";
             }
         } else if let Some(fault) = self.other_fault(seed) {
@@ -332,8 +333,8 @@ impl<'a> Draw<'a> {
         if let Some(to) = to.strip_suffix("ms") {
             self.millis(number(from)..=number(to))
         } else if let Some(to) = to.strip_suffix("i32") {
-            // Sampling an `i64` instead would consume the RNG differently, and change the scenario
-            // that a seed generates.
+            // Sample an `i32`, because an `i64` would consume the RNG differently and change the
+            // scenario that each seed generates.
             self.rng.random_range(number::<i32>(from)..=number(to)).to_string()
         } else {
             self.rng.random_range(number::<i64>(from)..=number(to)).to_string()

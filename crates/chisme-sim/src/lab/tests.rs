@@ -1,4 +1,4 @@
-//! Violates each invariant in turn, and checks that the run reports the violation.
+//! Violates each invariant in turn and checks that the run reports the violation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::simulation::Simulation;
 use crate::world::panics;
 use crate::world::tests::{Flaw, faulty};
 
-/// Feeds `input` to a node, and asserts that the run fails immediately.
+/// Feeds `input` to a node and asserts that the run fails immediately.
 fn noticed(cluster: &mut Simulation, index: usize, input: Input<'_>) {
     cluster.world.feed(index, input);
     assert!(cluster.world.end().is_some(), "nobody has noticed");
@@ -86,7 +86,7 @@ fn logged_error_is_unsafe() {
     assert_verdict(&run(CALM, &inject), Verdict::Unsafe, "it cannot be");
 }
 
-/// Makes `n1` emit fabricated events, and asserts that the run fails.
+/// Makes `n1` emit fabricated events and asserts that the run fails.
 fn n1_says(cluster: &mut Simulation, events: impl IntoIterator<Item = Event>) {
     faulty(&mut cluster.world, 1).forged_outputs.extend(events.into_iter().map(Output::Event));
     noticed(cluster, 1, Input::Timeout);
@@ -143,8 +143,8 @@ fn false_up_with_frozen_observer_is_unsafe() {
         n1_says(cluster, [Event::Up(dead)]);
     };
     for text in [CALM, &CALM.replace("count = 6", "count = 6\nacquainted = true")] {
-        // The frozen n4 still sees n5 as up, which makes the Up event plausible. Only the
-        // comparison with n1's own snapshot catches it.
+        // The frozen n4 still sees n5 as up, so the cluster-wide check accepts the forged `Up`
+        // event. The event is caught only because it contradicts n1's own snapshot.
         assert_verdict(&run(text, &rise), Verdict::Unsafe, "snapshot and events differ");
     }
 }

@@ -16,8 +16,8 @@ use chisme_proto::{
 
 use crate::world::{Member, Observer, World, label};
 
-/// A `Missed` within this period of a process's first `Missed` is attributed to its join, and is
-/// not counted.
+/// How long a process counts as joining after it receives its first `Missed`. Notifications in this
+/// period are expected, so they are not counted.
 const JOIN_PERIOD: Duration = Duration::from_secs(1);
 
 /// Tracks which messages each process has yet to receive.
@@ -133,8 +133,8 @@ impl Deliveries {
         self.processes.entry(machine).or_default()
     }
 
-    /// Records `message` as sent, and as owed to every other process. Called on local delivery,
-    /// which a node performs at send time.
+    /// Records that `message` was sent and that all other processes should receive it. Called when
+    /// the sender delivers the message to its own subscribers, which it does at send time.
     fn sent_message(&mut self, world: &World, machine: usize, message: &Message) {
         let host = &world.hosts[machine];
         let Some(sender) = &host.process else { return };
@@ -190,8 +190,8 @@ impl Deliveries {
         }
     }
 
-    /// Describes the first confirmed message older than `limit` that is still owed to a running
-    /// process.
+    /// Describes the first confirmed message older than `limit` that a running process has neither
+    /// received nor reported as `Missed`.
     pub(crate) fn lost(&self, world: &World, limit: Duration) -> Option<String> {
         for (&machine, process) in &self.processes {
             let reader = &world.hosts[machine];

@@ -30,12 +30,13 @@ pub(crate) enum Effect {
     Disturbs,
 }
 
-/// How well a fault explains a Down, from worst to best.
+/// How well a fault explains a `Down` event, from worst to best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Fit {
     HasJustEnded,
     IsActive,
-    /// The fault targets the member declared down, or the node that reported it.
+    /// The fault targets either the member that was declared down or the node that declared it
+    /// down.
     HitsOne,
     StopsOne,
     SeparatesBoth,
@@ -159,8 +160,8 @@ impl DownsByFault {
         self.zones = zones.to_vec();
     }
 
-    /// Returns the fit and index of the fault that best explains `down`. Ties go to the later
-    /// fault, except that the earlier of two partitions wins.
+    /// Returns the fit and index of the fault that best explains `down`. On a tie, the later fault
+    /// wins, unless both are partitions.
     fn best_window(&self, down: &Down) -> Option<(Fit, usize)> {
         let mut best = None;
         for (index, window) in self.windows.iter().enumerate() {

@@ -74,8 +74,8 @@ impl Detection {
     }
 }
 
-/// The Downs that one group of nodes has reported about another during a fault, for one reason.
-/// Times are in seconds from the start of the fault.
+/// The `Down` events with the same reason that one group of nodes reported about another during a
+/// fault. Times are in seconds from the start of the fault.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct FaultDowns {
     /// The fault, described in scenario file terms.

@@ -1,4 +1,4 @@
-//! Checks cluster-wide invariants, and counts membership events.
+//! Checks cluster-wide invariants and counts membership events.
 //!
 //! See `event_order` and `resource_limits` for per-node checks, and `views` for convergence after
 //! the faults.
@@ -22,16 +22,16 @@ pub(crate) struct Invariants {
     processes: Vec<Vec<Process>>,
     /// The most recent process on each machine, with its latest session.
     present: FastMap<usize, (ProcessId, Session)>,
-    /// How often a member came back up after a Down, keyed by observer machine, observer run and
-    /// member name.
+    /// How often a member came back up after being declared down, keyed by observer machine,
+    /// observer run and member name.
     revivals: BTreeMap<(usize, u64, NameHash), u32>,
     /// The run's metrics. This observer fills in the detection times and event counts.
     pub(crate) figures: Figures,
-    /// Describes the first false down between undisturbed nodes.
+    /// Describes the first time that one undisturbed node wrongly declared another down.
     pub(crate) false_down: Option<String>,
 }
 
-/// The position of a process in `Rules::processes`.
+/// The position of a process in `Invariants::processes`.
 #[derive(Clone, Copy, Debug)]
 struct ProcessId {
     name: usize,
@@ -93,7 +93,8 @@ impl Observer for Invariants {
             && let Some(known) = host.log.view.of(&member.name)
             && !known.state.is_up()
         {
-            // Ignore a Left that follows a Down, because the departure has already been counted.
+            // Ignore a `Left` event for a member that is already down, because its departure has
+            // been counted.
             return;
         }
         if let Event::Up(member) = event
@@ -183,7 +184,7 @@ impl Invariants {
         Ok(())
     }
 
-    /// Checks that an Up event refers to a real process, and does not resurrect one that all nodes
+    /// Checks that an Up event refers to a real process and does not resurrect one that all nodes
     /// have known to be dead for longer than `GRACE`.
     fn up(&mut self, member: &MemberView, now: Instant) -> Result<(), String> {
         let hash = NameHash::of(&member.name);
@@ -209,8 +210,8 @@ impl Invariants {
         Ok(())
     }
 
-    /// Counts a member coming back up after `observer` declared it down. The second revival of the
-    /// same pair counts as a flap.
+    /// Counts a member coming back up after `observer` declared it down. The second time this
+    /// happens for the same observer and member, it also counts as a flap.
     fn revived(&mut self, observer: usize, run: u64, member: &NodeName) {
         self.figures.revivals += 1;
         let times = self.revivals.entry((observer, run, NameHash::of(member))).or_default();
@@ -276,8 +277,8 @@ impl Invariants {
             self.figures.first_detections.push(seconds);
         }
         let watched = self.process_on(observer).is_some_and(|process| process.started < ended);
-        // Skip observers that started after the crash or were impaired since, because their delay
-        // says nothing about the failure detector.
+        // Skip observers that started after the crash or have been impaired since then, because
+        // their detection time says nothing about the failure detector.
         if watched && !all.was_impaired(observer, ended, now) {
             self.figures.detections.push(Detection::new(observer, subject, seconds));
             self.detected_last(id, seconds);

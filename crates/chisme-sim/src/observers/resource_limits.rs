@@ -9,7 +9,8 @@ use chisme_proto::{Input, Instant, MemberView, NodeName, NodeStatus};
 
 use crate::world::{Member, Observer, ProcessState, Sent, World};
 
-/// The minimum limits on tombstones and replay windows. Both limits grow with the cluster size.
+/// The number of tombstones and replay windows allowed in a small cluster. Both limits grow with
+/// the cluster size.
 const TOMBSTONES: usize = 256;
 const WINDOWS: usize = 1_024;
 
@@ -22,14 +23,15 @@ const WINDOWS_PER_MEMBER: usize = 4;
 const SENDS_PER_SECOND: u64 = 4_000;
 const SENDS_PER_MACHINE: u64 = 8;
 
-/// Above this cluster size, checks are sampled because they would cost more than handling the
-/// input. The rejection check then covers one in `hosts.len()` datagrams, and sizes are checked
-/// once a second. Sampling still finds bugs, because counters never decrease and an oversized map
-/// rarely shrinks.
+/// Above this cluster size, checking every input would cost more than handling it, so checks are
+/// sampled. Views are then compared before and after one in `hosts.len()` datagrams, and table
+/// sizes and error counters are checked once a second. This still finds bugs, because counters
+/// never decrease and an oversized table rarely shrinks.
 const SAMPLING_THRESHOLD: usize = 48;
 
-/// The number of inputs between checks of all of a node's maps and queues. They are also checked
-/// when the process exits or the run ends. An oversized collection rarely shrinks in between.
+/// The number of inputs between checks of a node's maps and queues. Periodic checks are enough
+/// because an oversized collection rarely shrinks. A final check runs when the process exits or the
+/// run ends.
 const QUEUE_CHECK_PERIOD: u64 = 64;
 
 /// Resource usage statistics for one process.
@@ -47,7 +49,7 @@ struct Sizes {
 }
 
 impl Sizes {
-    /// Counts one input, and returns whether a check of all maps and queues is due.
+    /// Counts one input and returns whether a check of all maps and queues is due.
     fn count_input(&mut self) -> bool {
         self.inputs += 1;
         self.inputs.is_multiple_of(QUEUE_CHECK_PERIOD)
@@ -90,7 +92,7 @@ struct Before {
 }
 
 impl Before {
-    /// Describes how the member table changed, if it did so even though the datagram was rejected.
+    /// If the node rejected the datagram but its member table changed anyway, describes the change.
     fn disturbed(&self, node: &Member) -> Option<String> {
         let status = node.status();
         let before = &self.status;

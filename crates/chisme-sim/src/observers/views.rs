@@ -57,7 +57,7 @@ pub(crate) fn incomplete(world: &World) -> Option<String> {
     None
 }
 
-/// Returns whether `node` is in `all`, and sees exactly the other entries as up.
+/// Returns whether `node` is in `all` and sees exactly the other entries as up.
 fn sees_all(node: &Member, all: &RunningNodes) -> bool {
     let local = node.local();
     let own = NameHash::of(&local.name);
@@ -100,8 +100,9 @@ pub(crate) fn wrong(world: &World) -> Option<String> {
     wrong_from(world, &Cell::new(0))
 }
 
-/// Like [`wrong`], but for polling. The search resumes at `laggard`, the last machine found with a
-/// stale record, because rechecking correct views would cost more than the simulation itself.
+/// Like [`wrong`], but cheaper to call repeatedly. `laggard` remembers the last machine found with
+/// a stale record, and the next search starts there. Rechecking the correct views each time would
+/// cost more than the simulation itself.
 pub(crate) fn wrong_from(world: &World, laggard: &Cell<usize>) -> Option<String> {
     if !world.disturbances.continue_after(world.now) {
         if !have_right_sizes(world) {

@@ -137,7 +137,7 @@ pub enum Fault {
     ReuseAddress(Group),
     /// Starts a second node with the name of each node.
     DuplicateName(Group),
-    /// Makes both clocks drift, and moves the wall clock by some seconds. Running nodes notice a
+    /// Makes both clocks drift and moves the wall clock by some seconds. Running nodes notice a
     /// step at their next DNS lookup.
     Clock {
         nodes: Group,
@@ -310,8 +310,8 @@ impl<'de> Visitor<'de> for Table {
     }
 }
 
-/// Deserializes a value as the fault kind named by its key, so that errors point at the value's
-/// line.
+/// Deserializes the parameters of the fault kind with the given name. Doing this while the value is
+/// being read makes errors point at the right line.
 struct Named(String);
 
 impl<'de> DeserializeSeed<'de> for Named {

@@ -195,8 +195,8 @@ impl Group {
         nodes
     }
 
-    /// Resolves each group to node indices. `rest` is resolved last, to the nodes in no other
-    /// group.
+    /// Resolves each group to node indices. `rest` is resolved last, because it consists of the
+    /// nodes that no other group selected.
     pub(crate) fn resolve_all(
         groups: &[&Self],
         count: usize,

@@ -278,7 +278,7 @@ macro_rules! tuning {
                 }
             }
 
-            /// Applies the settings to `config`, and validates the result.
+            /// Applies the settings to `config` and validates the result.
             pub(crate) fn apply(&self, config: &mut Config) -> Result<(), ConfigError> {
                 let down_after = self.down_after.unwrap_or(Detector::DEFAULT_DOWN_AFTER);
                 config.detector = Detector::new(down_after, self.max_freeze)?;

@@ -1,4 +1,4 @@
-//! Parses scenarios, and derives variants with overridden settings.
+//! Parses scenarios and derives variants with overridden settings.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -179,7 +179,7 @@ fn check_fault_number(path: &str, table: &Table) -> Result<(), ScenarioError> {
 }
 
 impl TimedFault {
-    /// Validates the fault, and expands `again` into one fault per occurrence.
+    /// Validates the fault and expands `again` into one fault per occurrence.
     fn repeated(self) -> Result<Vec<Self>, ScenarioError> {
         validate::fault_parameters(&self)?;
         let Some(again) = self.again else {

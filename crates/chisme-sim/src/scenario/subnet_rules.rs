@@ -78,7 +78,7 @@ impl Scenario {
         Ok(())
     }
 
-    /// Checks that a subnet fault names an existing subnet, and can take effect there.
+    /// Checks that a subnet fault names an existing subnet and can take effect there.
     pub(super) fn check_change(
         &self,
         name: &str,

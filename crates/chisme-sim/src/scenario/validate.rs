@@ -46,8 +46,8 @@ const SHORTEST_BURST: Duration = Duration::from_millis(1);
 /// Keys that have no effect in a grid.
 const NOT_IN_GRID: [&str; 6] = ["seeds", "grid", "why", "expected", "source", "target"];
 
-/// The keys that conflict with `[swarm]`, which generates these settings or the nodes they refer
-/// to.
+/// The keys that can't be combined with `[swarm]`. Each one is either generated at random or refers
+/// to randomly generated nodes.
 const DRAWN: [&str; 9] = [
     "nodes",
     "override",
@@ -193,8 +193,8 @@ fn config(scenario: &Scenario) -> Checked {
     Ok(())
 }
 
-/// Applies `tuning` on top of `config`, and checks that the result is valid for a cluster of this
-/// size.
+/// Applies `tuning` on top of `config` and checks that the result is valid for a cluster of
+/// `nodes.count` nodes.
 fn tuning(tuning: &Tuning, nodes: &Nodes, config: &mut Config) -> Checked {
     if let Some(max) = tuning.max_members
         && nodes.acquainted

@@ -1,4 +1,4 @@
-//! Builds simulated clusters, and runs a test with many seeds.
+//! Builds simulated clusters and runs a test with many seeds.
 //!
 //! Uses only the public API of [`Simulation`].
 

@@ -69,7 +69,7 @@ impl Simulation {
         self.world.seeds = labels.iter().map(|&label| label.to_owned()).collect();
     }
 
-    /// Starts the node of a machine, and creates the machine if needed. Panics if a process already
+    /// Starts the node of a machine and creates the machine if needed. Panics if a process already
     /// runs on it or at one of its addresses.
     pub fn start(&mut self, label: &str) {
         let index = self.world.machine(label);
@@ -243,7 +243,7 @@ impl Simulation {
         self.cuts.push(self.world.rule(scope, link, None));
     }
 
-    /// Returns the links between these machines and all others.
+    /// Returns the links between the machines in `inside` and all other machines.
     fn border_of(&self, inside: &[&str]) -> Scope {
         let border = Scope::Across(self.set_of(inside));
         assert!(!inside.is_empty(), "the partition is empty: name at least one machine");
@@ -257,7 +257,7 @@ impl Simulation {
         NodeSet::of(&numbers)
     }
 
-    /// Heals all partitions, and delivers the datagrams held back. That includes the active faults
+    /// Heals all partitions and delivers the datagrams held back. That includes the active faults
     /// of [`begin_fault`](Self::begin_fault) that block links: `cut`, `flip_flop`, `swizzle`, and
     /// links that clog or reject. Loss, latency and other impairments stay.
     pub fn heal(&mut self) {

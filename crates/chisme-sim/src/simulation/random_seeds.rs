@@ -1,4 +1,4 @@
-//! Selects a test's random seeds, and builds the command that reruns a single seed.
+//! Selects a test's random seeds and builds the command that reruns a single seed.
 
 use std::env;
 
@@ -36,7 +36,7 @@ pub(crate) fn chosen(seeds: impl IntoIterator<Item = u64>) -> impl Iterator<Item
     only.into_iter().chain(all.into_iter().flatten())
 }
 
-/// Returns the command that runs the current test with only this seed.
+/// Returns the command that reruns the current test with only the given seed.
 ///
 /// The test name comes from the thread name, the target from the executable name, and the package
 /// from cargo's environment.

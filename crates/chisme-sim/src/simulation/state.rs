@@ -227,7 +227,7 @@ pub(super) fn changes_of(host: &Host, since: Instant) -> impl Iterator<Item = (I
     events.filter_map(|(at, event)| Some((*at, describe(event)?)))
 }
 
-/// Joins up to `MAX_LISTED` labels, and summarizes the rest as "and N more".
+/// Joins up to `MAX_LISTED` labels and summarizes the rest as "and N more".
 pub(super) fn some_of<'a>(labels: impl ExactSizeIterator<Item = &'a str>) -> String {
     let all = labels.len();
     let listed = labels.take(MAX_LISTED).collect::<Vec<_>>().join(", ");

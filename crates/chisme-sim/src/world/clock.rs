@@ -60,7 +60,7 @@ impl Clock {
         self.drift_ppm = ppm.clamp(*DRIFT.start(), *DRIFT.end());
     }
 
-    /// Moves the wall clock by this many seconds.
+    /// Steps the wall clock by `seconds`, which may be negative.
     pub(crate) const fn step(&mut self, seconds: i64) {
         self.wall_ahead = self.wall_ahead.saturating_add(seconds.saturating_mul(1_000_000_000));
     }

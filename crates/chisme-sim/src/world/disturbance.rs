@@ -1,6 +1,6 @@
 //! Tracks impaired machines and links, to distinguish expected Down events from false positives.
 //!
-//! Faults record their disturbances here, and observers query them. Machines are identified by
+//! Faults record their disturbances here and observers query them. Machines are identified by
 //! index.
 
 use std::collections::BTreeSet;
@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use chisme_proto::Instant;
 
-/// How long Down events are still excused after a disturbance ends. In a 1,000-member cluster, this
-/// covers the time from a failed probe until the last node learns the outcome.
+/// How long after a disturbance ends a `Down` event still doesn't count as a false positive. In a
+/// 1,000-member cluster, this covers the time from a failed probe until the last node learns the
+/// outcome.
 pub(crate) const GRACE: Duration = Duration::from_secs(20);
 
 /// A condition that can justify declaring a running member down.
@@ -19,8 +20,8 @@ pub(crate) enum Disturbance {
     Impaired(Vec<usize>),
     /// Datagrams sent by `from` do not reach `to`, or only with a long delay.
     Apart { from: Vec<usize>, to: Vec<usize> },
-    /// The links from `from` to `to` are degraded. The smaller side counts as impaired, unless it
-    /// spans the whole cluster of `all` machines.
+    /// The links from `from` to `to` are degraded. The smaller of the two groups counts as
+    /// impaired, unless it is the whole cluster. `all` is the cluster size.
     Links { from: Vec<usize>, to: Vec<usize>, all: usize },
 }
 

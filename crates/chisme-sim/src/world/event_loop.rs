@@ -30,7 +30,7 @@ impl World {
         }
     }
 
-    /// Advances virtual time to `at`, and executes `event`.
+    /// Advances virtual time to `at` and executes `event`.
     fn step(&mut self, at: Instant, event: Scheduled) {
         self.events += 1;
         if at != self.now {
@@ -91,8 +91,9 @@ impl World {
         }
     }
 
-    /// Sends ICMP port unreachable for a datagram to a machine whose process has exited but whose
-    /// kernel is up. Only probes get the error, because only probe sockets report it.
+    /// Replies with ICMP port unreachable if the machine's process has exited but its kernel is
+    /// still up. Only probes get this reply, because a node reads ICMP errors only from its probe
+    /// sockets.
     fn send_port_unreachable(&mut self, index: usize, len: usize, probe: Option<PendingProbe>) {
         let Some(probe) = probe.filter(|_| self.kernel_answers(index)) else { return };
         if !self.hosts[index].icmp_limit.allow(probe.host, self.now) {
@@ -223,7 +224,7 @@ impl World {
         self.notify(|observer, world| observer.drained(world, index, &changed));
     }
 
-    /// Polls the node's next timeout, and schedules a wake-up for it.
+    /// Polls the node's next timeout and schedules a wake-up for it.
     pub(super) fn set_alarm(&mut self, index: usize) {
         let host = &mut self.hosts[index];
         let Some(process) = &mut host.process else { return };

@@ -138,7 +138,7 @@ pub(crate) struct Host {
     pub(crate) overflowed: u64,
     /// The DNS fault on this machine, if there is one.
     pub(super) wrong_dns: Option<WrongDns>,
-    /// The most recent probe sent from this machine, which forged ICMP errors target.
+    /// The most recent probe sent from this machine. Attackers forge ICMP errors for this probe.
     pub(crate) last_probe: Option<PendingProbe>,
     /// The last non-empty DNS answer that the current process received.
     pub(crate) good_seeds: Vec<SocketAddr>,
@@ -342,7 +342,7 @@ impl Process {
         self.frozen == 0 && self.stalled == 0
     }
 
-    /// Returns whether datagrams that arrived before the due timer are still queued. As in
+    /// Returns whether any datagrams that arrived before the timer came due are still queued. As in
     /// production, they are read before the timer fires.
     pub(crate) fn has_older_datagrams(&mut self) -> bool {
         *self.older_than_timer.get_or_insert(self.inbox.len()) > 0

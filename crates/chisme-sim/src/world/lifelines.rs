@@ -55,8 +55,8 @@ impl World {
         }
     }
 
-    /// Simulates reading the greeting from a seed's TCP port. Only nodes with `require_seeds` get a
-    /// result, so other nodes keep waiting for unresponsive seeds.
+    /// Simulates reading the greeting from a seed's TCP port. Does nothing unless the probing node
+    /// has `require_seeds` set.
     pub(super) fn probe_seed(&mut self, host: usize, addr: SocketAddr) {
         if !self.hosts[host].setup.config.require_seeds {
             return;
@@ -178,7 +178,8 @@ impl World {
         RETRANSMISSION_TIMES.into_iter().find_map(|wait| {
             match self.network.fate_of_segment(from, to, self.now + wait) {
                 Fate::Arrives(delivery) => Some(wait + delivery.after),
-                // Treat a rejection as an arrival. `Network::tcp` reports the reset separately.
+                // A rejected segment still reaches the firewall, so treat it as delivered.
+                // `Network::tcp` reports the connection reset separately.
                 Fate::Rejected(after) => Some(wait + after),
                 Fate::Lost | Fate::Held(_) => None,
             }

@@ -98,7 +98,7 @@ impl World {
         can
     }
 
-    /// Replaces a node's tags, and keeps them across restarts. Returns `false` if the node is
+    /// Replaces a node's tags and keeps them across restarts. Returns `false` if the node is
     /// stopped or frozen.
     pub(crate) fn publish(&mut self, index: usize, tags: Tags) -> bool {
         let host = &mut self.hosts[index];
@@ -119,8 +119,7 @@ impl World {
         }
         let topic = "scenario".to_owned();
         let data = host.label.clone().into_bytes();
-        // Count down from `u64::MAX` to avoid the request IDs that tests use, which count up from
-        // 1.
+        // Tests count their request IDs up from 1, so count down to avoid collisions.
         self.messages += 1;
         let request = RequestId(u64::MAX - self.messages);
         self.command(index, Command::Publish { request, topic, data });
@@ -259,8 +258,8 @@ impl World {
         self.schedule(self.now + delay, Scheduled::Arrive(datagram, None));
     }
 
-    /// Delivers a forged ICMP port unreachable error for the node's latest probe, if any. A real
-    /// kernel would drop an error that matches no probe.
+    /// Delivers a forged ICMP "port unreachable" error for the node's latest probe. Does nothing if
+    /// there is no such probe, since a real kernel would drop the error.
     pub(crate) fn refuse(&mut self, index: usize) {
         if let Some(probe) = self.hosts[index].last_probe {
             self.schedule(self.now, Scheduled::Refused(probe));
@@ -292,8 +291,8 @@ impl World {
         self.disturbances.end(id, self.now);
     }
 
-    /// If only one healthy machine remains, marks it as disturbed too: with no peer responding, it
-    /// cannot tell peer failures from its own isolation.
+    /// If only one healthy machine remains, marks it as disturbed too. None of its peers respond,
+    /// so it cannot tell whether they have failed or it has been cut off.
     fn mark_last_working_machine(&mut self) {
         let mut working = None;
         for (machine, host) in self.hosts.iter().enumerate() {

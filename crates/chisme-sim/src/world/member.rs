@@ -20,7 +20,7 @@ pub(crate) enum Member {
     Faulty(Box<super::tests::FaultyNode>),
 }
 
-/// Forwards a call to the inner node, and attributes any panic to that node.
+/// Forwards a call to the inner node and attributes any panic to that node.
 macro_rules! either {
     ($member:expr, $node:ident => $call:expr) => {
         panics::node(|| match $member {
@@ -75,7 +75,8 @@ impl Member {
         either!(self, node => node.member(name))
     }
 
-    /// Returns the node's connectivity, or the default for anything but a production node.
+    /// Returns the node's connectivity. Only the production node reports this, so the other
+    /// variants return the default value.
     pub(crate) fn reach(&self) -> Connectivity {
         match self {
             Member::Chisme(node) => node.reach(),
@@ -91,7 +92,7 @@ impl Member {
     pub(crate) fn overfull(&self) -> Option<Usage> {
         match self {
             Member::Chisme(node) => node.usage().find(Usage::is_over),
-            // The baseline only serves as a comparison, and has no size limits.
+            // The baseline has no size limits to check.
             Member::Baseline(_) => None,
             #[cfg(test)]
             Member::Faulty(node) => node.overfull(),

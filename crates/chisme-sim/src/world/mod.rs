@@ -164,7 +164,7 @@ pub(crate) struct World {
     /// Whether process logs keep every event, rather than just the latest.
     pub(crate) keeps_events: bool,
     pub(crate) observers: Vec<Box<dyn Observer>>,
-    /// Whether an invariant violation ends the run cleanly. If false, it panics to fail the test.
+    /// Whether an invariant violation ends the run cleanly instead of panicking.
     pub(crate) ends_on_violation: bool,
     /// Why the run ended early, if it did.
     end: OnceCell<End>,
@@ -179,7 +179,7 @@ pub(crate) enum End {
     Cancelled,
 }
 
-/// Counts and hashes all sent datagrams, and keeps copies while `recording` is set.
+/// Counts and hashes all sent datagrams. Also keeps copies while `recording` is set.
 #[derive(Default)]
 pub(crate) struct DatagramLog {
     pub(crate) recording: bool,

@@ -1,4 +1,4 @@
-//! Catches panics, and attributes them to either a node or the simulator.
+//! Catches panics and attributes them to either a node or the simulator.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{self, AssertUnwindSafe, PanicHookInfo};
@@ -31,7 +31,7 @@ pub(crate) fn are_caught() -> bool {
 pub(crate) fn node<T>(work: impl FnOnce() -> T) -> T {
     let outer = IN_NODE.replace(true);
     let result = work();
-    // A panic deliberately skips this reset, so that `catch` can tell that the node caused it.
+    // A panic deliberately skips this reset so that `catch` can tell that the node caused it.
     IN_NODE.set(outer);
     result
 }

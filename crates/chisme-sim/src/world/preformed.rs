@@ -16,7 +16,7 @@ impl World {
     ///
     /// Call this only on freshly started nodes, because it overwrites their existing views.
     pub(crate) fn preform(&mut self) {
-        // Sort by name hash, so that each insert appends to the node's member table.
+        // Sort by name hash so that each insert appends to the node's member table.
         let mut everybody = BTreeMap::new();
         for (_, node) in self.running() {
             let local = node.local();

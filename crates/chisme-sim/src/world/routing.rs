@@ -26,7 +26,7 @@ const RESPONSE_TIMEOUT: Duration = secs(1);
 /// The start of the ephemeral port range.
 const FIRST_PORT: u16 = 32_768;
 
-/// Allocates ephemeral ports, and tracks the ports that await a reply.
+/// Allocates ephemeral ports and tracks the ports that await a reply.
 #[derive(Debug, Default)]
 pub(super) struct EphemeralPorts {
     /// The offset of the most recently allocated port from `FIRST_PORT`.
@@ -197,7 +197,7 @@ impl World {
         }
     }
 
-    /// Sends a datagram from a new ephemeral port, and keeps the port open for a reply.
+    /// Sends a datagram from a new ephemeral port and keeps the port open for a reply.
     pub(super) fn send_from_ephemeral_port(
         &mut self,
         index: usize,

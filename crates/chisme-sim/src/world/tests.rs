@@ -19,7 +19,7 @@ pub(crate) struct FaultyNode {
     pub(crate) dropped: u64,
     /// The name of a map or queue to report as over its limit.
     pub(crate) overfills: Option<&'static str>,
-    /// A record to report as the local record, without ever sending it to peers.
+    /// A record that the node reports as its own but never sends to its peers.
     pub(crate) unpublished_record: Option<Record>,
     /// Whether `poll_timeout` always returns an expired deadline.
     pub(crate) is_always_due: bool,
@@ -106,7 +106,7 @@ impl FaultyNode {
     }
 }
 
-/// Wraps a machine's node in a [`FaultyNode`], and returns the wrapper.
+/// Wraps a machine's node in a [`FaultyNode`] and returns the wrapper.
 pub(crate) fn faulty(world: &mut World, index: usize) -> &mut FaultyNode {
     let node = &mut world.hosts[index].process.as_mut().expect("it runs").node;
     let whole = std::mem::replace(node, Member::Faulty(Box::default()));

@@ -10,7 +10,7 @@ use chisme_proto::{Event, MemberState, MemberView, NameHash, NodeName, Session};
 
 use super::hash::FastMap;
 
-/// A view's capacity grows in steps of this many members.
+/// The number of entries by which a view's capacity grows at a time.
 const GROWTH: usize = 512;
 
 /// A member's state and session, as last reported by an event.
@@ -154,8 +154,8 @@ impl View {
     }
 }
 
-/// Splits a membership event into its name, the member and the member's new state. Returns `None`
-/// for other events.
+/// Returns the event name, the member and the member's new state, or `None` if `event` is not a
+/// membership change.
 pub(crate) fn change(event: &Event) -> Option<(&'static str, &MemberView, MemberState)> {
     match event {
         Event::Up(member) => Some(("up", member, MemberState::Alive)),

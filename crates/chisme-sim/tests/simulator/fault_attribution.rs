@@ -1,5 +1,5 @@
-//! A fault either behaves as specified or is rejected, and each Down is attributed to the fault
-//! that caused it.
+//! A fault either behaves as specified or is rejected, and each down report is attributed to the
+//! fault that caused it.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

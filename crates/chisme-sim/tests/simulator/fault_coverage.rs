@@ -83,7 +83,8 @@ fn likely_network_effects_are_counted() {
     let seen = |words: &str| (format!("network: {words}"), true);
     let usual = marks("loss = 0.05\ncorrupt = 0.02\nlatency = '3ms'");
     assert_eq!(usual, [seen("corrupt 2 %"), seen("latency 3 ms"), seen("loss 5 %")]);
-    // Improbable effects, and limits that no datagram reaches, are not required to occur.
+    // A setting need not have an effect if its probability is tiny or if it is a limit that no
+    // datagram reaches.
     assert_eq!(marks("loss = 0.05\nmtu = 1400\nport_unreachable = true"), [seen("loss 5 %")]);
     assert_eq!(marks("loss = 0.0\nduplicate = 0.00001"), []);
     let gone = "[network]\nport_unreachable = true\n[[fault]]\ncrash = 'node[3]'\n";
@@ -106,11 +107,11 @@ fn optional_faults_need_not_happen() {
     );
 }
 
-/// Node 2 crashes at 1 s. Node 3 crashes too, and returns at 11 s.
+/// Crashes nodes 2 and 3 at 1 s. Only node 3 restarts, at 11 s.
 const GONE: &str = "[[fault]]\nat = '1s'\ncrash = 'node[2]'\n\
     [[fault]]\nat = '1s'\nfor = '10s'\ncrash = 'node[3]'\n";
 
-/// Like [`missing`], for the crashes in [`GONE`] followed by `fault` at 2 s.
+/// Like [`missing`], but injects the crashes in [`GONE`] first and then `fault` at 2 s.
 fn missing_after_crashes(fault: &str) -> Vec<String> {
     missing(&format!("{GONE}[[fault]]\nat = '2s'\n{fault}\n"))
 }

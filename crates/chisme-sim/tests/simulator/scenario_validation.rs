@@ -126,7 +126,8 @@ fn sequential_faults_must_have_enough_time() {
         let outcome = run(&scenario(&with(least, fault)), &BTreeMap::new(), 1);
         assert_eq!(outcome.verdict, Verdict::Passed, "{fault}");
     }
-    // The required time depends on the node count of each grid point.
+    // The minimum duration of a `swizzle` fault depends on the node count, so it is checked for
+    // each grid point.
     let swizzle = with("14s", "swizzle = { nodes = 'half', step = '2s' }");
     let grid = |counts: &str| format!("{swizzle}\n[grid]\n'nodes.count' = {counts}");
     refused(&grid("[8, 10]"), ["line 11, fault.0.for", "takes 18s until"]);

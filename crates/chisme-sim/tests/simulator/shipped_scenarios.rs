@@ -1,5 +1,5 @@
-//! Runs the shipped scenarios that take at most a few seconds. Some runs are compared with the
-//! hashes of a release build.
+//! Runs the shipped scenarios that take at most a few seconds. For some runs, also checks that the
+//! trace hash matches that of a release build.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -85,7 +85,7 @@ fn run(scenario: &Scenario, seed: u64) -> Vec<Results> {
     sweep.run(scenario, |_| ())
 }
 
-/// Runs the scenarios outside `LARGE` with random seed 1, and caches their names and results.
+/// Runs every scenario not listed in `LARGE` with random seed 1 and caches the results.
 fn all_results() -> &'static [(String, Vec<Results>)] {
     static ALL: OnceLock<Vec<(String, Vec<Results>)>> = OnceLock::new();
     ALL.get_or_init(|| {
@@ -125,8 +125,8 @@ fn shipped_scenarios_pass() {
     assert!(failures.is_empty(), "seed 1 of\n{}", failures.join("\n"));
 }
 
-/// Checking a target takes a run for each of the scenario's random seeds, so larger clusters are
-/// left to `.ci/nightly`.
+/// Checking a scenario's targets requires one run per random seed. That is too slow for larger
+/// clusters, so `.ci/nightly` checks those.
 #[test]
 fn small_scenarios_meet_their_targets() {
     let mut judged = Vec::new();
@@ -179,7 +179,8 @@ fn shipped_scenario_files_parse() {
     assert!(names.len() > 50, "{names:?}");
 }
 
-/// Returns the known misses of a scenario, of its targets, and of the scenarios that it generates.
+/// Collects the known misses (expected failures) that are declared by a scenario, its targets and
+/// any scenarios it generates.
 fn known_misses(scenario: &Scenario) -> BTreeSet<String> {
     let mut misses = BTreeSet::new();
     for seed in scenario.seeds.clone() {

@@ -145,8 +145,8 @@ fn known_miss_of_a_target_excuses_only_its_own_key() {
 fn rates_count_only_running_nodes() {
     let scenario_text = CRASH.replace("count = 4", "count = 8").replace("[4, 6]", "[8]");
     let scenario_text = scenario_text.replace("quiet = \"0s\"", "quiet = \"20s\"");
-    // Only non-seed nodes leave, because members would keep dialling a departed seed and inflate
-    // the rate.
+    // Make only non-seed nodes leave. Members would keep dialling a departed seed, which would
+    // inflate the measured traffic.
     let scenario_text = scenario_text
         .replace("crash = \"node[1]\"", "leave = { nodes = \"node[4..8]\", every = \"500ms\" }");
     for results in sweep(&scenario_text, 2) {

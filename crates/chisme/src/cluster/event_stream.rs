@@ -17,7 +17,7 @@ impl Cluster {
     /// Subscribes to membership events. The stream starts with an [`Event::Snapshot`] of the
     /// current view, followed by the changes to it.
     pub fn events(&self) -> Events {
-        // Subscribe first, so that no change falls between the snapshot and the events.
+        // Subscribe first so that no change falls between the snapshot and the events.
         let receiver = self.channels().events.subscribe(EventQueue::default());
         let snapshots = self.channels().snapshots.clone();
         let Published { version, snapshot, .. } = snapshots.get();

@@ -206,7 +206,7 @@ impl Cluster {
         self.readiness().is_ok()
     }
 
-    /// Checks whether the node is ready, and returns the reason if it is not. Does not block.
+    /// Checks whether the node is ready and returns the reason if it is not. Does not block.
     ///
     /// A node is ready unless it is [joining](crate::NodeState::Joining), leaving or stopped. A
     /// node that becomes isolated later stays ready, because it may be the last survivor. On
@@ -318,8 +318,8 @@ impl Cluster {
     /// Waits for `end`, but gives up with a warning if the node is stuck for [`STOP_TIMEOUT`].
     async fn wait_for_end(&self, end: impl Future<Output = StopReason>) {
         let mut end = pin!(end);
-        // Measure the timeout on the node's clock, because the caller's tokio clock may be paused
-        // and auto-advance.
+        // Measure the timeout on the node's clock. In a test, the caller's tokio clock may be
+        // paused, in which case its timers fire without any real time passing.
         let platform = &self.fixed().platform;
         let begun = platform.now();
         let mut checked = begun;
@@ -415,7 +415,7 @@ impl Cluster {
 
     /// Drops all datagrams from and to these addresses, to simulate a partition.
     ///
-    /// Replaces the previous list, and takes at most 1,024 addresses. Returns when the list is in
+    /// Replaces the previous list and takes at most 1,024 addresses. Returns when the list is in
     /// force. Block on both sides, because some pings come from a different port.
     #[doc(hidden)]
     pub async fn block(&self, addrs: Vec<SocketAddr>) -> Result<(), Stopped> {

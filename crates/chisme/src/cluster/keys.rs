@@ -132,7 +132,7 @@ impl Keys<'_> {
         Ok((id, members))
     }
 
-    /// Distributes an existing key, and returns each member's keys. Use it to retry for members
+    /// Distributes an existing key and returns each member's keys. Use it to retry for members
     /// that [`add`](Self::add) did not reach.
     ///
     /// Needs a tokio runtime with time enabled. Not cancel safe.
@@ -144,7 +144,7 @@ impl Keys<'_> {
         self.change_keys(KeyChange::Share(key)).await
     }
 
-    /// Makes all members seal with this key, and returns each member's keys.
+    /// Makes all members seal with this key and returns each member's keys.
     ///
     /// Every member must accept the key first. A member that does not will briefly reject its
     /// peers' datagrams.
@@ -179,7 +179,7 @@ impl Keys<'_> {
         self.change_keys(KeyChange::Only(key)).await
     }
 
-    /// Revokes a key on all members, and returns each member's keys.
+    /// Revokes a key on all members and returns each member's keys.
     ///
     /// Members then reject datagrams sealed with the key, so switch all members to another key
     /// first. Down members catch up when they return.
@@ -225,7 +225,8 @@ impl Keys<'_> {
         let (answer, members) = oneshot::channel();
         self.0.request(Request::ChangeKeys { change, answer }).await?;
         let members = members.await.map_err(|_| Stopped)?;
-        // An empty list means busy, because a real result always includes this node.
+        // The node returns an empty list if it is busy. A successful result includes at least the
+        // local node.
         if members.is_empty() { Err(KeyError::Busy) } else { Ok(members) }
     }
 }

@@ -60,8 +60,9 @@ impl<T: Clone + PartialEq> Watched<T> {
         (self, None)
     }
 
-    /// Computes the current list. Returns `None` for a new watch on a stopped node, whose view is
-    /// stale. A watch that is already in use still gets the final list, without this node.
+    /// Computes the current list. Returns `None` if the node stopped before this watch yielded its
+    /// first list, because the view is stale. Otherwise, a stopped node yields a final list that no
+    /// longer includes the node itself.
     fn list(&mut self) -> Option<Vec<T>> {
         let published = self.snapshots.get_and_mark();
         if published.stopped.is_some() && self.shown.is_none() {

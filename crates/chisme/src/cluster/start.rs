@@ -1,4 +1,4 @@
-//! Starts a node: opens its sockets, and connects its driver to its handle.
+//! Starts a node: opens its sockets and connects its driver to its handle.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -43,8 +43,8 @@ impl Builder {
     /// running.
     pub async fn start(self) -> Result<Cluster, StartError> {
         let platform = Arc::clone(&self.platform);
-        // Create the session before the slow cookie stretching, so that session order matches the
-        // order in which processes started.
+        // Create the session before stretching the cookie, which is slow. Sessions contain a
+        // timestamp and should sort in the order in which their processes started.
         let session = match self.session {
             Some(session) => session,
             None => {
@@ -82,7 +82,7 @@ impl Builder {
         }
     }
 
-    /// Opens the sockets, and builds the driver and the parts of its handle.
+    /// Opens the sockets and builds the driver and the parts of its handle.
     async fn open(self, session: Session) -> Result<(Opened, Driver), StartError> {
         let name = NodeName::parse(&self.name)?;
         let cluster = self.cluster()?;

@@ -8,8 +8,8 @@ use std::task::{Context, Poll};
 
 type Step<S, T> = Pin<Box<dyn Future<Output = (S, Option<T>)> + Send>>;
 
-/// Holds either the idle state or the in-progress step that owns it. Storing the step here makes
-/// `next` cancel safe.
+/// Holds either the stream's state or, while a step is running, the future that owns that state.
+/// Keeping the future here makes `next` cancel safe.
 pub(crate) struct StreamAdapter<S, T> {
     state: Option<S>,
     /// The in-progress step. The mutex is never locked; it only makes the adapter `Sync`.

@@ -22,7 +22,7 @@ impl Cluster {
         self.edit_record(RecordEdit::SetTags(owned(tags))).await
     }
 
-    /// Adds or overwrites these tags, and keeps the other tags.
+    /// Adds or overwrites these tags and keeps the other tags.
     ///
     /// ```no_run
     /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::ChangeError> {

@@ -18,7 +18,7 @@ use crate::{Cluster, Stopped, Term};
 const UNCLAIMED_TERM_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Cluster {
-    /// Makes this node a candidate for a job, and waits until it is the leader.
+    /// Makes this node a candidate for a job and waits until it is the leader.
     ///
     /// `quorum` is the maximum number of candidates that can run at once, including extra ones
     /// during a rollout, or a [`Quorum`] that also sets the lease time. The leader needs votes from
@@ -112,7 +112,8 @@ pub struct Candidacy {
 /// State that persists across calls to [`Candidacy::elected`].
 #[derive(Debug, Default)]
 struct CampaignState {
-    /// The latest term that was either handed out as a [`Leader`] or resigned unclaimed.
+    /// The latest term that was handed out as a [`Leader`], or that was given up because no caller
+    /// claimed it.
     claimed: Option<Term>,
     /// When the last `Campaign` command was sent.
     campaigned: Option<Instant>,
@@ -128,7 +129,7 @@ impl CampaignState {
 }
 
 impl Candidacy {
-    /// Campaigns until this node is elected, and returns the guard of the new term. Cancel safe.
+    /// Campaigns until this node is elected and returns the guard of the new term. Cancel safe.
     ///
     /// Call it again after you have dropped the guard. The candidacy has kept voting, so it does
     /// not wait for a lease again.

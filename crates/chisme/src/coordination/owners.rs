@@ -13,7 +13,7 @@ use crate::{
 };
 
 impl Cluster {
-    /// Registers a service, and shards keys across the running instances that have called this
+    /// Registers a service and shards keys across the running instances that have called this
     /// method.
     ///
     /// `quorum` is the maximum number of members that can run the service at once, including extra
@@ -120,15 +120,15 @@ impl Owners {
         if own == OwnClaim::Settled(claim.id) {
             return Some(Winner::ThisInstance);
         }
-        // The winning claim names this instance, but has not settled or was made by an earlier
-        // process. The key has no owner for now.
+        // If the winning claim is for this instance, it either has not settled yet or was made
+        // before a restart. In both cases, the key has no owner for now.
         if claim.hash_seed == self.shared.hash_seed {
             return None;
         }
         Some(Winner::Other(*claim))
     }
 
-    /// Returns whether a majority answers this instance, and has let it take over its keys if it is
+    /// Returns whether a majority answers this instance and has let it take over its keys if it is
     /// running.
     pub fn has_majority(&self) -> bool {
         matches!(self.right(), Some(Right::AssignKeys { own, .. }) if own != OwnClaim::Settling)

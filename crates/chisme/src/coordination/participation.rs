@@ -32,8 +32,8 @@ impl Participation {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let lease = LeaseTime::new(quorum.lease).ok_or(CoordinationError::Lease(quorum.lease))?;
         let id = CandidacyId(NEXT_ID.fetch_add(1, Ordering::Relaxed));
-        // Reserve a queue slot before creating `Self`, so that a call that is cancelled while
-        // waiting does not send a release.
+        // Reserve a queue slot before creating `Self`. Otherwise, cancelling this call while it
+        // waits would drop `Self` and withdraw a candidacy that never began.
         let room = cluster.channels().requests.reserve().await.map_err(|_| Stopped)?;
         let (sender, grants) = latest::channel(None);
         // From here on, a cancelled call withdraws the candidacy.

@@ -18,13 +18,14 @@ pub(super) struct IcmpWaits<const LIMIT: usize> {
 }
 
 impl<const LIMIT: usize> IcmpWaits<LIMIT> {
-    /// Returns whether another probe may open a socket. Aborted tasks keep their sockets until the
-    /// runtime drops them, so a burst is capped at twice `LIMIT`.
+    /// Returns whether another probe may open a socket. Allows up to `2 * LIMIT` tasks because the
+    /// count includes aborted tasks, which keep their sockets until the runtime drops them.
     pub(super) fn has_room(&self) -> bool {
         self.tasks.len() < 2 * LIMIT
     }
 
-    /// Yields `input` from [`next`](Self::next) if `is_answered` resolves to true.
+    /// Spawns a task that awaits `is_answered`. If the result is true, [`next`](Self::next) yields
+    /// `input`.
     pub(super) fn spawn(
         &mut self,
         to: SocketAddr,

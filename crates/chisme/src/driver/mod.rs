@@ -64,7 +64,7 @@ const SEED_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The backoff after a socket receive error.
 const RECEIVE_ERROR_PAUSE: Duration = Duration::from_millis(10);
 
-/// Saves a new cookie for the next start, and returns whether that succeeded.
+/// Saves a new cookie for the next start and returns whether that succeeded.
 pub(crate) type SaveCookie = Arc<dyn Fn(Cookie) -> bool + Send + Sync>;
 
 pub(crate) struct Driver {
@@ -168,8 +168,8 @@ impl Driver {
                 // Back off, because a failing socket that stays readable would cause a busy loop.
                 tokio::time::sleep(RECEIVE_ERROR_PAUSE).await;
             }
-            // Publish before handling a request, so that it sees the effects of the datagrams just
-            // read.
+            // Publish first so that any request handled below sees the effects of the datagrams
+            // just read.
             self.publish();
             match wake {
                 Wake::Readable | Wake::Due | Wake::Probed(None) | Wake::ReplyAtNewSocket(None) => {}
@@ -187,8 +187,8 @@ impl Driver {
                 Wake::Request(request) => self.handle_request(request),
                 Wake::Release(release) => self.handle_release(release),
                 Wake::Stop => {
-                    // Handle pending releases first, because dropping a guard may be what dropped
-                    // the last handle.
+                    // Handle pending releases before stopping. A guard that held the last handle
+                    // may have queued a release as it was dropped.
                     self.handle_releases();
                     self.publisher.stop_reason.get_or_insert(StopReason::Stopped);
                 }
@@ -241,8 +241,8 @@ impl Driver {
         };
         tokio::select! {
             // Poll in a fixed order to keep simulations deterministic. The last three branches
-            // cannot starve, because every wake-up also services a request, the socket and the
-            // timer.
+            // cannot starve because `run` checks the request queue, the socket and the timer after
+            // every wake-up.
             biased;
             _ = stop.changed() => Wake::Stop,
             Some(answer) = self.state.awaiting_refusal.next() => Wake::Probed(Some(answer)),
@@ -281,8 +281,9 @@ impl Driver {
 
     /// Passes pending datagrams to the node. Returns false on a socket error.
     ///
-    /// Stops after [`MAX_DATAGRAMS`], so that a flood cannot starve the timers. A time limit would
-    /// make an overloaded node suspect members whose Acks are still in the socket buffer.
+    /// Stops after [`MAX_DATAGRAMS`] so that a flood cannot starve the timers. The limit is a count
+    /// rather than a duration: otherwise, an overloaded node would stop early and suspect members
+    /// whose acks are still in the socket buffer.
     async fn read_arrived(&mut self, buffer: &mut [u8]) -> bool {
         let mut begun = self.platform.now();
         for n in 0..MAX_DATAGRAMS {
@@ -358,8 +359,8 @@ impl Driver {
                     self.state.seed_warnings.seed_answered();
                 }
                 Output::Connected { request, report } => {
-                    // Publish first: `health` must reflect a refusal when the caller gets the
-                    // answer.
+                    // Publish first: if the join was refused, `health` must show that by the time
+                    // the caller gets the answer.
                     self.publish();
                     if let Some(answer) = self.state.connects.remove(&request) {
                         // Ignore a send error: the caller may have dropped its future.
@@ -389,8 +390,9 @@ impl Driver {
                 Output::Granted { candidacy, grant } => self.state.grants.publish(candidacy, grant),
                 Output::RecordsDropped => self.state.has_dropped_records = true,
                 Output::Received(missed @ chisme_proto::Received::Missed) => {
-                    // Do not publish first: a task that subscribes after seeing the join must not
-                    // receive the `Missed` that the join caused.
+                    // Joining a cluster can cause a `Missed` notification. Send it before
+                    // publishing the snapshot so that a task that waits for the join and then
+                    // subscribes does not receive it.
                     self.publisher.messages.send(&missed);
                 }
                 Output::Received(received) => {
@@ -439,7 +441,7 @@ impl Driver {
         }
     }
 
-    /// Sends a datagram from a temporary socket, and spawns a task that waits for the reply.
+    /// Sends a datagram from a temporary socket and spawns a task that waits for the reply.
     fn send_from_new_socket(&mut self, to: SocketAddr, bytes: Vec<u8>) {
         if self.state.blocked.contains(&to) {
             self.state.dropped_blocked += 1;
@@ -458,7 +460,7 @@ impl Driver {
     }
 
     fn probe_host(&mut self, member: SocketAddr, probe: ProbeId) {
-        // Skip blocked members, so that they look like dead hosts.
+        // Skip blocked members so that they look like dead hosts.
         if self.state.blocked.contains(&member) || !self.state.host_probes.has_room() {
             return;
         }

@@ -12,7 +12,8 @@ use crate::view::published::Published;
 use crate::view::snapshot::Snapshot;
 use crate::view::{fanout, latest};
 
-/// A batch of events is published early once its records exceed this many bytes.
+/// The limit on record memory in one batch of events, in bytes. A batch that exceeds it is
+/// published early.
 const MAX_BATCH_RECORD_MEMORY: usize = 4 << 20;
 
 /// The channels from the driver to the handles.
@@ -64,11 +65,12 @@ impl Driver {
         let members = events.iter().filter_map(|queued| queued.event.member());
         let changed: Vec<_> = members.map(|member| member.name.clone()).collect();
         let connectivity = self.node.reach();
-        // Publish the snapshot before the events: readers of an Up must find the member in it,
-        // readers of a Down must not.
+        // Publish the snapshot before the events so that a reader that receives an `Up` or `Down`
+        // event finds the change already reflected in the snapshot.
         self.publisher.snapshots.modify(|published| {
-            // Leave the transition to ready to `publish_state`, which runs after the last output.
-            // More Up events may be pending, and a ready node must list those members.
+            // Do not report the node as ready yet: more `Up` events may be pending, and a ready
+            // node must list those members. `publish_state` reports readiness once all outputs are
+            // handled.
             let becomes_ready = published.connectivity.state == NodeState::Joining
                 && connectivity.not_ready.is_none();
             if !becomes_ready {

@@ -76,9 +76,10 @@ pub(crate) enum Request {
 /// Reports that a guard was dropped. Releases have their own unbounded queue, because `drop` cannot
 /// wait for capacity, and a later request must not overtake them.
 ///
-/// The queue stays short, because only requests create guards and the driver drains it before each
-/// request. It holds at most one release per queued request, plus a resignation and a withdrawal
-/// for each of the [`MAX_CANDIDACIES`](chisme_proto::MAX_CANDIDACIES).
+/// The release queue stays short because guards are only created by requests, and the driver
+/// handles all releases before each request. The queue holds at most one release per queued
+/// request, plus a resignation and a withdrawal for each of up to
+/// [`MAX_CANDIDACIES`](chisme_proto::MAX_CANDIDACIES) candidacies.
 #[derive(Debug)]
 pub(crate) enum Release {
     Term(CandidacyId, Term),
@@ -87,7 +88,7 @@ pub(crate) enum Release {
 
 impl Driver {
     pub(super) fn handle_request(&mut self, request: Request) {
-        // Handle releases first, so that this request cannot overtake an earlier guard drop.
+        // Handle releases first so that this request cannot overtake an earlier guard drop.
         self.handle_releases();
         self.state.last_request += 1;
         let id = RequestId(self.state.last_request);
@@ -110,15 +111,15 @@ impl Driver {
                 self.state.published.insert(id, answer);
                 Command::Publish { request: id, topic, data }
             }
-            // Skip a cancelled request. Its release may already have been handled, so the candidacy
-            // would never be withdrawn.
+            // Skip the request if the caller has cancelled it. The matching withdrawal may already
+            // have been handled, in which case a candidacy started now would never end.
             Request::BeginCandidacy { answer, .. } if answer.is_closed() => return,
             Request::BeginCandidacy { id, command, grants, answer } => {
                 self.state.grants.open(id, grants, answer);
                 Command::Candidacy(id, command)
             }
             Request::Candidacy(id, command) => {
-                // Refresh the wall clock, because terms are derived from it and it may have been
+                // Election terms are derived from the wall clock, so refresh it in case it has been
                 // adjusted.
                 self.input(Input::Command(Command::SetClock(self.platform.unix_millis())));
                 Command::Candidacy(id, command)
@@ -184,7 +185,7 @@ impl Driver {
         self.input(Input::Command(command));
     }
 
-    /// Checks a record edit against its guard, and stores `answer` for the result. Returns false if
+    /// Checks a record edit against its guard and stores `answer` for the result. Returns false if
     /// the edit must not be applied.
     fn begin_edit(
         &mut self,
@@ -195,8 +196,8 @@ impl Driver {
     ) -> bool {
         let is_guarded_registration = guard.is_some() && matches!(edit, RecordEdit::Register(_));
         if is_guarded_registration && answer.as_ref().is_some_and(oneshot::Sender::is_closed) {
-            // The caller has cancelled and dropped its guard, so the service might never be
-            // deregistered.
+            // Skip the registration because the caller has cancelled it. Its guard is already
+            // dropped, so a service registered now might never be deregistered.
             return false;
         }
         if let Some(name) = self.state.guards.lost(edit, guard) {
@@ -240,8 +241,8 @@ impl Driver {
         }
     }
 
-    /// Returns the number of seed addresses that belong to other nodes, if this node has no members
-    /// and no seed answers. Otherwise 0.
+    /// Returns the number of unresponsive seed addresses, excluding this node's own. Returns 0 if
+    /// the node has peers or any seed answers.
     fn unanswered(&self) -> usize {
         let snapshot = self.snapshot();
         if snapshot.others().next().is_some() || self.state.seed_warnings.seed_answers() {

@@ -171,7 +171,7 @@ mod tests {
         );
     }
 
-    // A deadline that stays in the past would make the driver spin.
+    // If the warning's deadline were not cleared, it would stay expired and make the driver spin.
     #[tokio::test(start_paused = true)]
     async fn removing_the_seeds_cancels_the_warning() {
         let own = vec![([10, 0, 0, 1], 4747).into()];

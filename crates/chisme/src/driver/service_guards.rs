@@ -21,7 +21,7 @@ impl GuardId {
 #[derive(Debug, Default)]
 pub(crate) struct ServiceGuards {
     by_service: BTreeMap<String, GuardId>,
-    /// The change to apply if each pending edit succeeds.
+    /// For each pending edit, the change to apply if the edit succeeds.
     pending: BTreeMap<RequestId, Change>,
 }
 

@@ -1,4 +1,4 @@
-//! Reads the network interfaces of this host, and chooses the addresses that a node advertises.
+//! Reads the network interfaces of this host and chooses the addresses that a node advertises.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::Path;
@@ -126,8 +126,8 @@ pub(crate) fn addresses() -> Vec<IpAddr> {
             continue;
         }
         let sysfs = Path::new("/sys/class/net").join(&interface.name);
-        // Skip disabled interfaces, which may hold foreign addresses such as Kubernetes service
-        // IPs.
+        // Skip disabled interfaces. They may hold addresses that do not identify this host, such as
+        // Kubernetes service IPs.
         if is_routable(&ip) && !temporary.contains(&ip) && !is_admin_down(&sysfs) {
             found.push((is_container_bridge(&sysfs), ip));
         }

@@ -66,8 +66,8 @@ pub(crate) enum LifelineEvent {
 }
 
 impl Lifelines {
-    /// Listens on the transport's addresses, and skips with a warning any address that cannot be
-    /// bound. Accepts connections from loopback and the `allowed` networks, or from anywhere if
+    /// Listens on the transport's addresses. An address that cannot be bound is skipped with a
+    /// warning. Accepts connections from loopback and the `allowed` networks, or from anywhere if
     /// `allowed` is empty.
     pub(crate) fn listen(transport: &mut dyn Transport, allowed: &[IpNet]) -> Self {
         let (sender, accepted) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
@@ -109,8 +109,8 @@ impl Lifelines {
         }
     }
 
-    /// Returns whether this node is listening on all its addresses. If not, peers must not connect,
-    /// because they could reach another program.
+    /// Returns whether this node is listening on all its addresses. If not, peers must not open
+    /// lifelines to it, because another program may own the TCP port.
     pub(crate) const fn is_listening(&self) -> bool {
         self.is_listening
     }
@@ -171,7 +171,8 @@ pub(crate) async fn probe(connecting: Connecting) -> SeedPort {
         Err(error) if error.kind() == ErrorKind::ConnectionRefused => return SeedPort::Closed,
         Err(_) => return SeedPort::Silent,
     };
-    // Send an empty message, because a protocol-sniffing proxy waits for the client to write first.
+    // Send an empty message in case there is a protocol-sniffing proxy in between. Such a proxy
+    // waits for the client to write first.
     _ = stream.write_all(&[0, 0]).await;
     read_greeting(&mut stream).await.map_or(SeedPort::Silent, SeedPort::Node)
 }
@@ -246,7 +247,7 @@ async fn keep(
     let Ok(Some(bytes)) = timeout(FIRST_BYTES_TIMEOUT, exchange).await else { return };
     let (answer, is_accepted) = oneshot::channel();
     let is_sent = node.send(FirstBytes { from, bytes, answer }).await.is_ok();
-    // Drop the sender now, rather than hold it for the lifetime of the connection.
+    // Drop the sender now rather than holding it for the lifetime of the connection.
     drop(node);
     if is_sent && is_accepted.await == Ok(true) {
         wait_for_end(&mut stream).await;
@@ -282,8 +283,8 @@ mod tests {
         socket.into()
     }
 
-    /// Opens a connection from each of these hosts, and checks that the listener closes only the
-    /// last one.
+    /// Opens a connection from each of `hosts` and checks that the listener closes only the last
+    /// one.
     async fn expect_only_last_refused(hosts: Vec<u8>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let addr = listener.local_addr().expect("a local address");

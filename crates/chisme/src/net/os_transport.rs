@@ -57,8 +57,8 @@ impl Transport for OsTransport {
         to: SocketAddr,
     ) -> Option<BoxFuture<'static, Option<Vec<u8>>>> {
         let socket = udp::send_connected(bytes, self.sockets.source_for(to), to);
-        // If the send failed, report no reply. Returning `None` would fall back to the main socket,
-        // which does not test a new flow.
+        // If the send failed, return a future that yields no reply. Returning `None` would make the
+        // driver use the main socket, but the point is to test connectivity from a new port.
         Some(Box::pin(async { udp::receive_reply(socket.ok()?).await }))
     }
 

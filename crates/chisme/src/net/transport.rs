@@ -31,13 +31,13 @@ pub(crate) trait Transport: Send + Sync {
     /// Sends one datagram. Returns false if the network did not accept it.
     fn send(&mut self, bytes: &[u8], to: SocketAddr) -> bool;
 
-    /// Sends a datagram, and returns a future that resolves to true on an ICMP "port unreachable".
+    /// Sends a datagram and returns a future that resolves to true on an ICMP "port unreachable".
     /// Returns `None` if nothing was sent.
     fn send_probe(&mut self, _bytes: &[u8], _to: SocketAddr) -> Option<BoxFuture<'static, bool>> {
         None
     }
 
-    /// Sends a datagram from a temporary socket, and returns a future for the reply. Returns `None`
+    /// Sends a datagram from a temporary socket and returns a future for the reply. Returns `None`
     /// if the transport does not support temporary sockets.
     fn send_from_new_socket(
         &mut self,
@@ -47,7 +47,7 @@ pub(crate) trait Transport: Send + Sync {
         None
     }
 
-    /// Probes a member's host, and resolves to true if its kernel responds.
+    /// Probes a member's host and resolves to true if its kernel responds.
     fn probe_host(&self, _member: SocketAddr) -> BoxFuture<'static, bool> {
         Box::pin(async { false })
     }

@@ -18,9 +18,9 @@ use crate::system::os;
 /// The requested receive buffer size, which absorbs bursts until the driver runs. The kernel may
 /// grant less.
 ///
-/// This holds about 300 datagrams on Linux. With a much larger buffer, a CPU-starved process
-/// answers probes ten seconds late and is declared down. With 1 MiB, 1,000 agents on two CPUs
-/// stayed in that state for minutes.
+/// The buffer holds about 300 datagrams on Linux. It is deliberately small: with a long backlog, a
+/// CPU-starved process answers probes ten seconds late and is declared down. In a test with 1 MiB
+/// buffers, 1,000 agents on two CPUs lagged like this for minutes.
 const RECEIVE_BUFFER: usize = 128 << 10;
 const SEND_BUFFER: usize = 256 << 10;
 
@@ -106,7 +106,7 @@ impl Sockets {
         self.sources.end_of_datagram();
     }
 
-    /// Opens a TCP listener on each bound address, and returns the result per address.
+    /// Opens a TCP listener on each bound address and returns the result per address.
     pub(crate) fn listeners(
         &self,
     ) -> impl Iterator<Item = (SocketAddr, io::Result<TcpListener>)> + '_ {

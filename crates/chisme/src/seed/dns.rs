@@ -54,8 +54,9 @@ impl Dns {
         family: RecordType,
     ) -> Result<Vec<IpAddr>, SeedError> {
         let listed = hosts_file(&host, &[family]);
-        // Skip DNS only if the hosts file lists another host. When several containers use their
-        // service name as host name, each hosts file lists only the container itself.
+        // If the hosts file lists only this host's own addresses, query DNS too. Several containers
+        // may share their service name as a host name, and each container's hosts file lists only
+        // that container.
         if listed.iter().any(|ip| !is_own(*ip)) {
             return Ok(listed);
         }
@@ -100,7 +101,7 @@ impl Dns {
         tried.iter().map(Name::to_ascii).collect()
     }
 
-    /// Queries each fully qualified form of `name` in turn, and returns the first non-empty answer.
+    /// Queries each fully qualified form of `name` in turn and returns the first non-empty answer.
     async fn query(&self, name: &str, kind: RecordType) -> Result<Vec<RData>, SeedError> {
         let settings = self.settings();
         let mut worst = SeedError::NoSuchName;

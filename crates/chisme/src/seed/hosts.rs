@@ -140,8 +140,9 @@ impl NameService for HostNames {
                 Err(_) if is_this_host(host) => {
                     Ok(vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()])
                 }
-                // Treat any failure for a `.local` name as NXDOMAIN: mDNS has no such response, and
-                // unicast name servers need not answer for these names (RFC 6762, section 22.1).
+                // Treat any failure for a `.local` name as NXDOMAIN. mDNS stays silent if a name
+                // does not exist, and unicast name servers need not answer for these names (RFC
+                // 6762, section 22.1).
                 Err(_) if is_multicast_name(host) => Err(SeedError::NoSuchName),
                 result => result,
             }

@@ -65,7 +65,7 @@ async fn serve(
 ) {
     read_names(&*source, &names);
     while let Some(reply) = requests.recv().await {
-        // Spawn a task, so that a panic in the source fails only this lookup.
+        // Spawn a task so that a panic in the source fails only this lookup.
         _ = tokio::spawn(look_up(Arc::clone(&source), reply, Arc::clone(&names))).await;
     }
 }

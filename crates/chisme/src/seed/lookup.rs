@@ -75,8 +75,9 @@ type Lookups = JoinSet<Result<(usize, Vec<Contact>), SeedError>>;
 /// Waits for concurrent lookups up to the deadline `until`, and returns their contacts ordered by
 /// lookup index.
 ///
-/// Fails if every lookup fails, or if some got no definite answer and the rest found only this
-/// host. In the latter case, the node would wrongly conclude that it is the cluster's first node.
+/// Fails if every lookup fails. Also fails if some lookups got no definite answer and the rest
+/// found only this host, because that partial result could make the node wrongly conclude that it
+/// is the cluster's first node.
 pub(super) async fn gather(
     lookups: Lookups,
     until: Instant,
@@ -94,7 +95,8 @@ pub(super) async fn gather(
     }
 }
 
-/// Like [`gather`], but returns the contacts found together with an error if any lookup failed.
+/// Like [`gather`], but if any lookup failed, returns an error alongside the contacts that were
+/// found.
 pub(super) async fn gather_with_error(
     mut lookups: Lookups,
     until: Instant,

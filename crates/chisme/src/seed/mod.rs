@@ -63,8 +63,8 @@ pub enum SeedError {
 }
 
 impl SeedError {
-    /// Ranks errors from most to least conclusive. NXDOMAIN ranks lowest, because it proves that
-    /// the record does not exist, whereas a server failure proves nothing.
+    /// Returns a rank that is higher for less conclusive errors. NXDOMAIN ranks lowest because it
+    /// proves that the name does not exist, whereas a server failure proves nothing.
     const fn severity(&self) -> u8 {
         match self {
             Self::NoSuchName => 0,

@@ -28,7 +28,7 @@ const PLAIN_QUERY_DELAY: Duration = Duration::from_secs(1);
 
 type Records = Result<Vec<RData>, SeedError>;
 
-/// Queries all servers concurrently, and returns the first successful answer. If all of them fail,
+/// Queries all servers concurrently and returns the first successful answer. If all of them fail,
 /// returns the most conclusive error.
 pub(super) async fn query(servers: &[SocketAddr], name: &Name, kind: RecordType) -> Records {
     let mut queries = JoinSet::new();
@@ -59,7 +59,7 @@ async fn query_server(server: SocketAddr, query: Query) -> Records {
     }
 }
 
-/// Queries with EDNS, and retries over TCP if the response is truncated.
+/// Queries with EDNS and retries over TCP if the response is truncated.
 async fn full_query(server: SocketAddr, query: &Query) -> Records {
     let mut connections = vec![ConnectionConfig::udp(), ConnectionConfig::tcp()];
     for connection in &mut connections {

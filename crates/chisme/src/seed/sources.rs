@@ -359,8 +359,8 @@ impl Seeds {
         }
     }
 
-    /// Splits the seed addresses into this node's and other nodes'. `endpoints` are the addresses
-    /// that this node advertises.
+    /// Separates the seed addresses that belong to this node from the rest. `endpoints` are the
+    /// addresses that this node advertises.
     pub(crate) fn addresses(&self, endpoints: &Endpoints) -> SeedAddresses {
         let known = self.known();
         let own = self.own.lock().unwrap_or_else(PoisonError::into_inner);

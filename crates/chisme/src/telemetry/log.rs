@@ -110,7 +110,7 @@ fn down(member: &Member) {
     );
 }
 
-/// Formats the first few changes for a log line, and counts the rest.
+/// Formats the first few changes for a log line and counts the rest.
 fn list(changes: &[Change]) -> String {
     const MAX: usize = 8;
     let mut shown: Vec<String> = changes.iter().take(MAX).map(Change::to_string).collect();

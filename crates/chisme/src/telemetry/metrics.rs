@@ -106,7 +106,7 @@ fn describe() {
 const EVENTS: [&str; 7] =
     ["up", "suspect", "busy", "recovered", "left", "unreachable", "reachable"];
 
-/// Returns the counter for `Down` events with this cause.
+/// Returns the counter for `Down` events with the given `reason` and `detected_by` labels.
 fn downs(reason: DownReason, detected_by: &'static str) -> Counter {
     let labels = [("event", "down"), ("reason", reason.as_str()), ("detected_by", detected_by)];
     counter!("chisme_member_events_total", &labels)
@@ -129,7 +129,7 @@ pub(crate) fn seed_contacts(count: usize) {
     gauge!("chisme_seed_contacts").set(count as f64);
 }
 
-/// Counts a change in a member's state or reachability, and ignores other events.
+/// Counts a change in a member's state or reachability. Ignores other events.
 pub(crate) fn event(event: &Event) {
     let name = match event {
         Event::Up(_) => "up",

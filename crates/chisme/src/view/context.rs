@@ -26,8 +26,7 @@ struct Shared {
 }
 
 impl NodeContext {
-    /// Creates a context without round-trip times, and seeds its random number generator with
-    /// `rng_seed`.
+    /// Creates an empty context whose random number generator is seeded with `rng_seed`.
     pub(crate) fn new(rng_seed: u64) -> Self {
         let rng = Mutex::new(Xoshiro256PlusPlus::seed_from_u64(rng_seed));
         Self(Arc::new(Shared { rtts: Mutex::default(), rng }))

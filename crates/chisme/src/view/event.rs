@@ -86,7 +86,7 @@ impl Queue for EventQueue {
 mod tests {
     use super::*;
 
-    /// Pushes `count` events of `record_memory` bytes each, and returns the first event popped.
+    /// Pushes `count` events of `record_memory` bytes each and returns the first event popped.
     fn first_after(count: usize, record_memory: usize) -> Event {
         let mut queue = EventQueue::default();
         for _ in 0..count {

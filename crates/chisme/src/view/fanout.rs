@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 pub(crate) trait Queue {
     type Item;
 
-    /// Offers an item to the queue, and returns whether to wake the reader.
+    /// Offers an item to the queue and returns whether to wake the reader.
     fn push(&mut self, item: &Self::Item) -> bool;
 
     fn pop(&mut self) -> Option<Self::Item>;

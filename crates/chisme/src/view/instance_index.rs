@@ -22,7 +22,7 @@ pub(super) struct InstanceIndex {
 /// The instances of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct List {
-    /// Sorted by member name, and then by service id.
+    /// Sorted by member name and then by service id.
     instances: Vec<Instance>,
     /// The [`select::instance_seed`] of each instance, in the same order.
     hash_seeds: Vec<u64>,
@@ -75,8 +75,8 @@ impl InstanceIndex {
         }
     }
 
-    /// Turns an index of the `old` members into one of the `new` members. Both lists must be sorted
-    /// by name.
+    /// Updates an index that holds the `old` members so that it holds the `new` members. Both lists
+    /// must be sorted by name.
     pub(super) fn update(&mut self, old: &[Member], new: &[Member]) {
         let mut old = old.iter().peekable();
         for member in new {
@@ -114,7 +114,7 @@ impl List {
     }
 }
 
-/// Lowercases a service name, because lookups are case-insensitive.
+/// Lowercases a service name because lookups are case-insensitive.
 fn key(service: &str) -> Cow<'_, str> {
     if service.bytes().any(|byte| byte.is_ascii_uppercase()) {
         Cow::Owned(service.to_ascii_lowercase())

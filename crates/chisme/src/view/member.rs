@@ -48,7 +48,7 @@ pub struct Member {
     /// time, exceeds the [memory limit](crate::Builder::max_record_memory), or belongs to a member
     /// that departed long ago. An `Updated` event reports if it arrives later.
     pub is_record_known: bool,
-    /// The host's local address. Set only for this node, and only if it advertises a NAT address.
+    /// The host's local address. Set only for this node and only if it advertises a NAT address.
     pub(crate) host_ip: Option<IpAddr>,
     pub(crate) context: NodeContext,
 }
@@ -75,7 +75,7 @@ impl Member {
         }
     }
 
-    /// Creates a member for tests: alive, without an address, and started at this Unix time in
+    /// Creates a member for tests: alive, without an address, and started at the given Unix time in
     /// milliseconds.
     ///
     /// You can modify its fields, for example to add a service:
@@ -144,8 +144,8 @@ impl Member {
         self.state != MemberState::Alive || self.reachability == Reachability::Unreachable
     }
 
-    /// Like [`is_in_doubt`](Self::is_in_doubt), for one of the member's services. The member's
-    /// reachability says nothing about a service at another address.
+    /// Like [`is_in_doubt`](Self::is_in_doubt), but for one of the member's services. Ignores the
+    /// member's reachability if the service is at a different address.
     pub(super) fn is_in_doubt_for(&self, service: &Service) -> bool {
         if self.state != MemberState::Alive {
             return true;

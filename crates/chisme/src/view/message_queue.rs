@@ -59,7 +59,8 @@ mod tests {
         sender.send(&Received::Missed);
         sender.send(&Received::Missed);
         assert_eq!(reader.next().await, Some(Received::Missed));
-        // A later `Missed` must still be delivered, because the reader may have refilled its cache.
+        // Once the reader has consumed a `Missed`, the next one must be delivered too, because it
+        // reports a new loss.
         sender.send(&Received::Missed);
         drop(sender);
         assert_eq!(reader.next().await, Some(Received::Missed));

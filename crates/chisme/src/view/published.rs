@@ -24,7 +24,8 @@ impl Published {
         match self.connectivity.not_ready {
             None => false,
             Some(NotReady::Syncing) => true,
-            // Peers can contact this node before it gets its first reply, so check the member list.
+            // Peers can contact this node before any seed has replied, so discovery has also
+            // started if another member is up.
             Some(_) => self.snapshot.live() > 1,
         }
     }
@@ -55,7 +56,8 @@ impl Published {
         self.connectivity.not_ready = Some(NotReady::Stopped);
     }
 
-    /// Refreshes the snapshot's entries for the `changed` members, departed members and this node.
+    /// Refreshes the snapshot's entries for this node, departed members and the members in
+    /// `changed`.
     pub(crate) fn update(&mut self, node: &Node, clock: &Clock, mut changed: Vec<NodeName>) {
         for member in self.snapshot.departed().iter().filter(|member| !member.is_local) {
             // Check every departed member, because the node emits no event when it drops a departed

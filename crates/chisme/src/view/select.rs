@@ -248,7 +248,7 @@ fn hash_seed(member: &NodeName, id: &str) -> u64 {
     fnv(hash, &[0])
 }
 
-/// Internal: returns the score of a key for the candidate with this [`instance_seed`].
+/// Internal: returns the score of `key` for the candidate with the given [`instance_seed`].
 #[doc(hidden)]
 pub fn score(hash_seed: u64, key: &[u8]) -> u64 {
     mix(fnv(hash_seed, key))

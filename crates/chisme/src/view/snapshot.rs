@@ -83,8 +83,8 @@ impl Snapshot {
         }
     }
 
-    /// Returns a copy whose [`members`](Self::members) include these down members, for the agent's
-    /// catalog.
+    /// Returns a copy whose [`members`](Self::members) also include the members in `down`. Used by
+    /// the agent's catalog.
     ///
     /// Only members that differ from `previous` are indexed again, so pass the previous result if
     /// there is one, and otherwise `self`.
@@ -134,13 +134,13 @@ impl Snapshot {
     }
 
     /// Returns the members that are down or have left, sorted by name, with their last tags and
-    /// services. The node drops these after some time, and later forgets the members. This node is
-    /// among them once it has begun to leave or has stopped.
+    /// services. The node drops the tags and services after some time and later forgets the
+    /// members. The list includes this node once it has begun to leave or has stopped.
     pub fn departed(&self) -> &[Member] {
         &self.departed
     }
 
-    /// Returns the member of this name, if it is up.
+    /// Returns the member with the given name, if it is up.
     pub fn member(&self, name: &NodeName) -> Option<&Member> {
         let at = find(&self.members, name).ok()?;
         self.members.get(at)
@@ -197,7 +197,7 @@ impl Snapshot {
         self.index.iter()
     }
 
-    /// Returns the running instance that has this [`select::instance_seed`].
+    /// Returns the running instance whose [`select::instance_seed`] is `hash_seed`.
     pub(crate) fn running_instance(&self, service: &str, hash_seed: u64) -> Option<&Instance> {
         self.index.find(service, hash_seed).filter(|one| one.service.status.accepts_requests())
     }

@@ -81,7 +81,8 @@ const CASES: &[Case] = &[
           i.test j.test corp.test\n",
     ),
     Case { host: "seeds", resolv_conf: b"", hosts: b"# \xff\nnonsense\n10.0.0.1 seeds # \xff\n" },
-    // The hosts file lists only this host's own address, so DNS must still be queried.
+    // The hosts file maps the name only to this host's own address. That yields no peer, so DNS
+    // must still be queried.
     Case { host: "seeds.corp.test", resolv_conf: b"", hosts: b"10.9.0.1 seeds.corp.test\n" },
 ];
 
@@ -114,7 +115,7 @@ fn seeds_are_found_whenever_getent_finds_them() {
         .output()
         .expect("run the command");
     let stdout = String::from_utf8_lossy(&output.stdout);
-    // Also check the test count, because a filter that matches no test exits successfully.
+    // Also check the test count because a filter that matches no test exits successfully.
     assert!(output.status.success() && stdout.contains(" 1 passed"), "{stdout}");
 }
 
@@ -133,8 +134,8 @@ fn compare_all() {
     run("ip", &["link", "set", "link0", "up"]);
     run("ip", &["link", "set", "link1", "up"]);
     run("ip", &["addr", "add", "10.9.0.1/24", "dev", "link0"]);
-    // Give both links the same address, so that only the scope id leads to the name server on
-    // link1.
+    // Give both links the same address. The resolver must then use the scope id to reach the name
+    // server on link1.
     run("ip", &["addr", "add", "fe80::1/64", "dev", "link0", "nodad"]);
     run("ip", &["addr", "add", "fe80::1/64", "dev", "link1", "nodad"]);
     let record = format!("--host-record=seeds.corp.test,{SEEDS}");
@@ -240,7 +241,7 @@ fn pass_on_over_tcp(at: &str) {
 }
 
 fn copy(mut from: TcpStream, mut to: TcpStream) {
-    // Ignore the result, because either side may close the connection.
+    // Ignore the result because either side may close the connection.
     std::thread::spawn(move || std::io::copy(&mut from, &mut to));
 }
 

@@ -150,8 +150,8 @@ async fn errors_are_distinguished() {
         }
     }
     let error = async |seed| look_up(&resolver, seed).await.expect_err(seed);
-    // REFUSED counts as NXDOMAIN only for single-label names, which systemd-resolved always
-    // refuses.
+    // By default, systemd-resolved refuses queries for single-label names, so REFUSED counts as
+    // NXDOMAIN for such names. For other names, it is a server failure.
     assert_eq!(error("short").await, SeedError::NoSuchName);
     assert!(matches!(error("long.test").await, SeedError::ServerFailure(_)));
     assert_eq!(error("missing.test").await, SeedError::NoSuchName);

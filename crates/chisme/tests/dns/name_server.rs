@@ -21,8 +21,8 @@ use tokio::net::{TcpListener, UdpSocket};
 /// The only zone that the server serves.
 const ZONE: &str = "test.";
 
-/// The TTL for records and negative answers. One day is long enough for any caching to fail the
-/// tests.
+/// The TTL for records and negative answers. It is a full day so that the tests fail if the
+/// resolver caches an answer.
 const TTL: u32 = 86_400;
 
 /// How the server fails a query.
@@ -30,11 +30,11 @@ const TTL: u32 = 86_400;
 pub(crate) enum Fault {
     /// Drops every query.
     Silence,
-    /// Drops the first query, and answers later queries normally.
+    /// Drops the first query and answers later queries normally.
     SilenceOnce,
     /// Responds with this error code.
     Code(ResponseCode),
-    /// Rejects EDNS queries like an old server, and answers plain queries normally.
+    /// Rejects EDNS queries like an old server and answers plain queries normally.
     WithoutEdns,
 }
 
@@ -131,7 +131,7 @@ impl NameServer {
         }
     }
 
-    /// Injects `fault` into queries for this name and record type. `None` clears the fault.
+    /// Injects `fault` into queries for the given name and record type. `None` clears the fault.
     pub(crate) fn fail(&self, name: &str, kind: RecordType, fault: Option<Fault>) {
         let key = (name.parse::<Name>().expect("a name").to_lowercase(), kind);
         let mut faults = self.faults.lock().expect("not poisoned");

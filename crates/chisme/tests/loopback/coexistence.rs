@@ -55,7 +55,8 @@ async fn peers_do_not_connect_to_another_server_on_the_gossip_port() {
     let a = node_at("a@h", addr).start().await.expect("it starts without the TCP port");
     let b = started("b@h").await;
     join(&b, &a).await;
-    // Use `c` as a control: once `b` has a lifeline to `c`, it would also have connected to `a`.
+    // Start a third node and wait until `b` opens a lifeline to it. If `b` were going to connect to
+    // `a`'s TCP port, it would have done so by then.
     let c = started("c@h").await;
     join(&c, &a).await;
     let has_lifeline = async {

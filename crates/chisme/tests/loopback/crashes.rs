@@ -28,7 +28,7 @@ async fn lifelines_opened(cluster: &Cluster, count: u64) {
     tokio::time::timeout(TIMEOUT, opened).await.expect("it opens lifelines");
 }
 
-/// Waits until `cluster` lists `name` as departed, and returns the member's state.
+/// Waits until `cluster` lists `name` as departed and returns the member's state.
 async fn gone(cluster: &Cluster, name: &str) -> MemberState {
     let mut events = cluster.events();
     let gone = async {
@@ -179,7 +179,7 @@ mod linux {
     /// Checks that `max_freeze` applies instead of `down_after` while the member's kernel responds.
     async fn busy_member_has_more_time(on: &str) {
         let (a, b) = pair(on, Duration::from_secs(4)).await;
-        // Assert only a lower bound on the time, so that a slow machine cannot fail the test.
+        // Assert only a lower bound on the time so that a slow machine cannot fail the test.
         let silent = Instant::now();
         b.block(a.local_addrs().to_vec()).await.expect("block the peer");
         assert_eq!(gone(&a, "b@h").await, MemberState::Down);

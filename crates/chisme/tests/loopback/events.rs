@@ -24,7 +24,7 @@ async fn stream_starts_with_snapshot_then_changes() {
     let Event::Up(up) = next(&mut early).await else { panic!("not an Up") };
     assert_eq!((up.name.as_str(), up.state, up.is_local), ("b@h", MemberState::Alive, false));
 
-    // A late subscriber finds the member in its snapshot, and gets no `Up` event for it.
+    // A late subscriber finds the member in its snapshot and gets no `Up` event for it.
     let mut late = a.events();
     assert!(matches!(next(&mut late).await, Event::Snapshot(s) if s.live() == 2));
     b.leave().await;

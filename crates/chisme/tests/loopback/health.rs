@@ -19,8 +19,9 @@ async fn with_default_timeouts(name: &str) -> Cluster {
 #[tokio::test]
 async fn refused_or_stopped_node_is_never_ready() {
     let (a, b) = (started("a@h").await, started("b@h").await);
-    // Sleep so that the impostor gets the newer session, since the order within a millisecond is
-    // random. An older session would be told about the newer one instead of being refused.
+    // Sleep so that the impostor's session is newer than `a`'s: sessions from the same millisecond
+    // are ordered randomly. With the older session, the impostor would be told that a newer one
+    // exists instead of being refused.
     tokio::time::sleep(Duration::from_millis(2)).await;
     let impostor = started("a@h").await;
     assert!(a.is_ready(), "a node without seeds is the first one");
@@ -48,7 +49,7 @@ async fn health_counts_members_and_remembers_contact() {
     // Crash the only peer. Node `a` knows that the process exited, so it must not report isolation.
     drop(b);
     until(&a, |a| a.snapshot().live() == 1).await;
-    // Wait long enough that unexplained silence would count as isolation.
+    // Wait as long as it would take `a` to report isolation if its peer had merely gone silent.
     tokio::time::sleep(Duration::from_secs(4)).await;
     let health = a.health();
     assert_eq!((health.alive, health.down, health.state), (1, 1, chisme::NodeState::Joined));

@@ -15,7 +15,7 @@ fn runtime() -> Runtime {
     Builder::new_current_thread().enable_all().build().expect("a runtime")
 }
 
-/// Starts two nodes. Both votes are needed for a majority of three.
+/// Starts two nodes. The tests' quorum is two out of three, so both nodes must vote.
 async fn two_nodes() -> [Cluster; 2] {
     let builder =
         |name| Cluster::builder(name).cookie(testing::cookie()).bind(([127, 0, 0, 1], 0).into());

@@ -39,8 +39,8 @@ pub(crate) fn node(name: &str, ip: &str) -> Builder {
 
 /// Returns a builder for a node bound to `addr`.
 ///
-/// Suspicions do not time out, so a busy machine cannot cause false downs. Crashes are still
-/// detected, because probes to a closed port are refused.
+/// Suspicions do not time out, so a busy machine cannot cause false down reports. Crashes are still
+/// detected because probes to a closed port are refused.
 pub(crate) fn node_at(name: &str, addr: SocketAddr) -> Builder {
     Cluster::builder(name).cookie(cookie()).bind(addr).down_after(NEVER)
 }
@@ -49,7 +49,8 @@ pub(crate) fn node_at(name: &str, addr: SocketAddr) -> Builder {
 /// report healthy members down.
 pub(crate) async fn impatient(name: &str) -> Cluster {
     let time = Duration::from_millis(800);
-    // Shorten `max_freeze` too, because a silent member's kernel always responds on loopback.
+    // Shorten `max_freeze` too. On loopback, a silent member's kernel still responds, so the member
+    // counts as frozen.
     node(name, "127.0.0.1").down_after(time).max_freeze(time).start().await.expect("start the node")
 }
 
@@ -70,7 +71,7 @@ pub(crate) async fn not_joined(from: &Cluster, to: &str) -> ContactResult {
     }
 }
 
-/// Connects `from` to `to`, and waits until both see each other.
+/// Connects `from` to `to` and waits until both see each other.
 pub(crate) async fn join(from: &Cluster, to: &Cluster) {
     let report = from.connect(&to.local_addrs()[0].to_string()).await.expect("an address");
     assert!(report.joined(), "{report:?}");

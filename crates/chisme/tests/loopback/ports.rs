@@ -7,7 +7,8 @@
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// The range lies below both the end-to-end tests' ports (12,000 and up) and the ephemeral ports.
+/// The start of the port range. The range lies below both the end-to-end tests' ports (12,000 and
+/// up) and the ephemeral ports.
 const FIRST_PORT: u32 = 10_000;
 const PORTS: u32 = 2_000;
 

@@ -72,8 +72,8 @@ async fn stale_guard_does_not_affect_a_newer_registration() {
     let error = old.drain().await.expect_err("the service belongs to another guard");
     assert_eq!(error, ChangeError::Record(RecordError::NotRegistered("billing".to_owned())));
     drop(old);
-    // Use a tag change as a barrier. The node handles requests in order, so afterwards it has
-    // processed the dropped guard's request.
+    // Use a tag change as a barrier. The node handles requests in order, so once this call returns,
+    // it has also handled the request sent by dropping `old`.
     a.merge_tags([("x", "y")]).await.expect("a tag");
     assert_eq!(a.record().services["billing"].port, 9090);
     assert_eq!(a.record().services["billing"].status, ServiceStatus::Running);

@@ -134,7 +134,7 @@ async fn singleton_moves_to_the_majority() {
     assert!(matches!(&last_lines[..], [line] if token(line) > Some(old_token)), "{last_lines:?}");
 }
 
-/// Runs in real time, because the seed source spawns a real process.
+/// Runs in real time because the seed source spawns a real process.
 #[tokio::test]
 async fn custom_seed_source_finds_a_peer() {
     let network = Network::new(1);

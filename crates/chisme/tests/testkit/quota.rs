@@ -164,8 +164,8 @@ fn begin(fault: Fault, sim: &mut Sim<'_>, leave: &Notify) {
         Fault::OneLink => sim.partition("a", "c"),
         Fault::Loss => sim.set_fail_rate(0.05),
         Fault::Crash => {
-            // Isolate the host first, because a dead host closes no connections. turmoil would
-            // close them, and in a nondeterministic order.
+            // Isolate the host before crashing it. Otherwise, peers would see turmoil close its
+            // connections, which a dead host cannot do, and the order would be nondeterministic.
             HOSTS[1..].iter().chain(&CLIENTS).for_each(|other| sim.partition("a", *other));
             sim.crash("a");
         }
@@ -208,7 +208,7 @@ fn check(fault: Fault) {
         let Seen { confirmed, failed, counted, .. } = first.seen;
         assert!(confirmed > 30 && failed > 0, "the fault does not hit the calls; {what}");
         assert!(counted <= confirmed + failed, "{what}");
-        // Only a crash may lose confirmed increments, because counts are kept in memory.
+        // Counts are kept in memory, so a crash may lose confirmed increments. No other fault may.
         assert!(counted >= confirmed || fault == Fault::Crash, "{what}");
         assert!(first.seen.stale.is_empty(), "{what}");
         let is_a_hit = !matches!(fault, Fault::OneLink | Fault::Loss);

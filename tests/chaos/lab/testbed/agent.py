@@ -9,7 +9,7 @@ from lab.testbed.network import LOCAL, Namespace
 from lab.testbed.process import Child
 from lab.testbed.sandbox import WORK_DIR, wait_until
 
-# The simulator's cookie, so that agents can also join simulated members.
+# The simulator's cookie so that agents can also join simulated members.
 COOKIE = "c0" * 32
 
 

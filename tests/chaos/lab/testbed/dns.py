@@ -26,7 +26,7 @@ def resolve(server: str, port: int, name: str) -> list[str] | None:
                 response = udp.recv(4096)
         except OSError:
             continue
-        # The answers follow the header and the echoed question, which are as long as the query.
+        # Skip the header and the echoed question, which together are as long as the query.
         return _addresses(response, offset=len(query))
     return None
 
@@ -46,7 +46,7 @@ def encode_query(name: str) -> bytes:
 
 
 def count_records(udp: socket.socket, query: bytes) -> int:
-    """Sends a query without retrying, and returns the number of answer records."""
+    """Sends a query without retrying and returns the number of answer records."""
     udp.send(query)
     return answer_count(udp.recv(4096))
 

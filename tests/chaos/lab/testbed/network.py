@@ -17,7 +17,7 @@ class Namespace:
         self.enter = ["nsenter", f"--net=/run/netns/{name}"] if name else []
 
     def run(self, *command: str, lines: Iterable[str] = ()) -> str:
-        """Runs a command with `lines` on its stdin, and returns its output."""
+        """Runs a command with `lines` on its stdin and returns its output."""
         if os.getpid() != 1:
             raise RuntimeError("refusing to change the network outside a sandbox")
         text = "".join(f"{line}\n" for line in lines)
@@ -27,7 +27,7 @@ class Namespace:
         self.run("ip", "-batch", "-", lines=commands)
 
     def create(self, port: str) -> None:
-        """Creates the namespace, and links its `eth0` to the new interface `port` in `LOCAL`."""
+        """Creates the namespace and links its `eth0` to the new interface `port` in `LOCAL`."""
         LOCAL.ip(
             f"netns add {self.name}",
             f"link add {port} up type veth peer name eth0 netns {self.name}",
@@ -79,7 +79,7 @@ class LanHost(Namespace):
                 os.kill(int(pid), signal)
 
     def crash(self) -> None:
-        # Unplug first, so that peers do not see the kernel close the host's connections.
+        # Unplug first so that peers do not see the kernel close the host's connections.
         self.unplug()
         self.signal_all(Signals.SIGKILL)
 

@@ -19,7 +19,7 @@ from tempfile import TemporaryFile
 from typing import Any, NoReturn
 
 UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child"]
-# The working directory in a sandbox. It is on a private tmpfs, and disappears with the sandbox.
+# The working directory in a sandbox. It is on a private tmpfs and disappears with the sandbox.
 WORK_DIR = Path("/run/work")
 # The number of log files whose last lines are printed after a failure.
 MAX_LOGS_SHOWN = 20
@@ -30,7 +30,7 @@ class Failed(SystemExit):
 
 
 def run(function: Callable[..., Any], *arguments: Any, new_session: bool = False) -> Any:
-    """Calls the function in a new sandbox, and returns its result.
+    """Calls the function in a new sandbox and returns its result.
 
     As with `multiprocessing`, the function, arguments and result are pickled, and the main script
     is imported again. Paths must be absolute. An exception in any thread fails the sandbox.
@@ -42,7 +42,7 @@ def run(function: Callable[..., Any], *arguments: Any, new_session: bool = False
         raise Failed("error: this script creates network namespaces: run it as root")
     with TemporaryFile() as result:
         command = [*UNSHARE, sys.executable, "-B", __file__, str(result.fileno())]
-        # Leave the caller's process group, so that Ctrl-C does not reach the agents.
+        # Leave the caller's process group so that Ctrl-C does not reach the agents.
         child = subprocess.Popen(
             command,
             stdin=subprocess.PIPE,
@@ -67,7 +67,7 @@ def run(function: Callable[..., Any], *arguments: Any, new_session: bool = False
 def wait_until(
     what: str, condition: Callable[[], object], timeout: float = 90, interval: float = 0.1
 ) -> float:
-    """Polls the condition until it holds, and returns the elapsed seconds."""
+    """Polls the condition until it holds and returns the elapsed seconds."""
     started = time.monotonic()
     while not condition():
         if time.monotonic() - started > timeout:
@@ -98,7 +98,7 @@ def _main() -> NoReturn:
 def _set_up() -> None:
     # Some tools live in sbin, which is not on every user's PATH.
     os.environ["PATH"] += ":/usr/sbin:/sbin"
-    # Mount a private /run, so that files and namespace names do not collide with other sandboxes.
+    # Mount a private /run so that files and namespace names do not collide with other sandboxes.
     subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", "/run"], check=True)
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     WORK_DIR.mkdir()

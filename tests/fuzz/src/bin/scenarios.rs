@@ -1,4 +1,4 @@
-//! Fuzzes the scenario parser, and checks that valid scenarios round-trip.
+//! Fuzzes the scenario parser and checks that valid scenarios round-trip.
 #![no_main]
 
 use chisme_sim::scenario::Scenario;

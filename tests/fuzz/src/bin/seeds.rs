@@ -1,4 +1,4 @@
-//! Fuzzes the seed parser, and checks that valid seeds round-trip.
+//! Fuzzes the seed parser and checks that valid seeds round-trip.
 #![no_main]
 
 use chisme::seed::Seed;

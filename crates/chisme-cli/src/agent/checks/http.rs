@@ -132,7 +132,7 @@ fn redirect(request: &mut Request<Full<Bytes>>, status: StatusCode, path: Uri) {
     request.headers_mut().remove(CONTENT_TYPE);
 }
 
-/// Sends a request on a new connection, and returns the head of the response.
+/// Sends a request on a new connection and returns the head of the response.
 async fn exchange(
     dialer: &Dialer,
     uri: &Uri,
@@ -152,8 +152,8 @@ async fn send<S>(stream: S, mut request: Request<Full<Bytes>>) -> Result<Parts, 
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    // Set `Content-Length: 0` explicitly. hyper omits the header for an empty body, which some
-    // servers reject with status 411.
+    // Set `Content-Length: 0` explicitly. hyper omits the header for an empty body, and some
+    // servers reject such requests with status 411.
     if !request.method().is_safe() && request.body().is_end_stream() {
         request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(0));
     }

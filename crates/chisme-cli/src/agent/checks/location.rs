@@ -78,7 +78,8 @@ async fn connect(dialer: &Dialer, addr: SocketAddr) -> Option<tokio::net::TcpStr
     timeout(CONNECT_TIMEOUT, dialer.connect(&addr.to_string())).await.ok()?.ok()
 }
 
-/// Returns whether a server accepts a connection, and then keeps it open or sends data.
+/// Returns whether a server at `addr` accepts a connection and then either keeps it open or sends
+/// data.
 async fn is_served(dialer: &Dialer, addr: SocketAddr) -> bool {
     let Some(stream) = connect(dialer, addr).await else { return false };
     match timeout(PROXY_CLOSE_TIME, stream.peek(&mut [0])).await {

@@ -59,8 +59,8 @@ impl PublishedPort {
         Ok(address)
     }
 
-    /// Connects to each published address. If only one address family works, returns that family's
-    /// unspecified address, which restricts the service to the family.
+    /// Connects to each published address. If only one address family works, returns `0.0.0.0` or
+    /// `::`, which as a service address means "publish only this family".
     pub(super) async fn connect(&self, dialer: &Dialer) -> Result<Option<IpAddr>, Failure> {
         let instance = self.instance();
         let mut servers: Vec<String> = instance.addrs().map(|addr| addr.to_string()).collect();
@@ -115,7 +115,7 @@ impl PublishedPort {
             && let Some(advertised) = translated_address(&member)
             && published.address == advertised.to_string()
         {
-            // Check the advertised address, because the `location` module found the service there.
+            // Check the advertised address because the `location` module found the service there.
             service.address.clone_from(&published.address);
         }
         Instance::new(member, service)

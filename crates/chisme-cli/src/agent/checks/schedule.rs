@@ -1,4 +1,4 @@
-//! Repeats a health check at its interval, and applies the `rise` and `fall` thresholds.
+//! Repeats a health check at its interval and applies the `rise` and `fall` thresholds.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ const MAX_UNCHECKED_TIME: Duration = Duration::from_secs(30);
 /// The timeout for checks that do not set one.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Runs a check periodically, and calls `changed` whenever the result changes. Switching between
+/// Runs a check periodically and calls `changed` whenever the result changes. Switching between
 /// passing and failing takes `rise` consecutive successes or `fall` consecutive failures.
 ///
 /// If `port` is given, also verifies the service's published addresses.
@@ -95,7 +95,7 @@ struct Streak {
 }
 
 impl Streak {
-    /// Records a result, and returns whether the `rise` and `fall` thresholds allow reporting it. A
+    /// Records a result and returns whether the `rise` and `fall` thresholds allow reporting it. A
     /// warning counts as a success.
     fn add(&mut self, health: Health, plan: &CheckPlan) -> bool {
         let works = health != Health::Critical;
@@ -175,7 +175,7 @@ mod tests {
         let watched =
             repeat(plan, dialer(), None, async |result| sender.send(result).expect("it is open"));
         let expected = async {
-            // Wait for the first pass, because early runs may time out on a busy machine.
+            // Wait for the first passing result, since early runs may time out on a busy machine.
             while results.recv().await != Some(CheckResult::new(Health::Passing, "")) {}
             works.close().expect("removed");
             let failed = timeout(Duration::from_secs(60), results.recv()).await;

@@ -1,4 +1,4 @@
-//! Opens TCP connections for health checks, and distinguishes local resource exhaustion from
+//! Opens TCP connections for health checks and distinguishes local resource exhaustion from
 //! service failures.
 
 use std::collections::BTreeMap;
@@ -94,7 +94,8 @@ impl Dialer {
                 self.lookups.acquire().await.expect("the semaphore is never closed")
             }
         };
-        // Evict the cached entry up front, because a timeout may cancel this future mid-lookup.
+        // Remove the cached entry before the lookup. If a timeout cancels this future mid-lookup,
+        // the old addresses must not stay in the cache.
         self.last_addresses.lock().remove(host);
         let found = self.resolver.addresses(host).await.map_err(|error| explain(host, &error))?;
         let mut last_addresses = self.last_addresses.lock();

@@ -1,4 +1,4 @@
-//! Detects file changes, and waits for writes to settle.
+//! Detects file changes and waits for writes to settle.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,8 @@
 //! Decides which cookies a running agent uses, based on the current contents of its cookie files.
 //!
-//! Only the primary cookie outlives its file. Any other cookie is accepted only while a file
-//! contains it, so repairing a file drops a placeholder or half-written cookie.
+//! The primary cookie stays in use even if its file disappears. Any other cookie is accepted only
+//! while a file contains it, so a placeholder or half-written cookie stops being accepted once the
+//! file is repaired.
 
 use chisme::Cookie;
 use chisme::keys::MAX_ACCEPTED_KEYS;
@@ -10,8 +11,8 @@ use chisme_terminal::UsageError;
 use crate::config::cookie::generate::weakness;
 use crate::config::cookie::read::LoadedCookie;
 
-/// The minimum length of a tool-generated cookie. Erlang generates 20 bytes, and `consul keygen`
-/// 44.
+/// The minimum length of a tool-generated cookie. Erlang's cookies are 20 bytes long, and `consul
+/// keygen` prints 44 bytes.
 const MIN_GENERATED_BYTES: usize = 20;
 
 /// How many operator-chosen cookies to remember: enough for two full configurations.
@@ -63,7 +64,7 @@ impl CookieState {
         Self { primary, pending: None, accepted, problems: Vec::new(), explicit, revoked: None }
     }
 
-    /// Marks a cookie as explicitly configured, so that it is accepted even if it is weak.
+    /// Marks a cookie as explicitly configured so that it is accepted even if it is weak.
     pub(crate) fn mark_explicit(&mut self, cookie: Cookie) {
         if self.explicit.len() == MAX_EXPLICIT {
             self.explicit.remove(0);
@@ -111,7 +112,7 @@ impl CookieState {
         self.pending.iter().chain(&self.accepted)
     }
 
-    /// Logs where each cookie came from, and warns about weak cookies.
+    /// Logs where each cookie came from and warns about weak cookies.
     pub(crate) fn log_origins(&self) {
         tracing::info!("using the cookie from {}", self.primary.origin);
         for found in &self.accepted {
@@ -186,8 +187,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns sample file content: a generated cookie (0 to 2), a placeholder (3), a truncated
-    /// cookie (4), or a missing file.
+    /// Returns the sample file content selected by `number`: a generated cookie (0 to 2), a
+    /// placeholder (3), a truncated cookie (4), or a missing file (anything else).
     fn content(number: u8) -> FileContent {
         let text = match number {
             0..=2 => format!("{number:02}").repeat(32),

@@ -55,9 +55,9 @@ pub(crate) enum Change {
     },
     /// Adds a check, or replaces the check with the same id.
     PutCheck(Scope, NewCheck),
-    /// Removes the check with this id.
+    /// Removes the check with the given ID.
     RemoveCheck(String),
-    /// Sets the result of a TTL check, and restarts its TTL.
+    /// Sets the result of a TTL check and restarts its TTL.
     UpdateTtl {
         id: String,
         health: Health,
@@ -75,7 +75,7 @@ pub(crate) enum Change {
 pub(crate) enum Scope {
     /// All services of the node.
     Node,
-    /// The service with this id.
+    /// The service with the given ID.
     Service(String),
 }
 
@@ -123,7 +123,7 @@ pub(crate) enum Refusal {
         "{MAX_LEASES} programs already hold a lease on {0}: use --id to register another instance"
     )]
     TooManyLeases(String),
-    // Keep Consul's wording, because some clients match on it to re-register their service.
+    // Keep Consul's wording because some clients match on it to re-register their service.
     #[error("CheckID {0:?} does not have associated TTL: this agent has no such check")]
     UnknownCheck(String),
     #[error("{0:?} is not a TTL check")]

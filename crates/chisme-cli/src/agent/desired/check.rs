@@ -65,11 +65,11 @@ pub(crate) struct CheckResult {
     pub(crate) health: Health,
     /// The reason the check is not passing.
     pub(crate) output: String,
-    /// The address to publish if the service listens on only some of its node's addresses.
+    /// The address to publish if the service does not listen on all of its node's addresses.
     pub(crate) address: Option<IpAddr>,
 }
 
-/// Identifies a check within this process, so that a late result from a replaced check is ignored.
+/// Identifies a check within this process so that a late result from a replaced check is ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ProbeId(u64);
 
@@ -101,7 +101,7 @@ impl CheckDefinition {
 }
 
 impl CheckKind {
-    /// Returns whether both checks test the same thing, so that a result can be carried over.
+    /// Returns whether both checks test the same thing, in which case a result can carry over.
     pub(super) fn tests_the_same(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Probe(plan), Self::Probe(other)) => plan.sends_same_request(other),
@@ -124,7 +124,7 @@ impl CheckResult {
     }
 }
 
-/// Serializes `Presumed` as `Starting`, so that a restored service has to pass a real check.
+/// Serializes `Presumed` as `Starting` so that a restored service has to pass a real check.
 fn serialize_result<S: Serializer>(result: &CheckResult, to: S) -> Result<S::Ok, S::Error> {
     match result.health {
         Health::Presumed => CheckResult::new(Health::Starting, "").serialize(to),
@@ -183,7 +183,7 @@ impl Check {
         matches!(self.kind(), CheckKind::Probe(_) | CheckKind::Ttl(_))
     }
 
-    /// Records a result, and restarts the TTL.
+    /// Records a result and restarts the TTL.
     pub(super) fn report(&mut self, mut result: CheckResult, step: Step) {
         // Until the check has passed once, treat a failure as the service still starting.
         if self.result.health == Health::Starting && result.health == Health::Critical {

@@ -1,4 +1,4 @@
-//! Applies each kind of change to the desired state, and enforces limits on the result.
+//! Applies each kind of change to the desired state and enforces limits on the result.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::api::health_check::CheckPlan;
 use crate::api::services::{ServiceSpec, TagChanges};
 
 impl DesiredState {
-    /// Applies a change, and returns the revision that must be saved to make it durable. On error,
+    /// Applies a change and returns the revision that must be saved to make it durable. On error,
     /// the state may be partially modified.
     pub(super) fn edit(&mut self, change: Change, step: Step) -> Result<Revision, Refusal> {
         match change {
@@ -105,7 +105,7 @@ impl DesiredState {
         let id = definition.id.clone();
         let service = self.entry(&id);
         service.register(Registration::new(Source::Request, definition, plans, step), step);
-        // Drop the placeholder for lost state, because this registration supersedes what was lost.
+        // Drop the placeholder for lost state because this registration supersedes what was lost.
         service.checks.remove(&Scope::Service(id).lost_check_id());
     }
 
@@ -174,8 +174,8 @@ impl DesiredState {
         Ok(())
     }
 
-    /// Adds or replaces a check. `new_probes` decides whether a probe that replaces a different,
-    /// passing check is presumed healthy.
+    /// Adds or replaces a check. If a new probe replaces a passing check that tested something
+    /// else, `new_probes` decides whether the probe is presumed healthy until its first result.
     fn put_check(&mut self, scope: &Scope, new: NewCheck, new_probes: NewProbes, step: Step) {
         let NewCheck { definition, mut health } = new;
         let id = definition.id.clone();
@@ -203,8 +203,10 @@ impl DesiredState {
         self.checks_mut(scope).insert(id, check);
     }
 
-    /// Adds a critical placeholder to a service whose check ID was reused elsewhere, which Consul
-    /// allows. Otherwise the service would stay healthy forever without being checked.
+    /// Adds a critical placeholder check to a service that has just lost the check `id`.
+    ///
+    /// As in Consul, registering an existing check ID elsewhere moves the check. Without a
+    /// placeholder, the original service would go unchecked and stay healthy forever.
     fn note_moved_check(&mut self, from: &Scope, id: &str, step: Step) {
         if *from == Scope::Node {
             return;
@@ -275,7 +277,7 @@ impl DesiredState {
         }
         let mut record = Record::default().with_tags((&self.tags).into());
         for service in self.services.values() {
-            // Budget for the largest registration, because any of them may become active.
+            // Budget for the largest registration because any of them may become active.
             let mut largest = Record::default();
             for registration in &service.registrations {
                 let alone = Record::default().with_service(registration.definition.clone());
@@ -291,7 +293,7 @@ impl DesiredState {
         Ok(record.check()?)
     }
 
-    /// Counts probe and TTL checks. Maintenance mode is exempt, so that it works even at the limit.
+    /// Counts probe and TTL checks. Maintenance mode is exempt so that it works even at the limit.
     fn count_checks(&self) -> usize {
         let of_services = self.services.values().flat_map(|service| service.all_checks());
         self.node_checks.values().chain(of_services).filter(|check| check.is_monitoring()).count()

@@ -1,4 +1,4 @@
-//! Computes the status of each service, and the record that the node publishes.
+//! Computes each service's status and builds the record that the node publishes.
 
 use std::net::IpAddr;
 
@@ -89,8 +89,8 @@ fn reason(check: &Check) -> Option<String> {
     Some(reason.chars().take(MAX_REASON_CHARS).collect())
 }
 
-/// Adds as many addresses and failure reasons as fit in the record. Addresses take priority,
-/// because clients need them to connect.
+/// Adds as many addresses and failure reasons as fit in the record. Addresses take priority because
+/// clients need them to connect.
 fn add_details(
     record: &mut Record,
     addresses: Vec<(&String, IpAddr)>,

@@ -2,7 +2,7 @@
 //!
 //! Each entry is one line: a checksum, a space and JSON. An entry holds the tags, a node check, or
 //! a service with all its checks. An index at both ends of the file identifies corrupt or missing
-//! entries. Entries are separated by blank lines, so that one corrupt newline cannot merge them.
+//! entries. Entries are separated by blank lines so that one corrupt newline cannot merge them.
 //!
 //! Loading fails closed: a lost check or drain is replaced by a critical check.
 
@@ -91,8 +91,8 @@ impl DesiredState {
             }
         }
         let Some(index) = index else {
-            // Without an index we cannot tell what was lost. Fail all services, because the node
-            // may have been in maintenance mode.
+            // Without an index we cannot tell what was lost. Fail all services because the node may
+            // have been in maintenance mode.
             state.add_lost_check(&Scope::Node, Scope::Node.lost_check_id());
             return Loaded { state, lost: vec!["an unknown number of entries".to_owned()] };
         };
@@ -100,8 +100,7 @@ impl DesiredState {
         Loaded { state, lost }
     }
 
-    /// Invalidates all passing results, because the checks may have failed since the file was
-    /// saved.
+    /// Invalidates all passing results because the checks may have failed since the file was saved.
     pub(crate) fn forget_results(&mut self) {
         self.node_checks.values_mut().for_each(Check::forget_result);
         for service in self.services.values_mut() {

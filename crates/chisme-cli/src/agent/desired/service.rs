@@ -24,10 +24,11 @@ pub(super) type Checks = BTreeMap<String, Check>;
 /// Everything that the agent knows about one service id.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct LocalService {
-    /// The definition from the last applied configuration file. Kept after deregistration, so that
-    /// a reload does not bring the service back.
+    /// The definition from the last applied configuration file. Kept after deregistration so that a
+    /// reload does not bring the service back.
     pub(super) configured: Option<ServiceSpec>,
-    /// The current registrations, oldest first. Only leased registrations can coexist.
+    /// The current registrations, oldest first. There can be several only if all of them are
+    /// leased.
     pub(super) registrations: Vec<Registration>,
     /// Consul-style checks with an ID, including maintenance mode. These survive re-registration.
     pub(super) checks: Checks,
@@ -112,7 +113,8 @@ impl LocalService {
             new.inherit_results(old, new_probes, step);
             let status_before = match &self.configured {
                 Some(configured) => configured.status,
-                // The service is new to the file, so compare with its runtime registration.
+                // The previous configuration file did not define this service, so use the status
+                // that it was registered with at runtime.
                 None => old.definition.status,
             };
             // Preserve a runtime status such as a drain, unless the file changes the status.

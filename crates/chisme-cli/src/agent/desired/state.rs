@@ -31,7 +31,7 @@ pub(super) enum Phase {
     #[default]
     Loading,
     Running,
-    /// Changes are refused. Leases and TTLs stop expiring, because clients cannot renew them.
+    /// Changes are refused. Leases and TTLs stop expiring because clients cannot renew them.
     Leaving,
 }
 
@@ -81,7 +81,7 @@ impl DesiredState {
             probes.extend(Probe::of(check, None));
         }
         for service in self.services.values() {
-            // Use the active definition for every check, because all registrations of a service
+            // Use the active definition for every check because all registrations of a service
             // share the same address and port.
             let Some(active) = service.active() else { continue };
             for check in service.all_checks() {
@@ -111,7 +111,7 @@ impl DesiredState {
         self.phase = Phase::Leaving;
     }
 
-    /// Applies a change to a copy of the state, and returns the copy.
+    /// Applies a change to a copy of the state and returns the copy.
     pub(crate) fn apply(&self, change: Change, now: RunTime) -> Result<Applied, Refusal> {
         if self.phase == Phase::Leaving {
             return Err(Refusal::Leaving);

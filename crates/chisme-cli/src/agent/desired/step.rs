@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// The agent's uptime, excluding any time it spent frozen.
 ///
-/// Defaults to zero, so leases and TTLs loaded from the state file restart in full.
+/// Defaults to zero, so leases and TTLs loaded from the state file get their full duration again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RunTime(Duration);
 

@@ -266,8 +266,8 @@ fn longest_duration_survives_a_restart() {
 }
 
 impl Host {
-    /// Creates a host with a tag, a passing node check, and a draining, a running and a paused
-    /// service.
+    /// Creates a host with a tag, a passing node check and three services: one draining, one
+    /// running and one paused.
     fn with_everything() -> Self {
         let mut host = Self::new();
         let services = [("file".to_owned(), spec(json!({ "port": 1 })))].into();

@@ -66,7 +66,7 @@ impl Registry {
         Arc::clone(&self.state.borrow())
     }
 
-    /// Applies a change, and waits until it has been saved to the state file.
+    /// Applies a change and waits until it has been saved to the state file.
     ///
     /// If the future is dropped, the change is either applied completely or not at all.
     pub(crate) async fn apply(&self, change: Change) -> Result<(), RegistryError> {
@@ -97,7 +97,7 @@ impl Registry {
         done.await.expect(TASK_RUNS);
     }
 
-    /// Refuses all further changes, and saves the state for the next start.
+    /// Refuses all further changes and saves the state for the next start.
     pub(crate) async fn close(&self) {
         self.leave().await;
         if let Err(error) = self.store.close().await {
@@ -105,7 +105,7 @@ impl Registry {
         }
     }
 
-    /// Sets the state file's path, and rewrites the file if it is missing.
+    /// Sets the state file's path and rewrites the file if it is missing.
     pub(crate) fn keep_saved_at(&self, path: PathBuf) {
         self.store.keep_at(path);
     }

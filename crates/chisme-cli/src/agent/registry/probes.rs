@@ -37,7 +37,7 @@ impl Probes {
         Self { cluster, dialer, running: BTreeMap::new(), sender, reports }
     }
 
-    /// Starts new probes, and stops any that are no longer in `wanted`.
+    /// Starts new probes and stops any that are no longer in `wanted`.
     pub(super) fn run(&mut self, wanted: Vec<Probe<'_>>) {
         let mut old = std::mem::take(&mut self.running);
         for probe in wanted {
@@ -49,7 +49,7 @@ impl Probes {
         }
     }
 
-    /// Waits until a probe's result changes, and returns all queued reports. Cancel safe.
+    /// Waits until a probe's result changes and returns all queued reports. Cancel safe.
     pub(super) async fn reports(&mut self) -> Vec<Report> {
         let mut reports = Vec::new();
         self.reports.recv_many(&mut reports, MAX_CHECKS).await;

@@ -1,5 +1,5 @@
-//! Restores the desired state before the node starts: loads the state file, and then applies the
-//! configuration file as a reload does.
+//! Restores the desired state before the node starts. Loads the state file, then applies the
+//! configuration file on top, just like a reload.
 //!
 //! The state file lives in the runtime directory, which is normally cleared on reboot.
 
@@ -45,7 +45,7 @@ pub(crate) fn configuration(settings: &Settings) -> Result<Change, UsageError> {
     }
 }
 
-/// Loads the state file at `path`, and applies the [`configuration`].
+/// Loads the state file at `path` and applies the [`configuration`].
 ///
 /// # Errors
 /// Fails if the file exists but cannot be read, because starting anyway would overwrite it.

@@ -1,4 +1,4 @@
-//! Writes the state file on a dedicated thread, so that a slow disk delays only the requests that
+//! Writes the state file on a dedicated thread so that a slow disk delays only the requests that
 //! wait for a save.
 //!
 //! Each write replaces the whole file with the latest state. Changes that a client is waiting for
@@ -27,8 +27,9 @@ use crate::agent::desired::step::Revision;
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 
-/// Group commit, like PostgreSQL's `commit_delay`. After a write that served several clients, the
-/// next write is delayed by this much per client, so that more clients can share it.
+/// After a write that several clients were waiting for, the next write is delayed by this amount
+/// per client so that more changes can be batched into it. This is group commit, as with
+/// PostgreSQL's `commit_delay`.
 const COMMIT_DELAY_PER_CLIENT: Duration = Duration::from_millis(10);
 const MAX_COMMIT_DELAY: Duration = Duration::from_millis(500);
 
@@ -88,7 +89,7 @@ impl Store {
         self.wanted.send_modify(|wanted| wanted.state = state);
     }
 
-    /// Sets the state file's path, and rewrites the file if it is missing or corrupt.
+    /// Sets the state file's path and rewrites the file if it is missing or corrupt.
     pub(super) fn keep_at(&self, path: PathBuf) {
         self.wanted.send_modify(|wanted| wanted.path = path);
     }
@@ -107,7 +108,7 @@ impl Store {
         if self.progress.borrow().saved >= revision { Ok(()) } else { flushed }
     }
 
-    /// Performs a final write and stops the thread, so that this process cannot overwrite the next
+    /// Performs a final write and stops the thread so that this process cannot overwrite the next
     /// agent's state. Fails in the same cases as [`saved`](Self::saved).
     pub(super) async fn close(&self) -> Result<(), SaveError> {
         self.wanted.send_modify(|wanted| wanted.is_closed = true);
@@ -162,7 +163,7 @@ async fn keep_saved(mut wanted: watch::Receiver<Wanted>, progress: watch::Sender
         let has_failed = result.is_err();
         update_marker(&written.path, &result);
         if !has_failed && written.path != last_path {
-            // Remove the old file, so that an agent started in that directory cannot load stale
+            // Remove the old file so that an agent started in that directory cannot load stale
             // state.
             _ = fs::remove_file(&last_path);
             last_path.clone_from(&written.path);

@@ -32,7 +32,7 @@ pub(crate) enum RegistryError {
 }
 
 pub(super) enum Request {
-    /// Applies a change, and replies with the revision that must be saved to make it durable.
+    /// Applies a change and replies with the revision that must be saved to make it durable.
     Apply(Box<Change>, oneshot::Sender<Result<Revision, RegistryError>>),
     Leave(oneshot::Sender<()>),
 }

@@ -271,14 +271,14 @@ struct Agent {
 }
 
 impl Agent {
-    /// Starts an agent in a fresh directory, because the previous agent's store may still be
+    /// Starts an agent in a fresh directory because the previous agent's store may still be
     /// writing.
     fn start(previous: Option<&Self>, file: &File, disk: Disk) -> Self {
-        // Prefer tmpfs, because the test performs thousands of writes.
+        // Prefer tmpfs because the test performs thousands of writes.
         let dir = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).expect("a directory");
         let path = dir.path().join("state.saved");
         if let Some(previous) = previous {
-            // Ignore errors, because either file may be missing.
+            // Ignore errors because either file may be missing.
             _ = fs::copy(previous.path(), &path);
             _ = fs::copy(outdated_marker(&previous.path()), outdated_marker(&path));
         }
@@ -338,8 +338,8 @@ enum Disk {
 }
 
 impl Disk {
-    /// Simulates a full disk by creating a directory at the temporary file's path. Unlike
-    /// permissions, this also makes writes fail for root.
+    /// Simulates a full disk by creating a directory at the temporary file's path. Removing write
+    /// permission instead would have no effect when the test runs as root.
     fn simulate(self, dir: &TempDir) {
         let blocker = dir.path().join("state.new");
         match self {

@@ -36,8 +36,8 @@ pub(crate) async fn subscribe(agent: &Client, args: &SubscribeArgs) -> anyhow::R
     }
 }
 
-/// Streams messages until an error occurs. If the connection drops, because the agent restarted or
-/// the `--exec` command was too slow, reconnects and resumes after the last message.
+/// Streams messages until an error occurs. The connection can drop if the agent restarts or the
+/// `--exec` command is too slow. In that case, reconnects and resumes after the last message.
 async fn follow(agent: &Client, args: &SubscribeArgs) -> anyhow::Result<ExitCode> {
     // With `--exec`, resume from an invalid ID to force an initial `missed` event, because the
     // command may have stale data from an earlier run.
@@ -83,7 +83,7 @@ fn print(line: &MessageLine) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs `command` with the message on stdin. Waits for the command to exit, so that messages are
+/// Runs `command` with the message on stdin. Waits for the command to exit so that messages are
 /// handled in order.
 async fn run(command: &str, topic: &str, line: &MessageLine) -> anyhow::Result<()> {
     let mut shell = tokio::process::Command::new("sh");
@@ -93,7 +93,7 @@ async fn run(command: &str, topic: &str, line: &MessageLine) -> anyhow::Result<(
     shell.env("CHISME_FROM", line.from.as_deref().unwrap_or_default());
     let mut shell = shell.spawn().context("cannot start a shell")?;
     if let Some(mut stdin) = shell.stdin.take() {
-        // Ignore write errors, because the command may exit without reading its input.
+        // Ignore write errors because the command may exit without reading its input.
         _ = stdin.write_all(line.data.as_deref().unwrap_or_default().as_bytes()).await;
     }
     let status = shell.wait().await?;

@@ -35,19 +35,20 @@ use crate::process::supervisor::{
     this_program,
 };
 
-/// How long the program keeps serving after a drain starts, on top of the DNS TTL. Traefik applies
-/// changes at most every 2 s. In a rolling restart, it lost requests with a 0.5 s drain, but not
-/// with 4 s.
+/// How long the program keeps serving after a drain starts, on top of the DNS TTL. Proxies need
+/// this time to catch up: Traefik, for example, applies changes at most every 2 s. In a rolling
+/// restart behind Traefik, a 0.5 s drain lost requests and a 4 s drain did not.
 const DEFAULT_DRAIN: Duration = Duration::from_secs(5);
 
-/// The minimum drain time, which absorbs the duplicate signal that arrives when a sender signals
-/// both this process and its process group.
+/// The minimum drain time. A signal sent to both this process and its process group arrives twice,
+/// and this wait absorbs the duplicate.
 const REPEATED_SIGNAL_WINDOW: Duration = Duration::from_millis(50);
 
-/// Repeating the signal after this delay skips the rest of the drain.
+/// A repeat of the same signal skips the rest of the drain only if it arrives at least this long
+/// after the first.
 const SECOND_SIGNAL_DELAY: Duration = Duration::from_millis(500);
 
-/// The environment variable that passes the term number, the fencing token, to a leader's program.
+/// The environment variable that passes the term number (the fencing token) to a leader's program.
 const TERM_VARIABLE: &str = "CHISME_LEADER_TERM";
 
 /// The capacity of the signal queue.
@@ -113,14 +114,14 @@ struct Runner<'a> {
 
 /// How a leadership term ended.
 enum Outcome {
-    /// The program exited with this status.
+    /// The program exited with the given status.
     Finished(u8),
-    /// Leadership was lost for this reason.
+    /// Leadership was lost for the given reason.
     Deposed(String),
 }
 
 impl Runner<'_> {
-    /// Runs the program once, and returns its exit status.
+    /// Runs the program once and returns its exit status.
     async fn run_as_service(&mut self) -> anyhow::Result<u8> {
         let (supervisor, group) =
             start_supervisor(this_program()?, Program::Service, &self.args.command)?;
@@ -143,7 +144,7 @@ impl Runner<'_> {
         // Ignore Ctrl-Z, which would suspend lease renewal while the program keeps running.
         signal_hook::flag::register(Signal::TSTP.as_raw(), Arc::default())?;
         let has_terminal = stdin().is_terminal();
-        // Listen for shutdown separately, because `run_term` consumes `self.signals`. A shutdown
+        // Listen for shutdown separately because `run_term` consumes `self.signals`. A shutdown
         // signal received during a term must also prevent the next term.
         let mut shutdown = pin!(shutdown_signal());
         loop {
@@ -172,7 +173,7 @@ impl Runner<'_> {
         }
     }
 
-    /// Runs the program for one term, and kills any of its remaining processes before returning.
+    /// Runs the program for one term and kills any of its remaining processes before returning.
     async fn run_term(
         &mut self,
         candidacy: &mut Candidacy<'_>,
@@ -230,7 +231,7 @@ impl Runner<'_> {
                 let drain = if has_drained { drain } else { Duration::ZERO };
                 wait_for_drain(drain, signal, signals, supervisor).await;
             }
-            // Ignore errors, because the program may have already exited.
+            // Ignore errors because the program may have already exited.
             _ = kill_process(supervisor, signal);
             let end = Instant::now() + stop_timeout.min(MAX_WAIT_TIMEOUT);
             while let Ok(signal) = timeout_at(end, pass_on_until_end(signals, supervisor)).await {
@@ -278,7 +279,7 @@ async fn pass_on_until_end(signals: &mut mpsc::Receiver<Signal>, supervisor: Pid
         if TERMINATING_SIGNALS.contains(&signal) {
             return signal;
         }
-        // Ignore errors, because the program may have already exited.
+        // Ignore errors because the program may have already exited.
         _ = kill_process(supervisor, signal);
     }
     std::future::pending().await

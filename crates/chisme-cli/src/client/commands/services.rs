@@ -89,7 +89,7 @@ async fn follow(agent: &Client, name: &str, json: bool) -> anyhow::Result<()> {
                 instances => break instances?,
             }
         };
-        // Sort the instances, so that the agent's random ordering is not mistaken for a change.
+        // Sort the instances so that the agent's random ordering is not mistaken for a change.
         instances.sort_by_key(|instance| {
             let member = &instance.member;
             (!member.is_local, member.name.clone(), instance.service.id.clone())

@@ -19,7 +19,7 @@ pub(crate) async fn wait(args: &WaitArgs, target: &Target) -> anyhow::Result<Exi
         match timeout_at(end, missing(args, target)).await {
             Ok(Ok(missing)) if missing.is_empty() => return Ok(ExitCode::SUCCESS),
             Ok(Ok(missing)) => problem = missing.join("; "),
-            // Keep polling after an error, because the agent may not have started yet.
+            // Keep polling after an error because the agent may not have started yet.
             Ok(Err(error)) => problem = format!("{error:#}"),
             Err(_) => {}
         }
@@ -43,8 +43,7 @@ async fn missing(args: &WaitArgs, target: &Target) -> anyhow::Result<Vec<String>
     if up < args.members {
         missing.push(format!("{up} of {} members are up", args.members));
     }
-    // Also require readiness, because an unready agent may see the wrong cluster or only part of
-    // it.
+    // Also require readiness because an unready agent may see the wrong cluster or only part of it.
     if up > 1
         && let Some(why) = agent.status().await?.not_ready
     {

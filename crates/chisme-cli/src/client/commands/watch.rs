@@ -27,7 +27,7 @@ const MAX_EVENTS: usize = 100;
 /// The number of rows to assume if the terminal does not report its size.
 const DEFAULT_HEIGHT: usize = 24;
 
-/// Switches to the alternate screen, so that the terminal's contents can be restored on exit.
+/// Switches to the alternate screen so that the terminal's contents can be restored on exit.
 const ENTER_ALTERNATE_SCREEN: &str = "\x1b[?1049h";
 /// Switches back to the main screen.
 const LEAVE_ALTERNATE_SCREEN: &str = "\x1b[?1049l";
@@ -64,7 +64,7 @@ pub(crate) async fn watch(agent: &Client) -> anyhow::Result<ExitCode> {
     ended
 }
 
-/// A guard that disables the terminal's line buffering and echo, and restores them on drop.
+/// A guard that disables the terminal's line buffering and echo until it is dropped.
 struct Keyboard {
     before: Termios,
 }
@@ -82,7 +82,7 @@ impl Keyboard {
 
 impl Drop for Keyboard {
     fn drop(&mut self) {
-        // Ignore errors, because the terminal may have been closed.
+        // Ignore errors because the terminal may have been closed.
         _ = tcsetattr(stdin(), OptionalActions::Now, &self.before);
     }
 }
@@ -90,11 +90,11 @@ impl Drop for Keyboard {
 /// Waits until the user presses `q`.
 async fn q_pressed() {
     let (sender, pressed) = oneshot::channel();
-    // Avoid `spawn_blocking`, because runtime shutdown would wait for the blocked task.
+    // Avoid `spawn_blocking` because runtime shutdown would wait for the blocked task.
     std::thread::spawn(move || {
         for key in stdin().lock().bytes().map_while(Result::ok) {
             if key == b'q' {
-                // Ignore the error, because the command may have already finished.
+                // Ignore the error because the command may have already finished.
                 _ = sender.send(());
                 return;
             }

@@ -34,7 +34,7 @@ impl Cookies {
         Ok(Self { primary, accepted, file: Arc::new(Mutex::new(file)) })
     }
 
-    /// Returns a warning for each weak cookie. Accepted cookies are included, because they also
+    /// Returns a warning for each weak cookie. Accepted cookies are included because they also
     /// allow a node to join.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let all = [&self.primary].into_iter().chain(&self.accepted);

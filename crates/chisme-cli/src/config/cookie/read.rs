@@ -65,7 +65,7 @@ pub(crate) fn new_from(path: &Path) -> Result<(LoadedCookie, CookieText), UsageE
 
 /// Reads the text of a cookie file. Errors start with `what`.
 pub(super) fn read_file(what: &str, path: &Path) -> Result<CookieText, UsageError> {
-    // Use `O_NONBLOCK`, so that a named pipe is rejected below instead of blocking the open.
+    // Use `O_NONBLOCK` so that a named pipe is rejected below instead of blocking the open.
     let no_wait = OFlags::NONBLOCK.bits().cast_signed();
     let file = OpenOptions::new().read(true).custom_flags(no_wait).open(path);
     let file = file.map_err(|error| UsageError::new(format!("{what}: {}", io_message(&error))))?;

@@ -96,7 +96,7 @@ impl CookieFile {
         }
     }
 
-    /// Resolves the path again, because a reload or a changed symlink may select a different file.
+    /// Resolves the path again because a reload or a changed symlink may select a different file.
     pub(crate) fn locate(&mut self, sources: &CookieSources) {
         self.path = sources.writable_file();
         self.used = sources.used_file();
@@ -124,8 +124,8 @@ impl CookieFile {
     /// Replaces the cookie in the file.
     ///
     /// # Errors
-    /// Fails if the file is not writable, is shared with another cluster, or holds a different new
-    /// cookie.
+    /// Fails if the file is not writable, is shared with another cluster, or contains a new cookie
+    /// that the agent has not adopted yet.
     pub(crate) fn save(&mut self, cookie: &Cookie) -> Result<(), String> {
         if let Some(why) = self.sharing_conflict() {
             return Err(why);

@@ -66,7 +66,7 @@ impl CookieSources {
 
     /// Returns the canonical path of the cookie file in use, if any.
     pub(crate) fn used_file(&self) -> Option<PathBuf> {
-        // Resolve symlinks, so that saving a cookie replaces the target rather than the link.
+        // Resolve symlinks so that saving a cookie replaces the target rather than the link.
         self.named_file()?.canonicalize().ok()
     }
 

@@ -15,7 +15,7 @@ pub(crate) fn parse(argv: &[OsString]) -> Result<ArgMatches, clap::Error> {
     let mut argv = argv.to_vec();
     if argv.get(1).is_some_and(|argument| argument == "help") {
         // Rewrite `chisme help members` as `chisme members --help`. clap's own `help` subcommand is
-        // disabled, because it would appear in every command group.
+        // disabled because it would appear in every command group.
         argv.remove(1);
         argv.push("--help".into());
     }
@@ -69,7 +69,8 @@ pub(crate) fn definition() -> clap::Command {
 fn with_variable(flag: Arg) -> Arg {
     let variable = variable(flag.get_id().as_str());
     if env::var_os(&variable).is_some() && !is_set(&variable) {
-        // Leave the flag unbound, because clap would use the empty string as its value.
+        // The variable is empty, so don't bind it. clap would use the empty string as the flag's
+        // value.
         return flag;
     }
     flag.env(variable)
@@ -86,7 +87,7 @@ pub(crate) fn flag(key: &str) -> String {
 }
 
 /// Returns whether an environment variable is set and non-empty. An empty `CHISME_COOKIE` counts as
-/// set, so that it causes an error instead of a fallback to another cookie.
+/// set so that it causes an error instead of a fallback to another cookie.
 pub(crate) fn is_set(variable: &str) -> bool {
     match env::var_os(variable) {
         Some(value) if value.is_empty() => variable == "CHISME_COOKIE",

@@ -46,7 +46,7 @@ fn add_subcommands(parent: &Command, prefix: &str, table: &mut String) {
     }
 }
 
-/// Formats a command's usage line. Agent settings are omitted, because they have their own page.
+/// Formats a command's usage line. Agent settings are omitted because they have their own page.
 fn usage(name: &str, command: &Command) -> String {
     let mut usage = name.to_owned();
     if ["agent", "check"].contains(&command.get_name()) {

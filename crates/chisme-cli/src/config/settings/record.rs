@@ -9,7 +9,7 @@ use crate::api::services::ServiceSpec;
 use crate::config::file::{ConfigFile, ServiceTable};
 use crate::process::home_dir::tilde;
 
-/// Validates the tags and services of `file`, and returns the services by id.
+/// Validates the tags and services in `file` and returns the services, keyed by ID.
 pub(super) fn services(file: &ConfigFile) -> Result<BTreeMap<String, ServiceSpec>, UsageError> {
     let path = tilde(&file.path);
     let mut record = Record::default().with_tags((&file.tags).into());

@@ -17,7 +17,8 @@ use super::parameters::ConsulQuery;
 use crate::agent::catalog::Unavailable;
 use crate::agent::state::AgentState;
 
-/// Debounces changes, because many members may change at once.
+/// How long to wait after an event before recomputing the response, so that a burst of changes is
+/// handled in one pass.
 const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The number of low index bits that hold the hash. The whole index is limited to 53 bits, because
@@ -60,7 +61,7 @@ pub(super) async fn wait_for_change(
 ) -> Result<(u64, Arc<Snapshot>), Unavailable> {
     let mut deadline = Instant::now() + query.wait;
     loop {
-        // Subscribe before reading the snapshot, so that no change is missed. Skip the first event,
+        // Subscribe before reading the snapshot so that no change is missed. Skip the first event,
         // which is only the initial snapshot.
         let mut events = agent.cluster.events();
         events.next().await;
@@ -80,7 +81,7 @@ pub(super) async fn wait_for_change(
         if query.known != Some(present) || Instant::now() >= deadline {
             return Ok((present, snapshot));
         }
-        // Release the snapshot, so that waiting requests do not keep old snapshots in memory.
+        // Release the snapshot so that waiting requests do not keep old snapshots in memory.
         drop(snapshot);
         match timeout_at(deadline, next_relevant(&mut events, service)).await {
             Ok(None | Some(Event::Stopped(_))) => deadline = Instant::now(),
@@ -102,7 +103,7 @@ async fn next_relevant(events: &mut Events, service: Option<&str>) -> Option<Eve
 
 fn is_relevant(event: &Event, service: &str) -> bool {
     let Event::Updated(member, changes) = event else { return true };
-    // Local updates are always relevant, because they may reflect a change to a registered check.
+    // Local updates are always relevant because they may reflect a change to a registered check.
     member.is_local || changes.iter().any(|change| may_affect(change, service))
 }
 

@@ -1,4 +1,4 @@
-//! Parses Consul service and check definitions, and translates them to chisme's.
+//! Parses Consul service and check definitions and translates them to chisme's types.
 //!
 //! Consul ignores the case of field names, and clients rely on that. An unsupported field is
 //! rejected if it would change the meaning of a check.
@@ -122,7 +122,7 @@ fn normalize(value: Value) -> Value {
         if is_zero && name != "sidecarservice" {
             continue;
         }
-        // Leave these maps untouched, because their keys are user data rather than field names.
+        // Leave these maps untouched because their keys are user data rather than field names.
         let is_user_map = matches!(name.as_str(), "meta" | "taggedaddresses" | "header");
         normalized.insert(name, if is_user_map { value } else { normalize(value) });
     }
@@ -171,7 +171,7 @@ impl ServiceDefinition {
                 definition.name = format!("Service '{}' check", service.name);
             }
             let (_, check) = definition.translate()?;
-            // Reject duplicate IDs, because one check would replace the other.
+            // Reject duplicate IDs because one check would replace the other.
             if checks.iter().any(|other| other.definition.id == check.definition.id) {
                 return Err(format!("two checks have the ID {:?}", check.definition.id));
             }
@@ -263,7 +263,8 @@ impl CheckDefinition {
         let interval =
             time("Interval", self.interval.as_ref())?.ok_or("a check needs an Interval")?;
         let timeout = time("Timeout", self.timeout.as_ref())?.unwrap_or(DEFAULT_TIMEOUT);
-        // Consul's interval is the time between two check starts, but ours includes the timeout.
+        // Add the timeout to the interval. Consul measures the interval from the start of one check
+        // to the start of the next, whereas chisme measures it to the end of the next.
         plan.interval = (interval + timeout.min(interval)).min(duration::MAX);
         plan.timeout = Some(timeout);
         // Like Consul, ignore the HTTP options in other check types. Some clients always send them.

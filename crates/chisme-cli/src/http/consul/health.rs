@@ -115,7 +115,7 @@ pub(crate) async fn node(
 
 async fn answer(shared: &HandlerState, query: ConsulQuery, selection: Selection) -> Answer {
     let name = selection.service.as_deref();
-    // Hash the instances as well as the checks, because Traefik blocks on this endpoint to learn of
+    // Hash the instances as well as the checks because Traefik blocks on this endpoint to learn of
     // any instance change.
     let changed = wait_for_change(&shared.agent, &query, name, |snapshot| {
         let members = selection.members(snapshot, &query);
@@ -221,7 +221,8 @@ impl Selection {
             let services = member.record.services.values();
             let names: BTreeSet<_> = services.map(|one| one.name.to_ascii_lowercase()).collect();
             for name in names {
-                // Select first, because an exclusion depends on the service's other instances.
+                // Select from all of the service's instances before filtering by member, because
+                // whether an instance is excluded depends on the other instances.
                 let mut selected = query.select(snapshot, Some(&name));
                 selected.retain(|entry| entry.instance.member.name == member.name);
                 entries.append(&mut selected);

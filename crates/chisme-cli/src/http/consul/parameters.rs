@@ -1,4 +1,4 @@
-//! Parses the query string of a Consul request, and filters instances by it.
+//! Parses the query parameters of a Consul request and uses them to filter instances.
 
 use std::time::Duration;
 

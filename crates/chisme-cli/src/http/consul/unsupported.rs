@@ -1,5 +1,5 @@
-//! Recognizes unsupported parts of the Consul API. They get status 501, because clients treat 404
-//! as an empty result.
+//! Recognizes unsupported parts of the Consul API. They get status 501 because clients treat 404 as
+//! an empty result.
 
 /// Consul API groups (the path segment after `/v1/`), each with the hint for its error message.
 const GROUPS: [(&[&str], &str); 5] = [

@@ -1,4 +1,4 @@
-//! Lists leaders, and lets client programs run as candidates in leader elections.
+//! Lists leaders and lets client programs run as candidates in leader elections.
 
 use axum::Json;
 use axum::extract::{Path, Query, State};

@@ -1,4 +1,4 @@
-//! Lists the members, and changes the membership: connect, ping, forget, refresh, leave and block.
+//! Handlers for the member list and for connect, ping, forget, refresh, leave and block requests.
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -143,7 +143,7 @@ pub(crate) async fn leave(
     Extension(connection): Extension<Connection>,
 ) -> Json<()> {
     tracing::info!("leaving the cluster: requested from {}", connection.source);
-    // Spawn a task, so that the leave completes even if the client disconnects.
+    // Spawn a task so that the leave completes even if the client disconnects.
     _ = tokio::spawn(async move { shared.agent.leave().await }).await;
     Json(())
 }

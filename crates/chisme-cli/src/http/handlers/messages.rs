@@ -1,4 +1,4 @@
-//! Publishes messages, and streams a topic's messages as server-sent events.
+//! Publishes messages and streams them to subscribers as server-sent events.
 
 use std::convert::Infallible;
 use std::time::Duration;

@@ -52,7 +52,8 @@ pub(crate) async fn instances(
         Err(unavailable) => return unavailable.into_response(),
     };
     let mut instances = snapshot.instances(&name);
-    // Reproduce the order of `Cluster::instances`. Calling it would use a different snapshot.
+    // Order the instances as `Cluster::instances` does: local ones first, the rest at random. That
+    // method can't be used here because it reads a different snapshot.
     instances.shuffle(&mut rand::rng());
     instances.sort_by_key(|one| !one.member.is_local);
     list(&shared.agent.cluster, snapshot, instances, |_, instance| Some(instance))

@@ -84,8 +84,8 @@ pub(crate) async fn health(State(shared): State<HandlerState>) -> Json<Health> {
 ))]
 pub(crate) async fn status(State(shared): State<HandlerState>) -> Result<Response, Panicked> {
     let access = shared.access;
-    // Take the lock in a separate task, so that it is not held while this request waits for its
-    // turn on the worker. The `JoinSet` aborts the task if the request is dropped.
+    // Take the lock in a separate task so that it is not held while this request waits for its turn
+    // on the worker. The `JoinSet` aborts the task if the request is dropped.
     let mut task = JoinSet::new();
     task.spawn(panics::isolate_async(async move {
         let _reporting = shared.reporting.lock().await;

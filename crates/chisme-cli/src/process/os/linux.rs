@@ -39,8 +39,8 @@ impl DirWatch {
         Ok(())
     }
 
-    /// Waits for a change, and drains the event queue. Ignores entries that `is_relevant` rejects,
-    /// unless they are deleted. Cancel safe.
+    /// Waits for a change and drains the event queue. Any deletion counts as a change, but other
+    /// events count only if `is_relevant` accepts the file name. Cancel safe.
     pub(crate) async fn changed(&self, is_relevant: fn(&str) -> bool) {
         while let Ok(mut ready) = self.0.readable().await {
             let mut buffer = [MaybeUninit::uninit(); 4_096];
@@ -90,7 +90,7 @@ pub(crate) fn may_be_from(signal: &Origin, sender: Option<Pid>) -> bool {
     signal.process.and_then(|process| Pid::from_raw(process.pid)) == sender
 }
 
-/// Makes this process a subreaper, so that its orphaned descendants are reparented to it.
+/// Makes this process a subreaper so that its orphaned descendants are reparented to it.
 pub(crate) fn adopt_orphans() -> io::Result<()> {
     Ok(set_child_subreaper(Some(getpid()))?)
 }
@@ -156,7 +156,7 @@ pub(crate) fn unix_socket_table() -> String {
 /// Reads a PID from `/proc/self/stat`. Field 0 is the first field after the program name.
 fn id_in_stat(field: usize) -> Option<Pid> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
-    // Split at the last `)`, because the parenthesized program name can contain any character.
+    // Split at the last `)` because the parenthesized program name can contain any character.
     let (_, after_name) = stat.rsplit_once(')')?;
     let id = after_name.split_whitespace().nth(field)?;
     Pid::from_raw(id.parse().ok()?)

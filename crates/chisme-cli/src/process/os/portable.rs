@@ -68,7 +68,8 @@ pub(crate) fn is_from_terminal(signal: &Origin) -> bool {
     [Signal::INT.as_raw(), Signal::QUIT.as_raw()].contains(&signal.signal)
 }
 
-/// Always returns true, because macOS records only one sender for all pending signals.
+/// Always returns true, because the reported sender is unreliable: macOS records only one sender
+/// for all pending signals.
 pub(crate) fn may_be_from(_signal: &Origin, _sender: Option<Pid>) -> bool {
     true
 }
@@ -149,7 +150,7 @@ fn processes() -> Vec<Process> {
 fn run_ps() -> io::Result<String> {
     let mut ps = Command::new("/bin/ps");
     ps.args(["-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid=", "-o", "state="]);
-    // Run `ps` in its own process group, so that Ctrl-C does not kill it.
+    // Run `ps` in its own process group so that Ctrl-C does not kill it.
     let mut ps = ps.process_group(0).stdout(Stdio::piped()).spawn()?;
     let table = io::read_to_string(ps.stdout.take().expect("the stream is piped"));
     // Ignore errors, since the thread that waits for the supervisor may already have reaped `ps`.

@@ -60,7 +60,7 @@ fn direct_and_indirect_probe() {
     let (_, contents) = check_packet("ack", SwimMessage::Ack, &target.handle_data(&ping));
     assert_eq!(contents.ack, Some((id(2), 1)));
 
-    // Pretend that the Ack was lost, so that the prober falls back to an indirect probe.
+    // Pretend that the Ack was lost so that the prober falls back to an indirect probe.
     _ = introduce(&mut prober, 3);
     let (ask_relays, _) = probe.timers.remove(0);
     let (packet, _) =

@@ -34,7 +34,7 @@ impl Swim {
         self.group_bits
     }
 
-    /// Moves the recorded interactions to `new`, so that tests still see them after foca restarts.
+    /// Moves the recorded interactions to `new` so that tests still see them after foca restarts.
     pub(super) fn pass_crossings_to(&mut self, mut new: Self) -> Self {
         new.foca.crossings.splice(..0, self.take_crossings());
         new

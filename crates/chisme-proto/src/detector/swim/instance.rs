@@ -1,4 +1,4 @@
-//! Wraps a foca instance. All calls into foca go through this file, so that tests can record them.
+//! Wraps a foca instance. All calls into foca go through this file so that tests can record them.
 
 use std::num::{NonZeroU8, NonZeroUsize};
 use std::time::Duration;
@@ -21,7 +21,8 @@ impl foca::Identity for ShortId {
     /// foca treats each process as a separate member. The member table resolves name conflicts.
     type Addr = Self;
 
-    /// Renewal is not needed: foca only renews after receiving a Down, which packets never carry.
+    /// Never renews. foca only renews its identity on hearing that it was declared down, and
+    /// chisme's SWIM packets never carry down updates.
     fn renew(&self) -> Option<Self> {
         None
     }
@@ -183,7 +184,8 @@ fn config(settings: &Detector) -> foca::Config {
         num_indirect_probes: relays.unwrap_or(NonZeroUsize::MIN),
         max_transmissions: MAX_TRANSMISSIONS,
         suspect_to_down_after: settings.suspicion_timeout,
-        // `Swim` decides when to deliver this timer, because a member may return at any time.
+        // The delay is ignored: `Swim` holds back the `RemoveDown` timer and decides when to
+        // deliver it, because a member may return at any time.
         remove_down_after: Some(Duration::ZERO),
         max_packet_size: NonZeroUsize::new(MAX_SWIM_PACKET).unwrap_or(NonZeroUsize::MIN),
         notify_down_members: false,

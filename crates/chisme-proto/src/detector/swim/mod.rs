@@ -36,7 +36,8 @@ use instance::{Effects, FocaTimer, Gossip, Instance};
 
 pub(crate) use codec::Contents;
 
-/// Larger groups are split, because foca scans all its members on every status update.
+/// The maximum size of foca's group. Larger groups are split because foca scans all its members on
+/// every status update.
 const MAX_GROUP_SIZE: usize = 256;
 
 /// Two groups merge when their combined size drops to this many members.
@@ -45,7 +46,7 @@ const MERGED_GROUP_SIZE: usize = 192;
 /// The delay before foca first gossips a new status. Later rounds run once per probe period.
 const FIRST_GOSSIP_DELAY: Duration = Duration::from_millis(100);
 
-/// How long foca remembers a removed member, so that stale gossip cannot resurrect it.
+/// How long foca remembers a removed member so that stale gossip cannot resurrect it.
 const DOWN_MEMORY: Duration = Duration::from_secs(60);
 
 /// foca is restarted if its deferred timers or its gossip backlog exceed this limit.
@@ -122,7 +123,8 @@ impl Swim {
                 self.remove(change.previous, cx);
             }
             if change.status.is_up() {
-                // Joins and returns are spread by the broadcast, so foca need not gossip them.
+                // Don't gossip a member's join or recovery through foca, since the broadcast
+                // already spreads those changes.
                 let is_gossiped = spread == Spread::Yes && !change.changes_who_is_up;
                 self.apply(
                     id,
@@ -165,8 +167,8 @@ impl Swim {
         let mut effects = self.foca.handle_data(packet);
         let replies = effects.packets.extract_if(.., |(to, _)| *to == id);
         let replies = replies.map(|(_, packet)| packet).collect();
-        // foca adds every id that a packet mentions. It already knows all real group members from
-        // the member table, so remove any that it just added.
+        // foca treats every unknown id in a packet as a new member. Only the member table may add
+        // members to the group, so remove any that this packet introduced.
         let strangers = std::mem::take(&mut effects.joined);
         self.carry_out(effects, cx);
         for stranger in strangers {
@@ -189,7 +191,7 @@ impl Swim {
         self.probe_indirectly(cx);
         let mut effects = self.foca.handle_timer(timer);
         let mut cycle = ProbeCycle::default();
-        // Extract the Ping instead of sending it, because the verifier handles its retransmission.
+        // Extract the Ping instead of sending it because the verifier handles its retransmission.
         effects.packets.retain(|(to, packet)| {
             let Some(number) = codec::ping_number(packet) else { return true };
             let Some(member) = cx.members.by_short_id(*to) else { return true };
@@ -232,7 +234,7 @@ impl Swim {
 
     /// Tells foca that a member is alive or suspect.
     fn apply(&mut self, id: ShortId, status: Status, gossip: Gossip, cx: &mut Context<'_>) {
-        // Make foca forget any earlier Down first, or it would ignore this update.
+        // If foca remembers the member as down, clear that first, or foca would ignore this update.
         self.deliver_held(cx, |_, timer, _| *timer == FocaTimer::RemoveDown(id));
         let state =
             if status.state == MemberState::Suspect { State::Suspect } else { State::Alive };
@@ -275,7 +277,7 @@ impl Swim {
         }
     }
 
-    /// Sends the packets that foca produced, and stores the timers that it scheduled.
+    /// Sends the packets that foca produced and stores the timers that it scheduled.
     fn carry_out(&mut self, effects: Effects, cx: &mut Context<'_>) {
         cx.counters.swim_errors += u64::from(effects.has_failed);
         for (to, packet) in effects.packets {

@@ -81,8 +81,8 @@ impl HostProbes {
         self.answers.insert(host, HostAnswer { at, fresh_until, recheck });
     }
 
-    /// Returns the cached answer from a suspect's host, if it is so recent that the ICMP rate limit
-    /// could suppress another.
+    /// Returns the cached answer from a suspect's host if it is still fresh. While it is, the
+    /// host's ICMP rate limit might suppress the reply to a new probe.
     pub(super) fn fresh_answer(&self, suspect: &Entry, cx: &Context<'_>) -> Option<HostAnswer> {
         let answer = self.answers.get(&host_of(suspect, cx)?)?;
         (cx.run_time() < answer.fresh_until).then_some(*answer)
@@ -102,8 +102,9 @@ impl HostProbes {
             let deadline = verification.host_answer?.recheck + SILENCE_TIMEOUT;
             return (deadline <= cx.run_time()).then_some(Evidence::HostFellSilent);
         }
-        // Reuse a recent answer, or a series of short pauses would exhaust the host's ICMP rate
-        // limit (`repeated_pauses_do_not_exhaust_host_probes`).
+        // Reuse the host's recent answer if there is one. Probing the host each time its process
+        // pauses would exhaust its ICMP rate limit. See the test
+        // `repeated_pauses_do_not_exhaust_host_probes`.
         if !needs_answer(verification, cx) {
             return None;
         }
@@ -117,7 +118,8 @@ fn needs_answer(verification: &Verification, cx: &Context<'_>) -> bool {
     match &verification.state {
         State::Suspecting(host) => *host == Host::Silent,
         State::Frozen => verification.host_answer.is_none_or(|last| last.recheck <= cx.run_time()),
-        // A live member usually answers the first probe, so wait for a retransmission.
+        // A live member usually answers the first probe, so don't probe its host until that probe
+        // has been retransmitted.
         State::Confirming(cause) => {
             cause.reason == DownReason::NoResponse && verification.probes.sent > 1
         }

@@ -10,7 +10,7 @@ use crate::membership::RunTime;
 use crate::types::{Id, Index, ProbeToken};
 use crate::{Detector, Event};
 
-/// The number of round trips that `down_after` must span for answers to beat the probe timeout.
+/// An answer counts as slow if `down_after` is less than this multiple of its round-trip time.
 const ROUND_TRIPS_PER_DETECTION: u32 = 8;
 
 /// The number of consecutive slow answers that triggers a warning. Requiring several filters out

@@ -46,7 +46,7 @@ const MAX_ACTIVE: usize = 256;
 const ACTIVE_PER_LOAD: usize = 32;
 
 /// The number of extra members to probe after a failed probe, since hosts often fail together.
-/// Without these probes, detection in `crash-most` takes 18 s instead of 8 s.
+/// Without these probes, detection in the `crash-most` scenario takes 18 s instead of 8 s.
 const PROBES_PER_FAILURE: usize = 2;
 
 /// The number of unverified members to probe at once when making room in the member table.
@@ -179,11 +179,11 @@ impl Verifier {
         Some(answer)
     }
 
-    /// Ends a member's verification when it answers an Echo, unless it has a suspicion or Down to
-    /// refute.
+    /// Ends a member's verification when it answers an `Echo` on a new path, unless it still has to
+    /// refute a suspicion or a down report.
     ///
-    /// The Echo stands in for the probe ack, which the member may still be sending over a broken
-    /// path (`subnet-path-breaks`).
+    /// The reply is accepted in place of a probe ack, because the member may still be sending its
+    /// acks over the broken path. See the `subnet-path-breaks` scenario.
     pub(crate) fn path_found(&mut self, id: &Id, cx: &mut Context<'_>) {
         if self.verifications.get(&id.index).is_some_and(|known| known.to_exceed.is_none()) {
             self.remove(id.index);
@@ -200,8 +200,9 @@ impl Verifier {
         }
         let id = verification.id;
         if let State::Disconnected(_) = verification.state {
-            // Use the refusal as a latency sample. It may come from the firewall of a live but
-            // distant member, whose relayed answers need at least as long to arrive.
+            // Use the refusal as a latency sample. The member may be alive but far away, behind a
+            // firewall that refuses probes. The deadline must then be long enough for a relayed
+            // answer to cover that distance.
             let delay = cx.run_time() - verification.probes.first_sent;
             self.member_rtts.note_delay(&id, delay, self.round_trips.shortest);
         }
@@ -280,7 +281,7 @@ impl Verifier {
         }
     }
 
-    /// Resets every verification's deadline, and defers the next timeout by one
+    /// Resets every verification's deadline and defers the next timeout by one
     /// `suspect_probe_interval`.
     pub(crate) fn postpone(&mut self, cx: &mut Context<'_>) {
         self.restart(cx);
@@ -294,7 +295,7 @@ impl Verifier {
         self.remove(index);
     }
 
-    /// Applies `evidence` to the state machine, and performs the transition's side effects.
+    /// Applies `evidence` to the state machine and performs the transition's side effects.
     fn advance(
         &mut self,
         verification: &mut Verification,
@@ -348,14 +349,14 @@ impl Verifier {
         }
     }
 
-    /// Marks a member suspect after a failed probe, and probes a few more in case they failed too.
+    /// Marks a member suspect after a failed probe and probes a few more in case they failed too.
     fn suspect(&mut self, verification: &mut Verification, member: &Entry, cx: &mut Context<'_>) {
         let incarnation = member.status.incarnation.max(verification.to_exceed.unwrap_or(0));
         verification.to_exceed = Some(incarnation);
         cx.act(Action::Apply(member.id(), Status::new(MemberState::Suspect, incarnation)));
         cx.counters.probes_failed += 1;
         // Skip the extra probes if this node is slow to read its socket. All of its probes fail in
-        // that case, so extra probes would triple its traffic (`starved-readers`).
+        // that case, so extra probes would triple its traffic (see the `starved-readers` scenario).
         if cx.local.health.lateness() < cx.config.detector.probe_timeout {
             self.probe_out_of_turn(
                 PROBES_PER_FAILURE,
@@ -418,9 +419,9 @@ impl Verifier {
             self.member_rtts.measured(&id, delay);
             return;
         }
-        // If the timeout is below the real RTT, every probe is retransmitted and the estimate never
-        // recovers, so fall back to the shortest recent delay. Otherwise an RTT of 300 ms would
-        // permanently triple the idle traffic.
+        // If the timeout is below the real RTT, every probe is retransmitted, so Karn's rule never
+        // allows a sample that would correct it. In that case, use the shortest recent delay as the
+        // sample. Otherwise an RTT of 300 ms would permanently triple the idle traffic.
         let fastest = self.member_rtts.shortest_recent_delay();
         if fastest > self.round_trips.timeout() {
             self.round_trips.measured(fastest);
@@ -486,8 +487,9 @@ impl Verifier {
     }
 }
 
-/// Broadcasts a refutation if the accusation came from another node. The accuser may consider the
-/// member down and be unable to reach it (`member_allowed_through_a_firewall_reports_no_down`).
+/// Broadcasts a member's refutation if another node made the accusation. The accuser may be unable
+/// to reach the member and would otherwise keep it marked as down. See the test
+/// `member_allowed_through_a_firewall_reports_no_down`.
 fn refuted(verification: &Verification, cx: &mut Context<'_>) {
     if matches!(verification.state, State::Probing | State::Confirming(_) | State::Contested) {
         cx.act(Action::Broadcast(verification.id));

@@ -1,8 +1,8 @@
 //! Retransmits foca's Ping, directly and through relays, until it is acknowledged. foca itself
 //! sends each Ping only once.
 //!
-//! Without retransmission, a `steady-loss` run at 30% loss has 10,000 false suspicions instead of
-//! fewer than 100. Without relays, false suspicions in `bridge` quadruple.
+//! Without retransmission, the `steady-loss` scenario at 30% loss produces 10,000 false suspicions
+//! instead of fewer than 100. Without relays, false suspicions in the `bridge` scenario quadruple.
 
 use super::retransmission::Retransmission;
 use super::state::{Evidence, State};

@@ -27,12 +27,12 @@ const PROBES_PER_RELAYED_PROBE: u32 = 4;
 /// The number of relays to try just before a suspicion expires, in case only one of them can reach
 /// the member. Reduced while many verifications are active.
 ///
-/// Without this final attempt, each `one-link` run has 1,700 Downs.
+/// Without this final attempt, each run of the `one-link` scenario produces 1,700 down reports.
 const LAST_CALL_RELAYS: usize = 32;
 
 /// In the `Waiting` state, the probe interval grows by one suspicion timeout for every 64 members,
-/// so that the cluster does not overwhelm a slow suspect. Without this scaling, `slow-thousand` has
-/// 9,500 Downs.
+/// so that the cluster does not overwhelm a slow suspect. Without this scaling, the `slow-thousand`
+/// scenario produces 9,500 down reports.
 const WAITING_MEMBERS_PER_TIMEOUT: usize = 64;
 const MAX_WAITING_TIMEOUTS: usize = 4;
 
@@ -123,8 +123,9 @@ impl Verifier {
     fn is_last_call(&self, verification: &Verification, cx: &Context<'_>) -> bool {
         match verification.state {
             State::Suspecting(_) | State::Frozen => {}
-            // Keep the first round of relays small. If the process really exited, relay requests
-            // from the other lifeline holders confirm the exit before a second round.
+            // The first probe after a refusal is not a last call, so it uses only a few relays. If
+            // the process really exited, other nodes with a lifeline to it usually confirm the exit
+            // before a second probe is needed.
             State::Refused(_) => return verification.since < cx.run_time(),
             _ => return false,
         }

@@ -64,8 +64,8 @@ impl Retransmission {
         }
     }
 
-    /// Returns whether to relay the latest transmission as well. True for every other transmission
-    /// once the probe timeout has passed.
+    /// Returns whether to relay the latest transmission as well. Once the probe timeout has passed,
+    /// even-numbered transmissions are relayed.
     pub(super) fn should_relay(&self, cx: &Context<'_>) -> bool {
         cx.run_time() - self.first_sent >= cx.config.detector.probe_timeout
             && self.sent.is_multiple_of(2)
@@ -74,10 +74,12 @@ impl Retransmission {
     /// Sends the probe through the next `count` relays, walking the ring backwards from the target.
     /// The target's lifeline holders come first, and every member is eventually tried.
     ///
-    /// Two more relays are added, because they may be the only members that this node can reach:
+    /// Up to two more relays are added, since they may be the only members this node can reach:
     ///
-    /// - The last relay that `worked`. Without it, `bridge` has six times as many false suspicions.
-    /// - The member most recently heard from. Without it, a quarter of `one-link` runs have Downs.
+    /// - `worked`, the relay that last delivered an answer. Without it, the `bridge` scenario
+    ///   produces six times as many false suspicions.
+    /// - The member most recently heard from. Without it, a member is declared down in a quarter of
+    ///   the runs of the `one-link` scenario.
     pub(super) fn send_through_relays(
         &mut self,
         target: &Entry,

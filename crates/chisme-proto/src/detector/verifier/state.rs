@@ -15,8 +15,8 @@ use crate::{DownCause, DownReason};
 /// How long to wait for a relayed answer, as a multiple of the direct answer time.
 const RELAYED_ANSWER_TIMES: u32 = 3;
 
-/// How long to verify an unexpected Down report, as a multiple of the answer time. With a value of
-/// 1, a quarter of `short-split-loss` runs have a false Down.
+/// How long to verify an unexpected down report, as a multiple of the answer time. With a value of
+/// 1, a live member is declared down in a quarter of the runs of the `short-split-loss` scenario.
 const UNEXPECTED_REPORT_ANSWER_TIMES: u32 = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub(super) enum State {
     Probing,
     /// The lifeline to the member closed, or could not be opened.
     Disconnected(Lifeline),
-    /// The member has no open lifeline, and its host refuses probes.
+    /// The member has no open lifeline and its host refuses probes.
     Refused(Lifeline),
     /// The member failed to answer this node's probe.
     Suspecting(Host),
@@ -169,8 +169,9 @@ impl State {
             (Probing | Suspecting(_) | Frozen, ProbeRefused) if !cx.config.lifelines => {
                 Refused(Lifeline::NeverOpen)
             }
-            // Treat a relay request as independent confirmation. This cuts the time to detect a
-            // killed process from 0.1 s to 0.01 s (`port-unreachable`).
+            // A relay request shows that another node cannot reach the member either, so treat it
+            // as confirmation. In the `port-unreachable` scenario, this cuts the time to detect a
+            // killed process from 0.1 s to 0.01 s.
             (Refused(Lifeline::Closed), RelayRequested)
             | (Refused(_) | Suspecting(Host::Refuses), Timeout) => {
                 return Next::Detected(ProcessExited);
@@ -246,8 +247,8 @@ impl Verification {
             State::Suspecting(_) => {
                 let end = self.end_of_suspicion(settings.suspicion_timeout, cx);
                 let Some(answer) = self.host_answer else { return Some(end) };
-                // The host has answered before, so allow it the full `down_after` from that answer,
-                // up to the freeze limit.
+                // The host answered earlier, so wait until it has been silent for a full
+                // `down_after`, but no longer than a frozen member would be given.
                 end.max(answer.at + settings.down_after()).min(self.end_of_freeze(cx))
             }
             State::Frozen => self.end_of_freeze(cx),
@@ -259,12 +260,13 @@ impl Verification {
                 self.since + answer_time * load
             }
             // This node may have no RTT sample for the member, so allow enough time for a distant
-            // member to answer (`heal-with-distant-members`).
+            // member to answer (see the `heal-with-distant-members` scenario).
             State::Confirming(_) => {
                 let expected = answer_time * load * UNEXPECTED_REPORT_ANSWER_TIMES;
                 self.since + expected.max(slowest_answer_time).max(settings.suspect_probe_interval)
             }
-            // Require a timely answer, because a slower member would flap (`bloated-link`).
+            // Accept the member back only if it answers promptly. A member on a very slow link
+            // would otherwise flap between up and down (see the `bloated-link` scenario).
             State::Returning => self.since + settings.max_round_trip(),
         };
         Some(deadline)
@@ -285,8 +287,9 @@ impl Verification {
         if let Some(answered) = self.probes.last_answer {
             start = start.max(answered);
         }
-        // Restart the timeout while this node receives nothing, or it would declare every member
-        // down. A node with a single peer is exempt, since it cannot tell which side has failed.
+        // If this node is receiving nothing at all, the fault is probably local, so restart the
+        // timeout rather than declare every member down. A node with a single peer is exempt, since
+        // it cannot tell which side has failed.
         if let Some(deaf) = health.last_deaf(cx.now)
             && cx.members.up() > 1
         {

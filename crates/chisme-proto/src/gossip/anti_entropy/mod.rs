@@ -28,8 +28,9 @@ const MAX_ROUND_INTERVAL: Duration = Duration::from_secs(30);
 /// pause doubles after each comparison that finds nothing.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 
-/// The interval between rounds after [`MAX_QUICK_ROUNDS`]. A membership change cuts any longer
-/// interval short, unless this node is backing off because of churn.
+/// The interval between rounds if membership is still changing after [`MAX_QUICK_ROUNDS`]. A node
+/// whose interval is longer than this returns to quick rounds on the next membership change, unless
+/// it is backing off because of churn.
 const BUSY_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Under churn, the round interval doubles up to this duration times the number of members.
@@ -48,8 +49,9 @@ const PAGE_RATE_PER_ADDRESS: Rate = Rate { per_second: 200, burst: 100 };
 const PAGE_RATE: Rate = Rate { per_second: 1_000, burst: 500 };
 const MAX_PAGE_SOURCES: usize = 1_024;
 
-/// The rate limit for rebroadcasting changes learnt from pages. Other members may have missed a few
-/// changes too, but a large batch means that only this node was behind.
+/// The rate limit for rebroadcasting changes learnt from pages. If this node missed only a few
+/// changes, other members may have missed them too. A large batch suggests that only this node was
+/// behind, so most of it is not rebroadcast.
 const REBROADCAST_RATE: Rate = Rate { per_second: 16, burst: 16 };
 
 /// A page is treated as part of a bulk sync if it has more than this many changes within a hash
@@ -124,17 +126,19 @@ impl AntiEntropy {
         }
     }
 
-    /// Returns whether the change is a lone crash on a reliable network, which needs no quick
-    /// rounds. They would cost a 128-node cluster about 700 datagrams and find nothing. Probe
-    /// digests still reveal any node that missed the broadcast.
+    /// Returns whether the broadcast alone is enough to spread `change`, which is the case for a
+    /// single process crash on a reliable network.
+    ///
+    /// Extra anti-entropy rounds would then cost a 128-node cluster about 700 datagrams and find
+    /// nothing. A node that does miss the broadcast finds out from the digests carried by probes.
     fn broadcast_suffices(&self, change: &StatusChange, cx: &Context<'_>) -> bool {
         // Don't rely on the broadcast right after another change, since concurrent changes can
         // leave gaps in its coverage.
         if cx.now - self.changed_at < SETTLE_TIME {
             return false;
         }
-        // A slow recent probe suggests packet loss. At 30% loss, quick rounds cut the 90th
-        // percentile detection time from 2.9 s to 1.9 s.
+        // Don't rely on the broadcast if a recent probe was slow, which suggests packet loss. At
+        // 30% loss, quick rounds cut the 90th percentile detection time from 2.9 s to 1.9 s.
         if cx.local.health.longest_delay() >= cx.config.detector.min_retransmission_timeout() {
             return false;
         }
@@ -155,7 +159,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Records a member or record change, so that digest mismatches are ignored while it spreads.
+    /// Records a member or record change so that digest mismatches are ignored while it spreads.
     pub(crate) const fn note_change(&mut self, now: Instant) {
         self.changed_at = now;
         self.pause = SETTLE_TIME;
@@ -177,7 +181,7 @@ impl AntiEntropy {
         cx.timers.set(Timer::AntiEntropy, cx.now + wait);
     }
 
-    /// Runs a round with a random member, and schedules the next round.
+    /// Runs a round with a random member and schedules the next round.
     pub(crate) fn due(&mut self, cx: &mut Context<'_>) {
         let changed = std::mem::take(&mut self.changed);
         let differed = std::mem::take(&mut self.differed);
@@ -264,8 +268,8 @@ impl AntiEntropy {
     ) -> Spread {
         let part = page.up_to.distance_from(page.above.unwrap_or_default());
         if page.complete && changes > BULK_CHANGES_THRESHOLD && part < BULK_RANGE_THRESHOLD {
-            // Don't rebroadcast during a bulk sync. This node does not know its final neighbours
-            // yet, and they already know these members.
+            // Don't rebroadcast during a bulk sync. This node is only catching up on members that
+            // the rest of the cluster already knows.
             return Spread::No;
         }
         if self.spread.allow(now) { Spread::Yes } else { Spread::No }
@@ -291,8 +295,9 @@ impl AntiEntropy {
     pub(crate) fn compare(&mut self, to: Id, cx: &mut Context<'_>) {
         cx.counters.sync_comparisons += 1;
         // If an earlier comparison went unanswered, ask for minimum-size pages in case the reply
-        // exceeded the path MTU. Infrequent comparisons lose too few pages to trigger MTU
-        // discovery, so one in five `narrow-tunnel` runs would never converge.
+        // exceeded the path MTU. MTU discovery may not notice, because it only reacts to frequent
+        // losses. Without this fallback, one in five runs of the `narrow-tunnel` scenario never
+        // converges.
         let is_repeated = cx.now - *self.unanswered_since.get_or_insert(cx.now) >= SETTLE_TIME;
         let longest = if is_repeated { MIN_DATAGRAM } else { cx.local.mtu };
         let longest = u16::try_from(longest).unwrap_or(u16::MAX);

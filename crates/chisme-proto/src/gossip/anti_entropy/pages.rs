@@ -282,7 +282,7 @@ fn is_newer(ours: &SyncRow, theirs: &SyncRow) -> bool {
 /// Returns a member's row for a page, as either alive or left.
 ///
 /// Suspects are listed as alive, because pages do not spread suspicions. Down members are omitted,
-/// because a Down may reflect only one side of a partition.
+/// because they may still be alive on the other side of a partition.
 fn row_to_spread(entry: &Entry, cx: &Context<'_>) -> Option<SyncRow> {
     if !entry.endpoints().are_usable() {
         return None;

@@ -85,8 +85,9 @@ impl Observer for Boundary {
 }
 
 impl Boundary {
-    /// Returns a node's foca timers that were requested earlier than `before` and
-    /// never delivered. foca must have at least one member, as it invalidates its timers otherwise.
+    /// Returns node `n`'s foca timers that were requested earlier than `before` and never
+    /// delivered. The node must have at least one peer, because foca otherwise invalidates its
+    /// timers.
     pub(super) fn undelivered(&self, n: u8, before: Instant) -> Vec<&(FocaTimer, Instant)> {
         let pending = self.pending[&n].iter();
         let present = pending.clone().rev().find_map(|(timer, _)| match timer {

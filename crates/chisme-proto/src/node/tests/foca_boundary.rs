@@ -12,11 +12,11 @@ use crate::{MemberState, SwimMessage};
 
 const NODES: u8 = 7;
 
-/// Long enough for all timers to fire: `RemoveDown` is deferred by a minute, and then until foca's
-/// next probe.
+/// Long enough for all timers to be delivered. The slowest is `RemoveDown`, which is delivered with
+/// foca's first probe after a one-minute delay.
 const SETTLE_TIME: Duration = secs(70);
 
-/// foca's probe interval: every other one-second probe period.
+/// How often foca probes: once every two probe periods, which last one second each.
 const PROBE_INTERVAL: Duration = secs(2);
 
 #[test]
@@ -43,7 +43,8 @@ fn foca_gets_only_real_packets_and_its_own_timers() {
     let timers = ["ProbeRandomMember", "SendIndirectProbe", "ChangeSuspectToDown", "RemoveDown"];
     assert_eq!(exercised.timers_delivered, BTreeSet::from(timers));
     assert!(exercised.relayed_packets > 0, "no packet went through a Relay datagram");
-    // Recreating a foca instance clears its pending timers, which would hide any that were lost.
+    // Check that no foca instance was recreated. That would have cleared its pending timers and
+    // hidden any that were lost.
     assert_eq!(exercised.instances, usize::from(NODES) + 1, "one for each process");
 }
 
@@ -78,7 +79,7 @@ fn partition_and_heal(net: &mut Network) {
     heal(net);
 }
 
-/// Isolates node 5, so that its foca instance loses its last member and invalidates its timers.
+/// Isolates node 5 so that its foca instance loses its last member and invalidates its timers.
 fn isolate_and_heal(net: &mut Network) {
     net.partition(&[5]);
     net.run_for(secs(30));

@@ -1,5 +1,5 @@
-//! Extends the test network with what needs private access: the foca boundary checks, and forging
-//! authenticated datagrams.
+//! Test network extensions that need access to private items: the foca boundary checks and datagram
+//! forging.
 
 use std::any::Any;
 

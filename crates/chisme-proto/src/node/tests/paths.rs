@@ -16,7 +16,7 @@ fn suspicions(net: &Network) -> usize {
     net.events.iter().filter(|(_, _, event)| matches!(event, Event::Suspect(_))).count()
 }
 
-/// Forwards the traffic between nodes 1 and 2, so that node 1 sees node 2 at address 77.
+/// Forwards the traffic between nodes 1 and 2 so that node 1 sees node 2 at address 77.
 fn proxy(datagram: &mut Datagram) -> Fate {
     if datagram.from == addr(2) && datagram.to == addr(1) {
         datagram.from = addr(77);
@@ -26,7 +26,8 @@ fn proxy(datagram: &mut Datagram) -> Fate {
     Fate::Arrives
 }
 
-/// An attacker rewrites the source of each datagram from node 2 to a different victim's address.
+/// An attacker rewrites the source address of each datagram that node 2 sends to node 1, using a
+/// different victim's address each time.
 #[test]
 fn spoofed_source_causes_no_amplification() {
     let mut net = Network::joined(4);
@@ -60,7 +61,7 @@ fn spoofed_source_causes_no_amplification() {
 #[test]
 fn direct_path_is_restored_after_proxy_disappears() {
     let mut net = Network::joined(4);
-    // Block the direct link, so that the proxy's address becomes the path.
+    // Block the direct link so that the proxy's address becomes the path.
     net.block(1, 2, Firewall::Drops);
     net.intercept(proxy);
     net.run_for(secs(20));

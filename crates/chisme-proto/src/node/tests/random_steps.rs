@@ -61,7 +61,8 @@ proptest! {
                     net.command(n, Command::Leave);
                 }
                 Step::Report(by, to, about, incarnation, state) if !net.is_paused(to) => {
-                    // Left is omitted, because recovering from a false Left takes much longer.
+                    // Never report a member as `Left`, because recovery from that takes much
+                    // longer.
                     let states = [MemberState::Alive, MemberState::Suspect, MemberState::Down];
                     let state = states[usize::from(state)];
                     net.report((by, to), about, Status::new(state, incarnation));

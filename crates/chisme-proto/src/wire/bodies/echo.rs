@@ -20,7 +20,7 @@ pub(crate) struct Echo {
     /// The destination address, which tells the receiver which of its addresses is reachable.
     pub(crate) to: Option<SocketAddr>,
     /// The incarnation to refute if the sender considers the receiver suspect or down, or
-    /// `Incarnation::MAX` if it has the receiver marked as left.
+    /// `Incarnation::MAX` if the sender believes that the receiver has left.
     pub(crate) to_exceed: Option<Incarnation>,
 }
 

@@ -66,7 +66,8 @@ pub(crate) struct Welcome {
     pub(crate) rejection: Option<SeedRejection>,
 }
 
-/// A seed that has rejected the sender of a Welcome, or one of its peers.
+/// Reports that a seed has rejected either the sender of the [`Welcome`] or one of the sender's
+/// peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct SeedRejection {
@@ -102,11 +103,12 @@ impl RefusalBody {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) enum Notice {
-    /// A newer session used the name but is no longer up. The receiver should supersede it.
+    /// A newer session used the name but is no longer up. The receiver should switch to an even
+    /// newer session.
     Superseded { session: Session },
-    /// A newer session is believed to be up at `holder`. The receiver should give up the name if
-    /// the holder answers, and supersede the session otherwise.
+    /// A newer session is believed to be running at `holder`. If the holder answers, the receiver
+    /// should give up the name. Otherwise, the receiver should switch to an even newer session.
     Conflict { session: Session, holder: Endpoints },
-    /// Another process claimed the name, and was refused or must give it up.
+    /// Another process claimed the name. That process has been refused or must give up the name.
     Claimed { claimant: SocketAddr },
 }

@@ -5,7 +5,8 @@ use bincode::{BorrowDecode, Encode};
 use crate::{Claim, ClaimId, Instant, LeaseTime, Subject, Term};
 
 /// The maximum number of claims in a voter's roster. This is twice the participant limit, because a
-/// crashed instance's claim overlaps with its replacement's for one lease.
+/// crashed instance's claim stays on the roster until its lease expires, alongside the claim of the
+/// new instance.
 pub(crate) const MAX_CLAIMS: usize = 2 * crate::MAX_PARTICIPANTS;
 
 /// The maximum number of claims per datagram, chosen to fit the minimum MTU even with

@@ -15,7 +15,8 @@ const FRAGMENT_BYTES: usize = 272;
 /// fetches it once instead of receiving it from every neighbour.
 const MAX_BROADCAST_FRAGMENTS: usize = 3;
 
-/// The exclusive upper bound on versions and message numbers, so that adding two can't overflow.
+/// The exclusive upper bound on versions and message numbers. It ensures that the sum of two such
+/// numbers can't overflow.
 pub(crate) const MAX_NUMBER: u64 = 1 << 62;
 
 /// The member and session that published a record or message.
@@ -32,7 +33,7 @@ pub(crate) struct Origin {
 pub(crate) enum ContentKind {
     Record,
     Message,
-    /// The difference between two consecutive record versions, numbered after the newer version.
+    /// The difference between two consecutive record versions. It has the newer version's number.
     Delta,
 }
 
@@ -206,9 +207,9 @@ pub(crate) enum Item {
 }
 
 impl Item {
-    /// Returns the items for broadcasting a record or message. Messages are always sent in full
-    /// rather than offered, so that the send budget paces the publisher
-    /// (`long_messages_arrive_without_missed`).
+    /// Returns the items for broadcasting a record or message. A large record is only announced
+    /// with an `Offer`. Messages are sent in full, so that the send rate limit slows down a fast
+    /// publisher (see the test `long_messages_arrive_without_missed`).
     pub(crate) fn broadcast_of(id: ContentId, content: &[u8]) -> Vec<Self> {
         match id.kind {
             ContentKind::Record | ContentKind::Delta => Self::offer_if_long(id, content),

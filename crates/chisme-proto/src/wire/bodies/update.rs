@@ -38,8 +38,8 @@ pub(crate) enum UpdateState {
 }
 
 impl Update {
-    /// Returns an update with this status. For a Down, [`with_cause`](Self::with_cause) adds the
-    /// cause.
+    /// Creates an update with the given status. Use [`with_cause`](Self::with_cause) to add the
+    /// cause to a `Down` update.
     pub(crate) fn new(
         name: NodeName,
         session: Session,
@@ -64,7 +64,7 @@ impl Update {
         self
     }
 
-    /// Sets the cause, if the update is a Down.
+    /// Sets the cause if this is a `Down` update.
     pub(crate) fn with_cause(mut self, cause: DownCause) -> Self {
         if let UpdateState::Down(known) = &mut self.state {
             **known = cause;
@@ -72,7 +72,7 @@ impl Update {
         self
     }
 
-    /// Sets the number of the member's last message, if the update is a Left.
+    /// Sets the member's last message number if this is a `Left` update.
     pub(crate) const fn with_last_number(mut self, number: u64) -> Self {
         if let UpdateState::Left(known) = &mut self.state {
             *known = number;
@@ -80,7 +80,7 @@ impl Update {
         self
     }
 
-    /// Returns the member's last message number, if the update is a Left.
+    /// Returns the member's last message number if this is a `Left` update.
     pub(crate) const fn last_number(&self) -> Option<u64> {
         match self.state {
             UpdateState::Left(number) => Some(number),

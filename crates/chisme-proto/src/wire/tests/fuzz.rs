@@ -227,7 +227,7 @@ fn written(sender: &Sender, body: &Body<'_>) -> Vec<u8> {
     bytes.split_off(HEADER_LEN)
 }
 
-/// Tries to parse `bytes` as every kind, and checks that whatever parses round-trips without
+/// Tries to parse `bytes` as every kind and checks that whatever parses round-trips without
 /// growing.
 pub(super) fn parse_as_each_kind(bytes: &[u8]) {
     for kind in (0..=u8::MAX).filter_map(Kind::from_u8) {

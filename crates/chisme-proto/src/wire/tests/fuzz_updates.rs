@@ -19,7 +19,8 @@ proptest! {
         assert_eq!(parse_updates(&bytes).expect("we wrote it"), updates[..count]);
         assert!(count == 1 || (count > 1 && bytes.len() <= room));
         if let Some(next) = updates.get(count) {
-            // Add 1 because the packer reserves three bytes for the count, while Updates uses two.
+            // Add 1 because `pack` reserves three bytes for the count, but an Updates body uses
+            // only two.
             assert!(bytes.len() + 1 + encoded_len(next) > room, "another update fits");
         }
     }
@@ -53,7 +54,8 @@ fn body_length_must_match_its_updates() {
 
 #[test]
 fn invalid_update_is_malformed() {
-    // The state is the last byte of the shortest update. In a Down, the reason byte follows it.
+    // The offset of the state, which is the last byte of the shortest update. In a `Down` update,
+    // the reason byte follows it.
     const STATE: usize = 2 + MIN_UPDATE_LEN - 1;
     for (state, offset, unknown) in
         [(MemberState::Left, STATE, 5), (MemberState::Down, STATE + 1, 4)]

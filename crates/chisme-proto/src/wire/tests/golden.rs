@@ -24,7 +24,8 @@ fn paragraph<'a>(fixture: &'a str, name: &str) -> Option<&'a str> {
     Some(rest.split_once("\n\n").map_or(rest, |(paragraph, _)| paragraph).trim_end())
 }
 
-/// Fails if the paragraph `name` differs from `found`, and prints the new paragraph.
+/// Asserts that the fixture's paragraph `name` equals `found`. On failure, prints the new
+/// paragraph.
 pub(crate) fn check(fixture: &str, name: &str, found: &str) {
     let expected = paragraph(fixture, name);
     assert!(expected == Some(found), "expected {expected:?}, found\n[{name}]\n{found}\n");

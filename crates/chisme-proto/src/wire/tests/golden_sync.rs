@@ -61,7 +61,7 @@ fn buckets_and_next() {
     check_body("sync: next", next);
 }
 
-/// Returns the first and the last of 64 buckets.
+/// Returns a set containing the first and last of 64 buckets.
 fn first_and_last() -> BucketSet {
     BucketSet::from_words(&[1 << 63 | 1]).expect("one word is possible")
 }

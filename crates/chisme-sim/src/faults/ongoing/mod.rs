@@ -211,8 +211,8 @@ impl Ongoing {
             }
         }
         if swap_addresses {
-            // Rotate the addresses: each machine gets the next one's, and the last gets the
-            // first's.
+            // Rotate the addresses: each machine takes the address of the next machine, wrapping
+            // around at the end.
             for pair in self.nodes.windows(2) {
                 world.exchange_addresses(pair[0], pair[1]);
             }
@@ -259,8 +259,9 @@ impl Ongoing {
         (0..self.count).filter(|peer| peer % self.zones == node % self.zones).collect()
     }
 
-    /// Reapplies this fault's setting if it is still active. Ending another fault of the same kind
-    /// resets the setting on any machines that the two share.
+    /// Reapplies this fault's setting if the fault is still active and of the same kind as `ended`.
+    /// This is needed because ending a fault resets the setting even on machines that another fault
+    /// still affects.
     pub(super) fn reapply_setting(&self, ended: &Fault, world: &mut World) {
         let is_active = self.began.is_some() && self.ended.is_none();
         if is_active && self.timed.fault.key() == ended.key() {
@@ -268,8 +269,8 @@ impl Ongoing {
         }
     }
 
-    /// Removes the fault's network rules and tallies its outstanding effects. A clock step
-    /// persists, so it also counts processes that start after the fault has ended.
+    /// Removes the fault's network rules and updates its effect counts. A clock step is never
+    /// undone, so its count includes processes that started after the fault ended.
     pub(super) fn count_effects(&mut self, world: &mut World) {
         for id in std::mem::take(&mut self.rules) {
             self.end_rule(id, world);
@@ -338,7 +339,8 @@ impl Ongoing {
         vec![(fault.to_string(), self.effects)]
     }
 
-    /// Counts the initially idle machines that started a process while a twin was using their name.
+    /// Counts the name conflicts that arose during the fault: a machine that had no process at
+    /// first started one while its twin was using the same name.
     fn late_duplicate_names(&self, world: &World) -> u64 {
         let mut doubles = 0;
         for (&node, &twin) in self.nodes.iter().zip(&self.twins) {
@@ -382,7 +384,7 @@ impl Ongoing {
         self.disturb(Disturbance::Impaired(self.nodes.clone()), world);
     }
 
-    /// Applies an action to each process, and counts the processes for which it succeeded.
+    /// Applies an action to each process and counts the processes for which it succeeded.
     pub(super) fn apply_to_each(
         &mut self,
         world: &mut World,
@@ -397,7 +399,7 @@ impl Ongoing {
         self.effects += self.processes.len() as u64;
     }
 
-    /// Calls `how` on each affected process that hasn't been restarted since.
+    /// Calls `how` on each affected process, unless it was restarted during the fault.
     fn resume(&self, world: &mut World, how: impl Fn(&mut World, usize)) {
         for &(node, run) in &self.processes {
             if world.hosts[node].run == run {
@@ -513,7 +515,7 @@ impl Ongoing {
         Scope::Parts(part_of)
     }
 
-    /// Removes a network rule, and adds its effect counts to the fault's totals.
+    /// Removes a network rule and adds its effect counts to the fault's totals.
     pub(super) fn end_rule(&mut self, id: RuleId, world: &mut World) {
         let effects = world.end_rule(id);
         self.link_effects += effects;

@@ -63,8 +63,9 @@ impl Ongoing {
         self.nodes.iter().map(|&node| topology.dropped(node, subnet)).sum()
     }
 
-    /// Records a disturbance for each pair of nodes that no subnet connects any more. Pairs that
-    /// still have a path are left out, so a Down between them counts as a false positive.
+    /// Records a disturbance for each pair of nodes that is no longer connected by any subnet. If
+    /// two nodes are still connected and one declares the other down, that counts as a false
+    /// positive.
     fn separate_unconnected(&mut self, world: &mut World) {
         for node in self.nodes.clone() {
             let Some(topology) = &world.topology else { return };

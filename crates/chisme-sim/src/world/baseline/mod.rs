@@ -40,8 +40,8 @@ pub(crate) struct Baseline {
     suspects: usize,
     outputs: VecDeque<Output>,
     stopped: bool,
-    /// A random fraction of `u16::MAX` by which `assume` scales the initial timers, to stagger the
-    /// nodes.
+    /// A random value that staggers the nodes' timers: `assume` scales the initial delays by `phase
+    /// / u16::MAX`.
     phase: u16,
 }
 
@@ -54,8 +54,8 @@ enum Due {
 type Effects = AccumulatingRuntime<Id>;
 
 impl Baseline {
-    /// Creates a node tuned for about `cluster` members. `local` is the view that a production node
-    /// would publish of itself.
+    /// Creates a node tuned for a cluster size of about `cluster`. `local` is the view that a
+    /// production node would publish of itself.
     pub(crate) fn new(
         cluster: NonZeroU32,
         identity: &Identity,

@@ -5,9 +5,9 @@
 //! does not affect the others, so two runs that differ in one setting share all other random
 //! choices.
 //!
-//! The alternatives cost more: a generator per link would be a million generators for a thousand
-//! nodes, and a ChaCha8 block per datagram takes 72 ns instead of 10 ns [measured], 3 % of an
-//! event.
+//! The alternatives cost more. With one generator per link, a thousand nodes would need a million
+//! generators. Computing a ChaCha8 block per datagram takes 72 ns instead of 10 ns [measured], or
+//! about 3 % of the time spent on an event.
 
 use std::time::Duration;
 
@@ -61,7 +61,7 @@ impl Stream {
         least + Duration::from_nanos(self.below(nanos(most.saturating_sub(least)) + 1))
     }
 
-    /// Returns an exponentially distributed duration with this mean.
+    /// Returns an exponentially distributed duration with the given mean.
     ///
     /// Uses only comparisons (von Neumann, 1951), because logarithms differ between platforms.
     pub(crate) fn exponential(&mut self, mean: Duration) -> Duration {
@@ -133,7 +133,7 @@ mod tests {
         times.sort_unstable();
         let mean = times.iter().sum::<Duration>() / 20_000;
         assert!((micros(9_700)..micros(10_300)).contains(&mean), "{mean:?}");
-        // The median is ln 2 times the mean.
+        // The median of an exponential distribution is `ln(2) * mean`.
         assert!((micros(6_700)..micros(7_160)).contains(&times[10_000]), "{:?}", times[10_000]);
     }
 

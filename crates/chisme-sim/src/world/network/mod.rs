@@ -69,8 +69,8 @@ pub struct Network {
     segments: u32,
     rules: Vec<Rule>,
     last_rule: u32,
-    /// Datagram counts per link, indexed by sender + 1 and keyed by receiver. Row 0 is for
-    /// [`NOBODY`].
+    /// The number of datagrams sent on each link, as `sent[sender + 1][receiver]`. Row 0 is for the
+    /// sender [`NOBODY`].
     sent: Vec<FastMap<u32, u32>>,
     /// The loss burst state, keyed by rule, sender and receiver.
     bursts: BTreeMap<(RuleId, usize, usize), BurstState>,
@@ -90,7 +90,7 @@ struct BurstState {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Lost,
-    /// Held back while the link is clogged. The latency counts from the release.
+    /// Held back while the link is clogged. The latency applies once the datagram is released.
     Held(Delivery),
     /// Rejected by the receiver's firewall after the given latency.
     Rejected(Duration),
@@ -138,7 +138,7 @@ struct PendingDelivery {
     latency: Option<Latency>,
     /// The queueing delay on bandwidth-limited links.
     queued: Duration,
-    /// How many extra latency samples to add to the delay, to reorder the datagram.
+    /// The number of extra random latencies to add, so that later datagrams can overtake this one.
     reordered: u32,
     is_duplicated: bool,
     replayed_after: Option<Duration>,
@@ -394,7 +394,7 @@ struct RuleDice<'a> {
 }
 
 impl RuleDice<'_> {
-    /// Returns `true` with probability `part`, and counts the hit for `setting`.
+    /// Returns `true` with probability `part` and counts the hit for `setting`.
     fn hit(&mut self, setting: Setting, part: Option<f64>) -> bool {
         let mut stream = self.draw.stream(number_of(self.rule, setting));
         let is_affected = stream.chance(part.unwrap_or(0.0));

@@ -47,7 +47,7 @@ impl NodeSet {
 pub(crate) enum Scope {
     /// From the first set of machines to the second.
     Between(NodeSet, NodeSet),
-    /// Between these machines and all others, in both directions.
+    /// Between the given machines and all others, in both directions.
     Across(NodeSet),
     /// Between machines on different sides of a partition. The vector gives each machine's side.
     /// Side 0 reaches every side, and machines beyond the end of the vector are isolated.
@@ -73,7 +73,7 @@ impl Scope {
     }
 }
 
-/// Toggles a rule every `period`, starting in the on state at `since`.
+/// Switches a rule on at `since`, then toggles it every `period`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pulse {
     pub(crate) since: Instant,

@@ -110,8 +110,8 @@ fn bursts_lose_the_expected_fraction() {
     let all = lost.iter().filter(|&&lost| lost).count();
     assert!((18_000..22_000).contains(&all), "a tenth: {all}");
     let bursts = lost.windows(2).filter(|pair| !pair[0] && pair[1]).count();
-    // Expect about 2,000 bursts of ten datagrams each. Independent losses would produce about
-    // 18,000.
+    // Expect about 2,000 bursts of ten lost datagrams each. If losses were independent, there would
+    // be about 18,000 much shorter bursts.
     assert!((1_600..2_300).contains(&bursts), "{bursts}");
 }
 

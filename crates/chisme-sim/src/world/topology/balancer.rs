@@ -12,7 +12,7 @@ use crate::secs;
 /// The RNG stream for backend selection, distinct from every machine's stream.
 const CHOICES: u64 = u64::MAX - 3;
 
-/// Forwards each new flow to a random backend, and rewrites replies to come from the virtual
+/// Forwards each new flow to a random backend and rewrites replies to come from the virtual
 /// address.
 #[derive(Debug)]
 pub(super) struct Balancer {

@@ -52,7 +52,7 @@ impl Flows {
         self.translations.get(&ends).is_some_and(|translation| translation.until >= now)
     }
 
-    /// Translates `ends`, and refreshes the flow's idle timeout in both directions. Returns `None`
+    /// Translates `ends` and refreshes the flow's idle timeout in both directions. Returns `None`
     /// if no unexpired flow matches.
     pub(super) fn translate(&mut self, ends: Ends, now: Instant) -> Option<Ends> {
         if !self.has(ends, now) {

@@ -81,7 +81,7 @@ pub(crate) struct Arrival {
 }
 
 impl Topology {
-    /// Adds an empty subnet, and returns its index.
+    /// Adds an empty subnet and returns its index.
     pub(crate) fn add_subnet(&mut self, settings: SubnetSettings) -> usize {
         let number = u8::try_from(self.subnets.len()).expect("a topology has few subnets");
         self.subnets.push(Subnet::new(number, settings));
@@ -136,8 +136,8 @@ impl Topology {
         true
     }
 
-    /// Assigns a new address to each of a machine's interfaces. A NAT keeps its external address,
-    /// because it models a separate host.
+    /// Assigns a new address to each of a machine's interfaces. If the machine is behind a NAT, the
+    /// external address stays the same because the NAT is a separate host.
     pub(crate) fn readdress(&mut self, machine: usize) {
         for interface in &mut self.interfaces[machine] {
             self.machine_by_ip.remove(&interface.ip);
@@ -367,7 +367,7 @@ impl Topology {
         subnets
     }
 
-    /// Returns whether an outgoing datagram may pass, and counts it as dropped otherwise.
+    /// Returns whether an outgoing datagram may pass. If not, counts it as dropped.
     fn lets_out(&mut self, machine: usize, subnet: usize) -> bool {
         let Some(barriers) = self.barriers.get_mut(&(machine, subnet)) else { return true };
         let is_dropped = barriers.broken > 0;
@@ -375,8 +375,7 @@ impl Topology {
         !is_dropped
     }
 
-    /// Returns whether an incoming datagram for `port` may pass, and counts it as dropped
-    /// otherwise.
+    /// Returns whether an incoming datagram for `port` may pass. If not, counts it as dropped.
     fn lets_in(&mut self, machine: usize, subnet: usize, port: u16) -> bool {
         let Some(barriers) = self.barriers.get_mut(&(machine, subnet)) else { return true };
         let is_dropped = barriers.broken > 0 || barriers.firewalls > 0 && port == DEFAULT_PORT;

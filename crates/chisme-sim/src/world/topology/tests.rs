@@ -7,7 +7,7 @@ fn plain() -> SubnetSettings {
     SubnetSettings::shared("lan")
 }
 
-/// Adds a subnet, and attaches `machines` to it.
+/// Adds a subnet and attaches `machines` to it.
 fn subnet(topology: &mut Topology, settings: SubnetSettings, machines: &[usize]) -> usize {
     let subnet = topology.add_subnet(settings);
     for &machine in machines {

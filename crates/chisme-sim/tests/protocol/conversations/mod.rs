@@ -72,7 +72,7 @@ impl Conversation {
         String::new()
     }
 
-    /// Runs for `time`, and returns a transcript of datagrams and events. Repeated datagrams
+    /// Runs for `time` and returns a transcript of datagrams and events. Repeated datagrams
     /// between two events are collapsed into one line.
     fn show(&mut self, time: Duration) -> String {
         let begun = self.cluster.now();
@@ -145,7 +145,7 @@ impl Conversation {
     }
 }
 
-/// Describes a membership change, including the cause for a Down event.
+/// Describes a membership change. For a `Down` event, includes the cause.
 fn membership_change(event: &Event) -> Option<String> {
     let change = describe(event)?;
     if let Event::Down(member) = event
@@ -173,7 +173,7 @@ fn duration(text: &str) -> Duration {
     }
 }
 
-/// Runs the commands in `text`, and returns the text with each expected block replaced by the
+/// Runs the commands in `text` and returns the text with each expected block replaced by the
 /// actual output.
 fn replay(text: &str) -> String {
     let mut conversation = Conversation::new();

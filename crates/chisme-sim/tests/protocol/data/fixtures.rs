@@ -5,7 +5,7 @@ use std::time::Duration;
 use chisme_proto::{Instant, Received, RecordEdit};
 use chisme_sim::{Simulation, millis, secs};
 
-/// Forms a cluster, and lets it settle for ten seconds.
+/// Forms a cluster and lets it settle for ten seconds.
 pub(crate) fn settled(nodes: usize, seed: u64) -> Simulation {
     let seeds = ["n0", "n1"];
     let mut cluster = Simulation::builder().nodes(nodes).seed_nodes(&seeds).rng_seed(seed).formed();
@@ -20,8 +20,8 @@ pub(crate) fn texts(cluster: &Simulation, of: &str) -> Vec<String> {
     texts
 }
 
-/// Returns what a node received from `since` onward: the text of each message, and `missed` for
-/// each `Missed`.
+/// Returns the text of each message that a node received at or after `since`. A `Missed`
+/// notification appears as the string "missed".
 pub(crate) fn read_since(cluster: &Simulation, of: &str, since: Instant) -> Vec<String> {
     let mut texts = Vec::new();
     for (_, received) in cluster.received_by(of).iter().filter(|(at, _)| *at >= since) {

@@ -102,7 +102,8 @@ impl Run {
     }
 }
 
-/// Describes each message that `reader` skipped without getting `Missed` in its place.
+/// Describes each message for which `reader` received neither the message itself nor a `Missed`
+/// notification.
 fn silent_gaps(reader: &Reader, sent: &[Sent]) -> Vec<String> {
     let mut gaps = Vec::new();
     let mut last_missed = Instant::default();
@@ -120,7 +121,8 @@ fn silent_gaps(reader: &Reader, sent: &[Sent]) -> Vec<String> {
         let first_skipped = before.map_or(0, |(previous, _)| previous + 1).min(number);
         let is_warned = before.is_none_or(|(_, is_warned)| is_warned);
         for due in &sent[first_skipped..number] {
-            // The guarantee only covers sender sessions that the reader had already seen as up.
+            // A gap only has to be reported if the reader had already seen the sending process come
+            // up.
             let is_known = reader.met.get(&due.session).is_some_and(|met| met <= at);
             let is_due = due.sender == sender && due.is_confirmed && is_known;
             if is_due && !(is_warned && last_missed >= due.at) {
@@ -166,8 +168,8 @@ fn missed_is_not_reported_long_after_the_faults() {
     }
 }
 
-/// All nodes but one restart, and the sender's clock is set back. Its new session is therefore
-/// lower than its old session, which only the frozen node remembers.
+/// One node is frozen while all the others restart. The sender's clock is set back, so its new
+/// session ID is lower than its old one. Only the frozen node remembers the old session.
 #[test]
 fn message_from_unknown_old_session_is_not_delivered_out_of_order() {
     for seed in few_seeds(10, 40) {

@@ -25,7 +25,7 @@ fn host_record(host: usize, services: u16) -> Record {
     (0..services).map(|number| shop(host, number)).fold(Record::default(), Record::with_service)
 }
 
-/// Returns a settled cluster in which each node registers `services` services.
+/// Returns a settled cluster in which each node registers the given number of services.
 fn hosts(nodes: usize, services: u16, seed: u64) -> Simulation {
     let builder = Simulation::builder().nodes(nodes).rng_seed(seed);
     let builder =

@@ -21,7 +21,7 @@ fn term_of(cluster: &Simulation, label: &str) -> Option<Term> {
     }
 }
 
-/// Campaigns or renews on each node for ten seconds, as an application would.
+/// Runs for ten seconds while each node campaigns or renews its lease, as an application would.
 fn run_candidates(cluster: &mut Simulation, labels: &[&str]) {
     for _ in 0..50 {
         for label in labels {
@@ -47,7 +47,7 @@ fn all_grants(cluster: &Simulation) -> Vec<(Instant, Term, Instant)> {
     grants
 }
 
-/// Freezes three successive leaders, and checks that terms increase and never overlap.
+/// Freezes three successive leaders and checks that terms increase and never overlap.
 fn replace_frozen_leaders(cluster: &mut Simulation) {
     for label in NODES {
         let goal = Goal::Lead("job".to_owned());
@@ -80,8 +80,8 @@ fn frozen_leader_is_replaced_after_its_term() {
     builder.check(few_seeds(3, 50), replace_frozen_leaders);
 }
 
-/// Terms increase despite clock skew, because any two majorities of the three candidates share a
-/// voter.
+/// Terms are derived from the wall clock, but must increase even if clocks are skewed. This holds
+/// because any two majorities overlap, so at least one voter knows the previous term.
 #[test]
 fn term_increases_despite_clock_skew() {
     let builder = Simulation::builder().configure(|number, setup| {
@@ -90,8 +90,8 @@ fn term_increases_despite_clock_skew() {
     builder.check(few_seeds(3, 50), replace_frozen_leaders);
 }
 
-/// Returns the claims known to a node and its own claim, or `None` if the node may not currently
-/// serve keys.
+/// Returns all the claims that a node knows about, along with the node's own claim. Returns `None`
+/// if the node is not currently allowed to serve keys.
 fn settled_claims(cluster: &Simulation, label: &str) -> Option<(Vec<ClaimId>, ClaimId)> {
     let grant = cluster.log(label).grants.last()?.2.as_ref()?;
     let Right::AssignKeys { claims, own: OwnClaim::Settled(own) } = &grant.right else {

@@ -82,7 +82,7 @@ fn member_without_a_record_is_not_awaited() {
     assert!(cluster.members("late").iter().all(|member| member.is_record_known));
 }
 
-/// Starts node `far`, and lowers the MTU so that its record fragments are dropped while other
+/// Starts node `far` and lowers the MTU so that its record fragments are dropped while other
 /// traffic passes.
 fn start_member_with_blocked_record(cluster: &mut Simulation) -> FaultId {
     cluster.setup("far").config.record = tagged(&"x".repeat(2_000));

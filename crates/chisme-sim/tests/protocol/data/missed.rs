@@ -195,8 +195,8 @@ fn missed_comes_before_the_messages_of_a_restarted_sender() {
 fn order_is_preserved_when_the_sender_changes_session() {
     for seed in few_seeds(3, 20) {
         let mut cluster = settled(3, seed);
-        // Leave a future-dated session in the cluster, which forces the next `job` process to
-        // switch sessions when it joins.
+        // Run `job` once with its clock an hour ahead. The cluster remembers that session, so the
+        // next `job` process has to switch to a newer session when it joins.
         cluster.setup("job").clock_offset = 3_600;
         cluster.start("job");
         cluster.run_for(secs(1));

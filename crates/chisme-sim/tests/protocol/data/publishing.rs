@@ -14,7 +14,7 @@ fn answer(
     answers.find(|(answered, _)| *answered == request).map(|(_, result)| *result)
 }
 
-/// Publishes a message, and waits for the result.
+/// Publishes a message and waits for the result.
 fn publish(cluster: &mut Simulation, label: &str) -> Result<(), PublishError> {
     let request = cluster.publish(label, "cache", "text");
     cluster

@@ -9,7 +9,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::fixtures::{settled, stream, texts};
 
-/// Publishes one message, and returns how long it takes to reach every node.
+/// Publishes one message and returns how long it takes to reach every node.
 fn spread(cluster: &mut Simulation, from: &str, text: &str) -> Duration {
     let since = cluster.now();
     cluster.publish(from, "cache", text);
@@ -262,7 +262,7 @@ fn no_message_is_silently_lost_under_random_faults() {
             for n in 0..rng.random_range(0..5) {
                 let from = format!("n{}", rng.random_range(0..10));
                 if cluster.is_running(&from) && frozen.as_ref() != Some(&from) {
-                    // Pad some messages, so that they have to be fragmented.
+                    // Pad some messages so that they have to be fragmented.
                     let padding = if n == 0 && round % 5 == 0 { 250 * round } else { 0 };
                     cluster.publish(&from, "cache", &format!("{round}.{n}{}", "-".repeat(padding)));
                 }

@@ -85,7 +85,8 @@ fn sync_repairs_a_missed_record_change() {
         cluster.edit_record("n0", merge("zone", "eu-1"));
         known_after(&mut cluster, "n0", secs(2));
         cluster.run_for(secs(20));
-        // Isolate n3 long enough to miss the updates, but not long enough to be declared down.
+        // Isolate n3 long enough for it to miss the updates, but not so long that it is declared
+        // down.
         cluster.isolate("n3");
         cluster.edit_record("n0", merge("zone", "eu-2"));
         cluster.edit_record("n1", large(1));

@@ -1,4 +1,4 @@
-//! Each node reports a crashed member as Down once, and reports no other member as Down.
+//! Each node reports a crashed member as down exactly once and never reports a healthy member.
 
 use std::time::Duration;
 
@@ -65,8 +65,8 @@ fn crash_right_after_joining_is_detected() {
     }
 }
 
-/// Crashes n1, then crashes its first accuser half a second into the suspicion. Returns the time
-/// from that suspicion until all survivors report n1 down.
+/// Crashes n1, waits for a node to suspect it, and crashes that node half a second later. Returns
+/// the time from the first suspicion until all survivors report n1 down.
 fn detection_after_accuser_crash(seed: u64) -> Duration {
     let mut cluster = Simulation::of(16, seed);
     cluster.expect_complete_within(secs(10));
@@ -93,9 +93,9 @@ fn detection_after_accuser_crash(seed: u64) -> Duration {
 fn crash_of_accuser_does_not_restart_detection() {
     let mut took: Vec<Duration> = few_seeds(8, 40).map(detection_after_accuser_crash).collect();
     took.sort_unstable();
-    // Another node takes over after one suspicion timeout, then probes for one probe period plus a
-    // second timeout. In about 1 of 40 runs, no node takes over at first, which adds a third
-    // timeout.
+    // Detection usually takes two suspicion timeouts and a probe period: one timeout until another
+    // node takes over from the crashed accuser, and the rest for that node's own probes. In about 1
+    // run in 40, the takeover is delayed by a third timeout.
     let usual = took[took.len() * 3 / 4];
     assert!(usual < Duration::from_millis(6_700), "{took:?}");
     assert!(took.last() < Some(&Duration::from_millis(8_500)), "{took:?}");

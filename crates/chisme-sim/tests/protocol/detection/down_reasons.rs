@@ -1,4 +1,4 @@
-//! Every Down event carries a reason, and names the node that detected the failure.
+//! Every `Down` event carries a reason and names the node that detected the failure.
 
 use std::collections::BTreeMap;
 

@@ -88,7 +88,7 @@ fn sync_reports_a_missed_down() {
         let since = cluster.now();
         cluster.crash("n5");
         cluster.expect_within(secs(20), "a node suspects n5", |c| c.count("suspect n5", since) > 0);
-        // Isolate n0, so that it misses the broadcast that n5 is down.
+        // Isolate n0 so that it misses the broadcast that n5 is down.
         cluster.isolate("n0");
         cluster.run_for(secs(5));
         cluster.heal();
@@ -98,9 +98,9 @@ fn sync_reports_a_missed_down() {
     }
 }
 
-// Only the stalled node sees the crashed node's last refutation, so it ignores its peers' Down
-// updates, which carry an older incarnation. Without anti-entropy, it might probe 127 other members
-// before it notices the crash.
+// A node refutes a suspicion and then crashes, and only one stalled peer sees the refutation. That
+// peer ignores the `Down` updates that follow because they carry an older incarnation. Without
+// anti-entropy, it might probe 127 other members before noticing the crash.
 #[test]
 fn last_refutation_does_not_hide_a_crash() {
     let text = r#"

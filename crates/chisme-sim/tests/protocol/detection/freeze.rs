@@ -47,8 +47,8 @@ fn process_may_freeze_for_ten_seconds() {
     }
 }
 
-/// The book guarantees the first Down 11 to 13 s after the freeze, and that all other members
-/// follow within a second.
+/// Checks a guarantee from the book: a frozen process is first declared down after 11 to 13 s, and
+/// all other members report it within another second.
 #[test]
 fn hung_process_is_down_everywhere_within_a_second() {
     for nodes in [2, 5, 64] {
@@ -85,8 +85,9 @@ fn one_broken_link_does_not_cut_a_freeze_short_for_others() {
     }
 }
 
-/// The minority rejoins with stale Down updates about the whole majority. Host probes are disabled,
-/// so only the verification timeout protects the paused member.
+/// When the partition heals, the minority spreads stale `Down` updates about the majority,
+/// including the paused n11. Host probes are disabled, so n11 stays up only if its peers wait long
+/// enough when they verify those updates.
 #[test]
 fn pause_while_a_partition_heals_causes_no_down() {
     for seed in few_seeds(4, 20) {

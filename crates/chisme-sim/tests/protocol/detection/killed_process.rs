@@ -1,4 +1,4 @@
-//! Processes that exit while their host stays up, and lifelines that break for other reasons.
+//! Tests process exits on hosts that stay up, as well as lifelines that break for other reasons.
 
 use chisme_proto::{Command, Instant};
 use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
@@ -104,8 +104,8 @@ fn lifelines_return_soon_after_a_firewall_has_reset_them() {
     }
 }
 
-/// n0's firewall rejects every member except n1, so the rejected members see what looks like a
-/// process exit.
+/// n0's firewall rejects traffic from every member except n1. To the rejected members, it looks as
+/// if n0's process has exited.
 #[test]
 fn member_allowed_through_a_firewall_reports_no_down() {
     for seed in few_seeds(4, 20) {
@@ -122,7 +122,8 @@ fn member_allowed_through_a_firewall_reports_no_down() {
     }
 }
 
-/// At this latency, an indirect probe takes longer than the detector's shortest timeouts.
+/// The latency in this test is so high that an indirect probe takes longer than the detector's
+/// shortest timeouts.
 #[test]
 fn firewall_of_a_distant_member_causes_no_down() {
     for seed in few_seeds(3, 10) {

@@ -128,7 +128,7 @@ fn distant_member_returns_after_a_partition() {
     for (round_trip, down_after) in [(600, secs(4)), (950, secs(4)), (1_500, secs(16))] {
         for seed in few_seeds(2, 10) {
             let mut cluster = formed(4, &detector(down_after), seed);
-            // Crash the seed, so that the partition can only heal by reconnecting to down members.
+            // Crash the seed so that the partition can only heal by reconnecting to down members.
             cluster.crash("n0");
             set_round_trip(&mut cluster, millis(round_trip));
             cluster.isolate("n3");

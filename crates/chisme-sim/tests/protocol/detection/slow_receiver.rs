@@ -49,26 +49,27 @@ fn slow_readers_cause_no_down() {
     assert_no_down("first(6)", r#"{ min = "500ms", max = "2500ms" }"#, 0.05, 4);
 }
 
-// The probe fails after one second, and the suspicion expires 2.1 s later. The suspect learns of
-// the suspicion 0.3 s too late to refute it, but acks the last retransmitted probe with 0.7 s to
-// spare.
+// The slow node receives everything 2.4 s late, but a suspicion lasts only 2.1 s, so its refutation
+// would be 0.3 s too late. However, its ack to the last retransmitted probe arrives 0.7 s before
+// the deadline, which buys it time to refute.
 #[test]
 fn late_ack_leaves_time_to_refute() {
     assert_no_down("first(1)", r#""2400ms""#, 0.0, 4);
 }
 
-// Between two slow nodes, an Ack takes 3.8 s and would miss the suspicion timeout. The accuser
-// waits longer, because late answers from all its peers show that it is slow itself.
+// A round trip between two slow nodes takes 3.8 s, which exceeds the suspicion timeout. Since
+// replies from all peers arrive late, the accuser should conclude that it is slow itself and wait
+// longer.
 #[test]
 fn slow_readers_wait_longer_before_down() {
     let scenario = late_nodes("first(4)", r#""1900ms""#, 0.0, true);
-    // A smaller sample is noisier, so allow more Downs per run.
+    // A smaller sample is noisier, so allow more down reports per run.
     let (runs, most) = if runs_all() { (20, 8) } else { (5, 4) };
     let mut downs = 0;
     for seed in seeds(runs) {
         downs += run(&scenario, &BTreeMap::new(), seed).figures.downs;
     }
-    // The limit is empirical: 20 runs produced seven Downs.
+    // The limit is empirical: 20 runs produced seven down reports in total.
     assert!(downs <= most, "{downs} downs in {runs} runs");
 }
 

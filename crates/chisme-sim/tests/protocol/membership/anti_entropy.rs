@@ -40,8 +40,8 @@ fn joins_cause_few_sync_rounds() {
             cluster.start(&format!("n{n}"));
             cluster.run_for(millis(100));
         }
-        // Continuous joins must not keep anti-entropy at its minimum interval of 200 ms, which
-        // would give 50 rounds.
+        // Anti-entropy must back off even while nodes keep joining. At its minimum interval of 200
+        // ms, it would run 50 rounds in these 10 s.
         let rounds = cluster.counters("n0").sync_rounds;
         assert!(rounds <= 20, "seed {seed}: {rounds} rounds in 10 s");
         cluster.expect_complete_within(secs(1));

@@ -2,7 +2,7 @@
 
 use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
 
-/// Checks that each node reported each other node as up once, and reported nothing else.
+/// Checks that every node reported exactly one `Up` event per peer and nothing else.
 fn assert_only_ups(cluster: &Simulation, nodes: usize) {
     let start = chisme_proto::Instant::default();
     let ups = cluster.count_kind("up", start);

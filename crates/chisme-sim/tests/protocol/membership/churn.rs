@@ -85,7 +85,7 @@ fn views_agree_when_seeds_exceed_limit() {
         assert!(cluster.up_view("late").is_empty());
         assert_eq!(cluster.count_kind("suspect", Instant::default()), 0);
 
-        // The limit applies only to newcomers, so a partitioned member can still rejoin.
+        // The member limit applies only to newcomers, so a partitioned member can still rejoin.
         cluster.crash("late");
         cluster.isolate("n20");
         cluster.run_for(secs(60));

@@ -89,7 +89,7 @@ fn clock_far_ahead_is_rejected_with_reason() {
     }
 }
 
-/// Every clock in the cluster starts out wrong, and is corrected while the nodes are running.
+/// Every clock in the cluster starts out wrong and is corrected while the nodes are running.
 #[test]
 fn running_nodes_notice_a_corrected_clock() {
     for seed in few_seeds(2, 10) {

@@ -1,4 +1,4 @@
-//! A node that leaves is reported as Left, never as Down.
+//! A graceful leave produces a `Left` event rather than a `Down` event.
 
 use chisme_proto::{Command, Instant, MemberState, StopReason};
 use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
@@ -41,7 +41,8 @@ fn leaving_node_reports_no_changes() {
     }
 }
 
-/// Checks that the first eight nodes have seen the other 24 leave, and none go down.
+/// Checks that the first eight nodes reported the other 24 as having left and reported no member as
+/// down.
 #[track_caller]
 fn expect_24_left(cluster: &mut Simulation, since: Instant) {
     cluster.expect_complete_within(secs(5));
@@ -151,7 +152,7 @@ fn leaving_node_dials_no_seeds() {
     for seed in seeds(5) {
         let mut cluster = Simulation::of(3, seed);
         cluster.expect_complete_within(secs(5));
-        // Freeze both peers, so that n0 keeps running until its leave times out.
+        // Freeze both peers so that n0 keeps running until its leave times out.
         cluster.freeze("n1");
         cluster.freeze("n2");
         cluster.setup("new");
@@ -166,8 +167,8 @@ fn leaving_node_dials_no_seeds() {
     }
 }
 
-/// Relies on a debug assertion that compares foca's member list with the member table after every
-/// input.
+/// The real check is a debug assertion in the node, which compares foca's member list with the
+/// member table after every input.
 #[test]
 fn member_leaves_while_tombstones_are_full() {
     for seed in seeds(3) {

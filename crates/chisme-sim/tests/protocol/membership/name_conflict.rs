@@ -54,8 +54,8 @@ fn newcomer_with_taken_name_is_rejected() {
     }
 }
 
-// After rejecting the newcomer, n0 knows a newer session for the name. It must not report that
-// session to n1, which is still a member and would otherwise change its own session.
+// n0 rejects a newcomer that uses n1's name and has a newer session. n0 must not tell n1 about that
+// session, or n1 would needlessly start a new session of its own.
 #[test]
 fn name_holder_keeps_session_after_rejected_newcomer() {
     for seed in few_seeds(2, 10) {
@@ -71,7 +71,8 @@ fn name_holder_keeps_session_after_rejected_newcomer() {
     }
 }
 
-// If the newcomer runs at a seed address, the name's current holder dials it repeatedly.
+// n1 dials the newcomer that uses its name. In practice, this happens repeatedly if the newcomer
+// runs at a seed address.
 #[test]
 fn name_holder_keeps_session_after_dialling_newcomer() {
     for seed in few_seeds(2, 10) {
@@ -171,8 +172,8 @@ fn duplicate_name_resolves_when_partition_heals() {
     }
 }
 
-/// Returns whether a node has lost a name conflict: it is joining again, is refused and has no
-/// peers.
+/// Returns whether a node has lost a name conflict, meaning that it has no peers and its attempts
+/// to rejoin are refused.
 fn has_given_way(cluster: &Simulation, label: &str) -> bool {
     let health = cluster.connectivity(label);
     health.state == NodeState::Joining && health.is_refused && cluster.up_view(label).is_empty()

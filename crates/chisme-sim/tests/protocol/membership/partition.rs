@@ -21,8 +21,8 @@ fn borrowed(labels: &[String]) -> Vec<&str> {
     labels.iter().map(String::as_str).collect()
 }
 
-/// Asserts that each node in `side` reported exactly one Down and one Up for each node in `other`,
-/// and none for its own side.
+/// Asserts that each node in `side` reported exactly one `Down` and one `Up` event for each node in
+/// `other`, and neither event for the nodes on its own side.
 fn assert_lost_and_regained(
     cluster: &Simulation,
     side: &[String],
@@ -167,7 +167,7 @@ fn partition_shorter_than_detection_is_not_reported() {
         let mut cluster = formed(16, seed);
         let since = cluster.now();
         cluster.partition(&["n0", "n1", "n2", "n3", "n4", "n5", "n6", "n7"]);
-        // Heal while the suspicions are still being gossiped, so that the suspects can refute them.
+        // Heal while the suspicions are still being gossiped so that the suspects can refute them.
         cluster.run_for(millis(1_500));
         cluster.heal();
         cluster.run_for(secs(60));
@@ -396,7 +396,8 @@ fn forgotten_sides_merge_through_seeds() {
 fn one_minute_partition_heals_within_a_second() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(6, seed);
-        // Add a long-dead member, whose reconnect backoff must not delay the merge.
+        // Crash n5 long before the partition. The reconnect backoff that builds up for n5 must not
+        // delay reconnecting to the other members.
         cluster.crash("n5");
         cluster.run_for(secs(1_800));
         cluster.partition(&["n0", "n1"]);

@@ -1,5 +1,5 @@
-//! With `require_seeds`, a node becomes ready only in the right cluster. The seeds list all nodes,
-//! like a Kubernetes headless service.
+//! With `require_seeds`, a node becomes ready only in the right cluster. In these tests, the seed
+//! resolves to every node, like a Kubernetes headless service.
 
 use chisme_proto::NotReady;
 use chisme_sim::{Simulation, few_seeds, keys, millis, secs, seeds};
@@ -118,8 +118,9 @@ fn only_one_of_two_groups_becomes_ready_whenever_they_start() {
     }
 }
 
-/// The only good pod is evicted, and its replacement appears in DNS 15 s later. The replacement has
-/// `had_peers` set, so it waits for its former peers before it becomes ready.
+/// The only pod with the right cookie is evicted, and its replacement appears in DNS 15 s later.
+/// The pod with the wrong cookie must stay unready throughout, even while the replacement waits for
+/// its former peers (`had_peers`).
 #[test]
 fn lone_stranger_does_not_take_over_from_a_lone_good_node() {
     for seed in seeds(10) {

@@ -10,7 +10,7 @@ fn formed(seed: u64) -> Simulation {
     cluster
 }
 
-/// Checks that n0 reported n3 as down, and not as up again.
+/// Checks that n0 reported n3 as down and never reported it as up afterwards.
 fn assert_stays_down(cluster: &mut Simulation, since: chisme_proto::Instant) {
     cluster.expect_complete_within(secs(10));
     cluster.run_for(secs(10));
@@ -27,8 +27,8 @@ fn stale_datagrams_revive_nobody_after_silence() {
         let since = cluster.now();
         let clog =
             cluster.begin_fault("link = { from = 'rest', to = 'node[0]', is = { clog = true } }");
-        // Freeze n3 until it is suspected, so that its refutation queues alive updates on the
-        // clogged links.
+        // Freeze n3 until it is suspected. When it resumes, it refutes the suspicion, and its alive
+        // updates queue up on the clogged links.
         cluster.freeze("n3");
         cluster.run_for(secs(3));
         cluster.thaw("n3");
@@ -47,7 +47,7 @@ fn stale_datagrams_revive_nobody_after_merge() {
         let since = cluster.now();
         let clog = cluster
             .begin_fault("link = { from = 'node[3]', to = 'node[0]', is = { clog = true } }");
-        // Run until n3 has probed every member, so that a probe is queued on the clogged link.
+        // Run until n3 has probed every member so that a probe is queued on the clogged link.
         cluster.run_for(secs(9));
         cluster.isolate("n0");
         cluster.run_for(millis(500));
@@ -67,7 +67,7 @@ fn stale_broadcast_revives_nobody() {
         let since = cluster.now();
         cluster.isolate("n3");
         cluster.run_for(secs(8));
-        // Freeze n0, so that the broadcast about n3's return stays in n0's socket buffer.
+        // Freeze n0 so that the broadcast about n3's return stays in n0's socket buffer.
         cluster.freeze("n0");
         cluster.heal();
         cluster.run_for(secs(3));
@@ -95,8 +95,8 @@ fn partition_with_a_silence(nodes: usize, away: usize, seed: u64) -> Simulation 
 
 #[test]
 fn node_accepts_updates_after_a_silence() {
-    // n0 cannot reach n20. In the first case it can reach the other six returning nodes; in the
-    // second, n20 returns alone.
+    // After the partition heals, n0 still cannot reach n20. In the first case, n20 returns with six
+    // other nodes that n0 can reach. In the second case, n20 returns alone.
     for (away, time) in [(7, secs(5)), (1, secs(12))] {
         for seed in few_seeds(2, 8) {
             let mut cluster = partition_with_a_silence(21, away, seed);

@@ -1,4 +1,5 @@
-//! Members that are down or have left are forgotten, and can return. Their tombstones stay bounded.
+//! Members that are down or have left are eventually forgotten but can still rejoin. The number of
+//! tombstones stays bounded.
 
 use chisme_proto::Rejection;
 use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};

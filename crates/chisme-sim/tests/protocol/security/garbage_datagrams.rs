@@ -24,7 +24,7 @@ fn rejected(counters: &Counters) -> u64 {
     counters.rejections().map(|(_, n)| n).sum()
 }
 
-/// Sends `payloads` to `n1`. Checks that each is counted as rejected, and that no view changes.
+/// Sends `payloads` to `n1`. Checks that each is counted as rejected and that no view changes.
 fn assert_dropped(cluster: &mut Simulation, payloads: &[Vec<u8>]) -> Counters {
     let (before, since) = (rejected(&cluster.counters("n1")), cluster.now());
     for payload in payloads {

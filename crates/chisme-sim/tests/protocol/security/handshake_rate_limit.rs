@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 
 use chisme_sim::{Datagram, Simulation, few_seeds, millis, secs, seeds};
 
-/// Returns a cluster, and over 2,000 distinct Hellos that were sent to `n0` but never delivered.
+/// Returns a cluster along with over 2,000 distinct `Hello` datagrams that were sent to `n0` but
+/// never delivered.
 fn with_hellos(seed: u64) -> (Simulation, Vec<Datagram>) {
     let mut cluster = Simulation::of(4, seed);
     cluster.expect_complete_within(secs(5));
@@ -122,7 +123,7 @@ fn unverified_newcomer_is_not_amplified() {
         let mut cluster = Simulation::of(16, seed);
         cluster.expect_complete_within(secs(5));
         cluster.record_datagrams();
-        // Drop all traffic to the newcomer, so that it can never complete the handshake.
+        // Drop all traffic to the newcomer so that it can never complete the handshake.
         let others: Vec<String> = (0..16).map(|i| format!("n{i}")).collect();
         let others: Vec<&str> = others.iter().map(String::as_str).collect();
         cluster.setup("deaf");

@@ -1,5 +1,5 @@
-//! An attacker without the cookie replays recorded Hellos to every node, faster than nodes answer.
-//! Newcomers must still join, and partitions must still heal.
+//! An attacker without the cookie floods every node with recorded `Hello` datagrams, faster than
+//! the node can answer them. Newcomers must still join and partitions must still heal.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -196,8 +196,8 @@ fn late_refusal_does_not_bring_the_old_cookie_back() {
     }
 }
 
-/// Returns a four-node cluster in which n0 is distributing a new key, and is still waiting for the
-/// partitioned n1.
+/// Returns a four-node cluster in which n0 has started to distribute a new key but is still waiting
+/// for n1, which is partitioned.
 fn with_unfinished_change(seed: u64) -> (Simulation, RequestId) {
     let mut cluster = Simulation::of(4, seed);
     cluster.expect_complete_within(secs(5));
@@ -322,15 +322,15 @@ fn cookie_change_loses_no_member() {
     }
 }
 
-/// Starts a key change on the node `by`, and runs long enough for it to finish or time out.
+/// Starts a key change on the node `by` and runs long enough for it to finish or time out.
 fn order(cluster: &mut Simulation, by: &str, change: KeyChange) {
     let request = RequestId(cluster.now().as_nanos());
     cluster.command(by, Command::ChangeKeys { request, change });
     cluster.run_for(secs(12));
 }
 
-/// n3 has stolen the old cookie, and plants its own key before the operator replaces that cookie.
-/// The test lets n3 accept the new key too, so that it stays a member.
+/// n3 has stolen the old cookie and plants its own key before the operator replaces that cookie.
+/// The test also gives n3 the new key so that it stays a member.
 #[test]
 fn old_cookie_cannot_change_keys() {
     let ring = |cookie: &StretchedCookie| KeyRing::new(cookie, &ClusterName::default());
@@ -370,8 +370,8 @@ fn old_cookie_cannot_change_keys() {
     }
 }
 
-/// After a restart with the new cookie, the old cookie is merely accepted rather than retired. Its
-/// holder must still be unable to change keys.
+/// Nodes that restart with a new cookie may list the old cookie as accepted, without it ever being
+/// marked as retired. A member that uses the old cookie must still be unable to change keys.
 #[test]
 fn cookie_that_is_only_accepted_cannot_change_keys() {
     let mut cluster = Simulation::new(1);
@@ -407,8 +407,9 @@ fn interrupted_rotation_is_completed_from_either_side() {
     }
 }
 
-/// An attacker with the old key could plant a key, then force a key switch by sending a Refused.
-/// The planted key must therefore be retired in the switch.
+/// A node that missed a rotation switches to the new key when it gets a `Refused` reply. The switch
+/// must also retire any key that a peer installed earlier, because an attacker with the old key
+/// could have planted it.
 #[test]
 fn catching_up_with_a_rotation_retires_installed_keys() {
     let mut cluster = Simulation::of(3, 1);

@@ -60,7 +60,8 @@ fn flood_sends_random_bytes_of_all_lengths() {
 #[test]
 fn forged_icmp_errors_change_no_view() {
     let mut cluster = cluster_of(5, 27);
-    // Add packet loss, because ICMP errors only count for retransmitted Pings.
+    // Add packet loss to force retransmissions. A node only acts on ICMP errors for retransmitted
+    // pings.
     cluster.loss(0.2);
     let since = cluster.now();
     let attack = "for = '10s'\nattack = { nodes = 'node[1]', kind = 'unreachable', rate = 20 }";
@@ -72,7 +73,7 @@ fn forged_icmp_errors_change_no_view() {
     cluster.assert_quiet(since, &[]);
 }
 
-/// Returns whether a node with this cookie and cluster name recognizes the attacker's key.
+/// Returns whether a node with the given cookie and cluster name recognizes the attacker's key.
 fn attacker_has_key_of(kind: &str, cookie: &str, cluster_name: &str) -> bool {
     let mut cluster = Simulation::new(22);
     cluster.setup("n0").config.keys = keys(&cookie.repeat(32), cluster_name);
@@ -104,7 +105,7 @@ fn reflected_hello_is_answered_once_without_amplification() {
     cluster.record_datagrams();
     cluster.start("n0");
     cluster.start("n1");
-    // Partition n1, so that the attacker can record Hellos that n0 has never seen.
+    // Partition n1 so that the attacker can record Hellos that n0 has never seen.
     cluster.partition(&["n1"]);
     cluster.run_for(secs(5));
     let attack = "for = '5s'\nattack = { nodes = 'node[0]', kind = 'reflect', rate = 20 }";

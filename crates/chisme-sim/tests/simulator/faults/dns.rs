@@ -104,7 +104,7 @@ fn flapping_dns_alternates_empty_and_correct() {
     for turn in 0..4 {
         let expected = if turn % 2 == 0 { BTreeSet::new() } else { all.clone() };
         assert_eq!(dialed(&mut cluster, secs(5)), expected, "turn {turn}");
-        // Restart the node, so that it has no cached answer to fall back on.
+        // Restart the node so that it has no cached answer to fall back on.
         cluster.restart("n4");
     }
 }

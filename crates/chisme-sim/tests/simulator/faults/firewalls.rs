@@ -1,5 +1,5 @@
-//! The link setting `reject`: a firewall that answers datagrams with ICMP errors, and resets TCP
-//! connections.
+//! Tests the `reject` link setting, which models a firewall that answers datagrams with ICMP errors
+//! and resets TCP connections.
 
 use chisme_proto::Counters;
 use chisme_sim::{millis, secs};
@@ -43,8 +43,8 @@ fn rejecting_firewall_resets_lifelines_and_refuses_probes() {
 
 #[test]
 fn rejecting_firewall_answers_the_host_probe() {
-    // With an MTU of 60 bytes, only the host probe reaches the firewall. The firewall's ICMP error
-    // then makes the process look frozen.
+    // An MTU of 60 bytes drops everything but the small host probe. The firewall answers that probe
+    // with an ICMP error, so n0 concludes that n1's host is up and its process is frozen.
     let mut cluster = cluster_of_two(2);
     cluster.begin_fault(
         "link = { from = 'node[0]', to = 'node[1]', is = { reject = true, mtu = 60 } }",

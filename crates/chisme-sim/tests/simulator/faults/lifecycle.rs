@@ -90,7 +90,8 @@ fn each_fault_has_an_effect_and_ends() {
         }
         cluster.expect_complete_within(secs(60));
     }
-    // Exempt the scheduling keys, and the `subnet` fault, which needs a scenario with subnets.
+    // `EACH` need not cover `at`, `for` and `again`, which only schedule a fault, or `subnet`,
+    // which needs a scenario with subnets.
     kinds.extend(["at", "for", "again", "subnet"].map(str::to_owned));
     assert_eq!(kinds, accepted("fault"), "`EACH` has all faults of scenario files");
 }
@@ -165,8 +166,8 @@ fn overlapping_faults_end_independently() {
         cluster.end_fault(faults[0]);
         let since = cluster.now();
         cluster.run_for(secs(90));
-        // n1 may flap: while down it receives little traffic and catches up, then falls behind
-        // again. So accept a recent Down too.
+        // n1 may be up at this moment, so also accept a recent `Down` event. A slow node flaps: it
+        // gets little traffic while it is down, catches up, rejoins and falls behind again.
         let is_down = !cluster.view_of("n7").contains("n1");
         assert!(is_down || cluster.count("down n1", since) > 0, "the second fault continues");
         cluster.end_fault(faults[1]);
@@ -211,7 +212,7 @@ fn attack_sends_at_its_configured_rate() {
 
 #[test]
 fn unanswered_dns_lookup_times_out() {
-    // Returns how long n1 takes to join once a DNS fault with this answer has ended.
+    // Returns how long n1 takes to join after a DNS fault with the given `answer` has ended.
     let joined = |answer: &str| {
         let mut cluster = Simulation::new(8);
         cluster.start("n0");

@@ -90,7 +90,7 @@ fn clogged_link_preserves_datagram_order() {
 fn released_datagrams_keep_the_link_latency() {
     let slow = "latency = '300ms', duplicate = 1.0";
     let link = |is: &str| format!("link = {{ from = 'node[0]', to = 'node[1]', is = {{ {is} }} }}");
-    // Set the latency either in the clog fault itself, or in a second fault on the same link.
+    // Set the latency either in the clog fault itself or in a second fault on the same link.
     for faults in
         [vec![link(&format!("clog = true, {slow}"))], vec![link(slow), link("clog = true")]]
     {

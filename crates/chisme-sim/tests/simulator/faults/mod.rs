@@ -1,4 +1,4 @@
-//! Each injected fault has its effect, and leaves other nodes alone.
+//! Each injected fault has the intended effect and leaves other nodes alone.
 
 mod attacks;
 mod clocks;

@@ -60,8 +60,8 @@ impl IcmpErrors {
 /// Does nothing. On a link with a small MTU, the node probes for a smaller datagram size instead.
 pub(crate) fn allow_fragments(_socket: &SockRef<'_>) {}
 
-/// Always empty, so the node may advertise a temporary IPv6 address, and then has to update it when
-/// it changes.
+/// Returns an empty list because temporary IPv6 addresses cannot be detected here. The node may
+/// therefore advertise such an address and have to replace it later.
 pub(crate) fn temporary_addresses() -> Vec<IpAddr> {
     Vec::new()
 }

@@ -68,7 +68,8 @@ pub(crate) fn shutdown_signal() -> impl Future<Output = ()> + Send + 'static {
 async fn next(signal: io::Result<Signal>) {
     match signal {
         Ok(mut signal) => _ = signal.recv().await,
-        // No handler was installed, so leave the signal to terminate the process by default.
+        // The handler could not be installed. The signal keeps its default action, which terminates
+        // the process.
         Err(_) => pending().await,
     }
 }

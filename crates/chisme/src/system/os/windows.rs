@@ -35,8 +35,8 @@ pub(crate) fn lacks_ancillary_data(error: &io::Error) -> bool {
     error.raw_os_error() == Some(WSAEOPNOTSUPP)
 }
 
-/// Does nothing: Windows allows rebinding by default, and its `SO_REUSEADDR` would let two
-/// processes listen on the same port.
+/// Does nothing because Windows allows rebinding by default. Setting `SO_REUSEADDR` on Windows
+/// would let two processes listen on the same port.
 pub(crate) fn allow_rebinding(_listener: &Socket) -> io::Result<()> {
     Ok(())
 }
@@ -88,7 +88,8 @@ pub(crate) fn shutdown_signal() -> impl Future<Output = ()> + Send + 'static {
     let handlers = (ctrl_c(), ctrl_break(), ctrl_close(), ctrl_shutdown());
     async {
         let (Ok(mut interrupt), Ok(mut pause), Ok(mut close), Ok(mut shutdown)) = handlers else {
-            // Installing a handler failed, so leave the event to terminate the process by default.
+            // A handler could not be installed, so rely on the default action, which terminates the
+            // process.
             return pending().await;
         };
         tokio::select! {

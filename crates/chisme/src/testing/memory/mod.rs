@@ -33,7 +33,7 @@ impl Network {
         Self { state: SharedState::new(rng_seed), rng_seed, started: Instant::now() }
     }
 
-    /// Returns the host with this name, and adds it if it is new. From then on, the name works as a
+    /// Returns the host with this name and adds it if it is new. From then on, the name works as a
     /// seed.
     ///
     /// # Panics

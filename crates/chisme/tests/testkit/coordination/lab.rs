@@ -19,8 +19,7 @@ use crate::HOSTS;
 
 const STEP: Duration = millis(10);
 
-/// How long before its stop deadline a worker stops, to allow for timers rounding up to whole
-/// milliseconds.
+/// A worker stops this long before its deadline because timers round up to whole milliseconds.
 const TIMER_SLACK: Duration = millis(2);
 
 pub(super) const KEYS: u8 = 16;
@@ -76,7 +75,7 @@ impl Spec {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
-    /// The work stops, and then the node leaves.
+    /// The work stops and then the node leaves.
     Graceful,
     /// The node leaves while the work is still running.
     Leave,
@@ -244,12 +243,12 @@ impl Lab {
         self.observed().owners_of(key)
     }
 
-    /// Waits until there is a leader, and returns the time taken.
+    /// Waits until there is a leader and returns the time taken.
     pub(super) async fn wait_for_leader(&self) -> Duration {
         self.wait_until("a process leads", || self.leader().is_some()).await
     }
 
-    /// Waits until every key has an owner, and returns the time taken.
+    /// Waits until every key has an owner and returns the time taken.
     pub(super) async fn wait_for_owners(&self) -> Duration {
         let is_complete = || (0..KEYS).all(|key| !self.owners_of(key).is_empty());
         self.wait_until("each key has an owner", is_complete).await
@@ -309,7 +308,7 @@ impl Worker {
     }
 }
 
-/// A guard that prints the replay command for a random seed if the test panics.
+/// A guard that holds a random seed. If the test panics, it prints the command to replay that seed.
 struct Replay(u64);
 
 impl Drop for Replay {
@@ -325,7 +324,7 @@ fn replay_command(seed: u64) -> String {
     format!("again: CHISME_SIM_SEED={seed} cargo test -p chisme --test testkit {test}")
 }
 
-/// Runs `test` in virtual time once per random seed, and returns the sorted `(result, seed)` pairs.
+/// Runs `test` in virtual time once per random seed and returns the sorted `(result, seed)` pairs.
 pub(super) fn for_seeds<T: Ord>(few: u64, test: impl AsyncFn(u64) -> T) -> Vec<(T, u64)> {
     let count = std::env::var("COORDINATION_SEEDS").ok();
     let count = count.map(|text| text.parse().expect("a number"));

@@ -80,7 +80,7 @@ impl Run {
         }
     }
 
-    /// Injects a random fault on top of the active ones, or repairs some of them.
+    /// Either adds a random fault to those already active or repairs some of the active faults.
     async fn disturb(&mut self) {
         let hosts = self.shuffled_hosts();
         let (hit, rest) = hosts.split_at(self.rng.random_range(1..=hosts.len() / 2));
@@ -140,7 +140,7 @@ fn random_faults_never_cause_two_leaders_or_owners() {
     assert!(terms.len() == 1 || total >= 3 * terms.len(), "only {total} terms");
 }
 
-/// All three candidates are isolated from each other, and then every link but one heals.
+/// All three candidates are isolated from each other and then every link but one heals.
 #[test]
 fn partition_that_heals_into_a_bridge_gives_one_leader() {
     for_seeds(2, async |seed| {
@@ -156,7 +156,7 @@ fn partition_that_heals_into_a_bridge_gives_one_leader() {
     });
 }
 
-/// Two candidates cannot reach each other, and have intermittent 400 ms links to the third.
+/// Two candidates cannot reach each other and have intermittent 400 ms links to the third.
 #[test]
 fn slow_bridge_gives_one_leader_and_one_owner() {
     for_seeds(1, async |seed| {

@@ -1,8 +1,8 @@
 //! Times the calls on a service's request path, with 1,000 instances on ten real nodes. One
 //! instance on each node owns keys.
 //!
-//! The reference is a lookup without an index, which copies each member and service. Prints the
-//! figures as `NAME = VALUE`.
+//! Each call is compared with `copy_all`, a naive lookup that uses no index and copies each member
+//! and service. The figures are printed as `NAME = VALUE`.
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};
@@ -76,7 +76,7 @@ async fn time<T>(call: impl Fn([u8; 4]) -> T) -> f64 {
             black_box(call(key.to_be_bytes()));
         }
         batches.push(start.elapsed() / BATCH);
-        // Yield to the runtime, so that the nodes can renew their leases.
+        // Yield to the runtime so that the nodes can renew their leases.
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     batches.sort_unstable();

@@ -93,7 +93,7 @@ fn warn_of_next_start(unsaved: &[String]) {
     }
 }
 
-/// Reports any members that did not confirm the revocation, and returns the exit status.
+/// Reports any members that did not confirm the revocation. Returns the exit status.
 fn confirmed(missing: &[String], members: usize) -> ExitCode {
     if missing.is_empty() {
         return ExitCode::SUCCESS;

@@ -13,7 +13,7 @@ use super::warnings::names;
 use crate::api::keys::MemberKeysRow;
 use crate::client::connection::{Client, ClientError};
 
-/// How long after leaving a member is still expected back, because it may just be restarting.
+/// How long a member that has left is still expected to return, since it may just be restarting.
 const RESTART_TIME: Duration = Duration::from_secs(60);
 
 /// The advice shown when members are missing and no key has been replaced yet.

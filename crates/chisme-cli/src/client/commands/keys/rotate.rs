@@ -1,7 +1,7 @@
 //! `chisme keys rotate`: zero-downtime key rotation across the cluster.
 //!
 //! All members first accept the new key, then send with it, then reject all other keys. Each step
-//! waits for the previous step, so that members can authenticate each other throughout.
+//! waits for the previous step so that members can authenticate each other throughout.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -102,7 +102,7 @@ fn interrupted_switch<'a>(own_keys: &'a [KeyRow], members: &[MemberKeysRow]) -> 
     None
 }
 
-/// Reads the new cookie, and warns if it is weak. Members only receive a derived key, so they
+/// Reads the new cookie and warns if it is weak. Members only receive a derived key, so they
 /// cannot check the cookie's strength themselves.
 fn read_cookie(file: &Path) -> Result<CookieText, UsageError> {
     let (found, text) = new_from(file)?;
@@ -148,15 +148,14 @@ impl Rotation {
                 printed = state;
             }
             sleep(RETRY_INTERVAL).await;
-            // Enforce the deadline here, because the agent may wait longer for unresponsive
-            // members.
+            // Enforce the deadline here because the agent may wait longer for unresponsive members.
             if let Ok(answer) = timeout_at(end, self.send_step(step)).await {
                 members = answer?;
             }
         }
     }
 
-    /// Sends a step to all members, and returns the keys of every expected member.
+    /// Sends a step to all members and returns the keys of every expected member.
     async fn send_step(&mut self, step: KeyStep) -> anyhow::Result<Vec<MemberKeysRow>> {
         let members = take_step(&self.client, &self.key, step).await?;
         Ok(self.roster.complete(&self.client, members).await?)

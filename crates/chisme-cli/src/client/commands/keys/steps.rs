@@ -1,4 +1,4 @@
-//! Sends one step of a key change to all members, and finds the members that have not applied it.
+//! Sends one step of a key change to all members and finds the members that have not applied it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,7 +28,7 @@ impl KeyStep {
     }
 }
 
-/// Sends a step to all members, and returns their resulting keys.
+/// Sends a step to all members and returns their resulting keys.
 ///
 /// # Errors
 /// Fails if the request fails or any member refuses the step.
@@ -63,7 +63,7 @@ pub(super) fn expect_no_refusal(
 pub(super) enum OnUnresponsive {
     /// Count unresponsive members as not having applied the step.
     Counted,
-    /// Ignore unresponsive members, because they may have applied the step.
+    /// Ignore unresponsive members because they may have applied the step.
     Skipped,
 }
 
@@ -87,8 +87,8 @@ pub(super) fn pending_members(
     found
 }
 
-/// Repeats the `Seal` step until every member that had saved the old cookie has saved the new one,
-/// or [`SAVE_TIMEOUT`] expires. Until then, a crashed member would restart with the old cookie.
+/// Repeats the `Seal` step until the new cookie is saved or [`SAVE_TIMEOUT`] expires. Waits only
+/// for members that had saved the old cookie, since they would revert to it after a crash.
 ///
 /// Returns the members that have not saved the new cookie.
 pub(super) async fn seal_until_saved(

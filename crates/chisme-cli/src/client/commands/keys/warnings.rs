@@ -11,7 +11,7 @@ const MAX_NAMES: usize = 10;
 /// The ending of the [`report_absent_members`] message after all old keys have been revoked.
 pub(super) const NEED_COOKIE: &str = "need the new cookie to rejoin";
 
-/// Warns about members that hold the new cookie only in memory, and would be locked out after a
+/// Warns about members that hold the new cookie only in memory and would be locked out after a
 /// restart.
 pub(super) fn warn_of_unsaved(unsaved: &[String]) {
     if !unsaved.is_empty() {

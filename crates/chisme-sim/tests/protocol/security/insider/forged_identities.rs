@@ -11,7 +11,7 @@ use super::forger::{BODY, Forger, UPDATES, section, sections};
 
 const LEAVING_ACK: u8 = 10;
 
-/// Returns an eight-node cluster, and one forger per node that impersonates it.
+/// Returns an eight-node cluster and, for each node, a forger that impersonates that node.
 fn cluster_with_forgers(seed: u64) -> (Simulation, BTreeMap<String, Forger>) {
     let mut cluster = Simulation::new(seed);
     cluster.record_datagrams();
@@ -55,8 +55,8 @@ const ECHO_REPLY: u8 = 8;
 const NOTICE: u8 = 12;
 const CONFLICT: u8 = 1;
 
-/// A faulty member that tells nodes that a newer process has taken their name, and then
-/// impersonates that process.
+/// A faulty member that fakes name conflicts. It tells a node that a newer process has taken the
+/// node's name, then impersonates that process.
 struct Impostor {
     /// The address at which the fake processes appear to run.
     address: SocketAddr,
@@ -98,7 +98,8 @@ impl Impostor {
         Self { address, claimed, forgers, read: cluster.recorded().len() }
     }
 
-    /// Runs for `duration`, and answers every Echo that checks whether a fake process is alive.
+    /// Runs for `duration`, answering the `Echo` requests that nodes send to check whether a fake
+    /// process is alive.
     fn answer_for(&mut self, cluster: &mut Simulation, duration: Duration) {
         let end = cluster.now() + duration;
         while cluster.now() < end {

@@ -117,8 +117,9 @@ fn number_forged_during_a_partition_does_not_block_delivery() {
     }
 }
 
-/// A requested item is not forwarded, and this one leaves no gap in the message numbers. So `n1`
-/// can only learn of the forgery from the receiver's checkpoint.
+/// The forged message poses as a response to a request, so its receiver does not forward it. It
+/// also leaves no gap in the message numbers. As a result, `n1` can only learn of the forgery from
+/// the receiver's checkpoint.
 #[test]
 fn forged_response_does_not_block_delivery() {
     for seed in few_seeds(1, 5) {
@@ -155,8 +156,8 @@ fn forged_record_version_does_not_last() {
     }
 }
 
-/// A forged delta is dropped if it does not apply. Otherwise it yields a forged record version,
-/// which the record's author must supersede.
+/// A receiver drops a forged delta that cannot be applied to its copy of the record. If the delta
+/// can be applied, the record's author must supersede the forged result with a newer version.
 #[test]
 fn forged_delta_does_not_last() {
     const FORGED: &[u8] = b"\x01\x04port\x05false\x00";

@@ -26,7 +26,8 @@ fn report_n4_incarnation(
     incarnation: u8,
     report: Report,
 ) {
-    // A Down is encoded as state 2, the reason, the silence in milliseconds, and no reporter.
+    // A `Down` update is encoded as the state (2), the reason, how long the member was silent in
+    // milliseconds, and the reporter (0 for none).
     let (kind, body) = match report {
         Report::GossipedSuspicion => (SWIM, forger.gossip(cluster, "n0", &[("n4", incarnation)])),
         Report::NoResponse => (UPDATES, update_about_n4(cluster, incarnation, &[2, 0, 200, 0])),
@@ -44,7 +45,7 @@ fn update_about_n4(cluster: &Simulation, incarnation: u8, state: &[u8]) -> Vec<u
     // 10.0.0.5, port 4747, and no IPv6 address.
     body.extend_from_slice(&[1, 10, 0, 0, 5, 251, 139, 18, 0]);
     body.extend_from_slice(&cluster.session("n4").to_u64().to_be_bytes());
-    // Flags 3: n4 has a record and accepts lifelines.
+    // The flags value 3 means that n4 has a record and accepts lifelines.
     body.extend([incarnation, 3]);
     body.extend_from_slice(state);
     section(BODY, &body)
@@ -112,7 +113,8 @@ fn sync_corrects_a_single_false_down() {
         let address = cluster.address("mad");
         let own = cluster.recorded().iter().rev().find(|sent| sent.from == address);
         let mut forger = Forger::after(own.expect("mad has sent datagrams"), seed);
-        // Isolate n0, so that it wrongly confirms the report and cannot broadcast the Down.
+        // Isolate n0 so that its probes of n4 fail, which seems to confirm the report. The
+        // isolation also keeps n0 from broadcasting that n4 is down.
         cluster.isolate("n0");
         report_n4(&mut cluster, &mut forger, Report::ProcessExited);
         // n0 waits one probe timeout for an ICMP error before it declares n4 down.

@@ -1,4 +1,4 @@
-//! Forges datagrams that pass authentication. The encoding follows protocol.md, and shares no code
+//! Forges datagrams that pass authentication. The encoding follows protocol.md and shares no code
 //! with the real encoder.
 
 use std::net::SocketAddr;
@@ -67,8 +67,8 @@ impl Forger {
         }
     }
 
-    /// Updates the Sender section to `mad`'s current incarnation, because receivers ignore gossip
-    /// from an older incarnation.
+    /// Writes the current incarnation of the faulty member `mad` into the Sender section. Receivers
+    /// would ignore gossip from an older incarnation.
     pub(crate) fn refresh_incarnation(&mut self, cluster: &Simulation) {
         let incarnation =
             u8::try_from(cluster.counters("mad").refutations).expect("the count is small");
@@ -182,7 +182,7 @@ pub(crate) fn cluster_with_forger(seed: u64) -> (Simulation, Forger, Vec<Datagra
     cluster.run_for(secs(5));
     cluster.thaw("n3");
     cluster.ping("n1", "n2");
-    // Edit records and publish a message, so that the recording covers every kind of Transfer item.
+    // Edit records and publish a message so that the recording covers every kind of Transfer item.
     let tags = |value: String| RecordEdit::SetTags([("tag".to_owned(), value)].into());
     cluster.edit_record("n4", tags("x".repeat(4_000)));
     cluster.edit_record("mad", tags("small".to_owned()));

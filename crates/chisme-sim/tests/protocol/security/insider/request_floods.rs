@@ -58,7 +58,7 @@ fn empty_page_is_answered_with_missing_members() {
     let receiver = cluster.session("n0").to_u64().to_be_bytes();
     let is_answered = |cluster: &mut Simulation, forger: &mut Forger, buckets: &[u8]| {
         let from = cluster.recorded().len();
-        // An empty page that covers all name hashes in these buckets.
+        // Encode an empty anti-entropy page that covers all name hashes in `buckets`.
         let page = [&[2], buckets, &[0], &[0xff; 16], &[1, 0, 0]].concat();
         let body = [forger.sender.clone(), section(BODY, &page)].concat();
         let forged = forger.seal(SYNC, &receiver, &body);
@@ -79,8 +79,8 @@ fn fruitless_syncs_become_rare() {
     for seed in 0..100 {
         let (mut cluster, mut forger, _) = cluster_with_forger(seed);
         cluster.run_for(secs(15));
-        // Freeze the real process. Its sequence numbers lag behind the forged ones, which would
-        // trigger new handshakes.
+        // Freeze the impersonated process. Otherwise its datagrams would trigger new handshakes,
+        // because their sequence numbers lag behind the forged ones.
         cluster.freeze("mad");
         let receiver = cluster.session("n0").to_u64().to_be_bytes();
         let before = cluster.counters("n0").sync_comparisons;
@@ -93,6 +93,7 @@ fn fruitless_syncs_become_rare() {
         }
         comparisons += cluster.counters("n0").sync_comparisons - before;
     }
-    // Expect far fewer than eight comparisons per run, but leave room for regularly scheduled ones.
+    // Most of the eight forged digests in a run must not trigger a comparison. The upper bound
+    // leaves room for regularly scheduled comparisons.
     assert!((100..=400).contains(&comparisons), "{comparisons} syncs in a hundred runs");
 }
