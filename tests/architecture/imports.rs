@@ -130,9 +130,9 @@ impl Tree {
     fn imports(&self) -> Vec<Import> {
         let mut imports = Vec::new();
         for (user, path) in self.paths() {
-            let owner = self.resolve(user, path);
-            let shared = user.iter().zip(&owner).take_while(|(a, b)| a == b).count();
-            let (Some(from), Some(to)) = (user.get(shared), owner.get(shared)) else {
+            let imported = self.resolve(user, path);
+            let shared = user.iter().zip(&imported).take_while(|(a, b)| a == b).count();
+            let (Some(from), Some(to)) = (user.get(shared), imported.get(shared)) else {
                 continue;
             };
             imports.push(Import {

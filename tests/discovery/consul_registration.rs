@@ -117,6 +117,19 @@ fn ending_maintenance_does_not_resume_a_paused_service() {
 }
 
 #[test]
+fn existing_checks_are_replaced_only_on_request() {
+    let fixture = AgentFixture::new();
+    let _agent = fixture.start(&[]);
+    let api = Api::of(fixture.path());
+    put(&api, "service/register", &web(&json!({ "CheckID": "old", "TTL": "10m" })));
+    for (value, status) in [("0", 200), ("False", 200), ("True", 404)] {
+        let path = format!("service/register?replace-existing-checks={value}");
+        put(&api, &path, &web(&json!({ "CheckID": "new", "TTL": "10m" })));
+        assert_eq!(api.send("PUT", "/v1/agent/check/pass/old", "", "").status, status, "{value}");
+    }
+}
+
+#[test]
 fn deregistering_a_service_removes_its_checks() {
     let fixture = AgentFixture::new();
     let agent = fixture.start(&[]);

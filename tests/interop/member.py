@@ -536,8 +536,8 @@ class Transfers:
             self.joined = time.monotonic()
             self.publish()
         self.repeat(others)
-        for owner in self.node.members.values():
-            self.request_missing(owner, others)
+        for publisher in self.node.members.values():
+            self.request_missing(publisher, others)
 
     # ------------------------------------------------------------ sending
 
@@ -596,12 +596,12 @@ class Transfers:
                 self.on_checkpoint(peer, Id(hash_of(name), session, MESSAGE, number))
 
     def learn(self, peer, content_id):
-        """Notes that a record version or message exists. Returns its owner, if a known peer."""
-        owner = self.node.by_id(content_id)
-        if not owner:
+        """Notes that a record version or message exists. Returns its publisher, if a known peer."""
+        publisher = self.node.by_id(content_id)
+        if not publisher:
             return None
-        published = owner.published
-        if owner is self.node.me:
+        published = publisher.published
+        if publisher is self.node.me:
             if content_id.number > (published.last if content_id.kind == MESSAGE else published.version):
                 self.node.change_session()  # protocol.md, Records and messages, rule 6
             return None
@@ -609,82 +609,82 @@ class Transfers:
             published.offered, published.holder = content_id.number, peer.name
         if content_id.kind == MESSAGE and content_id.number > published.last:
             published.last, published.holder = content_id.number, peer.name
-        return owner
+        return publisher
 
     def on_checkpoint(self, peer, content_id):
-        owner = self.learn(peer, content_id)
-        if not owner:
+        publisher = self.learn(peer, content_id)
+        if not publisher:
             return
-        published = owner.published
+        published = publisher.published
         is_newcomer = self.joined is None or time.monotonic() - self.joined < NEWCOMER
         # A new member skips earlier messages, unless it has already delivered one from this sender
         # (protocol.md, Records and messages, rule 5).
         if is_newcomer and published.next == 1 and content_id.number > 0:
-            self.skip_to(owner, content_id.number + 1)
+            self.skip_to(publisher, content_id.number + 1)
         published.checkpoint = max(published.checkpoint, content_id.number)
 
     def on_request(self, peer, content_id, arrived, limit):
-        owner = self.node.by_id(content_id)
+        publisher = self.node.by_id(content_id)
         content = self.kept.get(content_id, b"")
-        if owner and content_id.kind != MESSAGE and content_id.number <= owner.published.version:
-            latest = owner.id(RECORD, owner.published.version)
+        if publisher and content_id.kind != MESSAGE and content_id.number <= publisher.published.version:
+            latest = publisher.id(RECORD, publisher.published.version)
             arrived = arrived if content_id == latest else 0
-            content_id, content = latest, owner.published.record
+            content_id, content = latest, publisher.published.record
         missing = [index for index in range(fragment_count(len(content))) if not arrived >> index & 1]
         for index in missing[:limit]:
             self.send_fragment(peer, REQUESTED, content_id, content, index)
 
     def on_offer(self, peer, content_id):
-        owner = self.learn(peer, content_id)
-        if not owner or content_id.kind != MESSAGE and content_id.number <= owner.published.version:
+        publisher = self.learn(peer, content_id)
+        if not publisher or content_id.kind != MESSAGE and content_id.number <= publisher.published.version:
             return
         if content_id not in self.kept:
             self.request(peer, content_id)
-        elif peer.name == owner.name:
+        elif peer.name == publisher.name:
             self.send(peer, MESSAGE_ACK, varint(content_id.number))
 
     def on_fragment(self, peer, content_id, length, index, data):
-        owner = self.learn(peer, content_id)
-        if not owner or content_id.kind != MESSAGE and content_id.number <= owner.published.version:
+        publisher = self.learn(peer, content_id)
+        if not publisher or content_id.kind != MESSAGE and content_id.number <= publisher.published.version:
             return
         if content_id not in self.kept:
             fragments, count = self.incomplete.pop(content_id, {}), fragment_count(length)
             if index not in fragments:
-                fragments[index], owner.published.ticks = data, 0
+                fragments[index], publisher.published.ticks = data, 0
             if len(fragments) == count:
-                self.on_content(owner, content_id, b"".join(fragments[n] for n in range(count)))
+                self.on_content(publisher, content_id, b"".join(fragments[n] for n in range(count)))
             else:
                 remember(self.incomplete, content_id, fragments)
-        if content_id in self.kept and peer.name == owner.name:
+        if content_id in self.kept and peer.name == publisher.name:
             self.send(peer, MESSAGE_ACK, varint(content_id.number))
 
-    def on_content(self, owner, content_id, content):
+    def on_content(self, publisher, content_id, content):
         if content_id.kind == DELTA:
             # Ignore a delta that follows a gap. `request_missing` fetches the whole record instead.
-            if content_id.number == owner.published.version + 1:
-                record = apply_delta(owner.published.record, content)
-                print("delta", owner.name, content_id.number, flush=True)
-                self.on_content(owner, owner.id(RECORD, content_id.number), record)
+            if content_id.number == publisher.published.version + 1:
+                record = apply_delta(publisher.published.record, content)
+                print("delta", publisher.name, content_id.number, flush=True)
+                self.on_content(publisher, publisher.id(RECORD, content_id.number), record)
         elif content_id.kind == RECORD:
             reader = Reader(content)
-            print("record", owner.name, reader.tags(), reader.many(reader.service), flush=True)
-            owner.published.record, owner.published.version = content, content_id.number
+            print("record", publisher.name, reader.tags(), reader.many(reader.service), flush=True)
+            publisher.published.record, publisher.published.version = content, content_id.number
         elif 1 <= content[0] <= min(128, len(content) - 1):
             remember(self.kept, content_id, content)
-            self.deliver(owner)
+            self.deliver(publisher)
 
-    def deliver(self, owner):
+    def deliver(self, publisher):
         """Prints pending messages in order, stopping at the first gap."""
-        while content := self.kept.get(owner.id(MESSAGE, owner.published.next)):
-            owner.published.next += 1
+        while content := self.kept.get(publisher.id(MESSAGE, publisher.published.next)):
+            publisher.published.next += 1
             topic, data = content[1:1 + content[0]], content[1 + content[0]:]
-            print("message", owner.name, repr(topic.decode(errors="replace")), repr(data.decode(errors="replace")),
+            print("message", publisher.name, repr(topic.decode(errors="replace")), repr(data.decode(errors="replace")),
                   flush=True)
 
-    def skip_to(self, owner, number):
+    def skip_to(self, publisher, number):
         print("missed", flush=True)
-        owner.published.next = number
-        self.deliver(owner)
+        publisher.published.next = number
+        self.deliver(publisher)
 
     # ------------------------------------------------------------ requesting
 
@@ -693,30 +693,30 @@ class Transfers:
         bitmap = arrived.to_bytes((arrived.bit_length() + 7) // 8, "little")
         self.send(member, REQUEST, content_id.encode() + varint(len(bitmap)) + bitmap + bytes([MAX_ANSWER]))
 
-    def request_missing(self, owner, others):
-        """Requests missing content from its announcer, its owner and a random peer in turn."""
-        published = owner.published
+    def request_missing(self, publisher, others):
+        """Requests missing content from its announcer, its publisher and a random peer in turn."""
+        published = publisher.published
         numbers = range(published.next, published.last + 1)[:MAX_REQUESTS]
-        missing = [owner.id(MESSAGE, n) for n in numbers if owner.id(MESSAGE, n) not in self.kept]
-        if owner.up and published.offered > published.version:
-            missing.append(owner.id(RECORD, published.offered))
+        missing = [publisher.id(MESSAGE, n) for n in numbers if publisher.id(MESSAGE, n) not in self.kept]
+        if publisher.up and published.offered > published.version:
+            missing.append(publisher.id(RECORD, published.offered))
         if not missing:
             return
         if published.ticks == REQUEST_TICKS:
-            return self.give_up(owner)
-        name = (published.holder, owner.name, None)[published.ticks % 3]
+            return self.give_up(publisher)
+        name = (published.holder, publisher.name, None)[published.ticks % 3]
         member = next((m for m in others if m.name == name), None) or random.choice(others)
         published.ticks += 1
         for content_id in missing:
             self.request(member, content_id)
 
-    def give_up(self, owner):
+    def give_up(self, publisher):
         """Skips to the next available message and leaves a missing record to anti-entropy."""
-        published = owner.published
+        published = publisher.published
         published.offered, published.ticks = published.version, 0
         if published.next <= published.last:
-            later = [i.number for i in self.kept if i == owner.id(MESSAGE, i.number) and i.number > published.next]
-            self.skip_to(owner, min(later, default=published.last + 1))
+            later = [i.number for i in self.kept if i == publisher.id(MESSAGE, i.number) and i.number > published.next]
+            self.skip_to(publisher, min(later, default=published.last + 1))
 
 
 # ---------------------------------------------------------------- the node
@@ -808,7 +808,7 @@ class Node:
         return [self.me] + [m for m in self.members.values() if m.up]
 
     def by_id(self, content_id):
-        """Returns the owner of a record or message, which may be this member."""
+        """Returns the publisher of a record or message, which may be this member."""
         members = [self.me, *self.members.values()]
         return next((m for m in members if (m.hash, m.session) == content_id[:2]), None)
 

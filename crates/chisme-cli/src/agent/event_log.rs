@@ -125,6 +125,7 @@ impl EventLog {
 }
 
 impl Entry for EventLine {
+    /// Only the number of events is limited, so they don't count towards the byte limit.
     fn payload_bytes(&self) -> usize {
         0
     }

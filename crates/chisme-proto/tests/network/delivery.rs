@@ -7,8 +7,8 @@ use chisme_proto::{Input, Instant, LifelineId, Output, ProbeId};
 
 use super::{Datagram, Fate, Firewall, Network, ProcessState};
 
-/// The maximum number of packets at one instant, as a guard against infinite loops.
-const MAX_PACKETS: usize = 20_000;
+/// The maximum number of packets or timeouts at one instant, as a guard against infinite loops.
+const MAX_STEPS: usize = 20_000;
 
 pub(super) enum Packet {
     Datagram(Datagram, Option<ProbeId>),
@@ -34,11 +34,14 @@ impl Network {
         for n in self.processes.keys().copied().collect::<Vec<_>>() {
             self.drain(n);
         }
+        let mut timeouts = 0;
         loop {
             self.deliver_all();
             let mut next = end;
             if let Some((due, n)) = self.next_timeout() {
                 if due <= self.now {
+                    timeouts += 1;
+                    assert!(timeouts < MAX_STEPS, "node {n}'s timeout stays due");
                     self.input(n, Input::Timeout);
                     continue;
                 }
@@ -51,12 +54,13 @@ impl Network {
                 return;
             }
             self.now = next;
+            timeouts = 0;
         }
     }
 
     /// Delivers packets until none is due, without firing timers.
     pub(crate) fn deliver_all(&mut self) {
-        for _ in 0..MAX_PACKETS {
+        for _ in 0..MAX_STEPS {
             if !self.deliver_one() {
                 return;
             }

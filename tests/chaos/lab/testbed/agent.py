@@ -85,7 +85,11 @@ class Agent:
             )
 
     def wait_until_listening(self) -> None:
-        wait_until(f"{self.name} is listening", self.events.read, interval=0.01)
+        def has_reported():
+            self.process.expect_running()
+            return self.events.read()
+
+        wait_until(f"{self.name} is listening", has_reported, interval=0.01)
 
     def run(self, *arguments: str, check: bool = True) -> subprocess.CompletedProcess[str]:
         """Runs a `chisme` command against this agent, with stderr merged into stdout."""
