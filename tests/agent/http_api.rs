@@ -169,5 +169,8 @@ fn event_stream_resumes_from_last_event_id() {
     }
     let events: Vec<_> =
         second.lines().into_iter().filter(|line| line.starts_with("event: ")).collect();
-    assert_eq!((&*events[0], &**events.last().expect("some")), ("event: up", "event: left"));
+    assert_eq!(
+        (&*events[0], &**events.last().expect("an event was received")),
+        ("event: up", "event: left")
+    );
 }

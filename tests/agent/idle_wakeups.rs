@@ -35,7 +35,7 @@ const SLEEPS: &str = "voluntary_ctxt_switches:";
 fn sleeps(agent: &Agent) -> BTreeMap<String, u64> {
     let mut sleeps = BTreeMap::new();
     let tasks = fs::read_dir(format!("/proc/{}/task", agent.pid().as_raw_nonzero()));
-    for task in tasks.expect("it runs").flatten() {
+    for task in tasks.expect("the agent is running").flatten() {
         let status = fs::read_to_string(task.path().join("status")).unwrap_or_default();
         if let Some(count) = field(&status, SLEEPS) {
             sleeps.insert(task.file_name().to_string_lossy().into_owned(), count);

@@ -21,7 +21,8 @@ fn repository() -> &'static Path {
 /// Returns the files and folders in `folder`, sorted by name.
 fn entries(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).expect("the folder can be listed");
-    let mut paths: Vec<_> = entries.map(|entry| entry.expect("it can be listed").path()).collect();
+    let mut paths: Vec<_> =
+        entries.map(|entry| entry.expect("the entry is readable").path()).collect();
     paths.sort();
     paths
 }

@@ -36,7 +36,7 @@ fn find_orphans(folder: &Path, orphans: &mut Vec<PathBuf>) {
         if declarations.is_empty() || !is_module(&path) {
             continue;
         }
-        let name = path.file_stem().expect("it has a name").to_string_lossy();
+        let name = path.file_stem().expect("the file has a name").to_string_lossy();
         if !declared.contains(&&*name) {
             orphans.push(path);
         }

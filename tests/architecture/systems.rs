@@ -10,7 +10,7 @@ const OS_PREDICATES: [&str; 5] = ["unix", "windows", "target_os", "target_env", 
 fn only_os_modules_are_platform_specific() {
     let mut problems = Vec::new();
     for (_, root) in crate::crates() {
-        for file in files(root.parent().expect("it is in src")) {
+        for file in files(root.parent().expect("the crate root is in src")) {
             let is_rust = file.extension().is_some_and(|extension| extension == "rs");
             if is_rust && !file.iter().any(|part| part == "os") && has_os_cfg(&read(&file)) {
                 problems.push(file);

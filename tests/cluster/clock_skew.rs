@@ -74,6 +74,6 @@ fn key_change_expects_restarting_member_after_clock_step() {
 fn expect_clock_in(agent: &Agent, when: &str) {
     let now =
         std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970");
-    let line = agent.changes().into_iter().next().expect("it is ready");
+    let line = agent.changes().into_iter().next().expect("the agent is ready");
     assert!(u128::from(line.t) + 3_600_000_000_000 < now.as_nanos(), "{agent:?} is not in {when}");
 }

@@ -31,7 +31,7 @@ fn frozen_node_stays_suspect_for_8_seconds() {
     cluster[4].freeze();
     cluster.expect_all("down", &sleeper, &marks);
     for number in [1, 2, 3, 5] {
-        let down = cluster[number].when("down", &sleeper, 0).expect("it was printed");
+        let down = cluster[number].when("down", &sleeper, 0).expect("the down event was printed");
         assert!(down > frozen + secs(8), "n{number} waited for only {:?}", down - frozen);
     }
 }

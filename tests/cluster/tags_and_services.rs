@@ -99,7 +99,7 @@ fn instances_watch_reports_registration_and_leave() {
     let watch = watch.args(["instances", "billing", "--watch", "--json"]).stdout(Stdio::piped());
     let mut watch = watch.spawn().expect("spawn");
     let mut lines = BufReader::new(watch.stdout.take().expect("piped")).lines();
-    let mut next = || lines.next().expect("it goes on").expect("readable");
+    let mut next = || lines.next().expect("the watch prints another line").expect("readable");
     assert_eq!(next(), "[]");
     chisme(pair.dir(0), &["services", "register", "billing", "--port", "80"]).expect_success();
     assert!(next().contains("\"port\":80"));

@@ -121,7 +121,7 @@ fn http_checks_send_method_headers_and_body_without_leaking_them() {
         for id in ["file", "native", "consul"] {
             let start = format!("POST /{id} ");
             until("the check has run", || server.request(&start).is_some());
-            let request = server.request(&start).expect("it has run");
+            let request = server.request(&start).expect("the check has run");
             assert!(request.contains("\r\nx_token: hunter2\r\n"), "{request}");
             assert!(request.contains("\r\nhost: app.example\r\n"), "{request}");
             assert!(request.ends_with("\r\n\r\nping") && request.matches("host:").count() == 1);

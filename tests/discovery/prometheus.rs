@@ -74,7 +74,7 @@ fn follow_agents(program: &Path, way: &str, arguments: &[&str]) -> Value {
     let crashed = loopback.http(5).to_string();
     let all = program.get("/api/v1/targets?state=active").body;
     assert!(all.contains(&crashed), "the target is gone, so `up == 0` cannot fire: {all}");
-    labels.expect("it is scraped")
+    labels.expect("the target is scraped")
 }
 
 #[test]

@@ -174,7 +174,7 @@ mod linux {
         let api = Api::of(fixture.path());
         let private_kib = || {
             let status = fs::read_to_string(format!("/proc/{}/status", agent.pid().as_raw_pid()));
-            let status = status.expect("it runs");
+            let status = status.expect("the agent is running");
             let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
             let size = line.expect("Linux").trim().trim_end_matches(" kB");
             size.parse::<u64>().expect("a number")

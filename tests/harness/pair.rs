@@ -46,7 +46,7 @@ impl Pair {
         let rows = chisme_json(self.dir(1), &["members", "--json"]);
         let rows = rows.as_array().expect("a list").iter();
         let mut of_first = rows.filter(|row| row["name"] == self.agents[0].name.as_str());
-        of_first.next().expect("it is a member").clone()
+        of_first.next().expect("the member is listed").clone()
     }
 
     pub(crate) fn instances(&self, agent: usize) -> Vec<String> {

@@ -51,7 +51,7 @@ struct Project {
 
 impl Project {
     fn compose(&self, arguments: &[&str]) -> String {
-        let mut command = needs::compose().expect("it was there before");
+        let mut command = needs::compose().expect("Compose is installed");
         let command = command.args(["--project-name", &self.name, "--file", &self.file]);
         run(command.env("CHISME_IMAGE", IMAGE).env("CHISME_HTTP_WRITE", "true").args(arguments))
     }

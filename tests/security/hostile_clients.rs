@@ -229,7 +229,8 @@ mod linux {
         }
         drop((flood, silent));
         target.put("/v1/tags", &json!({ "zone": "eu-1" }));
-        let mut lines = BufReader::new(innocent).lines().map(|line| line.expect("it is open"));
+        let mut lines =
+            BufReader::new(innocent).lines().map(|line| line.expect("the connection is open"));
         assert!(lines.any(|line| line == "event: updated"), "the other address was evicted");
     }
 

@@ -420,7 +420,7 @@ mod linux {
         let rotating = RotatingAgents::on(Loopback::with_own_addresses());
         let [first, _, lost] = rotating.agents.as_slice() else { panic!("three agents") };
         // Bind the host probe port so that the kernel sends no ICMP reply and the host looks dead.
-        let _silent = UdpSocket::bind((rotating.loopback.ip(3), 4746)).expect("nobody else has it");
+        let _silent = UdpSocket::bind((rotating.loopback.ip(3), 4746)).expect("the port is free");
         lost.freeze();
         // The timeout is normally long enough for n3 to be declared down during the rotation.
         let stopped = first.run(&["keys", "rotate", "--timeout", "12s"]);

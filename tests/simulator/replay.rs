@@ -35,7 +35,7 @@ fn replay_uses_first_point_of_grid() {
     assert!(run.status == Some(0) && !run.stderr.contains("first grid point"), "{run}");
     dir.sim(&["run", "split", "split"]).expect_refused(&["two of the selected", "\"split\""]);
     let json = dir.sim(&["run", "split", "--json"]).expect_success();
-    let json: Value = serde_json::from_str(&json).expect("it is JSON");
+    let json: Value = serde_json::from_str(&json).expect("the output is JSON");
     assert_eq!(json["interrupted"], false);
 }
 

@@ -15,7 +15,7 @@ fn run_prints_table_or_json() {
     let words: Vec<&str> = row.split_whitespace().collect();
     assert_eq!(words[..3], ["split", "3", "0"], "three runs, none failed: {row}");
     let json = dir.sim(&["run", "split", "--seeds", "1..2", "--json"]).expect_success();
-    let json: Value = serde_json::from_str(&json).expect("it is JSON");
+    let json: Value = serde_json::from_str(&json).expect("the output is JSON");
     assert_eq!(json["version"], 2);
     assert_eq!(json["runs"].as_array().map(Vec::len), Some(2));
 }
@@ -31,7 +31,7 @@ fn baseline_is_compared_but_never_fails() {
     assert!(rows.len() == 1 && rows[0].contains(" s ("), "{table}");
     assert!(table.contains("In brackets: foca alone"), "{table}");
     let json = dir.sim(&[&both[..], &["--json"]].concat()).expect_success();
-    let json: Value = serde_json::from_str(&json).expect("it is JSON");
+    let json: Value = serde_json::from_str(&json).expect("the output is JSON");
     let beside = &json["points"][0];
     assert_eq!((&beside["chisme"]["runs"], &beside["baseline"]["runs"]), (&2.into(), &2.into()));
     assert_ne!(beside["chisme"]["events"], beside["baseline"]["events"]);

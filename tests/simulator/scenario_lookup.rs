@@ -156,7 +156,7 @@ fn list_groups_by_folder() {
     assert_eq!(first_column("list b --dir my"), "NAME b/ one");
     assert_eq!(first_column("list security"), "NAME security/ auth-hostile replay-after-restart");
     let json = own.sim("list --dir my --json").expect_success();
-    let json: serde_json::Value = serde_json::from_str(&json).expect("it is JSON");
+    let json: serde_json::Value = serde_json::from_str(&json).expect("the output is JSON");
     let folder = &json["folders"][1];
     assert_eq!((&folder["folder"], &folder["scenarios"][1]["name"]), (&"a".into(), &"two".into()));
 }

@@ -15,7 +15,7 @@ fn swarm_scenario_can_be_run_and_replayed() {
     let dir = ScenarioDir::with(SWARM);
     assert!(dir.sim(&["list"]).expect_success().contains("4-6"));
     let json = dir.sim(&["run", "split", "--seeds", "1..6", "--json"]).expect_success();
-    let json: Value = serde_json::from_str(&json).expect("it is JSON");
+    let json: Value = serde_json::from_str(&json).expect("the output is JSON");
     let runs = json["runs"].as_array().expect("a list");
     let marks = |run: &Value| run["marks"].as_object().map(|marks| marks.keys().cloned().collect());
     let drawn: std::collections::BTreeSet<Option<Vec<String>>> = runs.iter().map(marks).collect();

@@ -306,7 +306,7 @@ mod tests {
             let mut experiment = experiment("");
             change(&mut experiment);
             let request = Request { experiment, from: -1, to: 1 };
-            simulations.history(request).expect_err("it is impossible").to_string()
+            simulations.history(request).expect_err("the request is invalid").to_string()
         };
         assert!(refused(|one| one.nodes = 1_000).contains("3 to 64"));
         assert!(refused(|one| one.scenario = "../x".to_owned()).contains("unknown scenario"));

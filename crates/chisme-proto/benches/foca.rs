@@ -109,10 +109,10 @@ fn restart_one_member(bencher: Bencher, members: u32) {
     let one = Id(members / 2);
     bencher.bench_local(|| {
         let down = std::iter::once(Member::down(one));
-        node.apply_many(down, false, &mut Nothing).expect("it was up");
-        node.handle_timer(Timer::RemoveDown(one), &mut Nothing).expect("it is down");
+        node.apply_many(down, false, &mut Nothing).expect("the member is up");
+        node.handle_timer(Timer::RemoveDown(one), &mut Nothing).expect("the member is down");
         let up = std::iter::once(Member::alive(one));
-        node.apply_many(up, false, &mut Nothing).expect("it is new");
+        node.apply_many(up, false, &mut Nothing).expect("the member is new");
     });
 }
 
@@ -120,5 +120,5 @@ fn restart_one_member(bencher: Bencher, members: u32) {
 #[divan::bench(args = MEMBERS, sample_count = 10, sample_size = 1)]
 fn gossip_while_all_start(bencher: Bencher, members: u32) {
     let bencher = bencher.with_inputs(|| node(members, true));
-    bencher.bench_local_refs(|node| node.gossip(&mut Nothing).expect("it has members"));
+    bencher.bench_local_refs(|node| node.gossip(&mut Nothing).expect("the node has members"));
 }

@@ -88,7 +88,7 @@ impl Table {
         let mut aligned = TabWriter::new(Vec::new()).ansi(true);
         aligned.write_all(self.text.as_bytes()).expect("memory can be written");
         let aligned = aligned.into_inner().expect("memory can be written");
-        let aligned = String::from_utf8(aligned).expect("it was text before");
+        let aligned = String::from_utf8(aligned).expect("the table is valid UTF-8");
         let lines: Vec<&str> = aligned.lines().map(str::trim_end).collect();
         lines.join("\n")
     }

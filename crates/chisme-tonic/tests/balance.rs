@@ -36,7 +36,10 @@ async fn serve(cluster: &Cluster, mut server: Server) -> (Registration, oneshot:
     tokio::spawn(async move {
         let stopped = async { _ = stopped.await };
         let server = server.add_service(health);
-        server.serve_with_incoming_shutdown(incoming, stopped).await.expect("it served");
+        server
+            .serve_with_incoming_shutdown(incoming, stopped)
+            .await
+            .expect("the server exits cleanly");
     });
     (cluster.register(Service::new("health", port)).await.expect("register the service"), stop)
 }
@@ -65,7 +68,7 @@ async fn routed_request_reaches_its_instance_and_no_other() {
     // Register a closed port on b so that a call succeeds only if it is routed to a.
     let _closed = b.register(Service::new("health", 1)).await.expect("register the service");
     let mut instances = a.watch("health");
-    while instances.next().await.expect("it runs").len() < 2 {}
+    while instances.next().await.expect("the node is running").len() < 2 {}
     let channel = chisme_tonic::channel(&a, "health");
 
     for key in 0..32_u8 {
@@ -102,9 +105,9 @@ async fn draining_loses_no_request() {
     let mut health = HealthClient::new(chisme_tonic::channel(&client, "health"));
     let (first, stop_first) = serve(&a, Server::builder()).await;
     let (_second, _stop_second) = serve(&b, Server::builder()).await;
-    client.wait_for_services(&["health"], TIMEOUT).await.expect("it is known");
+    client.wait_for_services(&["health"], TIMEOUT).await.expect("the service is discovered");
     let mut instances = client.watch("health");
-    while instances.next().await.expect("it runs").len() < 2 {}
+    while instances.next().await.expect("the node is running").len() < 2 {}
     let (counter, mut calls) = watch::channel(0);
     let steady = tokio::spawn(async move {
         while !counter.is_closed() {
@@ -114,11 +117,11 @@ async fn draining_loses_no_request() {
     });
     more_calls(&mut calls, 50).await;
     first.drain().await.expect("drain the service");
-    while instances.next().await.expect("it runs").len() > 1 {}
+    while instances.next().await.expect("the node is running").len() > 1 {}
     // One request to the drained server may still be in flight. Let it finish before stopping the
     // server.
     more_calls(&mut calls, 2).await;
-    stop_first.send(()).expect("it runs");
+    stop_first.send(()).expect("the server is running");
     more_calls(&mut calls, 200).await;
     drop(calls);
     steady.await.expect("no request was lost");
@@ -139,7 +142,7 @@ async fn requests_to_a_frozen_server_end_when_it_is_down() {
     let server_node = server.clone();
     std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.expect("it starts").block_on(async {
+        runtime.expect("the runtime starts").block_on(async {
             let _running = serve(&server_node, Server::builder()).await;
             asked_to_freeze.await.expect("the test runs");
             confirm.send(()).expect("the test runs");
@@ -148,35 +151,35 @@ async fn requests_to_a_frozen_server_end_when_it_is_down() {
             std::future::pending::<()>().await;
         });
     });
-    client.wait_for_services(&["health"], TIMEOUT).await.expect("it is known");
+    client.wait_for_services(&["health"], TIMEOUT).await.expect("the service is discovered");
     let mut health = HealthClient::new(chisme_tonic::channel(&client, "health"));
     let mut hasty = HealthClient::new(chisme_tonic::channel_with(&client, "health", |addr| {
         Ok(Endpoint::from_shared(format!("http://{addr}"))?.timeout(Duration::from_millis(100)))
     }));
-    let stream = health.watch(HealthCheckRequest::default()).await.expect("it answers");
+    let stream = health.watch(HealthCheckRequest::default()).await.expect("the server answers");
     let mut stream = stream.into_inner();
-    stream.message().await.expect("it answers").expect("a status");
+    stream.message().await.expect("the server answers").expect("a status");
 
-    freeze.send(()).expect("it runs");
-    frozen.await.expect("it runs");
-    let error = call(&mut hasty).await.expect_err("it is frozen");
+    freeze.send(()).expect("the server is running");
+    frozen.await.expect("the server freezes");
+    let error = call(&mut hasty).await.expect_err("the server is frozen");
     assert_eq!(error.code(), Code::Cancelled, "{error}");
     // Blocking the server's thread does not freeze its chisme node, which has its own thread. Block
     // the node's traffic too so that it is declared down.
     let silence = async { server.block(vec![seed]).await.expect("block the peer") };
     let ended = async { tokio::join!(call(&mut health), stream.message(), silence) };
     let (called, streamed, ()) = tokio::time::timeout(TIMEOUT, ended).await.expect("they end");
-    let error = called.expect_err("it is frozen");
+    let error = called.expect_err("the server is frozen");
     assert_eq!(
         (error.code(), error.message()),
         (Code::Unavailable, "an instance of health is down")
     );
-    streamed.expect_err("it is frozen");
+    streamed.expect_err("the server is frozen");
 
-    thaw.send(()).expect("it runs");
+    thaw.send(()).expect("the server is running");
     server.block(Vec::new()).await.expect("block the peer");
-    client.wait_for_members(2, TIMEOUT).await.expect("it is back");
-    client.wait_for_services(&["health"], TIMEOUT).await.expect("it is back");
+    client.wait_for_members(2, TIMEOUT).await.expect("the peer comes back");
+    client.wait_for_services(&["health"], TIMEOUT).await.expect("the service comes back");
     call(&mut health).await.expect("the connection is new");
 }
 
@@ -188,8 +191,8 @@ async fn refused_requests_are_retried_on_another_instance() {
     // Use port 1 as the closed port, because another test could bind a freed ephemeral port.
     dead.register(Service::new("health", 1)).await.expect("register the service").keep();
     let mut health = HealthClient::new(chisme_tonic::channel(&good, "health"));
-    good.wait_for_services(&["health"], TIMEOUT).await.expect("it is known");
-    let error = call(&mut health).await.expect_err("nobody listens");
+    good.wait_for_services(&["health"], TIMEOUT).await.expect("the service is discovered");
+    let error = call(&mut health).await.expect_err("the port is closed");
     assert_eq!(error.code(), Code::Unavailable, "{error}");
     assert!(error.message().contains("refused"), "{error}");
 
@@ -208,7 +211,7 @@ async fn channel_sees_status_changes_immediately() {
     for round in 0..100 {
         call(&mut health).await.unwrap_or_else(|error| panic!("round {round}: {error}"));
         registered.drain().await.expect("drain the service");
-        let error = call(&mut health).await.expect_err("it is draining");
+        let error = call(&mut health).await.expect_err("the service is draining");
         assert_eq!(error.code(), Code::Unavailable, "{error}");
         registered.set_status(ServiceStatus::Running).await.expect("set the status");
     }
@@ -235,5 +238,5 @@ async fn connections_can_be_encrypted() {
     assert!(error.message().contains("no connection to 127.0.0.1"), "{error}");
     // A server that expects TLS does not answer in plain text.
     let mut plain = HealthClient::new(chisme_tonic::channel(&cluster, "health"));
-    call(&mut plain).await.expect_err("it is not encrypted");
+    call(&mut plain).await.expect_err("the channel is not encrypted");
 }

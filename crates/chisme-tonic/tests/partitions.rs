@@ -74,12 +74,15 @@ fn calls_avoid_an_instance_that_is_cut_off() {
 
         turmoil::partition("b", "a");
         turmoil::partition("b", "caller");
-        assert_eq!(results(&cluster).await.last().expect("it calls"), "stock answers");
+        assert_eq!(results(&cluster).await.last().expect("a call was made"), "stock answers");
 
         turmoil::partition("a", "caller");
         let lines = results(&cluster).await;
         assert_ne!(lines[0], "stock answers", "the partition cuts the call, too");
-        assert_eq!(lines.last().expect("it calls"), "stock: no instance of stock is running");
+        assert_eq!(
+            lines.last().expect("a call was made"),
+            "stock: no instance of stock is running"
+        );
         Ok(())
     });
     sim.run().expect("the client succeeds");

@@ -20,18 +20,18 @@ async fn started(name: &str, cookie: &Cookie) -> Cluster {
 async fn node_reports_members_and_traffic() {
     let recorder = DebuggingRecorder::new();
     let reported = recorder.snapshotter();
-    recorder.install().expect("it is the only one");
+    recorder.install().expect("no other recorder is installed");
     let cookie = Cookie::random();
     let (a, b) = (started("a@h", &cookie).await, started("b@h", &cookie).await);
     b.connect(&a.local_addrs()[0].to_string()).await.expect("connect");
     let stranger = std::net::UdpSocket::bind("127.0.0.1:0").expect("a free port");
     stranger.send_to(b"junk", a.local_addrs()[0]).expect("send the datagram");
-    b.ping("a@h").await.expect("it answers after it has read the junk");
+    b.ping("a@h").await.expect("the node answers after reading the junk");
     for node in [&a, &b] {
         node.wait_for_members(2, TIMEOUT).await.expect("they have met");
         // Use a status request as a barrier: the node replies only after it has updated its
         // metrics.
-        node.status().await.expect("it runs");
+        node.status().await.expect("the node is running");
     }
 
     let mut found = BTreeMap::new();

@@ -510,7 +510,7 @@ fn encrypt(mut bytes: Vec<u8>) -> Vec<u8> {
     bytes.extend(salt);
     let cipher = XChaCha20Poly1305::new_from_slice(&key).expect("32 bytes");
     let tag = cipher.encrypt_inout_detached(&XNonce::from(nonce), &bytes, (&mut body[..]).into());
-    [&bytes[..], &body, &tag.expect("it is short")].concat()
+    [&bytes[..], &body, &tag.expect("the body is short enough to encrypt")].concat()
 }
 
 /// Appends the HMAC tag to a header and its sections, without encrypting them.

@@ -16,7 +16,7 @@ fn random_steps(seed: u32) -> Vec<Step> {
     let mut input = Unstructured::new(&bytes);
     let mut steps = Vec::new();
     while !input.is_empty() {
-        steps.push(input.arbitrary().expect("all bytes are a step"));
+        steps.push(input.arbitrary().expect("any bytes decode to a step"));
     }
     steps
 }
@@ -25,7 +25,7 @@ fn random_steps(seed: u32) -> Vec<Step> {
 /// because the enums are `#[non_exhaustive]`.
 fn variants<'a>(source: &'a str, declaration: &str) -> Vec<&'a str> {
     let (_, rest) = source.split_once(declaration).expect("the enum is in this file");
-    let (body, _) = rest.split_once("\n}").expect("it ends");
+    let (body, _) = rest.split_once("\n}").expect("the enum has a closing brace");
     let mut names = Vec::new();
     for line in body.lines().filter_map(|line| line.strip_prefix("    ")) {
         if line.starts_with(char::is_uppercase) {
@@ -46,7 +46,7 @@ fn node_target_reaches_every_kind_command_and_input() {
         let mut member = Member::start();
         member.coverage = Some(coverage);
         member.run_steps(&random_steps(seed));
-        coverage = member.coverage.expect("it was set");
+        coverage = member.coverage.expect("coverage is enabled");
     }
 
     for kind in Kind::ALL {

@@ -46,7 +46,8 @@ fn copied_link_repeats_a_partition_in_the_file_and_natively() {
     let (server, address) = serve(&[]);
     let (_, fragment) = link.split_once('#').expect("the link has an experiment");
     let page = Browser::open(Command::new("sh"), &format!("{address}#{fragment}"));
-    let mut native = Playground { page: page.expect("it is installed"), _server: Some(server) };
+    let mut native =
+        Playground { page: page.expect("a browser is installed"), _server: Some(server) };
     assert_eq!(wait_for_partition(&mut native), shown);
     // Reports include every datagram, so equal reports prove that the runs were identical.
     assert!(download_report(native) == from_file, "the reports of {link} differ");

@@ -290,7 +290,8 @@ mod tests {
     async fn missing_agent_error_names_socket() {
         let dir = tempfile::tempdir().expect("create a temporary directory");
         let socket = dir.path().join("none.sock");
-        let error = Client::open(&socket).nodes().await.expect_err("nobody").to_string();
+        let error =
+            Client::open(&socket).nodes().await.expect_err("no agent is running").to_string();
         assert!(error.contains(&socket.display().to_string()), "{error}");
     }
 
@@ -320,7 +321,7 @@ mod tests {
             "\n",
         ];
         let mut events = fake_agent(dir.path(), answer).events().await.expect("a stream");
-        let up = events.next().await.expect("valid").expect("one");
+        let up = events.next().await.expect("valid").expect("the stream has an event");
         assert_eq!((up.event, up.peer.as_deref(), up.n), (EventKind::Up, Some("n2@a"), 2));
         let down = events.next().await.expect("valid").expect("two");
         assert_eq!((down.event, down.n), (EventKind::Down, 1));

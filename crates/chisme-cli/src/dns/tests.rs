@@ -84,7 +84,7 @@ fn name(text: &str) -> Name {
     let mut labels = vec![Vec::new()];
     let mut bytes = text.bytes();
     while let Some(byte) = bytes.next() {
-        let label = labels.last_mut().expect("one at least");
+        let label = labels.last_mut().expect("the name has at least one label");
         match byte {
             b'.' => labels.push(Vec::new()),
             b'\\' => {
@@ -347,7 +347,7 @@ async fn oldest_connection_is_evicted_at_the_limit() {
     let responder = responder(0, cluster());
     sockets
         .serve(move |message, transport, client| responder.answer(message, transport, client))
-        .expect("it starts");
+        .expect("the server starts");
     let query = query(BILLING, RecordType::A, None);
 
     let udp = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
@@ -372,7 +372,7 @@ async fn oldest_connection_is_evicted_at_the_limit() {
         connections.push(connection);
     }
     assert!(connections[0].read_u16().await.is_err(), "it was closed");
-    connections[1].write_all(&framed).await.expect("it is open");
+    connections[1].write_all(&framed).await.expect("the connection is open");
     assert!(connections[1].read_u16().await.is_ok());
 }
 
@@ -384,7 +384,9 @@ fn panic_fails_only_its_query() {
             let sockets = Sockets::bind(([127, 0, 0, 1], 0).into()).await.expect("a free port");
             let addr = sockets.local_addr().expect("bound");
             // The handler echoes the second byte, so it panics on a one-byte query.
-            sockets.serve(|message, _, _| Some(vec![message[1]]).into()).expect("it starts");
+            sockets
+                .serve(|message, _, _| Some(vec![message[1]]).into())
+                .expect("the server starts");
 
             let udp = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
             udp.send_to(b"a", addr).await.expect("sent");

@@ -78,7 +78,7 @@ pub(crate) mod tests {
         let name = thread::current().name().expect("the name of the test").to_owned();
         let mut child = Command::new(env::current_exe().expect("this test runs"));
         child.args(["--exact", &name, "--nocapture"]);
-        child.env(CHILD, "1").output().expect("it starts once more")
+        child.env(CHILD, "1").output().expect("the child process starts")
     }
 
     /// Asserts that `test` runs to completion under the agent's panic hook.

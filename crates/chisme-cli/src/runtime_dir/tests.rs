@@ -57,7 +57,7 @@ fn directory_must_be_private() {
 fn find_does_not_create_directory() {
     let temp = tempfile::tempdir().expect("create a temporary directory");
     let path = temp.path().join("run");
-    let error = RuntimeDir::find(Some(&path)).expect_err("nobody").to_string();
+    let error = RuntimeDir::find(Some(&path)).expect_err("no agent is running").to_string();
     assert!(error.contains("no agent is running") && !path.exists(), "{error}");
     RuntimeDir::open(Some(&path)).expect("create the directory");
     RuntimeDir::find(Some(&path)).expect("the path exists");

@@ -82,7 +82,8 @@ impl Leases {
         let Some((subject, candidacy)) = all.find(|(_, one)| one.id == id) else { return };
         if *command == CandidacyCommand::Withdraw {
             let subject = subject.clone();
-            let candidacy = self.candidacies.remove(&subject).expect("it was found");
+            let candidacy =
+                self.candidacies.remove(&subject).expect("the candidacy was just found");
             candidacy.end(Work::Stopped, cx);
         } else {
             candidacy.handle_command(command, cx);

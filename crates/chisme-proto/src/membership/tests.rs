@@ -68,7 +68,7 @@ fn higher_incarnation_refutes_down() {
 fn user_can_forget_a_member_that_is_down() {
     let (mut members, id) = one_member();
     let forgotten = Status::forgotten(1);
-    let shown = |members: &Members| members.get(&id).expect("it is there").status.shown();
+    let shown = |members: &Members| members.get(&id).expect("the member is listed").status.shown();
     assert!(apply(&mut members, id, MemberState::Down, 1));
     assert!(members.apply(id, forgotten, Details::default(), at(0)).is_some());
     assert_eq!(shown(&members), MemberState::Left);
@@ -88,7 +88,7 @@ fn oldest_left_tombstones_are_forgotten_first() {
     }
     let mut names = Vec::new();
     while let Some(id) = members.tombstone_to_forget() {
-        names.push(members.get(&id).expect("it is there").name.local().to_owned());
+        names.push(members.get(&id).expect("the member is listed").name.local().to_owned());
         members.remove(id.index);
     }
     assert_eq!(names, ["left", "down", "newest"]);
@@ -118,7 +118,7 @@ fn published_view_follows_reported_events() {
     };
     assert_eq!(shown(&members), None);
     let alive = Status::new(MemberState::Alive, 0);
-    let change = members.apply(id, alive, Details::default(), at(1)).expect("it is new");
+    let change = members.apply(id, alive, Details::default(), at(1)).expect("the member is new");
     assert!(matches!(change.events[..], [Event::Up(_)]));
     assert_eq!(
         shown(&members),
@@ -127,7 +127,8 @@ fn published_view_follows_reported_events() {
     let moved = Endpoints::one("10.0.0.1:1".parse().expect("valid"));
     assert!(matches!(members.set_primaries(&id, &moved)[..], [Event::Updated(..)]));
     let next = Id { session: Session::from_u64(6), ..id };
-    let change = members.apply(next, alive, Details::default(), at(3)).expect("it is newer");
+    let change =
+        members.apply(next, alive, Details::default(), at(3)).expect("the session is newer");
     assert!(
         matches!(&change.events[..], [Event::Down(old), Event::Up(_)] if old.session == id.session)
     );

@@ -413,7 +413,7 @@ mod tests {
         assert_eq!(lines[3], "0.000000 s  3 nodes begin acquainted");
         assert_eq!(lines[4..6], ["5.000000 s  fault: frozen: node[1]", "5.000000 s  n1 is frozen"]);
         let end = "7.000000 s  fault ends: frozen: node[1]";
-        let place = lines.iter().position(|line| *line == end).expect("it ends");
+        let place = lines.iter().position(|line| *line == end).expect("the fault has ended");
         assert_eq!(lines[place + 1], "7.000000 s  n1 runs");
     }
 }

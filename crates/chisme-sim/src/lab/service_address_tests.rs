@@ -47,7 +47,7 @@ fn cluster(nodes: usize, settings: &str, seed: u64) -> Simulation {
 fn arrives(cluster: &mut Simulation, from: usize, addr: SocketAddr, at: usize) -> bool {
     const CLIENT_PORT: u16 = 1_001;
     let now = cluster.now();
-    let topology = cluster.world.topology.as_mut().expect("it has subnets");
+    let topology = cluster.world.topology.as_mut().expect("the network has subnets");
     matches!(topology.route(from, CLIENT_PORT, addr, now), Route::To(end) if end.machine == at)
 }
 
@@ -135,7 +135,8 @@ fn offered_addresses_work_within_30_s_after_random_faults() {
 fn address_of_a_masquerading_router_is_never_offered() {
     for seed in seeds(10) {
         let mut cluster = cluster(NODES, OUTBOUND_NAT, seed);
-        let router = cluster.world.topology.as_ref().expect("it has subnets").addresses(7)[0];
+        let router =
+            cluster.world.topology.as_ref().expect("the network has subnets").addresses(7)[0];
         for _ in 0..600 {
             for from in 0..7 {
                 assert!(!view(&cluster, from, 7).endpoints.contains(router), "seed {seed}");

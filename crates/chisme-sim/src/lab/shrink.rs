@@ -338,7 +338,7 @@ converged_within = "39s"
         let point = scenario.points().remove(1);
         let mut heard = 0;
         let shrunk = shrink(&scenario, &point, 3, &Patience::default(), |_| heard += 1);
-        let shrunk = shrunk.expect("it fails");
+        let shrunk = shrunk.expect("the scenario fails");
         assert!(matches!(shrunk.outcome.verdict, Verdict::Unexpected(_)), "{:?}", shrunk.outcome);
         assert!(heard > 0);
         assert_eq!(shrunk.scenario.faults.len(), 1, "{}", shrunk.toml);
@@ -373,7 +373,7 @@ converged_within = "39s"
         };
         let patience = Patience::default();
         let shrunk = shrink_by(&scenario, &Point::new(), 1, &patience, |_| (), run);
-        let shrunk = shrunk.expect("it fails");
+        let shrunk = shrunk.expect("the scenario fails");
         let [timed] = &shrunk.scenario.faults[..] else { panic!("{}", shrunk.toml) };
         assert!(matches!(timed.fault, Fault::Crash(_)) && timed.at < Duration::from_secs(1));
         assert_eq!(shrunk.scenario.nodes.count, 3);
@@ -386,7 +386,7 @@ converged_within = "39s"
                     crash = 'node[2]'\n[expect]\ndowns = 0\ndetection.max = '60s'";
         let scenario = Scenario::parse("crash", text).unwrap_or_else(|error| panic!("{error}"));
         let shrunk = shrink(&scenario, &Point::new(), 3, &Patience::default(), |_| ());
-        let shrunk = shrunk.expect("it fails");
+        let shrunk = shrunk.expect("the scenario fails");
         // The crash must be kept. Removing it would leave no detection time to measure, which is a
         // different failure.
         assert_eq!(shrunk.scenario.faults.len(), 1, "{}", shrunk.toml);

@@ -398,7 +398,7 @@ mod tests {
     #[test]
     fn shipped_scenario_matches_the_command() {
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../simulations/random/swarm.toml");
-        let text = std::fs::read_to_string(file).expect("it is shipped");
+        let text = std::fs::read_to_string(file).expect("the scenario file exists");
         let shipped = Scenario::parse("swarm", &text).unwrap_or_else(|error| panic!("{error}"));
         assert_eq!(shipped.swarm, Some(Ranges::default()));
         let (drawn, usual) = (shipped.drawn(7).expect("a scenario"), swarm(7));

@@ -38,7 +38,7 @@ fn run(text: &str, inject: &dyn Fn(&mut Simulation)) -> Outcome {
         cluster.run_for(secs(5));
         inject(cluster);
     });
-    outcome.expect("nobody stops it")
+    outcome.expect("the run is not interrupted")
 }
 
 #[track_caller]
@@ -94,7 +94,7 @@ fn n1_says(cluster: &mut Simulation, events: impl IntoIterator<Item = Event>) {
 
 /// Returns `n1`'s view of `n2`, with its state replaced by `state`.
 fn n2_as(cluster: &Simulation, state: MemberState) -> MemberView {
-    let mut view = cluster.member("n1", "n2").expect("it is up");
+    let mut view = cluster.member("n1", "n2").expect("the member is up");
     view.state = state;
     view
 }
@@ -120,7 +120,7 @@ fn event_without_state_change_is_unsafe() {
 #[test]
 fn false_up_and_left_are_unsafe() {
     let rise = |cluster: &mut Simulation| {
-        let dead = cluster.member("n1", "n5").expect("it is up");
+        let dead = cluster.member("n1", "n5").expect("the member is up");
         cluster.crash("n5");
         cluster.run_for(secs(60));
         n1_says(cluster, [Event::Up(dead)]);
@@ -136,7 +136,7 @@ fn false_up_and_left_are_unsafe() {
 #[test]
 fn false_up_with_frozen_observer_is_unsafe() {
     let rise = |cluster: &mut Simulation| {
-        let dead = cluster.member("n1", "n5").expect("it is up");
+        let dead = cluster.member("n1", "n5").expect("the member is up");
         cluster.freeze("n4");
         cluster.crash("n5");
         cluster.run_for(secs(60));

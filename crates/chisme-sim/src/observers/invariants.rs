@@ -397,7 +397,7 @@ mod tests {
         let mut watch = started();
         for observer in 0..3 {
             for subject in (0..3).filter(|subject| *subject != observer) {
-                emit(&mut watch, observer, Event::Up, subject, 1).expect("it runs");
+                emit(&mut watch, observer, Event::Up, subject, 1).expect("the node is running");
             }
         }
         watch
@@ -436,12 +436,12 @@ mod tests {
 
     fn stays_dead(mut watch: Watch) {
         end(&mut watch, 2, ProcessState::Crashed, 10);
-        emit(&mut watch, 0, Event::Down, 2, 15).expect("it is dead");
+        emit(&mut watch, 0, Event::Down, 2, 15).expect("the subject has crashed");
         emit(&mut watch, 0, Event::Up, 2, 60).expect("n1 still believes in it");
-        emit(&mut watch, 0, Event::Down, 2, 70).expect("it is dead");
-        emit(&mut watch, 1, Event::Down, 2, 70).expect("it is dead");
+        emit(&mut watch, 0, Event::Down, 2, 70).expect("the subject has crashed");
+        emit(&mut watch, 1, Event::Down, 2, 70).expect("the subject has crashed");
         emit(&mut watch, 1, Event::Up, 2, 71).expect("a datagram was still on its way");
-        emit(&mut watch, 1, Event::Down, 2, 72).expect("it is dead");
+        emit(&mut watch, 1, Event::Down, 2, 72).expect("the subject has crashed");
         let error = emit(&mut watch, 1, Event::Up, 2, 100).expect_err("risen from the dead");
         assert!(error.contains("n2 is up again") && error.contains("30s"), "{error}");
     }
@@ -450,7 +450,7 @@ mod tests {
     fn exited_observer_no_longer_counts() {
         let mut watch = formed();
         end(&mut watch, 2, ProcessState::Crashed, 10);
-        emit(&mut watch, 0, Event::Down, 2, 15).expect("it is dead");
+        emit(&mut watch, 0, Event::Down, 2, 15).expect("the subject has crashed");
         let name = NameHash::of(&member(2, 1).name);
         let shows = [(name, Session::from_u64(102))];
         watch.invariants.ended(1, ProcessState::Crashed, &shows, at(20));
@@ -476,7 +476,7 @@ mod tests {
         assert!(emit(&mut watch, 0, Event::Left, 1, 5).is_err());
         let mut watch = formed();
         watch.invariants.leaves(&World::new(1), 1);
-        emit(&mut watch, 0, Event::Left, 1, 5).expect("it is leaving");
+        emit(&mut watch, 0, Event::Left, 1, 5).expect("the subject is leaving");
     }
 
     #[test]

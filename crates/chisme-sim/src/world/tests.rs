@@ -42,7 +42,7 @@ pub(crate) enum Flaw {
 
 impl FaultyNode {
     fn node(&self) -> &Member {
-        self.node.as_ref().expect("it was put in")
+        self.node.as_ref().expect("the inner node is set")
     }
 
     fn read(&self, method: &str) -> &Member {
@@ -59,7 +59,7 @@ impl FaultyNode {
             node.status().counters.rejections().map(|(_, count)| count).sum()
         };
         let before = rejections(self.node());
-        self.node.as_mut().expect("it was put in").handle_input(input, now);
+        self.node.as_mut().expect("the inner node is set").handle_input(input, now);
         self.rejected |= rejections(self.node()) > before;
     }
 
@@ -108,7 +108,7 @@ impl FaultyNode {
 
 /// Wraps a machine's node in a [`FaultyNode`] and returns the wrapper.
 pub(crate) fn faulty(world: &mut World, index: usize) -> &mut FaultyNode {
-    let node = &mut world.hosts[index].process.as_mut().expect("it runs").node;
+    let node = &mut world.hosts[index].process.as_mut().expect("the process is running").node;
     let whole = std::mem::replace(node, Member::Faulty(Box::default()));
     let Member::Faulty(faulty) = node else { unreachable!("it was just put there") };
     faulty.node = Some(whole);

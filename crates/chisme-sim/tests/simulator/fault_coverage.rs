@@ -96,7 +96,7 @@ fn optional_faults_need_not_happen() {
     let text = "why = ''\nexpected = ''\nsource = ''\nquiet = '0s'\nall_faults_happen = false\n\
         [nodes]\ncount = 4\nacquainted = true\n[network]\nmtu = 1400\n\
         [[fault]]\nfor = '2s'\nlink = { from = 'all', to = 'all', is = { mtu = 1400 } }\n";
-    let scenario = Scenario::parse("marks", text).expect("it is right");
+    let scenario = Scenario::parse("marks", text).expect("the scenario is valid");
     let outcome = run(&scenario, &BTreeMap::new(), 1);
     assert_eq!(outcome.verdict, Verdict::Passed);
     assert!(

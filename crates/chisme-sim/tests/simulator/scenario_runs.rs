@@ -26,8 +26,9 @@ fn fault_ends_with_its_last_node() {
         let text = SPLIT.replace("for = \"20s\"\ncut = { off = \"half\" }", fault);
         let mut live = Live::new(&scenario(&text), 7).expect("valid");
         let processes = live.advance_to(secs(40)).processes;
-        let last = processes.iter().rfind(|one| one.to == state).expect("it happened").at;
-        let end = live.faults()[0].to.expect("it has ended").as_secs_f64();
+        let last =
+            processes.iter().rfind(|one| one.to == state).expect("a process reached the state").at;
+        let end = live.faults()[0].to.expect("the fault has ended").as_secs_f64();
         // Allow 1.5 s for the last node to finish leaving.
         assert!((end..end + 1.5).contains(&(last + 1e-6)), "{fault}: {end}, {last}");
     }
@@ -69,7 +70,7 @@ fn faults_begin_in_a_cluster_of_the_given_age() {
     let text = SPLIT.replace("count = 8", "count = 8\nage = '10m'");
     let outcome = run(&scenario(&text), &BTreeMap::new(), 1);
     assert_eq!(outcome.verdict, Verdict::Passed);
-    let formed = outcome.figures.formed.expect("it has formed");
+    let formed = outcome.figures.formed.expect("the cluster has formed");
     let begin = Live::new(&scenario(&text), 1).expect("valid").start().as_secs_f64();
     assert!(formed < 60.0 && (begin - formed - 600.0).abs() < 1.0, "{formed}, {begin}");
 }
@@ -119,16 +120,16 @@ fn run_without_survivors_is_invalid() {
 #[test]
 fn fault_repeats_as_often_as_configured() {
     let with = |more: &str| Scenario::parse("test", &format!("{SPLIT}{more}\n"));
-    let scenario = with("again = { times = 2, pause = '3s' }").expect("it is right");
+    let scenario = with("again = { times = 2, pause = '3s' }").expect("the scenario is valid");
     let begins: Vec<u64> = scenario.faults.iter().map(|fault| fault.at.as_secs()).collect();
     assert_eq!(begins, [5, 28, 51]);
     let endless = SPLIT.replace("for = \"20s\"", "again = { times = 1, pause = '1s' }");
-    let error = Scenario::parse("test", &endless).expect_err("it never ends").to_string();
+    let error = Scenario::parse("test", &endless).expect_err("the fault never ends").to_string();
     assert!(error.contains("`for`"), "{error}");
     assert!(with("again = { times = 1001, pause = '1s' }").is_err());
     let attack = "attack = { nodes = 'all', kind = 'flood', rate = 1 }";
     let endless = SPLIT.replace("for = \"20s\"", "").replace("cut = { off = \"half\" }", attack);
-    let error = Scenario::parse("test", &endless).expect_err("it never ends").to_string();
+    let error = Scenario::parse("test", &endless).expect_err("the fault never ends").to_string();
     assert!(error.contains("an attack must end"), "{error}");
 }
 

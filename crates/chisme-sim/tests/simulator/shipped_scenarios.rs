@@ -55,14 +55,15 @@ fn files() -> BTreeMap<String, PathBuf> {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../../simulations");
     let mut files = BTreeMap::new();
     for folder in fs::read_dir(root).expect("the folder is there") {
-        let folder = folder.expect("it can be read").path();
+        let folder = folder.expect("the entry is readable").path();
         if !folder.is_dir() {
             continue;
         }
-        for file in fs::read_dir(folder).expect("it can be listed") {
-            let file = file.expect("it can be read").path();
+        for file in fs::read_dir(folder).expect("the folder can be listed") {
+            let file = file.expect("the entry is readable").path();
             if file.extension().is_some_and(|extension| extension == "toml") {
-                let name = file.file_stem().expect("it has a name").to_string_lossy().into_owned();
+                let name =
+                    file.file_stem().expect("the file has a name").to_string_lossy().into_owned();
                 assert_eq!(files.insert(name, file), None, "two scenarios have the same name");
             }
         }

@@ -7,7 +7,7 @@ use chisme_sim::{Simulation, check, millis, secs};
 
 /// Picks the lowest name in a node's view as the leader, as a simple service might.
 fn leader(cluster: &Simulation, of: &str) -> String {
-    cluster.view_of(of).into_iter().next().expect("it sees itself")
+    cluster.view_of(of).into_iter().next().expect("the node sees itself")
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn builder_applies_its_settings() {
 
 /// Returns the panic message of `test`, which must fail.
 fn failure(test: impl FnOnce()) -> String {
-    let payload = catch_unwind(AssertUnwindSafe(test)).expect_err("it must fail");
+    let payload = catch_unwind(AssertUnwindSafe(test)).expect_err("the test panics");
     payload.downcast_ref::<String>().cloned().expect("a string")
 }
 

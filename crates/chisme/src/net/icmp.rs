@@ -55,7 +55,7 @@ mod linux {
     #[tokio::test]
     async fn udp_reply_does_not_count_as_host_response() {
         let host = IpAddr::from([127, 0, 0, 46]);
-        let process = UdpSocket::bind((host, KERNEL_PORT)).await.expect("nobody else has it");
+        let process = UdpSocket::bind((host, KERNEL_PORT)).await.expect("the port is free");
         let answers = tokio::spawn(host_responds(host, SocketAddr::new(host, 4747)));
         let (_, prober) = process.recv_from(&mut [0]).await.expect("a probe");
         process.send_to(&[], prober).await.expect("send the datagram");

@@ -296,11 +296,11 @@ mod tests {
         let client = tokio::task::spawn_blocking(move || {
             let mut streams: Vec<_> = hosts.iter().map(|&host| connect_from(host, addr)).collect();
             let mut last = streams.pop().expect("there are hosts");
-            assert_eq!(last.read(&mut [0]).expect("it is closed"), 0);
+            assert_eq!(last.read(&mut [0]).expect("the connection closes cleanly"), 0);
             for mut stream in streams {
-                stream.read_exact(&mut [0; Greeting::LEN]).expect("it is greeted");
+                stream.read_exact(&mut [0; Greeting::LEN]).expect("the greeting arrives");
                 stream.set_nonblocking(true).expect("a socket");
-                let error = stream.read(&mut [0]).expect_err("it is open");
+                let error = stream.read(&mut [0]).expect_err("the connection is open");
                 assert_eq!(error.kind(), ErrorKind::WouldBlock);
             }
         });

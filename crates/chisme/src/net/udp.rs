@@ -268,7 +268,7 @@ mod tests {
         assert!(from_v6.send_to(b"other", v6).is_ok());
 
         for socket in &sockets.all {
-            socket.udp.readable().await.expect("it is open");
+            socket.udp.readable().await.expect("the socket is open");
         }
         let mut buffer = [0; 16];
         let mut read = || {

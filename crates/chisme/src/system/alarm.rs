@@ -62,7 +62,7 @@ mod tests {
             let soon = Instant::now() + Duration::from_millis(20);
             // The second iteration covers a deadline that has already passed.
             for _ in 0..2 {
-                timeout(Duration::from_secs(60), alarm.wait(soon)).await.expect("it expires");
+                timeout(Duration::from_secs(60), alarm.wait(soon)).await.expect("the alarm fires");
                 assert!(Instant::now() >= soon);
             }
         }

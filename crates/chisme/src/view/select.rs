@@ -295,7 +295,7 @@ mod tests {
             (0..4).map(|at| name(at_weight(&instances, at).expect("within the sum"))).collect();
         assert_eq!(chosen, ["n0", "n0", "n0", "n2"]);
         for _ in 0..100 {
-            assert_ne!(name(weighted(&instances).expect("one")), "n1");
+            assert_ne!(name(weighted(&instances).expect("an instance is picked")), "n1");
         }
         assert_eq!(weighted(&[instance(0, 0)]), None);
         assert_eq!(weighted::<Instance>(&[]), None);
@@ -306,7 +306,7 @@ mod tests {
         let mut all = [instance(0, 1), instance(1, 1)];
         Arc::make_mut(&mut all[0].member).state = MemberState::Suspect;
         for _ in 0..100 {
-            assert_eq!(name(weighted(&all).expect("one")), "n1");
+            assert_eq!(name(weighted(&all).expect("an instance is picked")), "n1");
         }
         Arc::make_mut(&mut all[1].service).weight = 0;
         assert_eq!(weighted(&all), Some(&all[0]), "there is no other");
@@ -322,7 +322,7 @@ mod tests {
         for key in 0..5_000_u32 {
             let key = key.to_be_bytes();
             let before = ranked(&all, key);
-            let after = owner(&fewer, key).expect("one");
+            let after = owner(&fewer, key).expect("the key has an owner");
             let next = if name(before[0]) == "n2" { before[1] } else { before[0] };
             assert_eq!(next, after);
             owned[all.iter().position(|one| one == before[0]).expect("one of them")] += 1;

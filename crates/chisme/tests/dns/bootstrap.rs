@@ -132,7 +132,7 @@ async fn dead_addresses_do_not_hide_live_seed() {
         builder = builder.seed(seed);
     }
     let b = builder.start().await.expect("start the node");
-    b.wait_for_members(2, DEADLINE).await.expect("it finds the live seed");
+    b.wait_for_members(2, DEADLINE).await.expect("the node finds the live seed");
 }
 
 #[tokio::test]
@@ -162,5 +162,7 @@ async fn require_seeds_delays_bootstrap_until_dns_lists_the_node() {
 
     server.set("a.pods.test.", [ip("127.0.0.1")]).await;
     server.set("_chisme._udp.pods.test.", [srv(0, 0, port(&strict), "a.pods.test.")]).await;
-    tokio::time::timeout(DEADLINE, until(&|| strict.is_ready())).await.expect("it is named");
+    tokio::time::timeout(DEADLINE, until(&|| strict.is_ready()))
+        .await
+        .expect("the node becomes ready");
 }

@@ -202,7 +202,8 @@ fn serve(ip: &str, options: &[&str]) -> Child {
 
 /// Starts a UDP proxy that forwards queries to 127.0.0.2 after 600 ms.
 fn delay(ip: &str) {
-    let addr = (ip, 53).to_socket_addrs().expect("an address").next().expect("one");
+    let addr =
+        (ip, 53).to_socket_addrs().expect("an address").next().expect("the IP yields an address");
     let socket = UdpSocket::bind(addr).expect("bind the socket");
     std::thread::spawn(move || {
         loop {

@@ -67,7 +67,7 @@ async fn unspecified_address_is_advertised_as_configured() {
     let b = started("b@h").await;
     let report = b.connect(&format!("127.0.0.1:{}", port(&a))).await.expect("an address");
     assert!(report.joined());
-    let seen = b.wait_for_members(2, TIMEOUT).await.expect("it sees the other");
+    let seen = b.wait_for_members(2, TIMEOUT).await.expect("the node sees its peer");
     assert_eq!(
         seen.others().next().expect("a peer").endpoints.to_string(),
         format!("127.0.0.1:{}", port(&a))
@@ -79,7 +79,7 @@ async fn unreached_advertised_address_is_reported() {
     let silent = UdpSocket::bind("127.0.0.1:0").expect("a free port");
     let advertised = silent.local_addr().expect("a local address");
     let wrong = node("wrong@h", "127.0.0.1").advertise(advertised).start().await;
-    let wrong = wrong.expect("it starts");
+    let wrong = wrong.expect("the node starts");
     let mut events = wrong.events();
     let a = started("a@h").await;
     join(&wrong, &a).await;
@@ -99,7 +99,7 @@ async fn unreached_advertised_address_is_reported() {
 async fn port_in_use_is_named_in_error() {
     let taken = UdpSocket::bind("127.0.0.1:0").expect("a free port");
     let addr = taken.local_addr().expect("a local address");
-    let error = node_at("a@h", addr).start().await.expect_err("it is taken");
+    let error = node_at("a@h", addr).start().await.expect_err("the port is taken");
     assert!(matches!(&error, StartError::Bind { addr: at, .. } if *at == addr), "{error:?}");
     assert!(error.to_string().contains(&addr.to_string()), "{error}");
 }

@@ -52,7 +52,7 @@ async fn peers_do_not_connect_to_another_server_on_the_gossip_port() {
     let addr = unused_addr("127.0.0.1");
     let server = TcpListener::bind(addr).expect("the port is free");
     server.set_nonblocking(true).expect("set non-blocking mode");
-    let a = node_at("a@h", addr).start().await.expect("it starts without the TCP port");
+    let a = node_at("a@h", addr).start().await.expect("the node starts without the TCP port");
     let b = started("b@h").await;
     join(&b, &a).await;
     // Start a third node and wait until `b` opens a lifeline to it. If `b` were going to connect to
@@ -60,7 +60,7 @@ async fn peers_do_not_connect_to_another_server_on_the_gossip_port() {
     let c = started("c@h").await;
     join(&c, &a).await;
     let has_lifeline = async {
-        while b.status().await.expect("it runs").node.counters.lifelines_opened == 0 {
+        while b.status().await.expect("the node is running").node.counters.lifelines_opened == 0 {
             tokio::time::sleep(TIMEOUT / 10_000).await;
         }
     };
@@ -89,8 +89,8 @@ fn methods_that_do_not_mention_a_runtime_work_without_one() {
     assert!(block_on(events.next()).is_some());
     assert_eq!(block_on(members.next()).map(|list| list.len()), Some(1));
     assert_eq!(block_on(instances.next()).map(|list| list.len()), Some(1));
-    block_on(registration.drain()).expect("it is registered");
-    block_on(a.status()).expect("it runs");
+    block_on(registration.drain()).expect("the service is registered");
+    block_on(a.status()).expect("the node is running");
     assert!(block_on(a.ping("nobody@h")).is_err());
     block_on(a.keys().id_of(cookie()));
 }

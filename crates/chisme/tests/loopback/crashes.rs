@@ -14,7 +14,7 @@ async fn started(name: &str, ip: &str) -> Cluster {
 }
 
 async fn counter(cluster: &Cluster, wanted: &str) -> u64 {
-    let counters = cluster.status().await.expect("it runs").node.counters;
+    let counters = cluster.status().await.expect("the node is running").node.counters;
     counters.iter().find(|(name, _)| name == wanted).expect("a counter").1
 }
 
@@ -25,7 +25,7 @@ async fn lifelines_opened(cluster: &Cluster, count: u64) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(TIMEOUT, opened).await.expect("it opens lifelines");
+    tokio::time::timeout(TIMEOUT, opened).await.expect("the node opens lifelines");
 }
 
 /// Waits until `cluster` lists `name` as departed and returns the member's state.
@@ -49,7 +49,7 @@ async fn gone(cluster: &Cluster, name: &str) -> MemberState {
 async fn crash_is_noticed(on: [&str; 2], lifelines: bool) {
     let start = |name, ip| node(name, ip).lifelines(lifelines).start();
     let (a, b) = (start("a@h", on[0]).await, start("b@h", on[1]).await);
-    let (a, b) = (a.expect("it starts"), b.expect("it starts"));
+    let (a, b) = (a.expect("the node starts"), b.expect("the node starts"));
     join(&b, &a).await;
     drop(b);
     assert_eq!(gone(&a, "b@h").await, MemberState::Down);
@@ -104,7 +104,7 @@ async fn crash_is_detected_by_all_nodes_without_a_timeout() {
         }
     }
     for node in &nodes {
-        node.wait_for_members(6, TIMEOUT).await.expect("all see all");
+        node.wait_for_members(6, TIMEOUT).await.expect("the nodes see each other");
         lifelines_opened(node, 3).await;
     }
     drop(nodes.remove(3));

@@ -37,7 +37,7 @@ async fn until(condition: impl Fn() -> bool) {
 fn leadership_fails_over_when_the_runtime_hangs() {
     let (healthy, hung) = (runtime(), runtime());
     let [a, b] = healthy.block_on(two_nodes());
-    let successor = healthy.block_on(a.candidacy("job", QUORUM)).expect("it is valid");
+    let successor = healthy.block_on(a.candidacy("job", QUORUM)).expect("the candidacy is valid");
     let old = hung.block_on(b.lead("job", QUORUM)).expect("two are a majority");
 
     let new = healthy.block_on(async { timeout(PATIENCE, successor.elected()).await });
@@ -50,8 +50,8 @@ fn keys_fail_over_when_the_runtime_shuts_down() {
     let (healthy, ending) = (runtime(), runtime());
     let [a, b] = healthy.block_on(two_nodes());
     let carts = Service::new("carts", 1);
-    let old = ending.block_on(b.own_keys(carts.clone(), QUORUM)).expect("it is valid");
-    let new = healthy.block_on(a.own_keys(carts, QUORUM)).expect("it is valid");
+    let old = ending.block_on(b.own_keys(carts.clone(), QUORUM)).expect("the service is valid");
+    let new = healthy.block_on(a.own_keys(carts, QUORUM)).expect("the service is valid");
     ending.block_on(until(|| (0..64).any(|key| old.owns([key]))));
 
     drop(ending);

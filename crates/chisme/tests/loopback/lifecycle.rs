@@ -18,7 +18,7 @@ async fn start_rejects_invalid_settings() {
     let no_cookie = Cluster::builder("a@h").start().await;
     assert!(matches!(no_cookie, Err(StartError::NoCookie)));
     let no_seed = Cluster::builder("a@h").cookie(cookie()).seed("not a seed").start().await;
-    let error = no_seed.expect_err("it is none").to_string();
+    let error = no_seed.expect_err("the seed is invalid").to_string();
     assert!(error.contains("\"not a seed\""), "{error}");
 }
 
@@ -30,7 +30,7 @@ async fn session_is_timestamped_before_cookie_stretching() {
     let start = node("a@h", "127.0.0.1").cookie(stretched).start();
     // `join!` polls `start` first, so the clock is read while `start` waits for cookie stretching.
     let (started, waiting) = tokio::join!(start, async { SystemTime::now() });
-    let session = started.expect("it starts").snapshot().local().session;
+    let session = started.expect("the node starts").snapshot().local().session;
     let waiting = waiting.duration_since(UNIX_EPOCH).expect("after 1970");
     assert!(u128::from(session.unix_millis()) <= waiting.as_millis(), "{session}");
 }
@@ -44,7 +44,7 @@ async fn connect_reports_result_of_each_contact() {
     let again = b.connect(&to_a).await.expect("an address");
     assert_eq!(again.contacts[0].result, ContactResult::AlreadyKnown(a.name().clone()));
     assert_eq!(not_joined(&a, &to_a).await, ContactResult::Ourselves);
-    let unknown = a.connect("no such seed").await.expect_err("it is none");
+    let unknown = a.connect("no such seed").await.expect_err("the seed is invalid");
     assert!(unknown.to_string().contains("no such seed"), "{unknown}");
 }
 
@@ -55,7 +55,7 @@ async fn wrong_cookie_gets_no_response() {
     let b = node("b@h", "127.0.0.1").cookie(other).start().await.expect("start the node");
     let to_a = a.local_addrs()[0].to_string();
     assert_eq!(not_joined(&b, &to_a).await, ContactResult::NoAnswer);
-    let counters = a.status().await.expect("it runs").node.counters;
+    let counters = a.status().await.expect("the node is running").node.counters;
     assert!(counters.rejected(chisme::status::Rejection::UnknownKey) > 0);
     assert_eq!(counters.datagrams_sent, 0);
 }
@@ -75,7 +75,7 @@ async fn leaving_node_is_left_dropped_is_down() {
     let (a, b, c) = (started("a@h").await, started("b@h").await, started("c@h").await);
     join(&b, &a).await;
     join(&c, &a).await;
-    a.wait_for_members(3, TIMEOUT).await.expect("all came");
+    a.wait_for_members(3, TIMEOUT).await.expect("the three nodes have joined");
     b.leave().await;
     let port = c.local_addrs()[0];
     drop(c);
@@ -191,9 +191,9 @@ async fn blocked_peers_go_down_and_recover() {
         .await
         .expect("in time");
     a.block(Vec::new()).await.expect("block the peer");
-    a.wait_for_members(2, TIMEOUT).await.expect("it comes back");
-    b.wait_for_members(2, TIMEOUT).await.expect("it comes back");
-    assert!(a.status().await.expect("it runs").blocked > 0);
+    a.wait_for_members(2, TIMEOUT).await.expect("the peer comes back");
+    b.wait_for_members(2, TIMEOUT).await.expect("the peer comes back");
+    assert!(a.status().await.expect("the node is running").blocked > 0);
 }
 
 #[tokio::test]

@@ -75,7 +75,7 @@ pub(crate) async fn not_joined(from: &Cluster, to: &str) -> ContactResult {
 pub(crate) async fn join(from: &Cluster, to: &Cluster) {
     let report = from.connect(&to.local_addrs()[0].to_string()).await.expect("an address");
     assert!(report.joined(), "{report:?}");
-    from.wait_for_members(2, TIMEOUT).await.expect("it sees the other");
+    from.wait_for_members(2, TIMEOUT).await.expect("the node sees its peer");
     to.wait_for_members(2, TIMEOUT).await.expect("the other sees it");
 }
 

@@ -51,12 +51,12 @@ async fn slow_reader_gets_one_missed() {
     let alone = started("a@h").await;
     let mut messages = alone.subscribe_all();
     for n in 0..1_030 {
-        alone.publish("cache", format!("{n}")).await.expect("nobody else must have it");
+        alone.publish("cache", format!("{n}")).await.expect("a lone node can publish");
     }
     for n in 0..1_024 {
         assert_eq!(next(&mut messages).await.1, format!("{n}"));
     }
-    alone.publish("cache", "next").await.expect("nobody else must have it");
+    alone.publish("cache", "next").await.expect("a lone node can publish");
     assert_eq!(next_received(&mut messages).await, Received::Missed);
     assert!(matches!(next_received(&mut messages).await, Received::Message(_)));
     assert_eq!(alone.health().state, NodeState::First);
@@ -68,7 +68,7 @@ async fn node_that_has_not_joined_sends_nothing() {
     let seed = silent.local_addr().expect("a local address").to_string();
     let builder = Cluster::builder("a@h").cookie(Cookie::random()).seed(&seed);
     let node = builder.bind(([127, 0, 0, 1], 0).into()).start().await.expect("start the node");
-    let error = node.publish("cache", "user:42").await.expect_err("nobody has it");
+    let error = node.publish("cache", "user:42").await.expect_err("no peer has the message");
     assert_eq!((error, error.may_have_been_delivered()), (PublishError::NotJoined, false));
     assert_eq!(node.health().state, NodeState::Joining);
 }
@@ -87,7 +87,7 @@ async fn partitioned_member_catches_up() {
     join(&b, &a).await;
     c.connect(&a.local_addrs()[0].to_string()).await.expect("an address");
     for node in [&a, &b, &c] {
-        node.wait_for_members(3, TIMEOUT).await.expect("all see each other");
+        node.wait_for_members(3, TIMEOUT).await.expect("the nodes see each other");
     }
     let mut messages = c.subscribe("cache");
     a.publish("cache", "first").await.expect("b and c have it");

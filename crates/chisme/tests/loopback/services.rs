@@ -53,7 +53,7 @@ async fn service_is_found_while_registered_and_running() {
     registration.set_status(ServiceStatus::Running).await.expect("set the status");
     let found = timeout(TIMEOUT, watch.next()).await.expect("in time").expect("the node runs");
     assert_eq!(found[0].addr(), Some("127.0.0.1:8080".parse().expect("an address")));
-    b.wait_for_services(&["billing"], TIMEOUT).await.expect("it runs");
+    b.wait_for_services(&["billing"], TIMEOUT).await.expect("the service is running");
 
     let second = b.register(Service::new("billing", 9090)).await.expect("another node");
     assert_eq!(nodes(&b, "billing"), ["b@h", "a@h"], "the local one first");
@@ -99,7 +99,7 @@ async fn leaving_member_removes_its_instances() {
     let a = node("a@h", "127.0.0.1").service(service).start().await.expect("start the node");
     let b = started("b@h").await;
     join(&b, &a).await;
-    b.wait_for_services(&["billing"], TIMEOUT).await.expect("it runs");
+    b.wait_for_services(&["billing"], TIMEOUT).await.expect("the service is running");
     a.leave().await;
     until(&b, |b| b.snapshot().live() == 1).await;
     assert_eq!(nodes(&b, "billing"), [""; 0]);

@@ -16,7 +16,7 @@ async fn instances_become_endpoints() {
     let mut endpoints = a.discover("billing", Instance::addr);
     let mut next = async || {
         let next = poll_fn(|cx| Pin::new(&mut endpoints).poll_next(cx));
-        tokio::time::timeout(TIMEOUT, next).await.expect("in time").expect("it runs")
+        tokio::time::timeout(TIMEOUT, next).await.expect("in time").expect("the node is running")
     };
     let billing = b.register(Service::new("billing", 80)).await.expect("register the service");
     let Ok(Change::Insert((name, _id), addr)) = next().await else { panic!("nothing was removed") };

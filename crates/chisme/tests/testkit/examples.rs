@@ -43,7 +43,7 @@ impl Output {
     }
 
     fn last(&self) -> String {
-        self.take().pop().expect("it has printed something")
+        self.take().pop().expect("a line was printed")
     }
 }
 
@@ -97,7 +97,7 @@ async fn cache_is_stale_only_while_a_partition_lasts() {
     sleep(secs(30)).await;
     let lines = outputs[0].take();
     assert!(lines.iter().any(|line| line.contains("clears its cache")), "{lines:?}");
-    assert_eq!(lines.last().expect("it prints"), "web@a has 3 values, 0 outdated");
+    assert_eq!(lines.last().expect("a line was printed"), "web@a has 3 values, 0 outdated");
 }
 
 #[tokio::test(start_paused = true)]
@@ -125,7 +125,7 @@ async fn singleton_moves_to_the_majority() {
     let lines = outputs.each_ref().map(|output| output.take().pop());
     let old = lines.iter().position(Option::is_some).expect("one works");
     let token = |line: &str| line.rsplit(' ').next()?.parse::<u64>().ok();
-    let old_token = lines[old].as_deref().and_then(token).expect("it has a token");
+    let old_token = lines[old].as_deref().and_then(token).expect("the line ends in a token");
     let isolated = hosts.remove(old);
     network.partition(&[isolated], &hosts);
     sleep(secs(15)).await;

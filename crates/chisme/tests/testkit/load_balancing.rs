@@ -49,7 +49,9 @@ async fn unreachable_instance_gets_no_requests_and_keeps_its_keys() {
     let nodes = start_all(&network).await;
     let owners = |cluster: &Cluster| {
         let running = cluster.running_instances("web");
-        let owner = |key: u8| select::owner(&running, [key]).expect("some").member.name.clone();
+        let owner = |key: u8| {
+            select::owner(&running, [key]).expect("the key has an owner").member.name.clone()
+        };
         (0..100).map(owner).collect::<Vec<_>>()
     };
     let before = owners(&nodes[0]);
@@ -74,10 +76,10 @@ async fn preference_narrows_the_instances_and_moves_no_keys() {
     let client = builder.start().await.expect("start the node");
     sleep(secs(5)).await;
     let mut watch = client.watch("web");
-    assert_eq!(watch.next().await.expect("it runs").len(), 5);
+    assert_eq!(watch.next().await.expect("the node is running").len(), 5);
 
     nodes[2].set_tags([("zone", "eu")]).await.expect("set the tags");
-    assert_eq!(watch.next().await.expect("it runs").len(), 1);
+    assert_eq!(watch.next().await.expect("the node is running").len(), 1);
     assert_eq!(hosts(&client), "c");
     assert_eq!(client.running_instances("web").len(), 5);
 }

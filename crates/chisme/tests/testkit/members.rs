@@ -26,7 +26,8 @@ fn rpc(member: &Member) -> Option<&str> {
 /// Returns the next event about a member.
 async fn next(events: &mut Events) -> Event {
     loop {
-        let event = timeout(secs(60), events.next()).await.expect("in time").expect("it runs");
+        let event =
+            timeout(secs(60), events.next()).await.expect("in time").expect("the node is running");
         if event.member().is_some() {
             return event;
         }
@@ -79,7 +80,7 @@ async fn waits_return_with_all_records_despite_loss() {
         sleep(secs(5)).await;
         network.loss(0.3);
         let late = start(&network, "late").await;
-        late.wait_for_members(2, secs(60)).await.expect("it joins");
+        late.wait_for_members(2, secs(60)).await.expect("the late node joins");
         assert!(late.is_ready());
         assert_eq!(late.instances("db").len(), HOSTS.len() + 1, "seed {seed}");
     }
@@ -107,18 +108,18 @@ async fn member_watch_follows_the_member_list() {
     assert_eq!(watch.next().await, Some(a.members()));
 
     let b = start(&network, "b").await;
-    let changes = watch.next_changes().await.expect("it runs");
+    let changes = watch.next_changes().await.expect("the node is running");
     assert!(matches!(&changes[..], [MemberChange::Added(b)] if rpc(b) == Some("b:7000")));
 
     b.merge_tags([("rpc", "b:7001")]).await.expect("a valid tag");
-    let changes = watch.next_changes().await.expect("it runs");
+    let changes = watch.next_changes().await.expect("the node is running");
     assert!(matches!(&changes[..], [MemberChange::Changed(b)] if rpc(b) == Some("b:7001")));
 
     // A restart between two reads is reported as a removal followed by an addition.
     b.leave().await;
     let _b = start(&network, "b").await;
     sleep(secs(5)).await;
-    let changes = watch.next_changes().await.expect("it runs");
+    let changes = watch.next_changes().await.expect("the node is running");
     let [MemberChange::Removed(old), MemberChange::Added(new)] = &changes[..] else {
         panic!("{changes:?}");
     };

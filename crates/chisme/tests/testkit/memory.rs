@@ -33,7 +33,7 @@ async fn next_down(cluster: &Cluster) -> (DownReason, Duration) {
     loop {
         let event = tokio::time::timeout(secs(60), events.next()).await.expect("in time");
         if let Some(Event::Down(member)) = event {
-            return (member.down_cause.expect("it has one").reason, since.elapsed());
+            return (member.down_cause.expect("a down member has a cause").reason, since.elapsed());
         }
     }
 }
@@ -97,20 +97,20 @@ async fn killed_process_is_detected_immediately_and_dead_host_after_seconds() {
 async fn ports_behave_as_on_a_real_host() {
     let host = Network::new(5).host("a");
     let at = |addr: &str| node("a", host.clone()).bind(addr.parse().expect("an address")).start();
-    let first = at("0.0.0.0:5000").await.expect("it is free");
+    let first = at("0.0.0.0:5000").await.expect("the port is free");
     assert!(matches!(at("0.0.0.0:5000").await, Err(StartError::Bind { .. })));
     assert!(matches!(at("192.0.2.1:5001").await, Err(StartError::Bind { .. })));
     drop(first);
-    at("0.0.0.0:5000").await.expect("it is free again");
+    at("0.0.0.0:5000").await.expect("the port is free again");
 }
 
 #[tokio::test(start_paused = true)]
 async fn keys_rotate_in_virtual_time() {
     let nodes = formed(&Network::new(6)).await;
     let cookie = chisme::Cookie::new(&"5a".repeat(32)).expect("valid");
-    let (key, _) = nodes[0].keys().add(cookie).await.expect("it is new");
-    for member in nodes[0].keys().use_only(key).await.expect("all accept it") {
-        assert_eq!(member.report.expect("it answers").keys, [key]);
+    let (key, _) = nodes[0].keys().add(cookie).await.expect("the key is new");
+    for member in nodes[0].keys().use_only(key).await.expect("every member accepts the key") {
+        assert_eq!(member.report.expect("the member has answered").keys, [key]);
     }
 }
 

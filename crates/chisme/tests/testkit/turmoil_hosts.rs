@@ -57,7 +57,7 @@ fn node_without_a_simulated_host_is_refused() {
     let mut sim = simulation().build();
     sim.client("a", async {
         let started = Cluster::builder("web@a").cookie(testing::cookie()).start().await;
-        let error = started.expect_err("it is inside turmoil").to_string();
+        let error = started.expect_err("real sockets are refused in turmoil").to_string();
         assert!(error.contains("run_on"), "{error}");
         Ok(())
     });
@@ -71,7 +71,7 @@ fn wrong_turmoil_host_name_is_refused() {
     sim.client("b", async {
         for wrong in ["a", "typo"] {
             let started = node("b", Host::turmoil(wrong, 1)).start().await;
-            let error = started.expect_err("it runs on b").to_string();
+            let error = started.expect_err("the host is the wrong one").to_string();
             assert!(error.contains("Host::turmoil"), "{error}");
         }
         Ok(())
@@ -98,7 +98,7 @@ impl axum::serve::Listener for Listener {
     type Addr = SocketAddr;
 
     async fn accept(&mut self) -> (TcpStream, SocketAddr) {
-        self.0.accept().await.expect("it is open")
+        self.0.accept().await.expect("the listener is open")
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {

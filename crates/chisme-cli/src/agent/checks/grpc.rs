@@ -89,7 +89,7 @@ mod tests {
         let dialer = Dialer::new(Resolver::new(ResolverSettings::default()));
         let server = addr.to_string();
         assert!(check(&dialer, &server, "billing").await.is_ok());
-        let error = check(&dialer, &server, "other").await.expect_err("it is not serving");
+        let error = check(&dialer, &server, "other").await.expect_err("the service is not serving");
         assert_eq!(error.to_string(), "not serving");
     }
 }

@@ -172,8 +172,9 @@ mod tests {
         let mut plan = CheckPlan::from(CheckTarget::Command(command));
         plan.timeout = Some(Duration::from_millis(1_500));
         let (sender, mut results) = tokio::sync::mpsc::unbounded_channel();
-        let watched =
-            repeat(plan, dialer(), None, async |result| sender.send(result).expect("it is open"));
+        let watched = repeat(plan, dialer(), None, async |result| {
+            sender.send(result).expect("the channel is open")
+        });
         let expected = async {
             // Wait for the first passing result, since early runs may time out on a busy machine.
             while results.recv().await != Some(CheckResult::new(Health::Passing, "")) {}

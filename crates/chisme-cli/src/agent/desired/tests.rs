@@ -45,7 +45,7 @@ impl Host {
 
     #[track_caller]
     fn apply(&mut self, change: Change) {
-        self.try_apply(change).expect("it is accepted");
+        self.try_apply(change).expect("the change is accepted");
     }
 
     fn register(&mut self, id: &str, holder: &str, body: Value) -> Result<(), Refusal> {

@@ -261,6 +261,6 @@ mod tests {
         store.save(Arc::default());
         let ended = async { while store.progress.changed().await.is_ok() {} };
         timeout(Duration::from_secs(60), ended).await.expect("the thread has ended");
-        assert_eq!(fs::read_to_string(&path).expect("it is there"), "the successor's");
+        assert_eq!(fs::read_to_string(&path).expect("the file exists"), "the successor's");
     }
 }

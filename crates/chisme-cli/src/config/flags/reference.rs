@@ -21,7 +21,7 @@ fn book_lists_each_setting() {
         if setting.is_hide_set() {
             continue;
         }
-        let mut meaning = setting.get_help().expect("it is documented").to_string();
+        let mut meaning = setting.get_help().expect("the setting has help text").to_string();
         if let [default] = setting.get_default_values() {
             meaning += &format!(" [default: {}]", default.to_string_lossy());
         }
@@ -40,7 +40,7 @@ fn book_lists_each_command() {
 fn add_subcommands(parent: &Command, prefix: &str, table: &mut String) {
     for command in parent.get_subcommands().filter(|command| !command.is_hide_set()) {
         let name = format!("{prefix} {}", command.get_name());
-        let purpose = command.get_about().expect("it is documented").to_string();
+        let purpose = command.get_about().expect("the command has a description").to_string();
         *table += &row(&usage(&name, command), &purpose);
         add_subcommands(command, &name, table);
     }
@@ -68,7 +68,7 @@ fn usage(name: &str, command: &Command) -> String {
 }
 
 fn value_name(argument: &Arg) -> &str {
-    &argument.get_value_names().expect("it takes a value")[0]
+    &argument.get_value_names().expect("the argument takes a value")[0]
 }
 
 fn row(code: &str, text: &str) -> String {

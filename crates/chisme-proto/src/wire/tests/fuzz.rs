@@ -304,7 +304,7 @@ proptest! {
         let name = update.name.as_str().to_owned();
         let front = (name, v4, v6, session, update.incarnation, update.flags.to_u8());
         if let Some(cause) = update.cause() {
-            let millis = u32::try_from(cause.silence.as_millis()).expect("it was a u32");
+            let millis = u32::try_from(cause.silence.as_millis()).expect("the silence fits in a u32");
             let reporter = cause.reported_by.as_ref().map(|name| name.as_str().to_owned());
             same_in_wincode(varint, &update, &(front, 2_u32, cause.reason as u8, millis, reporter));
         } else {

@@ -94,7 +94,7 @@ fn items() {
         Item::broadcast_of(message, &message_to_bytes("cache", &[1, 2, 3])),
     );
     let record = ContentId::record(origin(), 300);
-    let last = Fragment::all(record, &[7; 275]).last().expect("it has two");
+    let last = Fragment::all(record, &[7; 275]).last().expect("the record has two fragments");
     check_items("transfer: requested", vec![Item::Requested(last)]);
     let request = Request { id: record, received: FragmentSet(vec![0b101, 1]), limit: 64 };
     check_items("transfer: request and ack", vec![Item::Request(request), Item::Ack(300)]);

@@ -106,7 +106,7 @@ fn virtual_address_balances_flows_and_translates_replies() {
     let mut topology = Topology::default();
     let lan = subnet(&mut topology, plain(), &[0, 1, 2]);
     topology.add_virtual_address(lan, vec![0, 1, 2], 1);
-    let addr = topology.virtual_address().expect("it was added");
+    let addr = topology.virtual_address().expect("the virtual address was added");
     let mut reached = [false; 3];
     for port in 40_000..40_050 {
         let there = arrival(topology.route(0, port, addr, START));

@@ -99,7 +99,7 @@ fn member_appears_after_record_fetch_times_out() {
     cluster.run_for(secs(9));
     assert_eq!(cluster.member("n0", "far"), None);
     cluster.run_for(secs(2));
-    let member = cluster.member("n0", "far").expect("it has appeared");
+    let member = cluster.member("n0", "far").expect("the member is listed");
     assert!(!member.is_record_known && member.record.is_empty());
     assert_eq!(cluster.counters("n0").records_timed_out, 1);
 
@@ -125,7 +125,7 @@ fn node_becomes_ready_after_record_fetch_times_out() {
     assert_eq!(connectivity.state, NodeState::Joining);
     assert_eq!(connectivity.not_ready, Some(NotReady::Syncing));
     cluster.expect_within(secs(2), "it is ready", |cluster| is_ready(cluster, "late"));
-    assert!(!cluster.member("late", "far").expect("it is listed").is_record_known);
+    assert!(!cluster.member("late", "far").expect("the member is listed").is_record_known);
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn message_from_a_new_member_follows_its_up_event() {
         for label in ["n0", "n3", "n7"] {
             assert_eq!(texts(&cluster, label), ["hello"], "seed {seed}");
             let (received, _) = cluster.received_by(label).last().expect("there is one");
-            let up = cluster.when(label, "up late", Instant::default()).expect("it is up");
+            let up = cluster.when(label, "up late", Instant::default()).expect("the member is up");
             assert!(up <= *received, "seed {seed}: {label}");
         }
     }
@@ -222,12 +222,12 @@ fn departed_member_keeps_its_record_for_the_retention_time() {
     cluster.leave("n3");
     cluster.run_for(RETENTION - secs(1));
     for (label, state) in [("n2", MemberState::Down), ("n3", MemberState::Left)] {
-        let member = cluster.member("n0", label).expect("it is remembered");
+        let member = cluster.member("n0", label).expect("the member is remembered");
         assert_eq!((member.state, member.record.services.len()), (state, 1));
     }
     cluster.run_for(secs(2));
     for label in ["n2", "n3"] {
-        let member = cluster.member("n0", label).expect("it is remembered");
+        let member = cluster.member("n0", label).expect("the member is remembered");
         assert!(member.record.is_empty() && !member.is_record_known, "{member:?}");
     }
 }

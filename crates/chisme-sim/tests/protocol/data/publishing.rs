@@ -19,7 +19,7 @@ fn publish(cluster: &mut Simulation, label: &str) -> Result<(), PublishError> {
     let request = cluster.publish(label, "cache", "text");
     cluster
         .expect_within(secs(6), "an answer", |cluster| answer(cluster, label, request).is_some());
-    answer(cluster, label, request).expect("it is there")
+    answer(cluster, label, request).expect("the answer has arrived")
 }
 
 fn state(cluster: &Simulation, label: &str) -> NodeState {

@@ -26,7 +26,7 @@ fn spread(cluster: &mut Simulation, from: &str, text: &str) -> Duration {
         labels.iter().all(|label| has_it(cluster, label).is_some())
     });
     for label in &labels {
-        last = last.max(has_it(cluster, label).expect("it has it") - since);
+        last = last.max(has_it(cluster, label).expect("the node has the message") - since);
     }
     last
 }

@@ -129,7 +129,7 @@ fn member_list_keeps_the_cause_of_the_event() {
         let causes = reported_causes(&mut cluster);
         cluster.run_for(secs(60));
         for (label, cause) in causes {
-            let member = cluster.member(&label, VICTIM).expect("it is remembered");
+            let member = cluster.member(&label, VICTIM).expect("the member is remembered");
             assert_eq!(member.down_cause, Some(cause), "{label}");
         }
     }

@@ -59,7 +59,9 @@ fn hung_process_is_down_everywhere_within_a_second() {
             cluster.run_for(secs(20));
             let mut times = Vec::new();
             for label in cluster.running().iter().filter(|label| *label != "n1") {
-                times.push(cluster.when(label, "down n1", since).expect("it is down") - since);
+                times.push(
+                    cluster.when(label, "down n1", since).expect("the member is down") - since,
+                );
             }
             times.sort_unstable();
             let first = times[0];

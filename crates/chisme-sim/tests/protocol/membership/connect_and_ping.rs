@@ -16,7 +16,7 @@ fn unseeded(nodes: usize, seed: u64) -> Simulation {
 fn connect(cluster: &mut Simulation, from: &str, to: &[&str]) -> Vec<ContactResult> {
     let request = cluster.connect(from, to);
     cluster.expect_within(secs(10), "an answer", |c| c.report(from, request).is_some());
-    let report = cluster.report(from, request).expect("it has come");
+    let report = cluster.report(from, request).expect("the report has arrived");
     report.iter().map(|contact| contact.result.clone()).collect()
 }
 

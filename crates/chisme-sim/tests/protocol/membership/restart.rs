@@ -17,7 +17,7 @@ fn assert_session_replaced(cluster: &Simulation, restarted: &str, since: Instant
     for label in cluster.running().iter().filter(|label| *label != restarted) {
         let seen = cluster.comings_and_goings(label, since);
         assert_eq!(seen, [format!("down {restarted}"), format!("up {restarted}")], "{label}");
-        let member = cluster.member(label, restarted).expect("it is a member");
+        let member = cluster.member(label, restarted).expect("the member is listed");
         assert_eq!(member.session, session, "{label} knows the new session");
         assert!(member.endpoints.contains(cluster.address(restarted)), "{label}: {member:?}");
     }

@@ -61,7 +61,8 @@ fn spoofed_hellos_are_not_amplified() {
         let (mut cluster, hellos) = with_hellos(seed);
         let since = cluster.now();
         flood(&mut cluster, &hellos, spoofed);
-        let longest = hellos.iter().map(|hello| hello.bytes.len()).max().expect("some");
+        let longest =
+            hellos.iter().map(|hello| hello.bytes.len()).max().expect("a hello was recorded");
         let mut received: BTreeMap<SocketAddr, usize> = BTreeMap::new();
         for answer in cluster.astray() {
             *received.entry(answer.to).or_default() += answer.bytes.len();

@@ -41,10 +41,10 @@ fn change(
 /// Makes all members accept a new key. Returns the ids as `[new, old]`.
 fn add_new_key(cluster: &mut Simulation) -> [KeyId; 2] {
     let keys = change(cluster, &KeyChange::None, |keys| keys.len() == 1);
-    let old = keys[0].report.as_ref().expect("it has answered").keys[0];
+    let old = keys[0].report.as_ref().expect("the member has answered").keys[0];
     let accept = KeyChange::Accept(new_cookie());
     let keys = change(cluster, &accept, |keys| keys.len() == 2 && keys[0] == old);
-    [keys[0].report.as_ref().expect("it has answered").keys[1], old]
+    [keys[0].report.as_ref().expect("the member has answered").keys[1], old]
 }
 
 /// Makes all members seal with a new key. Returns the ids as `[new, old]`.

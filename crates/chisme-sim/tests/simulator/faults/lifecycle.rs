@@ -280,7 +280,7 @@ fn invalid_fault_error_names_the_key() {
         ("for = '1s'\nagain = { times = 2, pause = '1s' }\nfreeze = 'all'", "again"),
     ] {
         let test = AssertUnwindSafe(|| eight(1).begin_fault(text));
-        let payload = catch_unwind(test).expect_err("it must fail");
+        let payload = catch_unwind(test).expect_err("the fault is rejected");
         let message = payload.downcast_ref::<String>().expect("a string");
         assert!(message.contains(names), "{message}");
     }
@@ -322,7 +322,7 @@ fn faults_made_in_code_are_validated() {
         ),
     ] {
         let test = AssertUnwindSafe(|| eight(1).begin_fault(fault));
-        let payload = catch_unwind(test).expect_err("it must fail");
+        let payload = catch_unwind(test).expect_err("the fault is rejected");
         let text = payload.downcast_ref::<String>().expect("a string");
         assert!(text.contains(message), "{message}: {text}");
     }

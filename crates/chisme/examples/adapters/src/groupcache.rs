@@ -3,7 +3,7 @@
 //! ```ignore
 //! let _registered = cluster.register(Service::new("cache", 9000)).await?;
 //! // All nodes must know this cache by the same address, so do not use 0.0.0.0.
-//! let me = cluster.running_instances("cache")[0].addr().expect("it has a port");
+//! let me = cluster.running_instances("cache")[0].addr().expect("the service has a port");
 //! let peers = Peers { cluster, service: "cache".to_owned() };
 //! let cache = Groupcache::builder(me.into(), loader).service_discovery(peers).build();
 //! ```

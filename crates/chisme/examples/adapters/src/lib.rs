@@ -37,6 +37,6 @@ pub(crate) mod tests {
         for seed in seeds {
             builder = builder.seed(seed);
         }
-        builder.service(Service::new(service, port)).start().await.expect("it starts")
+        builder.service(Service::new(service, port)).start().await.expect("the node starts")
     }
 }

@@ -104,7 +104,7 @@ mod tests {
         let (_, io) = SocketIo::builder().with_adapter::<Adapter>(adapter).build_svc();
         io.ns("/", async |socket: SocketRef<Adapter>| socket.join("room"))
             .await
-            .expect("it starts");
+            .expect("the adapter starts");
         io
     }
 
@@ -113,10 +113,10 @@ mod tests {
         let [first, second] = two_nodes("chat").await;
         let (here, there) = (server(first).await, server(second).await);
         let (_sender, mut received) = there.new_dummy_sock("/", ()).await;
-        received.recv().await.expect("it is connected");
+        received.recv().await.expect("the socket is connected");
         here.to("room").emit("said", "hello").await.expect("the other server has it");
         let packet = tokio::time::timeout(Duration::from_secs(5), received.recv()).await;
-        let packet = format!("{:?}", packet.expect("in time").expect("it is connected"));
+        let packet = format!("{:?}", packet.expect("in time").expect("the socket is connected"));
         assert!(packet.contains("said") && packet.contains("hello"), "{packet}");
     }
 }

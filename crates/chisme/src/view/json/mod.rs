@@ -426,7 +426,9 @@ mod tests {
         assert!(json.starts_with(r#"{"members":[{"name":"a@host","#), "{json}");
         assert_eq!(serde_json::from_str::<crate::Snapshot>(&json).expect("valid"), snapshot);
         let error = serde_json::from_str::<crate::Snapshot>(r#"{"members":[]}"#);
-        assert!(error.expect_err("it has no node").to_string().contains("none is local"));
+        assert!(
+            error.expect_err("the node field is missing").to_string().contains("none is local")
+        );
     }
 
     #[test]

@@ -83,7 +83,8 @@ async fn reelection_skips_the_initial_lease_wait() {
     assert!(timeout(secs(10), candidacy.elected()).await.is_err(), "a term has one guard");
     let first_term = first.term();
     drop(first);
-    let second = timeout(millis(500), candidacy.elected()).await.expect("it votes already");
+    let second =
+        timeout(millis(500), candidacy.elected()).await.expect("the node is already voting");
     assert!(second.expect("the node runs").term() > first_term);
 }
 
@@ -93,7 +94,7 @@ async fn new_candidacy_waits_one_lease_even_on_a_long_running_node() {
     sleep(secs(60)).await;
     for _ in 0..2 {
         let start = Instant::now();
-        let _leader = cluster.lead("job", 1).await.expect("it is alone");
+        let _leader = cluster.lead("job", 1).await.expect("a lone node is elected");
         assert!(start.elapsed() >= millis(2_500));
     }
 }
@@ -111,7 +112,7 @@ async fn stale_leader_guard_does_not_block_a_successor() {
 #[tokio::test(start_paused = true)]
 async fn work_can_check_the_term_that_cancels_it() {
     let cluster = single_node().await;
-    let leader = cluster.lead("job", 1).await.expect("it is alone");
+    let leader = cluster.lead("job", 1).await.expect("a lone node is elected");
     let work = async {
         assert!(leader.is_held());
         cluster.leave().await;
@@ -138,7 +139,10 @@ async fn each_clone_of_owners_sees_a_change() {
     }
     owners.drain().await.expect("drain the service");
     for one in [&*owners, &clone] {
-        timeout(millis(1), one.changed()).await.expect("it has changed").expect("the node runs");
+        timeout(millis(1), one.changed())
+            .await
+            .expect("the owners have changed")
+            .expect("the node runs");
     }
 }
 
@@ -147,7 +151,7 @@ async fn dropped_candidacies_end_before_the_next_call() {
     let cluster = single_node().await;
     let mut leaders = Vec::new();
     for number in 0..MAX_CANDIDACIES {
-        leaders.push(cluster.lead(&number.to_string(), 1).await.expect("it is alone"));
+        leaders.push(cluster.lead(&number.to_string(), 1).await.expect("a lone node is elected"));
     }
     // Dropping all guards at once produces more releases than the node's request queue can hold.
     drop(leaders);
@@ -174,10 +178,10 @@ async fn waits_end_when_the_node_stops() {
 #[tokio::test(start_paused = true)]
 async fn elections_and_services_have_separate_namespaces() {
     let cluster = single_node().await;
-    let _leader = cluster.lead("job", 1).await.expect("it is alone");
+    let _leader = cluster.lead("job", 1).await.expect("a lone node is elected");
     assert!(cluster.snapshot().services().is_empty());
     let fake = Service::new("leader/fake", 0).metadata("max_participants", "9");
-    let _registration = cluster.register(fake).await.expect("it is an ordinary name");
+    let _registration = cluster.register(fake).await.expect("the name is not reserved");
     let jobs: Vec<String> = cluster.jobs().into_iter().map(|job| job.name).collect();
     assert_eq!(jobs, ["job"]);
 }
@@ -189,7 +193,7 @@ async fn full_record_leaves_room_for_all_candidacies() {
     let peer = node("b", network.host("b")).start().await.expect("start the node");
     for key in ["1", "2", "3", "4"] {
         let service = Service::new(key, 1).metadata("filler", &"x".repeat(16_358));
-        cluster.register(service).await.expect("it just fits").keep();
+        cluster.register(service).await.expect("the service just fits").keep();
     }
     let mut candidacies = Vec::new();
     for number in 0..MAX_CANDIDACIES {
@@ -212,7 +216,7 @@ async fn invalid_arguments_are_refused() {
         let refused = cluster.lead("job", Quorum::new(1).lease(lease)).await;
         assert_eq!(refused.err(), Some(CoordinationError::Lease(lease)));
     }
-    let leader = cluster.lead("job", 1).await.expect("it is alone");
+    let leader = cluster.lead("job", 1).await.expect("a lone node is elected");
     let twice = CandidacyError::AlreadyCandidate(Subject::Job("job".to_owned()));
     assert_eq!(cluster.lead("job", 1).await.err(), Some(twice.into()));
     sleep(secs(5)).await;

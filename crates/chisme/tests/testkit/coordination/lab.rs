@@ -194,7 +194,7 @@ impl Lab {
     }
 
     pub(super) async fn end(&mut self, host: &'static str, how: End) {
-        let mut process = self.processes.remove(host).expect("it runs");
+        let mut process = self.processes.remove(host).expect("the process is running");
         match how {
             End::Kill => self.network.kill(host),
             End::Crash => self.network.crash(host),

@@ -238,7 +238,8 @@ async fn non_candidates_neither_vote_nor_receive_extra_traffic() {
 }
 
 async fn datagrams_in(time: Duration, cluster: &Cluster) -> u64 {
-    let before = cluster.status().await.expect("it runs").node.counters.datagrams_received;
+    let before =
+        cluster.status().await.expect("the node is running").node.counters.datagrams_received;
     sleep(time).await;
-    cluster.status().await.expect("it runs").node.counters.datagrams_received - before
+    cluster.status().await.expect("the node is running").node.counters.datagrams_received - before
 }

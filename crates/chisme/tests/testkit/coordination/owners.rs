@@ -26,7 +26,7 @@ async fn instances_and_clients_agree_on_key_owners() {
         let selected = &select::owner(&instances, [key]).expect("three run").member.name;
         assert_eq!(lab.owners_of(key), [selected.host()]);
         for host in ["a", "b", "c"] {
-            let owner = lab.owners_on(host).owner([key]).expect("it has a majority");
+            let owner = lab.owners_on(host).owner([key]).expect("the node has a majority");
             assert_eq!(owner.member.name, *selected);
         }
     }
@@ -58,7 +58,7 @@ async fn drain_hands_keys_over_at_once_even_with_a_long_lease() {
     let drained = lab.owners_on(lab.owners_of(0)[0]);
     drained.drain().await.expect("drain the service");
     assert!(!drained.owns([0]));
-    assert!(!drained.owner([0]).expect("it still knows the owners").member.is_local);
+    assert!(!drained.owner([0]).expect("the drained node knows the owners").member.is_local);
     assert!(lab.wait_for_owners().await <= millis(50));
 }
 

@@ -21,7 +21,8 @@ fn cluster_with_forgers(seed: u64) -> (Simulation, BTreeMap<String, Forger>) {
     let forger = |label: String| {
         let address = cluster.address(&label);
         let is_own = |sent: &&Datagram| sent.from == address;
-        let last = cluster.recorded().iter().rev().find(is_own).expect("it has sent something");
+        let last =
+            cluster.recorded().iter().rev().find(is_own).expect("the node has sent a datagram");
         (label, Forger::after(last, seed))
     };
     let forgers = cluster.running().into_iter().map(forger).collect();

@@ -80,7 +80,7 @@ fn forged_message_number_does_not_block_delivery() {
             );
             for label in cluster.running() {
                 let (_, last) =
-                    cluster.received_by(&label).last().expect("it has received something");
+                    cluster.received_by(&label).last().expect("the node has received something");
                 let is_last =
                     matches!(last, Received::Message(message) if message.text() == "last");
                 assert!(is_last, "attack {attack}, seed {seed}: {label} has {last:?}");

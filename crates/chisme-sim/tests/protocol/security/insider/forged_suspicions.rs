@@ -52,7 +52,7 @@ fn update_about_n4(cluster: &Simulation, incarnation: u8, state: &[u8]) -> Vec<u
 }
 
 fn state_of_n4(cluster: &Simulation) -> MemberState {
-    cluster.member("n0", "n4").expect("it is a member").state
+    cluster.member("n0", "n4").expect("the member is listed").state
 }
 
 #[test]

@@ -119,7 +119,7 @@ impl Forger {
                     1 => body[at] ^ (1 << self.rng.random_range(0..8)),
                     _ => *[0, 1, 2, 127, 250, 251, 252, 253, 255]
                         .choose(&mut self.rng)
-                        .expect("some"),
+                        .expect("the array is not empty"),
                 };
             }
         }

@@ -31,7 +31,11 @@ fn valid_forged_datagram_is_accepted() {
 fn malformed_datagram_is_counted_once() {
     let (mut cluster, mut forger, recorded) = cluster_with_forger(1);
     let target = cluster.address("n0");
-    let model = recorded.iter().rev().find(|d| d.to == target && d.bytes[1] == SWIM).expect("one");
+    let model = recorded
+        .iter()
+        .rev()
+        .find(|d| d.to == target && d.bytes[1] == SWIM)
+        .expect("n0 was sent a SWIM datagram");
     let mut body = forger.sender.clone();
     body.extend_from_slice(&[BODY, 0, 1, 255]);
     let counted = |cluster: &Simulation| {
