@@ -8,7 +8,8 @@ unpublished=(--exclude chisme-book --exclude chisme-architecture --exclude chism
 
 step() { printf '\n== %s\n' "$*"; }
 
-# Also searches sbin, which is often missing from a regular user's PATH.
+# has COMMAND: succeeds if COMMAND exists. Also searches sbin, which is often missing from a regular
+# user's PATH.
 has() { PATH=$PATH:/usr/sbin:/sbin command -v "$1" >/dev/null; }
 
 # is_installed PACKAGE: checks for a file that the Debian package provides. Unlike querying dpkg,
@@ -33,7 +34,7 @@ is_installed() {
     esac
 }
 
-# install_missing PACKAGE...
+# install_missing PACKAGE...: installs any of the given Debian packages that are missing.
 install_missing() {
     local package missing=()
     for package in "$@"; do
@@ -84,8 +85,9 @@ install_actionlint() {
 # WebAssembly.
 cross_rust=1.96.0
 
-# use_rust VERSION [TARGET...]: switches this shell to the given toolchain and a separate target
-# directory, so call it in a subshell. Pass `rust-src` as a target to install that component.
+# use_rust VERSION [TARGET...]: switches to the given toolchain and a separate target directory.
+# This changes the environment, so call it in a subshell. Pass `rust-src` as a target to install
+# that component.
 use_rust() {
     local version=$1 part tools rustup_parts=() conda_parts=()
     shift

@@ -18,14 +18,15 @@ is_unchanged_since() {
 }
 
 # tested_commit JOB: prints the commit that the job is about to test. Prints nothing if there are
-# uncommitted changes, or if the environment supplies programs or results of unknown origin.
+# uncommitted changes, or if an environment variable makes the job reuse existing binaries or
+# results.
 tested_commit() {
     if [ -z "${CHISME:-}${CHISME_SIM:-}${BINARY:-}${KEEP:-}" ] && is_unchanged_since HEAD "$1"; then
         git rev-parse HEAD
     fi
 }
 
-# record_result JOB passed|failed COMMIT SECONDS
+# record_result JOB passed|failed COMMIT SECONDS: saves the outcome of a run in .ci/results.
 record_result() {
     local file=.ci/results/$1 lines=()
     if [ -z "$3" ] || ! is_unchanged_since "$3" "$1"; then

@@ -82,7 +82,8 @@ fn reexported_names(library: &Crate) -> HashSet<String> {
     names
 }
 
-/// Removes every `pub use` that is not in `names`, which hides its target from the listing.
+/// Removes every `pub use` whose name is not in `names`, so that the re-exported item is not
+/// listed.
 fn retain_exports(krate: &mut Crate, names: &HashSet<String>) {
     krate.index.retain(|_, item| match &item.inner {
         ItemEnum::Use(export) => names.contains(&export.name),

@@ -54,8 +54,8 @@ fn empty_variable_counts_as_unset() {
         spec = spec.env(&format!("CHISME_{key}"), "");
     }
     assert_eq!(name(&spec.start_ready()), "n1@chisme.test");
-    // The empty variable selects the default runtime directory. Unrelated agents may be running
-    // there, so ask for a node that does not exist.
+    // An empty `CHISME_RUNTIME_DIR` selects the default runtime directory. Unrelated agents may be
+    // running there, so ask for a node that does not exist.
     let mut command = Command::new(CHISME);
     clean(&mut command).env("CHISME_RUNTIME_DIR", "").env("CHISME_NODE", "");
     let run = Run::of(command.args(["nodes", "--node", "nobody-of-that-name"]));

@@ -16,7 +16,8 @@ use crate::harness::{Agent, Loopback, Net, Spec, chisme, needs, secs, until};
 /// The duration of one measurement, which spans several probe periods.
 const OBSERVATION: Duration = secs(6);
 
-/// A time limit shorter than the agent's fallback poll interval for its runtime directory.
+/// The time limit for noticing a change in the runtime directory. It is shorter than the agent's
+/// fallback poll interval.
 const WITHOUT_POLL: Duration = secs(30);
 
 /// Waits for `condition`. Fails if the wait is so long that the agent may have noticed the change
@@ -31,7 +32,7 @@ fn before_next_poll(what: &str, condition: impl FnMut() -> bool) {
 /// The `/proc/PID/status` field that counts how often a thread has gone to sleep.
 const SLEEPS: &str = "voluntary_ctxt_switches:";
 
-/// Returns how often each thread has gone to sleep, by thread id.
+/// Returns the number of times each thread has gone to sleep, keyed by thread id.
 fn sleeps(agent: &Agent) -> BTreeMap<String, u64> {
     let mut sleeps = BTreeMap::new();
     let tasks = fs::read_dir(format!("/proc/{}/task", agent.pid().as_raw_nonzero()));
@@ -44,7 +45,8 @@ fn sleeps(agent: &Agent) -> BTreeMap<String, u64> {
     sleeps
 }
 
-/// Returns the number of `read` system calls. Needs root because the agent is not dumpable.
+/// Returns the number of `read` system calls that the agent has made. This requires root because
+/// the agent's process is not dumpable.
 fn reads(agent: &Agent) -> u64 {
     let io = fs::read_to_string(format!("/proc/{}/io", agent.pid().as_raw_nonzero()));
     field(&io.expect("root may read it"), "syscr:").expect("a counter")
@@ -140,8 +142,8 @@ fn idle_agent_detects_runtime_directory_changes() {
     fs::rename(&run, dir.path().join("gone")).expect("rename the file");
     before_next_poll("it has a new socket", || chisme(&run, &["status"]).succeeded());
 
-    // Check that n1 also watches the recreated directory. Start a sibling agent there, which n3 can
-    // only reach if n1 has noticed the sibling and reports its port.
+    // Check that n1 also watches the recreated directory by starting a sibling agent in it. n3 can
+    // reach the sibling only if n1 has noticed it and reports its port.
     until("the agent sleeps again", || main_thread_sleeps(first.pid()));
     let name = format!("n2@{}", loopback.ip(1));
     let sibling =

@@ -173,8 +173,8 @@ fn sighup_applies_only_changed_entries() {
     assert!(chisme(pair.dir(0), &["tags", "set", "owner=me"]).succeeded());
     assert!(chisme(pair.dir(0), &["services", "register", "mail", "--port", "25"]).succeeded());
 
-    // Run-time changes survive a reload unless the file changes the same entry. The reload must
-    // also tolerate that `billing` has already been removed.
+    // A change made at run time survives a reload unless the same entry has changed in the file.
+    // The reload must also succeed even though `billing` has already been deregistered.
     assert!(chisme(pair.dir(0), &["tags", "set", "rack=2"]).succeeded());
     assert!(chisme(pair.dir(0), &["services", "deregister", "billing"]).succeeded());
     write(&format!("[tags]\nzone = 'b'\nrack = '1'\n{}", service("search", 90)));

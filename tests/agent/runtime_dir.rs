@@ -74,8 +74,8 @@ fn foreign_directory_blocks_neither_agent_nor_commands() {
     assert!(nobody.status == Some(1) && nobody.stderr.contains("no agent is running"), "{nobody}");
 
     let _agent = host.start_agent();
-    // Stop the trap agents before the rename. They stand in for another user but actually run as
-    // root, so they would recreate the directory with root as its owner.
+    // Stop the decoy agents before the rename. They stand in for another user's agents but actually
+    // run as root, so they would recreate the directory with root as its owner.
     drop(traps);
     // The agent must stay reachable after the other user frees the default directory name.
     fs::rename(host.path("tmp/chisme-0"), host.path("tmp/other")).expect("rename the file");

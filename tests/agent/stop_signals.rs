@@ -8,13 +8,14 @@ use crate::harness::cli::{CHISME, chisme_json};
 use crate::harness::terminal::Terminal;
 use crate::harness::{Loopback, Spec, until};
 
-/// Sends SIGINT to an agent, waits for `pause` once it starts leaving, and sends SIGINT again.
-/// Returns the exit status.
+/// Sends SIGINT to an agent twice and returns its exit status. The second signal is sent `pause`
+/// after the agent starts to leave.
 fn interrupt_twice(loopback: &Loopback, pause: Duration) -> Option<i32> {
     let mut one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
     let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start_ready();
     one.expect_view(&[&two.name]);
-    // Freeze the peer to slow down the leave: n1 waits a second for its acknowledgement.
+    // Freeze the peer to slow down the leave. n1 then waits a full second for the peer's
+    // acknowledgement.
     two.freeze();
     one.signal(Signal::INT);
     one.expect_log(&["leaving the cluster"]);

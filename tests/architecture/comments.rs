@@ -11,7 +11,8 @@ use crate::{entries, files, repository};
 
 const MAX_WIDTH: usize = 100;
 
-/// The folders to check. An explicit list excludes untracked folders, such as editor settings.
+/// The folders to check. They are listed explicitly so that untracked folders, such as those
+/// holding editor settings, are skipped.
 const FOLDERS: [&str; 6] = [".cargo", ".ci", ".github", "crates", "simulations", "tests"];
 
 /// A language's comment syntax.
@@ -138,7 +139,8 @@ enum State {
     BlockComment {
         close: &'static str,
     },
-    /// A triple-quoted string, tracked so that its end is not mistaken for a docstring's start.
+    /// A triple-quoted string. This is tracked so that its closing quotes are not mistaken for the
+    /// start of a docstring.
     String,
 }
 

@@ -80,7 +80,8 @@ fn proto() -> Tree {
     Tree::load(&repository().join("crates/chisme-proto/src/lib.rs"), Coverage::WithTests)
 }
 
-/// Describes each use of a component from outside it, except by `node` and the crate root.
+/// Returns a message for each use of a component from outside that component. `node` and the crate
+/// root may use any component.
 fn violations(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
     for (user, path) in tree.paths() {

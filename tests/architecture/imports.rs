@@ -16,7 +16,7 @@ use crate::read;
 /// The segments of a path, such as `["crate", "wire", "Body"]`.
 type Segments = Vec<String>;
 
-/// A dependency between two sibling modules, each including its descendants.
+/// A dependency of one module on a sibling. Descendants count as part of their module.
 #[derive(Debug)]
 pub(crate) struct Import {
     /// The path of the module that contains both siblings. It is empty for the crate root.
@@ -145,7 +145,7 @@ impl Tree {
         imports
     }
 
-    /// Returns the module that defines the item that `path` refers to in `scope`.
+    /// Resolves `path` relative to `scope` and returns the module that defines the item.
     ///
     /// An item from another crate resolves to the module that imports it.
     pub(crate) fn resolve(&self, scope: &[String], path: &[String]) -> Segments {
@@ -160,7 +160,8 @@ impl Tree {
         }
     }
 
-    /// Follows the leading module names in `path` and returns that module and the rest of `path`.
+    /// Follows the leading module names in `path`. Returns the last module reached and the rest of
+    /// `path`.
     pub(crate) fn descend<'a>(
         &self,
         scope: &[String],

@@ -10,9 +10,10 @@ use crate::{imports, read};
 /// A crate with more top-level modules than this must declare layers.
 const MAX_MODULES_WITHOUT_LAYERS: usize = 3;
 
-/// Imports that are banned although the layers allow them, as `(crate, module, banned modules)`.
+/// Imports that are banned even though the layering would allow them, as `(crate, module, banned
+/// modules)`.
 const FORBIDDEN: [(&str, &str, &[&str]); 2] = [
-    // Observers must judge a run without knowing the scenario, so they cannot special-case it.
+    // Observers must not know which scenario is running, so that they cannot special-case it.
     ("chisme-sim", "observers", &["conditions", "scenario"]),
     // Reports only format results, and must not depend on the simulation itself.
     ("chisme-sim", "report", &["conditions", "world", "faults", "observers", "simulation"]),
@@ -56,7 +57,8 @@ fn forbidden_imports_do_not_exist() {
     }
 }
 
-/// Returns the layer of each module in a root file, or 0 if it precedes the first layer comment.
+/// Maps each module declared in a crate's root file to its layer. Modules above the first layer
+/// comment are in layer 0.
 fn layers(root: &str) -> BTreeMap<String, usize> {
     let mut layers = BTreeMap::new();
     let mut layer = 0;

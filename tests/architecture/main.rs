@@ -58,7 +58,7 @@ fn read(file: &Path) -> String {
     fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
 }
 
-/// Returns the name in a line such as `pub mod seed;`.
+/// Returns the module name if `line` is a declaration such as `pub mod seed;`.
 fn declared_module(line: &str) -> Option<&str> {
     let (visibility, rest) = line.split_once("mod ")?;
     if !visibility.is_empty() && !visibility.starts_with("pub") {

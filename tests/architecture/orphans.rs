@@ -32,7 +32,8 @@ fn find_orphans(folder: &Path, orphans: &mut Vec<PathBuf>) {
         if path.is_dir() && !path.is_symlink() && !path.ends_with("target") {
             find_orphans(&path, orphans);
         }
-        // Skip folders without a parent module, such as `examples`, whose files cargo discovers.
+        // Skip folders that have no parent module, such as `examples`. Cargo discovers their files
+        // automatically.
         if declarations.is_empty() || !is_module(&path) {
             continue;
         }

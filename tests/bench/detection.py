@@ -18,7 +18,7 @@ FREEZE_SECONDS = 9
 
 
 def crash(system, fault, nodes, victims):
-    """Measures how long it takes until all other nodes report a crashed node down.
+    """Measures how long it takes all other nodes to detect a crash.
 
     `kill` is a process crash (SIGKILL), and `stop` stands in for a host crash (SIGSTOP). Each
     victim is restarted before the next one crashes.
@@ -42,7 +42,7 @@ def crash(system, fault, nodes, victims):
 
 
 def time_detection(cluster, victim, signal):
-    """Signals the victim and returns the seconds until the last node reported it down."""
+    """Signals the victim and returns how many seconds the slowest node took to report it down."""
     observers = [node for node in cluster if node is not victim]
     crashed = time.time()
     victim.process.send_signal(signal)
@@ -58,9 +58,9 @@ def time_detection(cluster, victim, signal):
 
 
 def heal(system, nodes, runs, seconds):
-    """Measures how long after a partition ends all nodes see each other again.
+    """Measures the time from the end of a partition until all nodes see each other again.
 
-    Each run splits a new cluster in half, for 1 to 1.5 times SECONDS.
+    Each run splits a new cluster in half for a random time between SECONDS and 1.5 * SECONDS.
     """
     times = []
     for index in range(runs):
@@ -100,7 +100,7 @@ def time_healing(system, nodes, seconds):
 
 
 def false_downs(system, fault, nodes, seconds):
-    """Counts down reports about healthy nodes.
+    """Counts how often healthy nodes are reported down.
 
     `loss` drops 30 percent of all packets, and `busy_cores` runs two busy loops.
     """

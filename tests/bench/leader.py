@@ -16,8 +16,8 @@ from lab.testbed.network import create_lan, loss_rule
 from results import Results
 from systems import CHISME
 
-# The leader's job. It logs the time to term-PID-HOST 100 times a second, and ignores SIGTERM unless
-# the file `graceful` exists.
+# The leader's job. It appends a timestamp to the file `term-PID-HOST` 100 times a second, and
+# ignores SIGTERM unless the file `graceful` exists.
 JOB = """
 import os, signal, sys, time
 signal.signal(signal.SIGTERM, lambda *_: os.path.exists("graceful") and sys.exit())

@@ -169,7 +169,7 @@ async def query_over_tcp(_):
 
 
 def attack(client, path, connections):
-    """Runs `client` in a loop on each connection, until the process is killed."""
+    """Runs `connections` concurrent loops that each call `client` until the process is killed."""
 
     async def repeat():
         while True:
@@ -200,7 +200,8 @@ def measure(results, title, agent, attacker, seconds):
     attacker.start()
     time.sleep(1)
     probes, lists = [], []
-    # Probe from the attacker's own address, as on a host with a faulty local client.
+    # Send the health probes from the attacker's address, as if a faulty client were running on the
+    # same host.
     prober = threading.Thread(
         target=time_requests, args=["/v1/health", ATTACKER, 1, seconds, probes]
     )

@@ -6,15 +6,16 @@ from lab.testbed.network import LOCAL
 from results import Results, percentile
 from systems import Cluster
 
-# The nodes that `idle` kills to count the datagrams per crash, and how long it counts each time.
+# To measure the datagrams caused by a crash, `idle` kills each node in VICTIMS and counts datagrams
+# for CRASH_SECONDS before and after.
 VICTIMS = range(2, 7)
 CRASH_SECONDS = 4
-# The range of node numbers, and thus of addresses, reserved for each cluster in `footprint`.
+# How many node numbers, and thus addresses, `footprint` reserves for each cluster.
 NUMBERS_PER_CLUSTER = 250
 
 
 def idle(system, nodes, seconds):
-    """Measures the idle cost per node and then the datagrams that one crash causes."""
+    """Measures the idle cost per node, then counts the datagrams caused by a single crash."""
     cluster = Cluster.form(system, nodes)
     # Let the gossip about the joins die down.
     time.sleep(20)

@@ -27,7 +27,7 @@ ROOT = Path(__file__).resolve().parents[2]
 # Clusters of this size or more take minutes to simulate, so their figures come from a single run.
 LARGE = 1000
 
-# The scenarios that benchmarks.md compares with foca alone.
+# The scenarios for which benchmarks.md compares chisme only with foca.
 COMPARED = """
     address-reuse auth-hostile clock-step-back crash-one flipflop-ingress lifeguard-detection loss80 majorities-ring
     pause-one-wakes port-unreachable restart-new-address rolling-restart scale-down split-half-heal split-three-ways
@@ -40,7 +40,7 @@ PARTITIONS = {
     "one-way": '{ from = "half", to = "rest" }',
 }
 
-# When the partition in the `partition-kinds` scenario ends, in seconds.
+# The time at which the partition ends in the `partition-kinds` scenario, in seconds.
 PARTITION_END = 65
 
 
@@ -75,7 +75,7 @@ class Simulator:
         process = subprocess.Popen([self.program, "run", *args, "--json"], stdout=subprocess.PIPE, env=environment)
         output = process.stdout.read()
         _, status, usage = os.wait4(process.pid, 0)
-        # Accept status 1: a run failed, but the report is complete.
+        # Accept exit status 1, which means that a run failed but the report is complete.
         if os.waitstatus_to_exitcode(status) not in (0, 1):
             sys.exit(f"chisme-sim run {' '.join(args)} did not finish")
         return {**json.loads(output), "seconds": time.monotonic() - start, "kilobytes": usage.ru_maxrss}
@@ -159,7 +159,7 @@ def limits(name, result):
     for what, lines in known_misses(name, result).items():
         missed = [line for line in lines if not line["met"]]
         figures[f"{name} known miss: {what} runs"] = f"{len(missed)} of {len(lines)}"
-        # Skip the `quiet` expectation, which only passes or fails and has no worst value.
+        # Skip the `quiet` expectation. It is a pass/fail check, so it has no worst value.
         values = [line["got"] for line in missed if line["got"] is not None and what != "quiet"]
         if values:
             figures[f"{name} known miss: {what} worst"] = show_limit(lines[0], max(values))
@@ -274,7 +274,10 @@ def final_states(history):
 
 
 def beliefs(states, *groups):
-    """Summarizes views, as in `88.3 % down, 2 % suspected`. A group is (observers, subjects)."""
+    """Summarizes how observers see subjects, for example `88.3 % down, 2 % suspected`.
+
+    Each group is a pair of (observers, subjects).
+    """
     views = []
     for observers, subjects in groups:
         views += [states.get((observer, subject)) for observer in observers for subject in subjects if observer != subject]

@@ -29,7 +29,10 @@ CROWD = Path(os.environ.get("CROWD", RELEASE / "examples/crowd")).resolve()
 
 
 def parse_system(text):
-    """Parses `chisme`, `serf` or the path of an agent-like program, followed by optional flags."""
+    """Parses a system name followed by optional flags.
+
+    The name is `chisme`, `serf`, or the path of a program that behaves like the agent.
+    """
     name, *flags = shlex.split(text)
     program = CHISME if name == "chisme" else name
     path = shutil.which(program)
@@ -69,7 +72,11 @@ class Serf:
 
 
 class SerfNode:
-    """Derives events from Serf's log because Serf delays its event handlers to coalesce events."""
+    """A running Serf agent.
+
+    Events are read from its log, because Serf delays its event handlers in order to coalesce
+    events.
+    """
 
     def __init__(self, name, process):
         self.name = name
@@ -95,7 +102,7 @@ def loopback_address(number):
 
 
 class Cluster:
-    """Numbered nodes of one system. The first node started is the seed."""
+    """A cluster of numbered nodes that all run the same system. The first to start is the seed."""
 
     def __init__(self, system):
         self.nodes = {}

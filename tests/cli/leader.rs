@@ -13,8 +13,8 @@ use crate::harness::http::agent;
 use crate::harness::wait::until_some;
 use crate::harness::{Agent, Loopback, Program, until};
 
-/// The leader's program. Takes a directory, the node's index, and a Python statement for the forked
-/// child to execute.
+/// The program that the leader runs. Its arguments are a directory, the node's index, and a Python
+/// statement for its forked child to execute.
 const PROGRAM: &str = "
 import fcntl, os, signal, sys, time
 signal.signal(signal.SIGTERM, signal.SIG_IGN)
@@ -39,8 +39,8 @@ const STAY_IN_GROUP: &str = "pass";
 /// What `chisme run` prints when a term begins.
 const ELECTED: &str = "is the leader in term";
 
-/// Flags for a frequent health check with a generous timeout. The default timeout is half the
-/// interval, too short to start a shell on a busy machine.
+/// Flags for a frequent health check with a generous timeout. The default timeout of half the
+/// interval would be too short to start a shell on a busy machine.
 const FREQUENT_CHECK: &[&str] = &["--interval", "100ms", "--check-timeout", "20s"];
 
 struct Election {
@@ -135,7 +135,8 @@ fn expect_stop_without_a_majority(in_child: &str) {
     for other in (0..3).filter(|other| *other != leader) {
         election.agents[other].crash();
     }
-    // Only look at the latest term, because a busy machine may have ended earlier terms too.
+    // Only look at the latest term, because on a busy machine the node may have lost leadership
+    // earlier too.
     until("the last term is lost", || {
         let lines = election.commands[leader].lines();
         let mut since_election = lines.iter().rev().take_while(|line| !line.contains(ELECTED));
@@ -166,15 +167,16 @@ fn command_propagates_the_program_exit_status() {
     assert!(!no_job.stderr.contains("--service"), "{no_job}");
 }
 
-/// Starts a job's only candidate. When elected, it appends its term to the file `terms` and runs
-/// `script`, both in `dir`.
+/// Starts the only leadership candidate for a job. When elected, the candidate appends its term
+/// number to `dir/terms` and runs `script` in `dir`.
 fn single_candidate(agent: &Agent, dir: &TempDir, flags: &[&str], script: &str) -> Program {
     let script = format!("cd {}; echo $CHISME_LEADER_TERM >>terms; {script}", dir.path().display());
     let run = ["run", "--leader", "job", "--max-candidates", "1", "--lease", "3s"];
     cli::start(agent.dir(), &[&run, flags, &["--", "sh", "-c", &script]].concat())
 }
 
-/// Waits until [`single_candidate`] has logged more than `seen` terms, and returns them all.
+/// Waits until [`single_candidate`] has logged more than `seen` terms, and returns all logged term
+/// numbers.
 #[track_caller]
 fn terms_after(seen: usize, dir: &TempDir) -> Vec<u64> {
     until_some("the program starts", || {

@@ -15,7 +15,7 @@ fn frozen_node_stays_suspect_for_8_seconds() {
     let marks = cluster.marks();
     // Check that the cluster is stable before the freeze.
     holds_for("no member is down", secs(12), || cluster.is_unchanged_since(&marks));
-    // Take new marks, to skip any suspicions that a busy machine has caused so far.
+    // Take new marks so that earlier suspicions, which can occur on a busy machine, are ignored.
     let before_pause = cluster.marks();
     cluster[4].freeze();
     cluster.expect_all("suspect", &sleeper, &before_pause);
@@ -26,7 +26,8 @@ fn frozen_node_stays_suspect_for_8_seconds() {
     cluster.expect_all("recovered", &sleeper, &before_pause);
     holds_for("no member is down", secs(3), || cluster.is_unchanged_since(&marks));
 
-    // Only assert a lower bound on the detection time, which also holds on a slow machine.
+    // Assert only a lower bound on the detection time, because an upper bound could fail on a slow
+    // machine.
     let frozen = Instant::now();
     cluster[4].freeze();
     cluster.expect_all("down", &sleeper, &marks);

@@ -99,7 +99,8 @@ fn names(cluster: &Cluster, numbers: std::ops::RangeInclusive<usize>) -> Vec<Str
     numbers.map(|number| cluster[number].name.clone()).collect()
 }
 
-/// Asserts that all agents except `peer` reported exactly two changes: `peer` down, then `peer` up.
+/// Asserts that every agent except `peer` reported exactly two changes: that `peer` went down, and
+/// that it came back up.
 #[track_caller]
 fn expect_only_down_and_up(cluster: &Cluster, marks: &Marks, peer: &str) {
     for (name, changes) in cluster.changes_since(marks) {

@@ -21,7 +21,7 @@ fn message_reaches_subscribers_of_other_agent() {
     let command = format!("cat > {}; echo $CHISME_EVENT $CHISME_FROM", file.display());
     let mut copies = Follower::start(there, &["subscribe", "my settings/50 %", "--exec", &command]);
     copies.expect(&["missed"]);
-    // Publish repeatedly because the JSON subscriber gives no sign when it has connected.
+    // Publish repeatedly because there is no way to tell when the JSON subscriber has connected.
     until("both subscribers have the message", || {
         chisme(here, &["publish", "my settings/50 %", "new"]).expect_success();
         lines.find(&["\"message\"", &one.name, "\"data\":\"new\""]).is_some()

@@ -30,8 +30,8 @@ fn agent_with_silent_seeds_is_first_unless_it_requires_them() {
     until("the strict agent has joined", || readiness(&strict).0);
 }
 
-/// On Kubernetes, the seed also resolves to pods whose agent has failed to start. Such pods must
-/// not keep the other agents unready.
+/// On Kubernetes, the seed name also resolves to pods whose agent has failed to start. Such pods
+/// must not prevent the other agents from becoming ready.
 #[test]
 fn seed_with_a_closed_port_does_not_block_readiness() {
     let loopback = Loopback::new();

@@ -202,7 +202,8 @@ mod linux {
         until("only the other one gets requests", || (0..8).all(|_| call() == Some(3)));
     }
 
-    /// Checks only that the instances are removed. `tests/bench/run dns` measures how quickly.
+    /// Checks only that the instances are removed. `tests/bench/run dns` measures how long that
+    /// takes.
     #[test]
     fn crashed_and_failing_instances_are_removed_from_dns() {
         let mut fixture = DnsFixture::start(8600);

@@ -32,9 +32,10 @@ fn targets(program: &Api) -> BTreeMap<String, Value> {
 }
 
 /// Runs a scraper and asserts that it discovers five agents and notices a crash. Returns the second
-/// agent's labels. The configuration is the book's snippet that contains the text in `way`.
+/// agent's labels.
 ///
-/// In `arguments`, `DIR` expands to a temporary directory and `ADDR` to the listen address.
+/// The scraper is configured with a snippet from the book, found by searching for `way`. In
+/// `arguments`, `DIR` expands to a temporary directory and `ADDR` to the listen address.
 #[track_caller]
 fn follow_agents(program: &Path, way: &str, arguments: &[&str]) -> Value {
     let loopback = Loopback::new();

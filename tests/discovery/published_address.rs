@@ -8,7 +8,8 @@ use super::fixtures::AgentFixture;
 use crate::harness::wait::until_some;
 use crate::harness::{Agent, Program, Run, Spec, needs, until};
 
-/// Returns the only row of `chisme services --json`, once `condition` holds for it.
+/// Waits until the only row of `chisme services --json` satisfies `condition`, and returns that
+/// row.
 #[track_caller]
 fn row_when(agent: &Agent, what: &str, condition: impl Fn(&Value) -> bool) -> Value {
     until_some(what, || {
@@ -17,8 +18,8 @@ fn row_when(agent: &Agent, what: &str, condition: impl Fn(&Value) -> bool) -> Va
     })
 }
 
-/// An HTTPS server that takes 1.5 s to respond, longer than the default check timeout. Takes the
-/// certificate directory, an address and a port.
+/// An HTTPS server that takes 1.5 s to respond, which exceeds the default check timeout. Its
+/// arguments are the certificate directory, an address and a port.
 const SLOW_HTTPS_SERVER: &str = "
 import http.server, ssl, sys, time
 class Handler(http.server.BaseHTTPRequestHandler):

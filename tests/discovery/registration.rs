@@ -27,7 +27,7 @@ fn service_is_deregistered_when_its_lease_expires() {
     let renewed = Instant::now();
     assert_eq!(put(short_lease), 200);
     until("the service is gone", || count(&api) == Some(0));
-    // Only assert a lower bound, which also holds on a slow machine.
+    // Assert only a lower bound, because an upper bound could fail on a slow machine.
     assert!(renewed.elapsed() >= secs(2), "the lease counts from its renewal");
     until("the service is gone from the other node", || count(&other) == Some(0));
 }

@@ -35,7 +35,7 @@ fn upgrade_on_a_shared_port_keeps_the_service_registered() {
     until("the first version runs", || fixture.has(&["web running 1"]));
     let mut second = version("2");
     until("others see the second version", || fixture.has(&["web running 2"]));
-    // Version 1 renews its lease every 3 s, which must not overwrite version 2.
+    // Version 1 renews its lease every 3 s. These renewals must not overwrite version 2.
     holds_for("nothing changes", secs(7), || fixture.has(&["web running 2"]));
     second.signal(Signal::TERM);
     second.expect_end();
@@ -264,7 +264,8 @@ fn expect_each_signal_once(interrupts: &[Signal]) {
     assert_eq!(status(), "running", "the program goes on");
     let mut words = ["second", "third"].into_iter();
     for signal in interrupts {
-        // Wait first because the kernel coalesces identical pending signals.
+        // Wait until the previous signal is delivered, because the kernel coalesces identical
+        // pending signals.
         until("`chisme run` has received the last signal", || !has_pending_signal(pid));
         kill_process(pid, *signal).expect("send the signal");
         terminal.expect(words.next().expect("a word for each"));

@@ -76,7 +76,7 @@ fn drain_ends_when_the_service_is_registered_again() {
     agent.signal(Signal::HUP);
     until("the file is read", || fixture.services()[0].ends_with('2'));
     assert_eq!(fixture.services(), ["web draining 2"]);
-    // The first pass registers a new version. The second pass repeats the same registration.
+    // The first iteration registers a new version, and the second repeats that registration.
     for _ in 0..2 {
         let register = ["services", "register", "web", "--port", "80", "--version", "3"];
         run(&[&register[..], &["--check", "exec:true", "--fall", "100"]].concat());
@@ -116,7 +116,8 @@ fn leaving_agent_refuses_writes_and_keeps_its_services() {
     let api = Api::of(fixture.path());
     put(&agent, "/v1/tags", &json!({ "zone": "a" }));
     put(&agent, "/v1/agent/service/register", &with_ttl("web", "passing"));
-    // Hold a leadership term to prolong the shutdown: the agent waits for its leaders to stop.
+    // Acquire leadership to prolong the shutdown, because the agent waits for local leaders to stop
+    // before it exits.
     let candidacy = || api.send("PUT", "/v1/leaders/job?holder=a", "", r#"{"max_candidates": 1}"#);
     until("the candidate is elected", || candidacy().body.contains("leading"));
     agent.signal(Signal::TERM);
@@ -341,7 +342,8 @@ mod linux {
         let listener = TcpListener::bind(server).expect("bind the socket");
         std::thread::spawn(move || listener.incoming().for_each(drop));
         until("all checks pass", || count("passing") == 1_001);
-        // On a slow machine the results trickle in, so allow one more write every 2 s.
+        // On a slow machine the check results trickle in, so allow one extra write for every 2 s
+        // elapsed.
         let limit = 10.max(7 + started.elapsed().as_secs() / 2);
         agent.leave();
         let writes = count_writes(&watch);

@@ -23,13 +23,13 @@ const SUSPICION: [&str; 3] = ["suspect", "busy", "recovered"];
 /// A membership event from the agent's stdout.
 #[derive(Clone, Debug)]
 pub(crate) struct Change {
-    /// When the test read the event.
+    /// The time at which the test read the event.
     pub(crate) at: Instant,
     /// The agent's timestamp, in Unix nanoseconds.
     pub(crate) t: u64,
     /// The event type, such as `ready`, `up` or `suspect`.
     pub(crate) event: String,
-    /// The member that changed, or the agent itself for `ready`.
+    /// The name of the member that changed. For a `ready` event, this is the agent's own name.
     pub(crate) peer: String,
     /// The number of members that are up, including the agent.
     pub(crate) n: u64,
@@ -88,7 +88,8 @@ impl Agent {
         self.changes.lock().expect("not poisoned").clone()
     }
 
-    /// Returns the number of events so far, as a mark for [`since`](Self::since).
+    /// Returns the number of events so far. Pass it to [`since`](Self::since) to get only later
+    /// events.
     pub(crate) fn mark(&self) -> usize {
         self.changes.lock().expect("not poisoned").len()
     }
@@ -99,8 +100,8 @@ impl Agent {
         changes.map(|change| format!("{} {}", change.event, change.peer)).collect()
     }
 
-    /// Like [`since`](Self::since), but without suspicions, which a busy machine can cause at any
-    /// time.
+    /// Like [`since`](Self::since), but omits suspicion events, which can occur at any time on a
+    /// busy machine.
     pub(crate) fn since_without_suspicions(&self, mark: usize) -> Vec<String> {
         let mut lines = self.since(mark);
         lines.retain(|line| !SUSPICION.iter().any(|event| line.starts_with(event)));
@@ -113,7 +114,7 @@ impl Agent {
         changes.iter().filter(|change| change.event == event && change.peer == peer).count()
     }
 
-    /// Returns when the agent first reported `event` for `peer` after `mark`.
+    /// Returns the arrival time of the first `event` for `peer` after `mark`.
     pub(crate) fn when(&self, event: &str, peer: &str, mark: usize) -> Option<Instant> {
         let mut later = self.changes().into_iter().skip(mark);
         later.find(|change| change.event == event && change.peer == peer).map(|change| change.at)
@@ -158,7 +159,7 @@ impl Agent {
         }
     }
 
-    /// Waits for the agent to report `event` for `peer` and returns when the event arrived.
+    /// Waits for the agent to report `event` for `peer`, and returns the event's arrival time.
     #[track_caller]
     pub(crate) fn expect(&self, event: &str, peer: &str) -> Instant {
         let what = format!("{} prints {event} {peer}", self.name);
@@ -220,8 +221,8 @@ impl Agent {
         self.child.wait().expect("wait for the child");
     }
 
-    /// Sends SIGSTOP and waits until every thread has stopped. Until then, a thread on another CPU
-    /// could still answer a datagram.
+    /// Sends SIGSTOP and waits until every thread has stopped. Without the wait, a thread on
+    /// another CPU could still answer a datagram.
     pub(crate) fn freeze(&self) {
         self.signal(Signal::STOP);
         // `waitid` reports the stop only after the last thread has stopped.
@@ -301,7 +302,7 @@ fn read_changes(name: &str, pipe: impl Read + Send + 'static, changes: Arc<Mutex
             let change = parse_change(at, &line).unwrap_or_else(|| {
                 panic!("{name} printed a line that is not the promised interface: {line}")
             });
-            // Skip events without a peer, which describe the agent's own state.
+            // Skip events that have no peer, because they describe the agent's own state.
             if !change.peer.is_empty() {
                 changes.lock().expect("not poisoned").push(change);
             }

@@ -24,7 +24,7 @@ pub(crate) fn chisme_json(runtime_dir: &Path, arguments: &[&str]) -> Value {
     serde_json::from_str(&out).unwrap_or_else(|error| panic!("{arguments:?}: {error}: {out}"))
 }
 
-/// Starts a client command that runs until it is dropped.
+/// Starts a client command that runs until the returned handle is dropped.
 pub(crate) fn start(runtime_dir: &Path, arguments: &[&str]) -> Program {
     Program::start(&mut command(runtime_dir, arguments))
 }

@@ -97,8 +97,10 @@ impl Cluster {
         }
     }
 
-    /// Waits until all other agents report `peer` down. Asserts that no agent reported it `busy`,
-    /// which would mean that a host probe was answered and detection was delayed.
+    /// Waits until all other agents report that `peer` is down.
+    ///
+    /// Also asserts that no agent reported `peer` as `busy`. That event would mean that a host
+    /// probe was answered, which delays detection.
     #[track_caller]
     pub(crate) fn expect_dead_host(&self, peer: &str, marks: &Marks) {
         self.expect_all("down", peer, marks);

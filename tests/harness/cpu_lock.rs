@@ -10,7 +10,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 static LOCK: Mutex<()> = Mutex::new(());
 
 thread_local! {
-    /// Holds the lock until the test's thread exits, by which time its processes have stopped.
+    /// Holds the lock until the test's thread exits. By then, the test's child processes have
+    /// stopped.
     static HELD: OnceCell<MutexGuard<'static, ()>> = const { OnceCell::new() };
 }
 

@@ -20,8 +20,8 @@ pub(crate) fn packaging(file: &str) -> PathBuf {
 
 /// Returns a `build.sh` command that packages the binary under test.
 ///
-/// Generating third-party notices needs cargo-about, so their template stands in for them.
-/// `.ci/nightly packaged` checks the real notices.
+/// Generating the third-party notices requires cargo-about, so the package contains the raw
+/// template instead. `.ci/nightly packaged` checks the real notices.
 #[cfg(target_os = "linux")]
 pub(crate) fn build_script() -> std::process::Command {
     let mut build = std::process::Command::new(packaging("build.sh"));

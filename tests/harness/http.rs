@@ -102,7 +102,7 @@ pub(crate) fn agent(loopback: &Loopback, number: u8, more: &[&str]) -> (Agent, A
 
 pub(crate) const SIDECAR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/sidecar.py");
 
-/// Starts the `sidecar.py` example, which registers a service on `port` with `agent`.
+/// Starts the `sidecar.py` example, which serves on `port` and registers itself with `agent`.
 pub(crate) fn sidecar(agent: &Api, port: u16) -> Program {
     let Api::Tcp(agent) = agent else { unreachable!("it has an address") };
     Program::start(Command::new("python3").args([SIDECAR, agent, &port.to_string()]))

@@ -18,7 +18,7 @@ pub(crate) const INTERFACE: &str = if cfg!(target_os = "linux") { "lo" } else { 
 const FIRST_PORT: u16 = 12_000;
 const BLOCKS: u32 = 175;
 
-/// A block has ten ports each for gossip, HTTP, DNS and services.
+/// The number of ports in a block: ten each for gossip, HTTP, DNS and services.
 const BLOCK_LEN: u16 = 40;
 
 static BLOCKS_TRIED: AtomicU32 = AtomicU32::new(0);
@@ -35,7 +35,8 @@ pub(crate) fn default_port() -> MutexGuard<'static, ()> {
 pub(crate) struct Loopback {
     block: u8,
     has_own_addresses: bool,
-    /// Holds the block's first port, which acts as a lock across tests and processes.
+    /// A listener on the block's first port. Keeping that port bound stops other tests and
+    /// processes from reserving the block.
     _reservation: TcpListener,
 }
 

@@ -26,7 +26,7 @@
 //! | `needs` | checks for required tools |
 
 pub(crate) mod agent;
-// Some browser methods are only used by the simulator's tests, which share this file.
+// The simulator's tests also include `browser.rs`, and only they use some of its methods.
 #[allow(dead_code)]
 pub(crate) mod browser;
 pub(crate) mod cli;

@@ -56,7 +56,7 @@ pub(crate) fn python(minor: u8) -> Option<PathBuf> {
     Some(python)
 }
 
-/// Returns whether this process can have `count` open files.
+/// Raises the open file limit and returns whether it allows at least `count` files.
 pub(crate) fn open_files(count: u64) -> bool {
     raise_open_files();
     if getrlimit(Resource::Nofile).current.is_some_and(|limit| limit < count) {
@@ -89,7 +89,7 @@ pub(crate) fn chromium() -> Option<PathBuf> {
 
 /// Returns the Docker Compose command, if Docker is running and this process is root.
 ///
-/// CI cannot install Docker, so its absence always skips the test instead of failing it.
+/// If Docker is missing, the test is skipped even in CI, where Docker cannot be installed.
 pub(crate) fn compose() -> Option<Command> {
     if is_root() && succeeds("docker", &["info"]) {
         if succeeds("docker", &["compose", "version"]) {

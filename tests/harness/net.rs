@@ -85,8 +85,8 @@ pub(crate) struct Net {
 }
 
 impl Net {
-    /// Creates a network of `hosts` hosts, plus a DNS host. Returns `None` without root or the
-    /// required tools.
+    /// Creates a network with the given number of hosts, plus a DNS host. Returns `None` if this
+    /// process is not root or a required tool is missing.
     pub(crate) fn build(hosts: u8) -> Option<Self> {
         if !needs::namespaces() {
             return None;
@@ -123,7 +123,7 @@ impl Net {
         in_namespace(namespace, "route add default dev eth0");
     }
 
-    /// Connects the hosts to a second network, where host 7 is 10.78.0.7.
+    /// Connects the hosts to a second network, on which host N has the address 10.78.0.N.
     pub(crate) fn add_second_network(&self) {
         let switch = self.switch();
         in_namespace(&switch, "link add br1 type bridge forward_delay 0 mcast_snooping 0");
@@ -205,7 +205,7 @@ impl Net {
         nft(&switch, &format!("{rule} numgen random mod 100 < {percent} counter drop"));
     }
 
-    /// Returns the number of packets dropped at random since [`lose`](Self::lose).
+    /// Returns the number of packets dropped at random since [`lose`](Self::lose) was called.
     pub(crate) fn lost(&self) -> u64 {
         let mut command = Command::new("ip");
         let switch = self.switch();

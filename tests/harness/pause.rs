@@ -69,7 +69,7 @@ fn is_complete(request: &str) -> bool {
     body.len() >= length.map_or(0, |length| length.parse().expect("a number"))
 }
 
-/// Sends a request to the server and forwards the connection until the client closes it.
+/// Sends `request` to the server, then relays traffic until the client closes the connection.
 fn forward(request: &str, mut client: &UnixStream, mut server: &UnixStream) {
     server.write_all(request.as_bytes()).expect("the agent reads");
     let mut answers = server.try_clone().expect("a second handle");

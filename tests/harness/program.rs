@@ -20,7 +20,8 @@ impl Program {
         Self::start_with_stderr(command, Stdio::piped())
     }
 
-    /// Like [`start`](Self::start), but captures `stderr` only if it is piped.
+    /// Like [`start`](Self::start), but lets the caller redirect stderr, which is captured only if
+    /// it is piped.
     #[track_caller]
     pub(crate) fn start_with_stderr(command: &mut Command, stderr: Stdio) -> Self {
         let command = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(stderr);

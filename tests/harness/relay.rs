@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// The maximum number of recorded datagrams. Beyond it, datagrams are only forwarded.
+/// The maximum number of datagrams to record. Later datagrams are forwarded but not recorded.
 const REMEMBERED: usize = 10_000;
 
 /// A relay that runs until it is dropped. Datagrams from `target` are forwarded to `other`.

@@ -43,8 +43,8 @@ def forward(terminal, shell):
 
 shell, terminal = pty.fork()
 if shell == 0:
-    # Reset signals that may be inherited as ignored: SIGHUP from `nohup`, SIGINT from a background
-    # job, and SIGPIPE from Python.
+    # Restore the default action for signals that may have been set to be ignored: `nohup` ignores
+    # SIGHUP, background jobs ignore SIGINT, and Python ignores SIGPIPE.
     for number in signal.SIGHUP, signal.SIGINT, signal.SIGPIPE:
         signal.signal(number, signal.SIG_DFL)
     os.execvp("sh", ["sh", "-c", sys.argv[1]])

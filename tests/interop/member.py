@@ -29,7 +29,7 @@ import time
 from collections import OrderedDict, namedtuple
 from dataclasses import dataclass, field, replace
 
-# Datagram kinds and section types.
+# The datagram kinds, followed by the section types (`S_*`).
 HELLO, HELLO_ACK, PROOF, WELCOME, REFUSED, SWIM, ECHO, ECHO_REPLY, LEAVING, LEAVING_ACK, INTRODUCE = range(1, 12)
 TRANSFER, PROBE, PROBE_ACK, RELAY, UPDATES = range(15, 20)
 SYNC = 0x40
@@ -38,10 +38,11 @@ S_SENDER, S_BODY, S_DIGEST, S_PADDING = range(1, 5)
 DIGEST, BUCKETS, PAGE, NEXT = range(4)
 # foca message types. A foca packet is the body of a Swim datagram.
 PING, ACK, PING_REQ, INDIRECT_PING, INDIRECT_ACK, FORWARDED_ACK, GOSSIP = range(7)
-# The two legs of a relayed message, and the kinds that can be relayed, indexed by variant tag.
+# `TO` and `FROM` are the two legs of a relayed message. `RELAYED` lists the datagram kinds that can
+# be relayed, indexed by variant tag.
 TO, FROM = range(2)
 RELAYED = SWIM, PROBE, PROBE_ACK
-# Transfer item types and content kinds.
+# The types of item in a Transfer datagram, followed by the kinds of content.
 NEW, REQUESTED, REQUEST, MESSAGE_ACK, CHECKPOINT, OFFER = range(6)
 RECORD, MESSAGE, DELTA = range(3)
 # Delta instructions.
@@ -219,7 +220,11 @@ class Reader:
         return packet
 
     def relay(self):
-        """Returns the leg, the far end's short id, and the message's bytes, kind and body."""
+        """Reads a Relay body.
+
+        Returns the leg, the short id of the member at the far end, and the relayed message's raw
+        bytes, kind and parsed body.
+        """
         leg, other, start = self.number(32), self.take(8), self.at
         variant = self.number(32)
         if leg > FROM or variant >= len(RELAYED):
@@ -297,7 +302,10 @@ class Reader:
         return dict(self.many(lambda: (self.text(), self.text())))
 
     def service(self):
-        """Returns name, version, port, status, weight and metadata. Skips id, address and tags."""
+        """Reads a service and returns its name, version, port, status, weight and metadata.
+
+        The service's id, address and tags are discarded.
+        """
         service = self.text(), self.text(), self.number(16), self.byte(), self.number(16), self.tags()
         self.text(), self.text(), self.many(self.text)
         return service
@@ -357,7 +365,7 @@ def derive_key(cookie, cluster):
         secret = bytes.fromhex(stripped)
     else:
         secret = hashlib.pbkdf2_hmac("sha512", cookie.encode(), b"chisme cookie v1", 42_000, 32)
-    # HKDF-SHA-256, two blocks
+    # Compute the first two output blocks of HKDF-SHA-256.
     prk = hmac.digest(bytes(32), secret, "sha256")
     info = b"chisme datagram key v1 " + cluster.encode()
     first = hmac.digest(prk, info + b"\1", "sha256")
@@ -596,7 +604,10 @@ class Transfers:
                 self.on_checkpoint(peer, Id(hash_of(name), session, MESSAGE, number))
 
     def learn(self, peer, content_id):
-        """Notes that a record version or message exists. Returns its publisher, if a known peer."""
+        """Notes that a record version or message exists.
+
+        Returns its publisher, or None if the publisher is not a known peer.
+        """
         publisher = self.node.by_id(content_id)
         if not publisher:
             return None
@@ -660,7 +671,8 @@ class Transfers:
 
     def on_content(self, publisher, content_id, content):
         if content_id.kind == DELTA:
-            # Ignore a delta that follows a gap. `request_missing` fetches the whole record instead.
+            # Apply the delta only if we hold the preceding version. If we are further behind,
+            # `request_missing` fetches the whole record instead.
             if content_id.number == publisher.published.version + 1:
                 record = apply_delta(publisher.published.record, content)
                 print("delta", publisher.name, content_id.number, flush=True)
@@ -694,7 +706,11 @@ class Transfers:
         self.send(member, REQUEST, content_id.encode() + varint(len(bitmap)) + bitmap + bytes([MAX_ANSWER]))
 
     def request_missing(self, publisher, others):
-        """Requests missing content from its announcer, its publisher and a random peer in turn."""
+        """Requests a publisher's missing record and messages.
+
+        Successive attempts ask the peer that announced the content, the publisher, and a random
+        peer.
+        """
         published = publisher.published
         numbers = range(published.next, published.last + 1)[:MAX_REQUESTS]
         missing = [publisher.id(MESSAGE, n) for n in numbers if publisher.id(MESSAGE, n) not in self.kept]
@@ -711,7 +727,10 @@ class Transfers:
             self.request(member, content_id)
 
     def give_up(self, publisher):
-        """Skips to the next available message and leaves a missing record to anti-entropy."""
+        """Stops requesting missing content and skips to the next available message.
+
+        Anti-entropy will repair a missing record later.
+        """
         published = publisher.published
         published.offered, published.ticks = published.version, 0
         if published.next <= published.last:
@@ -773,7 +792,11 @@ class Node:
             self.log("send:", error)
 
     def send_to(self, member, kind, body, relay=None):
-        """Sends to the member's advertised address, as probes may come from send-only sockets."""
+        """Sends a datagram to a member, either directly or through `relay`.
+
+        This uses the advertised address, because a probe's source address may belong to a send-only
+        socket.
+        """
         if relay:
             length = varint(len(body)) if kind == SWIM else b""
             body = bytes([TO]) + member.short_id + bytes([RELAYED.index(kind)]) + length + body
@@ -786,7 +809,7 @@ class Node:
         self.send_to(to, SWIM, packet, relay)
 
     def probe(self, member):
-        """Probes a member. If it is not listed as alive, the probe asks it to refute that."""
+        """Probes a member. If its status is not alive, the probe asks it to refute that status."""
         known = self.members.get(member.name, member)
         to_exceed = {ALIVE: None, LEFT: varint(0xFFFF)}.get(known.status, varint(known.incarnation))
         self.send_to(known, PROBE, self.token + option(to_exceed))
@@ -1010,11 +1033,15 @@ class Node:
             self.send_buckets(peer, source)
 
     def admit(self, peer):
-        """Marks the sender alive. If it still counts as down, notifies it and returns False."""
+        """Tries to mark the sender as alive.
+
+        If the sender is still listed as down, tells it so with a probe and returns False.
+        """
         self.apply(peer, peer)
         known = self.members.get(peer.name)
         if known and known.session == peer.session and not known.up:
-            # Rate-limit, or two members that consider each other down would probe in a tight loop.
+            # Limit the rate of these probes. Otherwise, two members that consider each other down
+            # would probe each other in a tight loop.
             if time.monotonic() - self.told_down >= TICK:
                 self.told_down = time.monotonic()
                 self.probe(known)

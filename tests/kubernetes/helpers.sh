@@ -48,8 +48,9 @@ set_cookie() {
         kubectl apply --filename - >/dev/null
 }
 
-# apply MANIFEST: applies a shipped manifest with test images. A busybox web server stands in for
-# the service in sidecar.yaml, and a shell for the program in leader.yaml.
+# apply MANIFEST: applies one of the shipped manifests, substituting test images. A busybox web
+# server replaces the service in sidecar.yaml, and a shell script replaces the program in
+# leader.yaml.
 apply() {
     local server='touch /tmp/healthz; trap exit TERM; httpd -f -p 9002 -h /tmp \& wait'
     local job='echo works in term $CHISME_LEADER_TERM; exec sleep 3600'
@@ -130,7 +131,8 @@ key_lines() {
 sealing_keys() { key_lines | awk '/sends/ { print $2 }' | sort -u; }
 has_one_key_but() { [ "$(sealing_keys | wc -l)" = 1 ] && [ "$(sealing_keys)" != "$1" ]; }
 
-# add_dead_addresses COUNT: adds addresses without a pod to the headless service.
+# add_dead_addresses COUNT: adds COUNT endpoints to the headless service. No pod runs at their
+# addresses.
 add_dead_addresses() {
     kubectl apply --filename - <<END
 apiVersion: discovery.k8s.io/v1
@@ -142,7 +144,7 @@ endpoints: [$(seq --format '{ addresses: [10.244.9.%g] }' --separator ', ' "$1")
 END
 }
 
-# running_terms: prints the term of each leader.yaml program that is currently running.
+# running_terms: prints the leadership term of each running instance of the program in leader.yaml.
 running_terms() {
     local pod
     for pod in $(live_pods invoices); do

@@ -56,13 +56,14 @@ fn dead_host_is_detected_despite_middlebox_responses() {
 fn brief_firewall_reject_causes_no_false_down() {
     let Some(net) = Net::build(5) else { return };
     let cluster = members(&net, &[1, 2, 3, 4, 5]);
-    // Use a set with a kernel timeout so that a slow test cannot prolong the outage.
+    // Put the port in an nftables set with a timeout, so that the kernel ends the outage on time
+    // even if the test runs slowly.
     net.host(3).nft(
         "add table inet f; add chain inet f in { type filter hook input priority 0; }; \
          add set inet f ports { type inet_service; flags timeout; }; \
          add rule inet f in udp dport @ports reject with icmpx type port-unreachable",
     );
-    // Repeat the 1.5 s outage until it hits a ping because pings can be 2 s apart.
+    // Pings can be 2 s apart, so a 1.5 s outage may miss them. Repeat it until a ping is refused.
     until("a ping was refused", || {
         net.host(3).nft("add element inet f ports { 4747 timeout 1500ms }");
         expect_no_down(&cluster);

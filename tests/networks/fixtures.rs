@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::harness::{Agent, Cluster, Net, Spec, holds_for, secs};
 
-/// Longer than it takes to declare an unresponsive node down.
+/// An observation period that is long enough for an unresponsive node to be declared down.
 pub(crate) const LONG: Duration = secs(12);
 
 /// Starts an agent on each of the given hosts, with host 1 as the seed, and waits until all have
@@ -22,8 +22,8 @@ pub(crate) fn agent(net: &Net, number: u8) -> Agent {
     Spec::named(&format!("n{number}")).on(net.host(number)).seeds(&[&seed]).start()
 }
 
-/// Asserts that no member is reported down for [`LONG`], and that all views are complete
-/// afterwards.
+/// Watches the cluster for [`LONG`] and asserts that no member is reported down. Then checks that
+/// all agents see each other.
 #[track_caller]
 pub(crate) fn expect_no_down(cluster: &Cluster) {
     let names = cluster.names();

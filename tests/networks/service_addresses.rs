@@ -44,7 +44,8 @@ fn instances(caller: &Agent) -> Vec<Value> {
     serde_json::from_str(&printed).unwrap_or_default()
 }
 
-/// Waits until `caller` lists the instance on `provider` as reachable, and returns its addresses.
+/// Waits until `caller` considers `provider`'s instance reachable, and returns the instance's
+/// addresses.
 #[track_caller]
 fn offered(caller: &Agent, provider: &Agent) -> Vec<String> {
     until_some("the instance is offered", || {

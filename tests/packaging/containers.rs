@@ -120,7 +120,8 @@ impl Node {
         serde_json::from_str(&run.stdout).unwrap_or_default()
     }
 
-    /// Waits for `event` about `peer` and returns how long after `since` it occurred.
+    /// Waits for the agent to report `event` for `peer`. Returns the time elapsed between `since`
+    /// and the event.
     fn expect(&self, event: &str, peer: &str, since: SystemTime) -> Duration {
         let start = u64::try_from(since.duration_since(UNIX_EPOCH).expect("after 1970").as_nanos())
             .expect("before 2554");

@@ -10,7 +10,8 @@ use crate::harness::{Loopback, Program, Run, chisme, cpu_lock, needs};
 #[test]
 fn systemd_accepts_unit() {
     let Some(analyze) = needs::tool("systemd-analyze") else { return };
-    // Rewrite the unit so that it verifies without an installed binary or man page.
+    // Rewrite the unit so that it passes verification even though the binary and man page are not
+    // installed.
     let dir = tempfile::tempdir().expect("create a temp dir");
     let unit = dir.path().join("chisme.service");
     let text = read("systemd/chisme.service").replace("/usr/bin/chisme", CHISME);

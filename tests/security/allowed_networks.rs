@@ -2,14 +2,15 @@
 
 use crate::harness::{Loopback, Spec, holds_for, secs, until};
 
-/// n1 must ignore n3, even though n3 has the cookie and joins through the unrestricted n2.
+/// n1 must ignore n3, even though n3 has the cookie and joins through n2, which allows all
+/// networks.
 #[test]
 fn nodes_outside_of_allowed_networks_are_ignored() {
     let loopback = Loopback::with_own_addresses();
     let only = |host| format!("{}/32", loopback.ip(host));
     let strict = Spec::named("n1").no_seeds().bind(&loopback.at(1));
     let one = strict.args(&["--allow", &only(2)]).start_ready();
-    // n2 also has an IPv6 address outside the allowed networks, which must not keep it out.
+    // n1 must accept n2 even though n2 also has an IPv6 address outside the allowed networks.
     let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2));
     let two = two.args(&["--bind", "[::1]:0"]).start_ready();
     one.expect_view(&[&two.name]);

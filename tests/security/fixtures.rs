@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 use crate::harness::{Agent, Loopback, Relay, Spec, until, write_private as write};
 
-/// Two members, and all datagrams from the first to the second, recorded by a relay.
+/// Two members, with a relay that records every datagram sent from the first to the second.
 pub(crate) struct Recorded {
     pub(crate) loopback: Loopback,
     pub(crate) relay: Relay,

@@ -34,8 +34,8 @@ impl AttackedPair {
         Self { loopback, one, two, stranger }
     }
 
-    /// Sends one datagram to the first member and waits until it is counted under one of
-    /// `reasons`.
+    /// Sends one datagram to the first member and waits until one of the rejection counters in
+    /// `reasons` increases.
     #[track_caller]
     fn expect_rejected(&self, bytes: &[u8], reasons: &[&str]) {
         let count = || {

@@ -94,8 +94,8 @@ fn agent_freeze_does_not_time_out_a_health_check() {
     // Keep the agent frozen for longer than the check's 3 s timeout.
     std::thread::sleep(Duration::from_millis(3200));
     target.agent.thaw();
-    // Query the agent first, so that it notices the elapsed timeout before the check's response
-    // arrives.
+    // Query the agent before answering the health check, so that the agent sees the timeout expire
+    // before it sees the response.
     assert_eq!(status()[0]["service"]["status"], "starting");
     _ = request.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
     target.agent.expect_log(&["the service web "]);
@@ -122,7 +122,8 @@ fn agent_freeze_does_not_expire_a_lease() {
     assert!(!target.agent.log().contains("has expired"), "{}", target.agent.log());
 }
 
-/// These tests need several loopback addresses, `/proc`, or an accept backlog above macOS's 128.
+/// These tests need several loopback addresses, `/proc`, or an accept backlog larger than the macOS
+/// limit of 128.
 #[cfg(target_os = "linux")]
 mod linux {
     use std::io::{BufRead, BufReader, Read, Write};
@@ -193,8 +194,8 @@ mod linux {
         let path = target.blocking_query();
         let started = Instant::now();
         let waiting: Vec<TcpStream> = (0..1000).map(|_| target.send(2, &path)).collect();
-        // Requests from one address are handled in order, so once this request returns, all the
-        // queries are blocked.
+        // Requests from one address are handled in order. Once this request returns, all the
+        // queries above must therefore be waiting for a change.
         body(&target.get(2, "/v1/members"));
         target.put("/v1/services/web", &json!({ "port": 80 }));
         for stream in waiting {

@@ -14,8 +14,8 @@ use crate::harness::pause::run_with_pause;
 use crate::harness::run::clean;
 use crate::harness::{Agent, Loopback, Run, Spec, chisme, until, write_private as write};
 
-/// Three agents start out sending with the old cookie and accepting both, then switch one at a
-/// time.
+/// Three agents initially send with the old cookie and accept both the old and the new one. They
+/// then switch to the new cookie one at a time.
 #[test]
 fn old_cookie_is_accepted_until_it_is_revoked() {
     let loopback = Loopback::new();
@@ -205,8 +205,8 @@ fn member_that_returns_during_a_rotation_gets_the_new_cookie() {
     assert_eq!(saved(3), saved(1));
 }
 
-/// A member holds the new key only in memory until it switches to that key, so an earlier restart
-/// loses the key.
+/// A member does not save the new key until it switches to it, so the key is lost if the member
+/// restarts before the switch.
 #[test]
 fn rotation_fails_if_a_restart_locks_a_member_out() {
     let mut rotating = RotatingAgents::start();
@@ -221,7 +221,7 @@ fn rotation_fails_if_a_restart_locks_a_member_out() {
         assert!(failed.stderr.contains(part), "{failed}");
     }
 
-    // Follow the error's advice and check that it recovers the member.
+    // Follow the advice in the error message and check that the member can then rejoin.
     fs::copy(rotating.file(1), rotating.file(3)).expect("copy the file");
     let _restarted = rotating.spec(3).start_ready();
     first.expect_view(&["n2@chisme.test", "n3@chisme.test"]);
@@ -376,7 +376,8 @@ fn forgotten_member_does_not_block_a_rotation() {
     first.run(&["keys", "rotate"]).expect_success();
 }
 
-/// Needed in Kubernetes, where an operator cannot write a file into the agent's container.
+/// On Kubernetes, an operator has to use stdin because they cannot write a file into the agent's
+/// container.
 #[test]
 fn new_cookie_can_be_read_from_stdin() {
     let agent = Spec::named("n1").no_seeds().bind("127.0.0.1:0").start_ready();

@@ -56,7 +56,8 @@ fn shrunk_scenario_is_printed_and_replayable() {
     assert!(text.stdout.contains("\n# seed 1\n"), "{text}");
     let none = ScenarioDir::with(SPLIT).sim(&["run", "split", "--seeds", "1", "--shrink"]);
     assert!(none.status == Some(0) && none.stderr.contains("nothing to shrink"), "{none}");
-    // A target is evaluated across all random seeds, so missing it yields no failed run to shrink.
+    // A target is evaluated across all random seeds. When it is missed, no individual run has
+    // failed, so there is nothing to shrink.
     let target = "\n[[target]]\nexpect = { converged_within = \"1ms\" }\n";
     let missed = ScenarioDir::with(&format!("{SPLIT}{target}")).sim(&["run", "split", "--shrink"]);
     assert!(missed.status == Some(1) && missed.stderr.contains("nothing to shrink"), "{missed}");

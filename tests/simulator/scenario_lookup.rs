@@ -48,7 +48,7 @@ fn local_folder_replaces_built_in_scenarios() {
 struct Workspace(TempDir);
 
 impl Workspace {
-    /// Writes a small scenario to each of these paths, with `.toml` added.
+    /// Creates a workspace with a small scenario at `{path}.toml` for each of `paths`.
     fn with(paths: &[&str]) -> Self {
         let dir = TempDir::with_prefix("chisme").expect("a directory");
         for path in paths {
@@ -66,7 +66,7 @@ impl Workspace {
         Run::of(clean(&mut command).args(line.split(' ')).current_dir(self.0.path()))
     }
 
-    /// Returns the names of the scenarios that `chisme-sim run` runs with these arguments.
+    /// Invokes `chisme-sim run` with `arguments` and returns the names of the scenarios it ran.
     #[track_caller]
     fn ran(&self, arguments: &str) -> Vec<String> {
         let table = self.sim(&format!("run {arguments} --seeds 1")).expect_success();

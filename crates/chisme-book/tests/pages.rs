@@ -43,7 +43,8 @@ fn each_rust_block_is_a_doc_test() {
     }
 }
 
-/// These pages cite tests as links, with the function name as the text and its file as the target.
+/// Every test cited by the guarantees and security pages must exist. A citation is a link whose
+/// text is the test's name and whose target is its file.
 #[test]
 fn tests_named_by_promises_exist() {
     for page in ["src/explanation/guarantees.md", "src/explanation/security.md"] {

@@ -16,13 +16,15 @@ target=${CARGO_TARGET_DIR:-$root/target}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# install_tool CRATE@VERSION [OPTION...]: does nothing if that version is installed.
+# install_tool CRATE@VERSION [OPTION...]: installs a tool with Cargo, unless that version is already
+# installed.
 install_tool() {
     # Use a debug build, because optimising a tool would cost more time than it saves.
     cargo install --locked --debug --config profile.dev.debug=false --root "$target/tools" "$@" >&2
 }
 
-# Builds the binary with its dependency list embedded for `cargo audit bin`. Static on Linux only.
+# Builds the binary with its dependency list embedded for `cargo audit bin`. On Linux, the binary is
+# statically linked.
 build_binary() {
     local host libc flags=
     host=$(rustc --print host-tuple)
@@ -70,11 +72,12 @@ GNU Lesser General Public License 2.1 or later (LGPL-2.1-or-later)
 --------------------------------------------------------------------------------
 
 END
-    # Include the full text where available, as on the Debian and Ubuntu hosts that build releases.
+    # Include the full LGPL text if the host has a copy. The Debian and Ubuntu hosts that build
+    # releases do.
     if [ -f "$lgpl" ]; then cat "$lgpl"; else echo https://www.gnu.org/licenses/lgpl-2.1.txt; fi
 }
 
-# install_licences FOLDER
+# install_licences FOLDER: copies the licences and third-party notices into FOLDER.
 install_licences() {
     install -Dm644 "$notices" "$1/THIRD-PARTY-NOTICES"
     install -m644 "$root/LICENSE-APACHE" "$root/LICENSE-MIT" "$1"

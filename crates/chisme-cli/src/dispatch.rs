@@ -80,7 +80,7 @@ fn dispatch(command: Command, target: &Target, argv: &[OsString]) -> anyhow::Res
 
 /// Runs a command that queries a running agent.
 async fn run_client_command(command: Command, target: &Target) -> anyhow::Result<ExitCode> {
-    // Dispatch these commands before looking for an agent because they can wait for one to start.
+    // These commands can wait for an agent to start, so dispatch them before looking for one.
     match command {
         Command::Run(args) => return run::run(&args, target).await,
         Command::Wait(args) => return wait::wait(&args, target).await,

@@ -33,7 +33,8 @@ use crate::listener::source::Source;
 /// The OpenAPI description of the HTTP API.
 pub const OPENAPI: &str = router::OPENAPI;
 
-/// How long to keep reading after the status line. Needed because event streams never end.
+/// How long to keep reading a response after its status line. A limit is needed because event
+/// streams never end.
 const BODY_TIMEOUT: Duration = Duration::from_millis(2);
 
 /// Returns every route's path, with parameters in braces.
@@ -119,14 +120,16 @@ impl Agent {
         let served =
             self.runtime.spawn(serve_connection(theirs, client.clone(), Some(loopback), router));
         let status = self.runtime.block_on(exchange(ours, bytes, limit));
-        // Wait for the worker to run the handler so that a panic reproduces on slow machines too.
+        // Wait for the worker to run the handler, so that a panic in the handler is detected even
+        // on a slow machine.
         _ = self.runtime.block_on(client.run(|| ()));
         served.abort();
         status
     }
 }
 
-/// Starts a node with no services, which leaves room in its record for the fuzzer to register some.
+/// Starts a node with no services, so that its record has room for the services that the fuzzer
+/// registers.
 async fn start_node(dir: &Path) -> Arc<AgentState> {
     let loopback = "127.0.0.1:0".parse().expect("an address");
     let nameserver = "127.0.0.1:9".parse().expect("an address");

@@ -2,7 +2,8 @@
 //!
 //! The cluster protocol is in the `chisme` library.
 
-// The modules, from the bottom up. Each imports only lower layers (`tests/architecture`).
+// The modules are listed by layer, lowest first. A module may only import from lower layers, as
+// enforced by `tests/architecture`.
 
 // Layer 1: modules that do not depend on the agent.
 mod api; // the JSON types that the agent and its clients share

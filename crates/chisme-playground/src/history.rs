@@ -62,8 +62,8 @@ pub(crate) struct Part {
     processes: Vec<(i64, usize, u8)>,
     /// Datagrams, as `(send time, arrival time, sender, receiver, kind)`.
     pub(crate) flights: Vec<(i64, Option<i64>, usize, usize, &'static str)>,
-    /// Message deliveries, as `(time, receiver, sender, message number)`. A number of `None`
-    /// reports missed messages.
+    /// Message deliveries, as `(time, receiver, sender, message number)`. If the message number is
+    /// `None`, the entry is a report of missed messages.
     receipts: Vec<(i64, usize, usize, Option<u64>)>,
     /// Counter samples, as `(time, counters)`.
     pub(crate) counts: Vec<(i64, Counts)>,
@@ -118,7 +118,7 @@ impl Settings {
     }
 }
 
-/// Returns the run's faults that are known so far.
+/// Returns the faults in `run` that are known so far.
 pub(crate) fn faults_of(run: &Live, shown: &ShownNodes) -> Vec<Fault> {
     let mut faults = Vec::new();
     for (number, span) in run.faults().into_iter().enumerate() {
@@ -141,7 +141,8 @@ pub(crate) fn faults_of(run: &Live, shown: &ShownNodes) -> Vec<Fault> {
 }
 
 impl Part {
-    /// Advances `run` to `to` and collects its events, sampling the counters every `interval`.
+    /// Advances `run` until time `to` and collects its events, sampling the counters every
+    /// `interval`.
     pub(crate) fn of(
         detector: &str,
         run: &mut Live,
@@ -162,7 +163,7 @@ impl Part {
         }
     }
 
-    /// Adds the events that involve only shown nodes.
+    /// Adds `events` to this part, skipping any event that involves a node that is not shown.
     fn add(&mut self, events: &HistoryPart, shown: &ShownNodes) {
         for change in &events.changes {
             if let Some(observer) = shown.index_of(change.observer)

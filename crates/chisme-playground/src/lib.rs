@@ -6,7 +6,8 @@
 //! [`single_file`] passes them to a WebAssembly module. A [`report`] is the same page with an
 //! embedded history, and needs no engine.
 
-// The modules, from the bottom up. Each imports only lower layers (`tests/architecture`).
+// The modules are listed by layer, lowest first. A module may only import from lower layers, as
+// enforced by `tests/architecture`.
 
 // Layer 1: what the page receives.
 mod history; // the events recorded during a run

@@ -47,10 +47,10 @@ pub struct Start {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The settings do not fit the scenario.
+    /// The settings are not valid for the scenario.
     #[error(transparent)]
     Settings(#[from] ScenarioError),
-    /// The scenario is random, or has too few or too many nodes.
+    /// The scenario is randomized with `[swarm]`, or has too few or too many nodes.
     #[error(
         "the playground shows 3 to {MAX_NODES} nodes, without [swarm]: try --set nodes.count=24"
     )]

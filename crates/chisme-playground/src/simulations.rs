@@ -23,7 +23,7 @@ pub(crate) const MAX_DURATION: Duration = Duration::from_secs(60 * 60);
 /// start when needed.
 const MAX_PAUSED: usize = 4;
 
-/// A request for a time range of an experiment's history, in microseconds.
+/// A request for part of an experiment's history. Times are in microseconds.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Request {
@@ -66,8 +66,9 @@ impl Simulations {
         self.paused.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Simulates the requested time range. Resumes a simulation paused at `from` if there is one.
-    /// Otherwise replays the experiment from the start, which is deterministic.
+    /// Simulates the requested time range. If a simulation is paused at `from`, it is resumed.
+    /// Otherwise the experiment is replayed from the start, which gives the same result because
+    /// simulations are deterministic.
     pub(crate) fn history(&self, request: Request) -> Result<History, RequestError> {
         let Request { experiment, from, to } = request;
         let to = Duration::from_micros(to);
@@ -90,7 +91,8 @@ impl Simulations {
         Ok(history)
     }
 
-    /// Starts an experiment, and fast-forwards it to `from` unless that is negative.
+    /// Starts an experiment and fast-forwards it to `from`. A negative `from` leaves it at the
+    /// start.
     fn start(&self, experiment: Experiment, from: i64) -> Result<Simulation, RequestError> {
         let mut first = None;
         let mut runs = Vec::new();
@@ -246,7 +248,8 @@ mod tests {
 
     const CUT: &str = "[[fault]]\nat = '1500000us'\nfor = '6s'\ncut = { off = 'node[0]+node[1]' }";
 
-    /// The page fetches the history in slices, which must add up to one uninterrupted run.
+    /// The page fetches the history in slices. Together, they must match the history of an
+    /// uninterrupted run.
     #[test]
     fn sliced_history_matches_uninterrupted_run() {
         let simulations = simulations();

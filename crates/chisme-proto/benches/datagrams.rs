@@ -28,7 +28,7 @@ fn bare_hmac(bencher: Bencher<'_, '_>, len: usize) {
     bencher.bench(|| hmac::sign(&key, black_box(&bytes)));
 }
 
-/// Measures rejecting a datagram that matches none of the node's keys.
+/// Measures the cost of rejecting a datagram that matches none of the node's keys.
 #[divan::bench(args = [90, 250, 1_232])]
 fn unknown_key(bencher: Bencher<'_, '_>, len: usize) {
     let mut pair = joined_pair();
@@ -53,7 +53,8 @@ fn ping_and_ack(bencher: Bencher<'_, '_>, kind: &str) {
     });
 }
 
-/// Measures adding `members` members at once, as when a joining node receives the member list.
+/// Measures the cost of adding many members at once, as when a joining node receives the member
+/// list.
 #[divan::bench(sample_count = 20, args = [1_000, 10_000])]
 fn learn_members(bencher: Bencher<'_, '_>, members: u16) {
     let mut pair = joined_pair();

@@ -82,8 +82,8 @@ impl Runtime<Id> for &mut Nothing {
 
 type Node = Foca<Id, Numbers, ChaCha8Rng, NoCustomBroadcast>;
 
-/// Returns a node that knows `members` members. If `spreads` is set, it has an update queued for
-/// each.
+/// Returns a node that knows the given number of members. If `spreads` is set, the node also has a
+/// gossip update queued for each member.
 fn node(members: u32, spreads: bool) -> Node {
     let size = NonZeroU32::new(members).expect("there are some");
     let config = Config {

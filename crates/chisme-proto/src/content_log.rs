@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::wire::{ContentId, Origin};
 use crate::{Instant, Usage};
 
-/// The age at which an entry is evicted by the next insertion.
+/// How long entries are kept. Older entries are evicted on the next insertion.
 const RETENTION: Duration = Duration::from_secs(60);
 
 /// The estimated memory overhead per entry, in bytes.

@@ -6,13 +6,14 @@ numbered! {
     /// Why a datagram was dropped.
     #[non_exhaustive]
     pub enum Rejection {
-        /// Sealed with a key that this node does not have: another cookie or another cluster.
+        /// Sealed with a key that this node does not have, because the sender uses a different
+        /// cookie or cluster name.
         UnknownKey = 0 "unknown_key",
-        /// The tag does not match: damaged or forged.
+        /// The authentication tag does not match, so the datagram is corrupt or forged.
         BadTag = 1 "bad_tag",
         /// A duplicate, too old, or from an outdated session.
         Replayed = 2 "replayed",
-        /// A protocol version that this node does not speak.
+        /// Uses a protocol version that this node does not support.
         WrongVersion = 3 "wrong_version",
         /// Too short, or not valid for its kind.
         Malformed = 4 "malformed",
@@ -20,13 +21,14 @@ numbered! {
         NotForUs = 5 "not_for_us",
         /// Longer than the maximum datagram size.
         TooLarge = 6 "too_large",
-        /// Authentic, but above a limit of this node.
+        /// Authentic, but exceeds one of this node's limits.
         OverLimit = 7 "over_limit",
-        /// Sent from, or advertising, an address outside the allowed networks.
+        /// Comes from an address outside the allowed networks, or advertises such an address.
         NotAllowed = 8 "not_allowed",
         /// Authentic, but not encrypted, and this node requires encryption.
         Unencrypted = 9 "unencrypted",
-        /// A key change that was sealed with a retired or configured key, which can only gossip.
+        /// A key change sealed with a retired or configured key. Such keys are accepted for gossip
+        /// but cannot authorize key changes.
         KeyChangeRefused = 10 "key_change_refused",
     }
 }
@@ -73,7 +75,8 @@ counters! {
     unknown_sections,
     /// Periodic probes that this node has started.
     probes_sent,
-    /// All other probes, most of them retransmissions to members that had not answered.
+    /// Probes other than the periodic ones. Most are retransmissions to members that had not
+    /// answered.
     probes_repeated,
     /// Probes that a member did not answer, either directly or through a relay.
     probes_failed,
@@ -81,7 +84,7 @@ counters! {
     lifelines_opened,
     /// Lifelines that closed, or could not be opened.
     lifelines_ended,
-    /// Probes that the host of a member refused because no process listens there.
+    /// Probes that a member's host refused because no process was listening on the port.
     pings_refused,
     /// Members that this node declared down because their processes had exited.
     crashes_found,
@@ -91,9 +94,9 @@ counters! {
     refutations,
     /// Attempts to reach a member that is down.
     heal_attempts,
-    /// Answers to a Hello that a rate limit suppressed.
+    /// Replies to a Hello that were not sent because of a rate limit.
     answers_limited,
-    /// Nodes that were refused.
+    /// Times that this node refused a peer or was refused by one.
     refusals,
     /// Updates from peers that did not change the member table.
     updates_withheld,
@@ -102,37 +105,37 @@ counters! {
     members_turned_away,
     /// Members that came up after `max_members` was reached, because another member admitted them.
     members_over_limit,
-    /// Reports of unknown members that were ignored because too many members were known only from
-    /// reports.
+    /// Reports of unknown members that were ignored because the member table already held too many
+    /// members that this node had only heard about from peers.
     reports_limited,
-    /// Tombstones forgotten after a long time, or because there were too many.
+    /// Tombstones that were discarded because they had expired or there were too many of them.
     tombstones_forgotten,
     /// Times that the node detected that its process had been paused for more than half a second.
     freezes,
-    /// Errors that foca reported; each is a bug.
+    /// Errors reported by foca, the SWIM library. Each one indicates a bug.
     swim_errors,
     /// Anti-entropy rounds that this node started with a random member.
     sync_rounds,
     /// Times that this node sent its bucket digests to another member.
     sync_comparisons,
-    /// Pages of members sent.
+    /// Pages of the member list that this node sent during anti-entropy.
     sync_pages_sent,
-    /// Bucket digests and pages that a rate limit suppressed.
+    /// Bucket digests and anti-entropy pages that were not sent because of a rate limit.
     sync_limited,
-    /// Versions of its record that this node published.
+    /// Times that this node published a new version of its record.
     records_published,
     /// Times that a member's record was refused or dropped, because the records of all members took
     /// too much memory.
     records_over_limit,
     /// Members that were reported without their record because it did not arrive in time.
     records_timed_out,
-    /// Records and messages that were dropped: malformed, or not from a member.
+    /// Records and messages that were dropped because they were malformed or did not come from a
+    /// member.
     transfers_refused,
-    /// Datagrams with requests for records and messages, or with answers, that a rate limit
-    /// suppressed.
+    /// Datagrams suppressed by the rate limits on requesting and serving records and messages.
     transfers_limited,
-    /// Requests for records and messages that were abandoned, or not sent because too many were
-    /// pending.
+    /// Fetches of records and messages that were abandoned, or were never started because too many
+    /// fetches were pending.
     fetches_dropped,
     /// Fragments and checkpoints that were not broadcast because the queue was full. Members
     /// request them later.

@@ -88,8 +88,8 @@ impl RateLimiter {
         self.allow_address(addr, now) && self.all.allow(now)
     }
 
-    /// Applies the per-address limit. A new address is always allowed: if the map is full, the
-    /// address with the most tokens left is evicted.
+    /// Applies the per-address limit. A new address is always allowed. If the map is full, the
+    /// address with the most tokens left is evicted to make room.
     fn allow_address(&mut self, addr: SocketAddr, now: Instant) -> bool {
         if let Some(bucket) = self.sources.get_mut(&addr) {
             return bucket.allow(now);
@@ -116,7 +116,8 @@ pub(crate) struct OncePer<K> {
     last: BTreeMap<K, Instant>,
     /// The map size at which expired keys are next pruned.
     tidy_at: usize,
-    /// When the oldest key in a full map expires. Pruning is pointless before then.
+    /// The time at which the oldest key expires, recorded when the map is full. Pruning frees no
+    /// space before then.
     full_until: Instant,
 }
 

@@ -10,8 +10,8 @@ use crate::context::{Context, Timer};
 use crate::wire::{ContentId, Published, delta_between, record_to_bytes};
 use crate::{Instant, Participant, Record, RecordEdit, RecordError, Subject};
 
-/// Delays publishing so that a burst of edits becomes one version. Versions are also at least
-/// [`PUBLISH_PERIOD`] apart.
+/// How long to wait before publishing an edit, so that a burst of edits becomes one version. In
+/// addition, versions are published at least [`PUBLISH_PERIOD`] apart.
 const COALESCE_DELAY: Duration = Duration::from_millis(50);
 const PUBLISH_PERIOD: Duration = Duration::from_millis(200);
 

@@ -10,7 +10,7 @@ use crate::network::setup::{addr, millis, name, secs};
 use crate::network::{Fate, Network};
 
 const NODES: usize = 4;
-/// The last node, which leaves in some tests.
+/// The number of the last node. In some tests, this node leaves the cluster.
 const LEAVER: u8 = NODES as u8 - 1;
 
 fn member(n: usize) -> Identity {
@@ -166,8 +166,8 @@ fn a_fate() -> impl Strategy<Value = Fate> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
-    /// Each node starts with a random subset of the members. One member leaves, and some nodes miss
-    /// its departure.
+    /// Each node starts out knowing a random subset of the members. One member leaves, and some
+    /// nodes miss its departure.
     #[test]
     fn tables_converge_despite_lost_pages(
         known in prop::collection::vec(prop::collection::vec(a_node(0), 0..3), 0..900),

@@ -67,7 +67,7 @@ pub(crate) enum Command {
     Swarm(SwarmArgs),
 }
 
-/// Selects the folder of the scenarios.
+/// The option that selects the scenario folder.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ScenarioDir {
     /// The folder to search for scenarios, including subfolders. [default: ./simulations if it
@@ -76,7 +76,7 @@ pub(crate) struct ScenarioDir {
     pub(crate) dir: Option<PathBuf>,
 }
 
-/// Overrides to a scenario.
+/// Command-line overrides for a scenario's settings.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Overrides {
     /// Override a scenario setting with a key path and a TOML value (repeatable), such as
@@ -91,7 +91,7 @@ impl Overrides {
     }
 }
 
-/// A report, in addition to the results on the terminal.
+/// The option that requests an HTML report in addition to the terminal output.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Report {
     /// Write a self-contained HTML report with the results and the timeline of one run.
@@ -99,7 +99,7 @@ pub(crate) struct Report {
     pub(crate) path: Option<PathBuf>,
 }
 
-/// `chisme-sim list`.
+/// The arguments of `chisme-sim list`.
 #[derive(Args, Debug)]
 pub(crate) struct ListArgs {
     /// List only the scenarios in this folder.
@@ -112,7 +112,7 @@ pub(crate) struct ListArgs {
     pub(crate) json: bool,
 }
 
-/// `chisme-sim play`.
+/// The arguments of `chisme-sim play`.
 #[derive(Args, Debug)]
 pub(crate) struct PlayArgs {
     /// A scenario file or name. Its faults are injected in addition to yours. [default: no faults]
@@ -130,7 +130,7 @@ pub(crate) struct PlayArgs {
     pub(crate) port: Option<u16>,
 }
 
-/// `chisme-sim run`.
+/// The arguments of `chisme-sim run`.
 #[derive(Args, Debug)]
 pub(crate) struct RunArgs {
     /// Scenario files, scenario names (bridge or partitions/bridge), or folders (partitions).
@@ -160,7 +160,7 @@ pub(crate) struct RunArgs {
     pub(crate) report: Report,
 }
 
-/// `chisme-sim replay`.
+/// The arguments of `chisme-sim replay`.
 #[derive(Args, Debug)]
 pub(crate) struct ReplayArgs {
     /// A scenario file, or the name of a scenario.
@@ -180,7 +180,7 @@ pub(crate) struct ReplayArgs {
     pub(crate) report: Report,
 }
 
-/// `chisme-sim swarm`.
+/// The arguments of `chisme-sim swarm`.
 #[derive(Args, Debug)]
 pub(crate) struct SwarmArgs {
     /// A scenario file or name. Its [swarm] table sets the ranges of the random values. [default:

@@ -3,7 +3,8 @@
 //!
 //! The simulator itself is in the `chisme-sim` library, and the web UI is in `chisme-playground`.
 
-// The modules, from the bottom up. Each imports only lower layers (`tests/architecture`).
+// The modules are listed from the lowest layer up. Each may import only from lower layers, as
+// checked by `tests/architecture`.
 
 // Layer 1: user input.
 mod args; // the command line

@@ -33,12 +33,12 @@ const TICK: Duration = Duration::from_millis(1);
 /// nodes takes seconds, so steps must be small for the nodes to keep answering real agents.
 const STEP: Duration = Duration::from_micros(200);
 
-/// Abort if a step takes longer than this. Real agents would see the nodes as overloaded, which
-/// would invalidate the measurement.
+/// The maximum real time that a step may take before the program aborts. With slower steps, real
+/// agents would see the nodes as overloaded, which would invalidate the measurement.
 const SLOWEST_STEP: Duration = Duration::from_secs(1);
 
-/// Abort if the simulation lags real time by more than this, since it isn't catching up between
-/// changes.
+/// How far the simulation may lag behind real time before the program aborts. A larger lag means
+/// that it isn't catching up between changes.
 const TOO_LATE: Duration = Duration::from_secs(10);
 
 /// The maximum number of lifeline connections accepted. An agent opens three, plus a replacement

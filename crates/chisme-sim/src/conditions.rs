@@ -12,7 +12,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::secs;
 
-/// The maximum duration in a scenario, and the latest end of a fault: 30 days of virtual time.
+/// The upper limit for any duration in a scenario and for a fault's end time: 30 days of virtual
+/// time.
 pub(crate) const MAX_DURATION: Duration = secs(30 * 24 * 60 * 60);
 
 /// The queue size of a bandwidth-limited link, in bytes.
@@ -55,16 +56,17 @@ macro_rules! link {
 }
 
 link! {
-    /// The fraction of datagrams that is lost independently, 0.0 to 1.0.
+    /// The fraction of datagrams that are lost, from 0.0 to 1.0. Losses are independent of each
+    /// other.
     loss: Option<f64>, Loss => loss.map(|part| SettingValue::fraction("loss", part));
-    /// The fraction that is delivered twice.
+    /// The fraction of datagrams that are delivered twice.
     duplicate: Option<f64>, Duplicate =>
         duplicate.map(|part| SettingValue::fraction("duplicate", part));
-    /// The fraction that is delayed by one to three additional latencies.
+    /// The fraction of datagrams that get an extra delay of one to three times the latency.
     reorder: Option<f64>, Reorder => reorder.map(|part| SettingValue::fraction("reorder", part));
-    /// The fraction in which one bit is flipped.
+    /// The fraction of datagrams in which one bit is flipped.
     corrupt: Option<f64>, Corrupt => corrupt.map(|part| SettingValue::fraction("corrupt", part));
-    /// The fraction that is truncated.
+    /// The fraction of datagrams that are truncated.
     truncate: Option<f64>, Truncate =>
         truncate.map(|part| SettingValue::fraction("truncate", part));
     /// Delivers a fraction of the datagrams again much later.
@@ -87,15 +89,15 @@ link! {
     /// fit are lost.
     bandwidth: Option<u64>, Bandwidth =>
         bandwidth.map(|it| SettingValue::text(format!("bandwidth {it} B/s")));
-    /// The maximum size in bytes of UDP payload. Longer datagrams are dropped.
+    /// The maximum UDP payload size, in bytes. Larger datagrams are dropped.
     mtu: Option<usize>, Mtu => mtu.map(|it| SettingValue::text(format!("mtu {it} B")));
     /// Holds all datagrams back until the fault ends. The other settings still apply to them.
     clog: bool, Clog => clog.then(|| SettingValue::text("clogged"));
-    /// Whether machines reply with ICMP port unreachable if no process runs there. Only for the
-    /// whole network.
+    /// Whether a machine with no running process replies with ICMP port unreachable. This can only
+    /// be set for the whole network.
     port_unreachable: bool, PortUnreachable =>
         port_unreachable.then(|| SettingValue::text("port_unreachable"));
-    /// The treatment of TCP connections.
+    /// How the link treats TCP connections.
     tcp: Option<Tcp>, Tcp => tcp.map(|it| SettingValue::text(format!("tcp {it:?}").to_lowercase()));
     /// Whether a firewall at the receiver rejects everything: it answers datagrams with ICMP port
     /// unreachable, and resets TCP connections.
@@ -113,7 +115,7 @@ pub(crate) struct SettingValue {
 }
 
 impl SettingValue {
-    /// A setting that affects a fraction of the datagrams.
+    /// Describes a setting that affects a fraction of the datagrams.
     fn fraction(key: &'static str, part: f64) -> Self {
         let description = format!("{} {}", key.trim_end_matches(".part"), percent(part));
         Self { description, fraction: Some((key, part)), part: Some(part) }
@@ -135,7 +137,8 @@ impl Link {
         Self { clog: true, ..Self::default() }
     }
 
-    /// Returns the settings that are expected to have an effect, which excludes those set to 0 %.
+    /// Returns the settings that are expected to have an effect. Settings with a value of 0 % are
+    /// excluded.
     pub(crate) fn demanded(&self) -> impl Iterator<Item = (Setting, SettingValue)> {
         self.given().into_iter().filter(|(_, given)| given.part != Some(0.0))
     }
@@ -152,7 +155,7 @@ impl Link {
 pub enum Latency {
     /// A constant latency.
     Constant(#[serde(deserialize_with = "span")] Duration),
-    /// A uniform distribution between minimum and maximum.
+    /// A uniform distribution between `min` and `max`.
     Uniform {
         #[serde(deserialize_with = "span")]
         min: Duration,
@@ -166,7 +169,7 @@ pub enum Latency {
         #[serde(deserialize_with = "span")]
         mean: Duration,
     },
-    /// The usual latency, and a rare one for the given percentage of datagrams.
+    /// A latency of `rare` for the given percentage of datagrams, and `usual` for the rest.
     Bimodal {
         #[serde(deserialize_with = "span")]
         usual: Duration,
@@ -222,15 +225,15 @@ pub enum Answer {
     Empty,
     /// The name does not exist.
     NoSuchName,
-    /// No answer until the resolver gives up.
+    /// The lookup gets no answer and times out.
     Timeout,
-    /// The addresses at the start of the fault, even if they are outdated.
+    /// Returns the addresses as they were at the start of the fault, even if they are now outdated.
     Stale,
-    /// Some of the addresses, different ones each time.
+    /// Returns a different subset of the addresses each time.
     Partial,
-    /// Only addresses in the node's own zone.
+    /// Returns only the addresses in the node's own zone.
     Disjoint,
-    /// Correct and empty answers in turn.
+    /// Alternates between correct and empty answers.
     Flapping,
 }
 

@@ -33,7 +33,8 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     if text.len() > MAX_BYTES {
         return Err(DurationError::TooLong);
     }
-    // Split on units rather than spaces, because `humantime` reads `1 2s` as twelve seconds.
+    // Split on units rather than spaces, because `humantime` ignores spaces within a number: it
+    // reads `1 2s` as twelve seconds.
     for number in text.split(char::is_alphabetic) {
         if number.bytes().filter(u8::is_ascii_digit).count() > MAX_DIGITS {
             return Err(DurationError::TooLong);

@@ -32,7 +32,7 @@ pub fn with_causes(error: &dyn std::error::Error) -> String {
     let mut cause = error.source();
     while let Some(error) = cause {
         let more = error.to_string();
-        // Skip a cause whose message the outer error already includes.
+        // Skip a cause if its message already appears in the text of an outer error.
         if !text.contains(&more) {
             text.push_str(": ");
             text.push_str(&more);

@@ -17,7 +17,7 @@ type Open = Arc<Mutex<Vec<(Session, watch::Sender<bool>)>>>;
 /// Creates a lazily connecting channel for an endpoint.
 pub(crate) type Connect = Box<dyn Fn(Endpoint) -> Channel + Send>;
 
-/// Opens connections and closes them when their member goes down.
+/// Opens connections to members and closes each one when the remote member goes down.
 pub(crate) struct Connections {
     open: Open,
     /// The membership event stream. Moved into the [`close_on_member_down`] task when the first

@@ -65,15 +65,15 @@ pub struct ServiceChannel {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Route {
-    /// Any instance, by weight.
+    /// Routes to any instance, chosen at random according to its weight.
     #[default]
     Any,
-    /// The owner of this key, according to [`select::owner`]. If the owner does not respond, the
-    /// request fails with `Unavailable`.
+    /// Routes to the owner of this key, as determined by [`select::owner`]. If the owner does not
+    /// respond, the request fails with `Unavailable`.
     Key(Vec<u8>),
-    /// An instance on this member.
+    /// Routes to an instance on the given member.
     Member(NodeName),
-    /// The instance with this id on this member.
+    /// Routes to the instance with the given member name and service id.
     Instance(NodeName, String),
 }
 
@@ -210,8 +210,9 @@ pub fn channel_with_connector(
 }
 
 impl Targets {
-    /// Applies pending instance changes and returns the current targets. Updating on demand ensures
-    /// that a request made after [`Cluster::wait_for_services`] sees the awaited instances.
+    /// Applies pending instance changes and returns the current targets. Because this runs on
+    /// demand, a request made after [`Cluster::wait_for_services`] returns is guaranteed to see the
+    /// instances that the caller waited for.
     fn current(&mut self) -> &[Target] {
         while let Poll::Ready(found) = poll_once(self.instances.next()) {
             let Some(found) = found else {
@@ -413,7 +414,7 @@ impl Service<http::Request<Body>> for ServiceChannel {
     }
 }
 
-/// The README example runs as a doc test.
+/// Runs the README example as a doctest.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

@@ -65,7 +65,7 @@ async fn routed_request_reaches_its_instance_and_no_other() {
     let (a, b) = (node("a@h", &cookie).await, node("b@h", &cookie).await);
     b.connect(&a.local_addrs()[0].to_string()).await.expect("connect");
     let _server = serve(&a, Server::builder()).await;
-    // Register a closed port on b so that a call succeeds only if it is routed to a.
+    // Register a closed port on `b` so that a call succeeds only if it is routed to `a`.
     let _closed = b.register(Service::new("health", 1)).await.expect("register the service");
     let mut instances = a.watch("health");
     while instances.next().await.expect("the node is running").len() < 2 {}
@@ -127,8 +127,8 @@ async fn draining_loses_no_request() {
     steady.await.expect("no request was lost");
 }
 
-/// A frozen server's kernel keeps the TCP connection alive, so requests would hang unless the
-/// channel closed it.
+/// A frozen server's kernel keeps the TCP connection alive, so the channel must close the
+/// connection itself. Otherwise, requests would hang.
 #[tokio::test]
 async fn requests_to_a_frozen_server_end_when_it_is_down() {
     let cookie = Cookie::random();

@@ -28,7 +28,8 @@ async fn main() -> anyhow::Result<()> {
     run(builder.start().await?, port, asked_to_end, |line| println!("{line}")).await
 }
 
-/// Runs the service until `end`. `tests/testkit` calls this function under simulated partitions.
+/// Runs the service until `end` completes. `tests/testkit` calls this function under simulated
+/// partitions.
 pub(crate) async fn run(
     cluster: Cluster,
     port: u16,
@@ -57,7 +58,8 @@ pub(crate) async fn run(
             }
         }
     }
-    // Draining stops new work. A real service would finish the work in progress here.
+    // Draining tells peers to stop sending new work. A real service would then finish the work in
+    // progress.
     registered.drain().await?;
     drop(registered);
     cluster.leave().await;

@@ -76,7 +76,8 @@ async fn main() -> anyhow::Result<()> {
     run(builder.start().await?, store, asked_to_end, |line| println!("{line}")).await
 }
 
-/// Runs the service until `end`. `tests/testkit` calls this function under simulated partitions.
+/// Runs the service until `end` completes. `tests/testkit` calls this function under simulated
+/// partitions.
 pub(crate) async fn run(
     cluster: Cluster,
     store: Store,

@@ -42,7 +42,8 @@ async fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Reports all events until `end`. `tests/testkit` calls this function on a simulated network.
+/// Reports all events until `end` completes. `tests/testkit` calls this function on a simulated
+/// network.
 pub(crate) async fn run(
     cluster: Cluster,
     end: impl Future<Output = ()> + Send + 'static,

@@ -49,7 +49,8 @@ async fn main() -> anyhow::Result<()> {
     run(cluster, listener, asked_to_end).await
 }
 
-/// Runs the service until `end`. `tests/testkit` calls this function under simulated partitions.
+/// Runs the service until `end` completes. `tests/testkit` calls this function under simulated
+/// partitions.
 pub(crate) async fn run(
     cluster: Cluster,
     listener: impl Listener<Addr = SocketAddr>,
@@ -69,7 +70,7 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// Answers if this node owns the customer, and otherwise redirects the client to the owner.
+/// Serves the request locally, or redirects the client if another node owns the customer.
 async fn customer(
     State(cluster): State<Cluster>,
     Path(id): Path<String>,
@@ -93,7 +94,8 @@ async fn peers(State(cluster): State<Cluster>) -> Json<Vec<String>> {
     Json(cluster.members().into_iter().map(|member| member.name.to_string()).collect())
 }
 
-/// The readiness check: the node has joined the cluster, or is its first node.
+/// Handles the readiness check. A node is ready once it has joined the cluster, or if it is the
+/// cluster's first node.
 async fn ready(State(cluster): State<Cluster>) -> (StatusCode, String) {
     match cluster.readiness() {
         Ok(()) => (StatusCode::OK, "ready\n".to_owned()),

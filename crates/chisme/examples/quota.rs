@@ -62,8 +62,8 @@ struct Quota {
 #[derive(Default)]
 struct Counts {
     parts: BTreeMap<String, BTreeMap<String, u64>>,
-    /// Included in the names of new parts. Incremented at each handover, so that a part never
-    /// changes once it has been sent.
+    /// A counter that is included in the names of new parts. It is incremented at each handover so
+    /// that a part never changes once it has been sent.
     generation: u64,
 }
 
@@ -186,10 +186,10 @@ impl Quota {
         lock(&self.counts).parts.entry(key.to_owned()).or_default().insert(part.to_owned(), count);
     }
 
-    /// Moves counts to their owners until `end`, and then gives up all keys.
+    /// Hands each count over to its key's owner until `end` completes, then releases all keys.
     ///
-    /// The handover runs periodically. Running it only when instances change would strand counts
-    /// that arrive later, or whose owner did not answer.
+    /// The handover runs periodically rather than only when the instances change. Otherwise, a
+    /// count would be stranded here if it arrived after the change or if its owner did not respond.
     async fn hand_over_until(&self, end: impl Future<Output = ()>) -> anyhow::Result<()> {
         let mut end = pin!(end);
         while timeout(HAND_OVER_INTERVAL, &mut end).await.is_err() {

@@ -80,7 +80,8 @@ async fn main() -> anyhow::Result<()> {
     run(builder.start().await?, Path::new(&path), asked_to_end, |line| println!("{line}")).await
 }
 
-/// Runs the service until `end`. `tests/testkit` calls this function under simulated partitions.
+/// Runs the service until `end` completes. `tests/testkit` calls this function under simulated
+/// partitions.
 pub(crate) async fn run(
     cluster: Cluster,
     store: &Path,

@@ -45,7 +45,8 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-// The modules, from the bottom up. Each imports only lower layers (`tests/architecture`).
+// The modules are listed from the lowest layer to the highest. Each may import only from lower
+// layers, as enforced by `tests/architecture`.
 
 // Layer 1: the operating system.
 mod system; // threads, timer, signals
@@ -116,7 +117,7 @@ pub use view::member::Member;
 pub use view::select;
 pub use view::snapshot::Snapshot;
 
-/// The README examples run as doc tests.
+/// Runs the README examples as doc tests.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

@@ -19,10 +19,11 @@ use crate::system::BoxFuture;
 use crate::system::alarm::Alarm;
 use crate::system::thread::{NodeThread, in_background};
 
-/// The result of [`Platform::bind`]. An error names the address that failed.
+/// The result of [`Platform::bind`]. On failure, it includes the address that could not be bound.
 pub(crate) type Bound = Result<Box<dyn Transport>, (SocketAddr, io::Error)>;
 
-/// The host of a node.
+/// The real or simulated host that a node runs on. Provides threads, clocks, randomness and
+/// sockets.
 pub(crate) trait Platform: Debug + Send + Sync {
     /// Spawns a node and drops `on_end` once the node's sockets are closed. Returns the node's
     /// thread, if it has a dedicated one.
@@ -51,7 +52,8 @@ pub(crate) trait Platform: Debug + Send + Sync {
     /// Returns random bytes for the node named `node`.
     fn random_bytes(&self, node: &str) -> io::Result<[u8; 32]>;
 
-    /// Binds all of `addrs`, or none if any bind fails. Must be called from the node's task.
+    /// Binds a socket to each of `addrs`, failing if any address cannot be bound. Must be called
+    /// from the node's task.
     fn bind<'a>(&'a self, addrs: &'a [SocketAddr]) -> BoxFuture<'a, Bound>;
 
     fn resolver(&self, settings: ResolverSettings) -> Resolver;

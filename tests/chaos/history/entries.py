@@ -5,7 +5,8 @@ from enum import Enum
 
 from history.state import ClusterState, Record
 
-# All messages are published to CACHE. Readers of UNUSED must not receive any.
+# All messages are published to the CACHE topic, so readers of the UNUSED topic must receive
+# nothing.
 CACHE = "cache"
 UNUSED = "unused"
 # A pseudo-topic for the membership event stream.
@@ -56,7 +57,7 @@ class Connection(Enum):
 
 @dataclass(frozen=True)
 class Reader:
-    """A client that follows one topic at one agent, across the agent's restarts."""
+    """A client that subscribes to one topic on one agent and reconnects if the agent restarts."""
 
     node: int
     topic: str
@@ -74,7 +75,7 @@ class Outcome(Enum):
     MAYBE_DELIVERED = "maybe_delivered"
     # An error response that does not say whether the message may have been delivered.
     OTHER_ERROR = "other_error"
-    # The connection failed, so the message may have been delivered.
+    # The connection failed, so it is unknown whether the message was delivered.
     NO_ANSWER = "no_answer"
 
 
@@ -105,7 +106,7 @@ class Healed(Entry):
 
 @dataclass(frozen=True)
 class Checkpoint(Entry):
-    """The end of a round: the agents have converged or timed out."""
+    """The end of a round: the agents have converged, or the wait for convergence timed out."""
 
     state: ClusterState
     # Time from the end of the faults until every agent saw all members, or None on timeout.
@@ -155,7 +156,10 @@ class Thawed(Entry):
 
 @dataclass(frozen=True)
 class LinksChanging(Entry):
-    """Until the next `LinksChanged`, either the old or the new packet filter applies."""
+    """The packet filter is being replaced.
+
+    Until the next `LinksChanged`, either the old or the new filter may be in effect.
+    """
 
 
 @dataclass(frozen=True)
@@ -205,7 +209,7 @@ class Publishing(Entry):
 class Published(Entry):
     message: str
     outcome: Outcome
-    # Empty if the message is confirmed.
+    # The error text. Empty if the message was confirmed.
     error: str
 
 
@@ -248,11 +252,15 @@ class MemberEvent(ReaderEntry):
 
 @dataclass(frozen=True)
 class RecordRead(Entry):
-    """A client has read its agent's own record, after a restart or an unanswered change."""
+    """A client has read back its agent's own record.
+
+    This happens after a restart, or after a change request that got no response.
+    """
 
     process: Process
     found: Record
-    # The acceptable values: the last confirmed record, or the result of an unanswered change.
+    # The acceptable values: the last confirmed record, or the record that an unanswered change
+    # request would have produced.
     allowed: list[Record]
 
 
@@ -285,7 +293,7 @@ class TakenOut(Entry):
 
 @dataclass(frozen=True)
 class Recovering(Entry):
-    """The cause of the last `TakenOut` is about to end."""
+    """The condition that caused the last `TakenOut` is about to be cleared."""
 
     node: int
     service: str

@@ -110,7 +110,7 @@ class History:
         return [list(entries) for _, entries in runs]
 
     def single_fault_rounds(self, *faults: Fault) -> list[Round]:
-        """Returns the rounds that had exactly one fault, which is among `faults`."""
+        """Returns the rounds whose only fault was one of `faults`."""
         single = [round_ for round_ in self.rounds if len(round_.faults) == 1]
         return [round_ for round_ in single if round_.faults[0] in faults]
 
@@ -157,7 +157,7 @@ class History:
         return up - {node}
 
     def processes_met(self, process: Process, time: float) -> set[Process]:
-        """Returns the peer processes that `process` had reported up by `time`."""
+        """Returns the peer processes that `process` had reported as up at or before `time`."""
         met: set[Process] = set()
         for entry in self.seen_by(Reader(process.node, EVENTS)):
             if entry.run != process.run or entry.time > time:

@@ -51,7 +51,7 @@ class AgentState:
     dns: list[str] | None
     # From `/v1/health`: "joining", "first", "joined" or "cut_off". None if the request failed.
     state: str | None
-    # None if the agent did not respond to API requests.
+    # The agent's keys, or None if it did not respond to API requests.
     keys: Keys | None
     # The sorted `shop` addresses from a blocking query. An address is marked "(fails)" if the lab's
     # test request to it failed.
@@ -62,7 +62,8 @@ class AgentState:
 class ClusterState:
     """The state reported by every agent, along with the expected state.
 
-    Each `*_mismatch` method describes the first difference, or returns None.
+    Each `*_mismatch` method describes the first difference between the two, or returns None if they
+    match.
     """
 
     agents: list[AgentState]

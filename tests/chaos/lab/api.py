@@ -12,7 +12,7 @@ from typing import Any
 from history.state import Record, Service
 
 MAX_EVENT_BYTES = 1 << 20
-# Longer tag values are recorded as a checksum, which keeps the history readable.
+# Tag values longer than this are recorded as a checksum to keep the history readable.
 MAX_RECORDED_TAG = 16
 
 
@@ -142,7 +142,7 @@ def parse_record(member: Any) -> Record:
 
 
 def parse_statuses(services: list[Any]) -> dict[str, str]:
-    """Returns each service's status and version, except for `web`, which `Record` covers."""
+    """Returns the status and version of each service except `web`, which is part of `Record`."""
     statuses = {}
     for service in services:
         if service["name"] != "web":

@@ -15,20 +15,20 @@ from lab.cluster import Cluster
 from lab.host import AGENT_PORT, DNS_PORT, Host
 from lab.testbed import dns
 
-# The promised recovery times, in seconds: first for the agents to converge, then for the remaining
-# messages to arrive.
+# The promised recovery times, in seconds. The agents must converge within CONVERGENCE_TIMEOUT, and
+# the remaining messages must then arrive within DELIVERY_TIMEOUT.
 CONVERGENCE_TIMEOUT = 60
 DELIVERY_TIMEOUT = 25
 # How long to keep waiting for a message whose reader has already received `missed`.
 CATCH_UP_TIMEOUT = 10
 # A shorter timeout for when agents reject each other's keys, since they cannot converge.
 LOCKOUT_TIMEOUT = 10
-# How long to let the cluster settle because the single-fault promises assume a steady state. Until
-# then, readers may still get `missed` events: a node may skip messages for 5 s after it joins, and
-# it announces a departed sender's last message number again after 9.4 s (protocol.md, Records and
-# messages).
+# How long to let the cluster settle. The guarantees for single faults assume a steady state, and
+# readers may still get `missed` events before it is reached: a node may skip messages for 5 s after
+# it joins, and it announces a departed sender's last message number again after 9.4 s (protocol.md,
+# Records and messages).
 WARM_UP = 12
-# How long writers continue after the faults end so that some writes overlap with recovery.
+# How long writers keep running after the faults end. This makes some writes overlap with recovery.
 WRITING_AFTER_HEALING = 1
 POLL_SECONDS = 0.1
 
@@ -116,9 +116,11 @@ async def _observe_until(
 
 
 async def _await_deliveries(cluster: Cluster, round_start: float) -> None:
-    """Waits until every reader has received each of the round's messages, or `missed`.
+    """Waits until every reader has received either each of the round's messages or a `missed`
+    event.
 
-    If no agent was stopped, messages may still arrive after `missed`, so this waits longer.
+    If no agent was stopped, a message may still arrive after the `missed` event, so this function
+    waits longer.
     """
     recorder = cluster.recorder
     began = recorder.now()

@@ -29,7 +29,7 @@ class Context:
     cluster: Cluster
     rng: random.Random
     is_single: bool
-    # Whether this is the first single-fault round with this fault.
+    # Whether this is the first round in which this fault is injected on its own.
     is_first: bool
     # The hosts that may be stopped or frozen. All faults of a round share this list.
     available: list[Host]
@@ -37,7 +37,7 @@ class Context:
     initial_processes: list[Process]
 
     def take_hosts(self, count: int) -> list[Host]:
-        """Reserves up to `count` hosts. The caller returns them to `available`."""
+        """Reserves up to `count` hosts. The caller must put them back in `available`."""
         shuffled = self.rng.sample(self.cluster.hosts, len(self.cluster.hosts))
         taken = [host for host in shuffled if host in self.available][:count]
         for host in taken:
@@ -45,7 +45,7 @@ class Context:
         return taken
 
     def split_nodes(self) -> tuple[list[int], list[int]]:
-        """Returns a random minority and the other nodes."""
+        """Splits the nodes at random into a minority and a majority."""
         nodes = self.rng.sample(self.cluster.nodes, len(self.cluster.nodes))
         size = self.rng.choice([1, 1, 2, len(nodes) // 2])
         return nodes[:size], nodes[size:]
@@ -80,7 +80,7 @@ async def restart_all(context: Context) -> None:
 
 
 async def power(context: Context) -> None:
-    """Powers a host off, without any packet reaching its peers, and boots it again."""
+    """Powers a host off and boots it again. No packets reach its peers as it goes down."""
     downtime = 13 if context.is_single else context.rng.choice([1, 5, 20])
     for host in context.take_hosts(1):
         others = [node for node in context.cluster.nodes if node != host.node]
@@ -93,7 +93,7 @@ async def power(context: Context) -> None:
 
 
 async def freeze(context: Context) -> None:
-    """Suspends agents with SIGSTOP. Their kernels still respond."""
+    """Suspends agents with SIGSTOP. The kernel still responds to network traffic."""
     if context.is_single:
         count = 1
         seconds = context.rng.uniform(1, 9)
@@ -129,7 +129,7 @@ async def one_way(context: Context) -> None:
 
 
 async def partial(context: Context) -> None:
-    """Creates a partition that one node bridges, or blocks random pairs of nodes."""
+    """Creates a partition bridged by one node, or blocks traffic between random pairs of nodes."""
     if context.rng.random() < 0.5:
         minority, (_bridge, *majority) = context.split_nodes()
         pairs = list(itertools.product(minority, majority))

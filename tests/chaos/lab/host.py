@@ -89,7 +89,8 @@ class Host:
         self._start_agent()
         self._watcher = asyncio.create_task(self._record_exit(self._agent.process))
         with self.leader_log.open("a") as log:
-            # Close any open term because a killed leader cannot log that its term ended.
+            # Mark the end of any open leadership term, because a killed leader cannot log that
+            # itself.
             log.write("no\n")
         variables = self.clock.environment | {"CHISME_COOKIE": LEADER_COOKIE}
         self._leader = Child(self._leader_command(), self.leader_log, self._namespace, variables)
@@ -112,7 +113,10 @@ class Host:
             await self._watcher
 
     async def lose_power(self) -> None:
-        """Kills all processes and clears the runtime directory. The caller blocks the network."""
+        """Kills the host's processes and clears its runtime directory.
+
+        The caller must first disconnect the host from the network.
+        """
         self.boot += 1
         self._recorder.add(PowerLost(self._recorder.now(), self.node))
         await self.stop(signal.SIGKILL)

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from history.entries import Fault
 
-# A run at least this long, with all faults enabled, must exercise every promise.
+# If a run lasts at least this long and has all faults enabled, it must exercise every promise.
 LONG_RUN_SECONDS = 600
 
 
@@ -21,7 +21,7 @@ class Programs:
 
 @dataclass(frozen=True)
 class Options:
-    """`run --help` describes these settings."""
+    """The settings for one chaos test run. See `run --help` for details."""
 
     seed: int
     seconds: float

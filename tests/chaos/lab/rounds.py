@@ -16,10 +16,12 @@ from lab.options import Options
 # Choices for a sender's mean interval between messages, in seconds. Long intervals are the hardest
 # case, because a lost message is not soon followed by another that reveals the gap.
 MESSAGE_PAUSES = [0.3, 2, 15, 15, 60]
-# The duration and mean message interval of the initial, fault-free round.
+# The first round has no faults. It lasts `FAULTLESS_SECONDS`, and `FAULTLESS_MESSAGE_PAUSE` is its
+# mean interval between messages.
 FAULTLESS_SECONDS = 8
 FAULTLESS_MESSAGE_PAUSE = 0.3
-# Several times the length of the longest round so that only a hung process triggers it.
+# The time limit for a round, in seconds. It is several times the length of the longest round, so it
+# expires only if a process hangs.
 ROUND_TIMEOUT = 600
 
 
@@ -47,7 +49,7 @@ async def _play(cluster: Cluster, options: Options, rng: random.Random) -> None:
     await asyncio.wait_for(cluster.start(), ROUND_TIMEOUT)
     await asyncio.wait_for(warm_up(cluster), ROUND_TIMEOUT)
     await asyncio.wait_for(_play_faultless_round(cluster), ROUND_TIMEOUT)
-    # Give each fault a single-fault round before repeating any.
+    # Inject each fault on its own once before repeating any single-fault round.
     untried = sorted({fault for fault in options.faults if RECIPES[fault].single_weight}, key=str)
     rng.shuffle(untried)
     while cluster.recorder.now() < options.seconds or (untried and options.must_exercise_all()):

@@ -23,7 +23,7 @@ from lab.api import RequestFailed, parse_statuses
 from lab.host import POLL_SECONDS, PROGRAM_PORT, Host
 from lab.recorder import Recorder
 
-# Mean intervals, in seconds.
+# Each `*_PAUSE` constant is the mean interval between repetitions of an action, in seconds.
 CHANGE_PAUSE = 4
 HEARTBEAT_PAUSE = 1
 OBSERVE_PAUSE = 0.3
@@ -223,7 +223,7 @@ class Proxy:
             self._backends = sorted(row["Service"]["Address"] for row in rows)
 
     async def call_backends(self) -> list[str]:
-        """Sends a request to each backend and returns the addresses with failures marked."""
+        """Sends a request to each backend and returns their addresses, marking any that failed."""
         return [await asyncio.to_thread(_call, address) for address in self._backends]
 
 

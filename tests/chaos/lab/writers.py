@@ -47,7 +47,8 @@ class Writer:
         self._numbers = itertools.count(1)
         self._is_paused = True
         self._open_requests = 0
-        # The result of an unanswered change, which the agent may or may not have applied.
+        # The record that would result from an unanswered request. The agent may or may not have
+        # applied the change.
         self._unconfirmed: Record | None = None
         # The agent's run number when `record` was last verified.
         self._verified_run = 1

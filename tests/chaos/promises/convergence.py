@@ -13,7 +13,7 @@ from promises.promise import Cases, Held, Kind, Quote, Violation, promise
     ),
 )
 def views_converge(history: History) -> Cases:
-    """Every agent has joined and sees all members as alive at their current addresses."""
+    """Every agent joins the cluster and sees all members as alive at their current addresses."""
     for round_ in history.rounds:
         state = round_.checkpoint.state
         if state.is_split_by_keys() and history.during(round_, Rotated):
@@ -27,7 +27,7 @@ def views_converge(history: History) -> Cases:
     Quote("After faults end, every node has each member's current tags and services within 60 s."),
 )
 def records_converge(history: History) -> Cases:
-    """Every agent has the tags and services that each member's own agent has confirmed."""
+    """Every agent's view of a member's tags and services matches what that member confirmed."""
     for round_ in history.healed_rounds():
         yield check_agreement(round_, round_.checkpoint.state.record_mismatch())
 
@@ -40,7 +40,7 @@ def records_converge(history: History) -> Cases:
     ),
 )
 def dns_converges(history: History) -> Cases:
-    """Every agent answers with the addresses of exactly the running instances."""
+    """Every agent's DNS answers list the addresses of all running instances and no others."""
     for round_ in history.healed_rounds():
         yield check_agreement(round_, round_.checkpoint.state.dns_mismatch())
 

@@ -38,7 +38,9 @@ def clock_jump_is_not_down(history: History) -> Cases:
     ),
 )
 def bystander_is_not_down(history: History) -> Cases:
-    """While the network works, unaffected agents never report each other down or left."""
+    """While the network is healthy, unaffected agents emit no `down` or `left` events for each
+    other.
+    """
     process_faults = {Fault.KILL, Fault.POWER, Fault.LEAVE, Fault.FREEZE, Fault.CLOCK}
     for round_ in history.rounds:
         bystanders = set(history.nodes)
@@ -55,7 +57,7 @@ def bystander_is_not_down(history: History) -> Cases:
 
 @promise(Kind.TIMING, Quote("A crashed process is reported down by all members within 1 s."))
 def crash_is_detected(history: History) -> Cases:
-    """All other agents report a killed agent down within a second."""
+    """When an agent is killed, all other agents report it as down within a second."""
     yield from _check_detection(history, Fault.KILL, CRASH_DETECTION_SECONDS)
 
 

@@ -62,7 +62,7 @@ def no_silent_loss(history: History) -> Cases:
     Quote("A reader also gets `Missed` when a lost message cannot be repaired within 3 s"),
 )
 def timely_delivery(history: History) -> Cases:
-    """The message or a `missed` arrives before the checkpoint, which waits 25 s for it."""
+    """Each message, or a `missed` event, arrives within the 25 s that the checkpoint waits."""
     for delivery, deadline in _due_deliveries(history):
         if delivery.settled <= deadline:
             yield Held()
@@ -112,7 +112,8 @@ def missed_before_gap(history: History) -> Cases:
     predecessors = _confirmed_predecessors(history)
     for stream in _streams(history):
         reader = Process(stream[0].reader.node, stream[0].run)
-        # Per sender: when its newest received message was sent, and the last `missed` since then.
+        # For each sender, `newest` holds the send time of the latest message received, and `warned`
+        # holds the time of the last `missed` event since that message arrived.
         newest: dict[int, float] = defaultdict(lambda: -NEVER)
         warned: dict[int, float] = {}
         for entry in stream:
@@ -191,7 +192,10 @@ def publish_confirmation(history: History) -> Cases:
     Quote("If `PublishError::may_have_been_delivered` is false, no reader gets the message."),
 )
 def publish_error(history: History) -> Cases:
-    """A publish error says "not sent" or "maybe delivered". No reader gets an unsent message."""
+    """A publish error says that the message either was not sent or may have been delivered.
+
+    No reader receives a message that was reported as not sent.
+    """
     receivers = {entry.message: entry.reader for entry in history.all(Received)}
     for answer in history.all(Published):
         if answer.outcome is Outcome.OTHER_ERROR:
@@ -230,7 +234,9 @@ def catch_up(history: History) -> Cases:
 
 
 def _due_deliveries(history: History) -> Iterator[tuple[Delivery, float]]:
-    """Yields each delivery, and the next checkpoint at which every agent saw all members."""
+    """Yields each delivery with its deadline, which is the time of the next checkpoint at which
+    every agent saw all members.
+    """
     since = -NEVER
     for round_ in history.healed_rounds():
         for delivery in deliveries(history, since, round_.end):

@@ -18,14 +18,14 @@ from history.entries import (
 from history.index import NEVER, History
 from promises.promise import Cases, Held, Kind, Quote, Violation, promise
 
-# The maximum skew between two readers of one agent, in seconds. Includes the 500 ms window in which
-# `missed` events are coalesced (protocol.md, Records and messages).
+# The maximum time between two readers of the same agent seeing an event, in seconds. This includes
+# the 500 ms window in which `missed` events are coalesced (protocol.md, Records and messages).
 EVENT_DELAY = 1.5
-# How long after joining a node may still report `missed` (protocol.md, Records and messages, rule
-# 5).
+# How long a node may keep reporting `missed` after it joins (protocol.md, Records and messages,
+# rule 5).
 JOIN_SECONDS = 5
-# Long enough for each side of a partition to declare the other side down or notice that it is cut
-# off.
+# The time allowed for the nodes on each side of a partition to declare the other side down or to
+# notice that they are cut off.
 PARTITION_DETECTION_SECONDS = 15
 
 REASONS = Quote(
@@ -40,9 +40,10 @@ REASONS = Quote(
     Quote("If a member that is down turns out to have left, `Missed` comes then"),
 )
 def missed_when_in_doubt(history: History) -> Cases:
-    """A reader gets `missed` with each event that suggests that messages were lost.
+    """A reader gets `missed` whenever a membership event suggests that messages were lost.
 
-    These events are `cut_off`, `reconnected` and `down`, plus `up` or `left` for a down member.
+    This applies to `cut_off`, `reconnected` and `down`, and to `up` or `left` for a member that was
+    down.
     """
     for node in history.nodes:
         missed = history.missed_at(Reader(node, CACHE))
@@ -115,7 +116,10 @@ def _doubts(history: History, node: int) -> Iterator[MemberEvent]:
 
 
 def _deadline(history: History, node: int, time: float) -> float:
-    """Returns when the `missed` for an event is due. A freeze extends the deadline."""
+    """Returns the deadline for the `missed` that must accompany an event at `time`.
+
+    The deadline is extended if the agent is frozen in the meantime.
+    """
     deadline = time + EVENT_DELAY
     thaws = [entry.time for entry in history.all(Thawed) if entry.node == node]
     for frozen in history.all(Frozen):

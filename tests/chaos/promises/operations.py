@@ -12,7 +12,8 @@ from promises.promise import Cases, Held, Kind, Quote, Violation, promise
 LEADER_RESTARTED = "one of the two leaders had started in the same round"
 
 MAX_DESCRIPTORS = 250
-# These two limits detect leaks. They are several times what a debug build needs.
+# The memory and log limits are several times what a debug build needs, so they only catch leaks and
+# log floods.
 MAX_RESIDENT_KIB = 40 * 1024
 MAX_LOG_BYTES_PER_MINUTE = 100_000
 

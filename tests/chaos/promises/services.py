@@ -14,7 +14,7 @@ from history.entries import (
 from history.index import NEVER, History
 from promises.promise import Cases, Held, Kind, Quote, Violation, promise
 
-# A killed agent may lose check results that are more recent than this.
+# A killed agent may lose the health check results from this many seconds before the kill.
 UNSAVED_SECONDS = 3
 
 
@@ -65,7 +65,9 @@ def failed_service_stays_out(history: History) -> Cases:
 def _end(
     history: History, begin: Registered | TakenOut, kind: type[Deregistering | Recovering]
 ) -> float:
-    """Returns the time of the service's next `kind` entry, or of an earlier power loss."""
+    """Returns the time of the service's next `kind` entry or the host's next power loss, whichever
+    comes first.
+    """
     ends = [entry.time for entry in history.all(PowerLost) if entry.node == begin.node]
     for entry in history.all(kind):
         if (entry.node, entry.service) == (begin.node, begin.service):

@@ -93,7 +93,10 @@ class SampleRun:
         self.entries += entries
 
     def find(self, kind: type, /, **fields: Any) -> list[Any]:
-        """Returns the entries that match `fields`, which may also name fields of the reader."""
+        """Returns the `kind` entries that match `fields`.
+
+        Each key names a field of either the entry or the entry's reader.
+        """
         found = []
         for entry in self.entries:
             values = vars(entry) | vars(getattr(entry, "reader", entry))

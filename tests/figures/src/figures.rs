@@ -15,7 +15,8 @@ const HEADER: &str = "\
 
 ";
 
-/// Values by name. A value is a number with its unit, such as `4.2 s`, or a word, such as `never`.
+/// Maps each figure's name to its value, which is either a number with a unit (`4.2 s`) or a word
+/// (`never`).
 pub(crate) type Values = BTreeMap<String, String>;
 
 /// All sections, by name.
@@ -47,7 +48,7 @@ impl Figures {
         Some(self.0.get(section)?.figures.get(name)?)
     }
 
-    /// Replaces the figures of one section and returns a line for each figure that differs.
+    /// Replaces the figures of one section and returns a one-line description of each change.
     pub(crate) fn record(
         &mut self,
         section: &str,
@@ -133,7 +134,8 @@ mod tests {
         figures = { crash = "4 s" }
     "#;
 
-    /// Records `lines` and returns the changes and the figures after a round trip through TOML.
+    /// Records the figures in `lines`. Returns the list of changes and the updated figures, which
+    /// are serialised to TOML and parsed again.
     fn record(section: &str, lines: &str) -> Result<(Vec<String>, Figures)> {
         let mut figures = Figures::parse(FILE)?;
         let changes = figures.record(section, "measure", "2026-02-02", parse_lines(lines)?);

@@ -28,7 +28,7 @@ struct Table {
 }
 
 impl Page {
-    /// Parses `quotes.toml` and returns the pages by path.
+    /// Parses `quotes.toml` and returns the pages, keyed by path.
     pub(crate) fn parse_all(text: &str) -> Result<BTreeMap<String, Self>> {
         Ok(toml::from_str(text)?)
     }

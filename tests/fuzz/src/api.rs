@@ -21,7 +21,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(5);
 /// and a JSON `\u` escape could disguise the word `check`.
 const FORBIDDEN: [&[u8]; 2] = [b"check", b"\\u"];
 
-/// Loopback targets for generated health checks so that fuzzing never contacts other hosts.
+/// The targets of generated health checks. They are on loopback so that fuzzing never contacts
+/// other hosts.
 const CHECK_TARGETS: [&str; 2] = ["tcp://127.0.0.1:9", "http://127.0.0.1:9/"];
 
 const CONSUL: &str = include_str!("consul.json");
@@ -29,9 +30,11 @@ const CONSUL: &str = include_str!("consul.json");
 /// Boundary values for integer fields.
 const INTEGERS: [u64; 5] = [0, 1, u16::MAX as u64, u32::MAX as u64, u64::MAX];
 
-/// Numbers to embed in strings, since random mutation rarely produces them: a small value, a value
-/// that carries into the next unit (1,000 ms), and two that cause overflows. Keep the list short,
-/// because every entry makes each combination less likely.
+/// Numbers to embed in strings, since random mutation rarely produces them.
+///
+/// The list has a small value, a value that rolls over into the next unit (1,000 ms is 1 s), and
+/// two values that cause overflows. Keep it short, because adding entries makes any given
+/// combination less likely.
 const NUMBERS: [u64; 4] = [1, 1_000, u32::MAX as u64, u64::MAX];
 
 /// Duration suffixes to append to [`NUMBERS`].
@@ -249,8 +252,8 @@ mod tests {
                     b"PUT /v1/services/web HTTP/1.1\r\nContent-Length: 10\r\n\r\n{\"port\":1}";
                 api.agent.request(Socket::Control, register, Duration::from_secs(60));
             }
-            // An all-ones input includes every optional parameter and field. An empty input omits
-            // them.
+            // An input filled with ones generates a request with every optional parameter and
+            // field. An empty input generates a request with none of them.
             for input in [&[1; 64][..], &[]] {
                 let request = api.request(operation, &mut Unstructured::new(input));
                 let request = request.expect("any input is a request");

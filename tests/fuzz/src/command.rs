@@ -50,8 +50,8 @@ pub enum FuzzCommand {
     Assume(u8),
     /// Accept another cookie.
     SetAccepted(u8),
-    /// Issue a candidacy command, selected by the byte. It applies to the job (`true`) or the
-    /// sharded service (`false`) named in the golden vectors.
+    /// Issue a candidacy command. The `u8` selects the command. The `bool` selects its target from
+    /// the golden vectors: the job if `true`, or the sharded service if `false`.
     Candidacy(bool, u8),
 }
 

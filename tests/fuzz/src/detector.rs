@@ -16,7 +16,8 @@ const LAST_INCARNATION: u16 = u16::MAX - 256;
 pub enum DetectorMessage {
     /// A foca packet.
     Swim(Swim),
-    /// A probe. It may carry an incarnation at which the receiver must refute a suspicion.
+    /// A probe, optionally with the incarnation that the receiver must exceed to refute a
+    /// suspicion.
     Probe(Option<u8>),
     /// An ack for the node's last probe, with the sender's incarnation.
     ProbeAck(u8),
@@ -87,7 +88,8 @@ impl DetectorMessage {
         (Kind::Relay, body)
     }
 
-    /// Returns the message's datagram kind, its variant tag when relayed, and its encoded fields.
+    /// Returns the message's datagram kind, the tag that identifies it in a relayed datagram, and
+    /// its encoded fields.
     fn fields(&self, author: [u8; 8], receiver: [u8; 8], token: [u8; 4]) -> (Kind, u8, Vec<u8>) {
         let mut fields = token.to_vec();
         match self {
@@ -172,7 +174,8 @@ pub(crate) fn updates(claims: &[Claim]) -> Vec<u8> {
     body
 }
 
-/// Appends an incarnation: usually small, but sometimes near the limit that forces a new session.
+/// Appends an incarnation number. It is usually small, but sometimes near the limit at which a node
+/// must start a new session.
 fn append_incarnation(byte: u8, out: &mut Vec<u8>) {
     let incarnation = match byte {
         0..224 => u16::from(byte % 8),

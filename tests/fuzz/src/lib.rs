@@ -40,7 +40,7 @@ const MAX_MEMBERS: usize = 8;
 /// One input to the member under test.
 #[derive(Arbitrary, Clone, Debug)]
 pub enum Step {
-    /// Time passes, in units of 50 ms.
+    /// Advance time by this many steps of 50 ms.
     Wait(u8),
     /// A member sends a datagram of any kind.
     Body(u8, u8, Vec<u8>),
@@ -52,7 +52,8 @@ pub enum Step {
     Command(FuzzCommand),
     /// Repeats the previous step up to 32 times, which helps the fuzzer reach limits.
     Again(u8),
-    /// A member or a newcomer sends a valid body of any kind, or a mutation of it.
+    /// A member or a newcomer sends a datagram of any kind. The body is a valid sample, possibly
+    /// with a few bytes mutated.
     Sample(u8, Sample),
     /// Like `Sample`, but sent as the first bytes of a TCP connection.
     Connection(u8, Sample),
@@ -81,7 +82,7 @@ pub enum Report {
     Refused,
     /// A member's kernel answered a host probe.
     HostAnswered,
-    /// The last lifeline closed. The flag says whether it had been established.
+    /// The most recent lifeline closed. The flag is `true` if it had been established.
     LifelineEnded(bool),
     /// The seeds resolve to the given member.
     Seed(u8),
@@ -105,7 +106,8 @@ pub struct Member {
     secrets: Secrets,
     last_probe: Option<ProbeId>,
     last_lifeline: Option<LifelineId>,
-    /// Handler coverage. Only tests record it, because it slows the fuzzer down.
+    /// Tracks which handlers have been reached. Only tests enable this, because it would slow the
+    /// fuzzer down.
     coverage: Option<Coverage>,
 }
 

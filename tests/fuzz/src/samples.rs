@@ -39,7 +39,7 @@ static BODIES: LazyLock<Vec<(Kind, Vec<u8>)>> = LazyLock::new(|| {
 #[derive(Arbitrary, Clone, Debug)]
 pub struct Sample {
     kind: u8,
-    /// Selects among the golden vectors for `kind`.
+    /// Selects one of the golden vectors for `kind`.
     vector: u8,
     /// The member that the body is about.
     about: u8,
@@ -52,10 +52,11 @@ impl Sample {
         *pick(Kind::ALL, self.kind)
     }
 
-    /// Returns the adapted and mutated body.
+    /// Returns the body of the selected golden vector, adapted to the node's state and then
+    /// mutated.
     ///
     /// # Panics
-    /// If the kind has no golden vector.
+    /// Panics if there is no golden vector for this datagram kind.
     pub(crate) fn body(&self, secrets: &Secrets) -> Vec<u8> {
         let vectors: Vec<_> = BODIES.iter().filter(|(kind, _)| *kind == self.kind()).collect();
         assert!(

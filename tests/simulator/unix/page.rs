@@ -73,7 +73,8 @@ impl Playground {
         number.and_then(|number| number.parse().ok()).expect("a time")
     }
 
-    /// Advances a paused playground by one step. Unlike playing, this does not depend on real time.
+    /// Advances a paused playground by one step. Unlike normal playback, stepping does not depend
+    /// on real time.
     #[track_caller]
     pub(crate) fn step(&mut self) {
         let before = self.time();

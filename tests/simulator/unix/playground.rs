@@ -190,7 +190,7 @@ fn playground_supports_phones_and_dark_mode() {
          const word = new Range(); word.selectNode(colour.nextSibling); \
          return Math.abs(word.getBoundingClientRect().bottom - colour.getBoundingClientRect().bottom) < 9; }); })"
     ));
-    // Tapping the view matrix describes the cell.
+    // Tapping a cell in the view matrix shows its description.
     all.page.eval(
         "document.querySelector('#runs canvas').dispatchEvent(new PointerEvent('pointerdown', { pointerType: 'touch' }))",
     );
@@ -219,7 +219,8 @@ fn playground_supports_rewind_and_undo() {
     until("the time passes", || all.time() > paused);
     let story = all.page.eval(STORY);
     assert!(!story.as_str().expect("a string").contains("n3"), "{story}");
-    // The URL captures the whole session, so it replays even on a server with different settings.
+    // The URL encodes the whole session, so the session can be replayed even on a server with
+    // different settings.
     all.press("Kill");
     all.page.expect("n3 is killed.");
     all.press("Pause");
@@ -347,8 +348,8 @@ fn playground_adds_faults_on_top_of_a_scenario() {
     all.page.expect("n2 is frozen.");
     all.set("scenario", "split-half-heal");
     all.page.expect("Cut off half.");
-    // A log line shows the time of its latest update. Here, that is the crash time (5 s) plus the
-    // detection time.
+    // An event log entry shows the time at which it was last updated. Here, that is the time of the
+    // crash (5 s) plus the detection delay.
     all.set("scenario", "crash-one");
     all.page.expect("All others know that n13 is down");
     assert!(all.is(

@@ -53,7 +53,8 @@ struct CurrentTerm {
 /// The health of the program's service during one term.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ServiceHealth {
-    /// The checks have been failing since before this term, when the program was not running.
+    /// The checks were already failing before this term started the program, and have not recovered
+    /// yet.
     StillFailing,
     /// The checks are passing or still starting, or the program has no checks.
     NotFailing,
@@ -206,8 +207,8 @@ impl State {
 }
 
 impl Client {
-    /// Renews the candidacy and returns the program's role. A leader's candidacy is kept for at
-    /// least as long as the program is allowed to keep working.
+    /// Renews the candidacy and returns the program's role. If the program is the leader, its
+    /// candidacy does not expire before its permission to work does.
     fn renew(&mut self, service: Option<Health>) -> Role {
         self.keep_for(idle_timeout(self.lease));
         let Some(current) = &mut self.term else { return Role::Waiting };
@@ -241,8 +242,9 @@ impl ServiceHealth {
     }
 }
 
-/// Returns how long a waiting candidate is kept after its last request. Capped at the default lease
-/// because a restarted program has to wait for its old candidacy to expire.
+/// Returns how long a waiting candidate is kept after its last request. The timeout is capped at
+/// the default lease length, because a restarted program has to wait for its old candidacy to
+/// expire.
 fn idle_timeout(lease: LeaseTime) -> Duration {
     lease.min(LeaseTime::DEFAULT).length()
 }

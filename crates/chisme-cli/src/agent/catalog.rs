@@ -21,11 +21,12 @@ use parking_lot::Mutex;
 
 use super::desired::record::FAILURE_KEY;
 
-/// How long the remaining members get to come back after an isolated node first hears from a peer.
+/// How long a previously isolated node waits for the other members to reappear after it first hears
+/// from a peer.
 const RECONNECT_GRACE: Duration = Duration::from_secs(10);
 
-/// How long a listing with down members is cached. The listing must be rebuilt regularly, because
-/// their retention periods expire.
+/// How long to cache a listing that includes down members. Such a listing must be rebuilt regularly
+/// to drop members whose retention period has ended.
 const LISTING_LIFETIME: Duration = Duration::from_secs(1);
 
 /// How long the services of down members stay in the catalog.
@@ -120,12 +121,13 @@ struct Isolation {
 
 struct Cached {
     source: Weak<Snapshot>,
-    /// `None` if no down member is retained, in which case the source snapshot is served unchanged.
+    /// The snapshot with the retained down members added. `None` if there are none, in which case
+    /// the source snapshot is served unchanged.
     listing: Option<Arc<Snapshot>>,
     made: SystemTime,
 }
 
-/// A copy of a record in which every service is failing.
+/// A member's record, paired with a copy in which every service is marked as failing.
 struct FailingRecord {
     source: Arc<Record>,
     record: Arc<Record>,
@@ -168,7 +170,7 @@ impl Catalog {
         history.listing(self.cluster.snapshot(), self.retention, self.cluster.now())
     }
 
-    /// Returns the current listing. Fails rather than waits if the node is not ready.
+    /// Returns the current listing, or fails immediately if the node is not ready.
     pub(crate) fn listing(&self) -> Result<Listing, Unavailable> {
         // Check readiness first because a snapshot taken while joining may lack members.
         self.cluster.readiness().map_err(Unavailable::NotReady)?;
@@ -285,8 +287,8 @@ impl FailingRecord {
 }
 
 impl Isolation {
-    /// Returns whether this isolation could be the only reason that a member has appeared down
-    /// since `down_since`.
+    /// Returns whether a member that was marked down at `down_since` may only appear down because
+    /// of this isolation.
     fn explains(self, down_since: SystemTime, retention: Retention, now: SystemTime) -> bool {
         if down_since < self.start || elapsed(self.start, now) >= retention.stale_timeout {
             return false;

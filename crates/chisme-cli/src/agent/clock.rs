@@ -21,7 +21,8 @@ const TIMER_RESOLUTION: Duration = Duration::from_millis(1);
 
 /// Awaits `work`, or returns `None` if it takes longer than `timeout` on a [`RunClock`].
 pub(crate) async fn within<T>(timeout: Duration, work: impl Future<Output = T>) -> Option<T> {
-    // A freeze costs one clock step, so keep the step small relative to the timeout.
+    // If the agent is paused, up to one clock step still counts towards the timeout, so keep the
+    // step small.
     let mut clock = RunClock::with_min_step((timeout / STEPS).max(TIMER_RESOLUTION));
     let deadline = clock.now() + timeout;
     tokio::pin!(work);

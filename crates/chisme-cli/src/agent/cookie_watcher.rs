@@ -17,14 +17,15 @@ use crate::config::settings::Settings;
 /// How long to wait for all members to accept a new cookie before switching to it anyway.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// How often to poll the members for their keys. The interval grows with the cluster, so that each
-/// agent averages at most 20 queries per second.
+/// The minimum interval between polls of the members' keys. In larger clusters, the interval is
+/// [`POLL_INTERVAL_PER_MEMBER`] times the number of members, so that each agent averages at most 20
+/// queries per second.
 const MIN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(50);
 
-/// How often to poll the files while a secondary cookie is accepted, so that its removal is
-/// noticed. Some changes raise no file system event, such as edits to a file mounted into a
-/// container.
+/// How often to poll the files while a secondary cookie is accepted, in order to notice that
+/// cookie's removal. Polling is needed because some changes, such as edits to a file mounted into a
+/// container, raise no file system event.
 const FILE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often to retry reading the files after a problem, even if they have not changed.
@@ -33,7 +34,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// An event that may require changing the node's cookies.
 pub(crate) enum CookieEvent {
     FilesChanged,
-    /// The wait for all members to accept the pending cookie has finished or timed out.
+    /// All members have accepted the pending cookie, or the wait for them has timed out.
     MembersReady,
 }
 
@@ -116,7 +117,8 @@ impl CookieWatcher {
         Ok(())
     }
 
-    /// Allows weak cookies in any `--accept-cookie-file` added by a reload, just as at startup.
+    /// Marks the cookie in each `--accept-cookie-file` added by a reload as explicitly configured.
+    /// Like the cookies given at startup, it is then accepted even if it is weak.
     pub(crate) fn mark_new_files_explicit(&mut self, old: &Settings, new: &Settings) {
         for path in &new.args.accept_cookie_file {
             if !old.args.accept_cookie_file.contains(path)
@@ -136,7 +138,8 @@ impl CookieWatcher {
         let is_in_use = seals_with(&agent.cluster, &self.state.primary.cookie).await?;
         let node_key = if is_in_use { NodeKey::FromFile } else { NodeKey::FromMember };
         // Hold the lock so that the node cannot save a rotated cookie while we read. Adopt any
-        // cookie that it has already saved, so that its own write is not mistaken for an edit.
+        // cookie that the node has already saved, so that we do not mistake that write for an edit
+        // by the operator.
         let file = agent.cookie_file.lock();
         if let Some(cookie) = &file.cookie {
             self.state.primary.cookie = cookie.clone();

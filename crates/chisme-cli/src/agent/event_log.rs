@@ -18,7 +18,8 @@ use crate::api::formats::unix_nanos;
 /// Recent events, and the membership view that results from them.
 pub(crate) struct EventLog {
     node: String,
-    /// Stays locked while events are appended, so that the view matches the end of the log.
+    /// The current membership. This lock is held while events are appended, so that the view always
+    /// matches the end of the log.
     view: Mutex<MemberDiff>,
     log: ReplayLog<EventLine>,
 }
@@ -125,7 +126,8 @@ impl EventLog {
 }
 
 impl Entry for EventLine {
-    /// Only the number of events is limited, so they don't count towards the byte limit.
+    /// Returns zero, because the event log is limited only by the number of events, not by their
+    /// size.
     fn payload_bytes(&self) -> usize {
         0
     }
@@ -134,7 +136,7 @@ impl Entry for EventLine {
 /// One client's stream of events.
 pub(crate) struct EventReader {
     event_log: Arc<EventLog>,
-    /// `None` if the client needs a snapshot first.
+    /// The client's position in the log, or `None` if the client needs a snapshot first.
     cursor: Option<Cursor<EventLine>>,
 }
 

@@ -9,7 +9,7 @@ use chisme::{DownCause, Endpoints, Event, Member, MemberState, NodeName, Reachab
 
 use crate::api::events::{ChangeRow, EventKind};
 
-/// The other members that are up, as last reported to the reader.
+/// Tracks which other members were last reported as up, in order to compute membership changes.
 #[derive(Debug, Default)]
 pub(crate) struct MemberDiff {
     up: BTreeMap<NodeName, Member>,
@@ -41,7 +41,8 @@ impl MemberDiff {
         self.up.keys()
     }
 
-    /// Applies `event` and returns the resulting changes. An [`Event::Snapshot`] may yield several.
+    /// Applies `event` and returns the resulting changes. An [`Event::Snapshot`] may change several
+    /// members at once.
     pub(crate) fn apply(&mut self, event: &Event) -> Vec<Change> {
         match event {
             Event::Snapshot(snapshot) => self.replace(snapshot),
@@ -124,8 +125,8 @@ impl MemberDiff {
         Change { changes: ChangeRow::list(changes), ..self.change(EventKind::Updated, member) }
     }
 
-    /// Removes a member that is down or has left, unless a newer session with its name is already
-    /// up.
+    /// Removes a member that is down or has left, unless the member is already up again with a
+    /// newer session.
     fn end(&mut self, member: &Member) -> Vec<Change> {
         let has_left = member.state == MemberState::Left;
         match self.up.get(&member.name) {

@@ -52,7 +52,8 @@ impl MessageLog {
 pub(crate) struct MessageReader {
     cursor: Cursor<MessageLine>,
     topic: String,
-    /// Whether a `missed` event is due because the client tried to resume from an unknown ID.
+    /// Set if the client tried to resume from an unknown ID and has yet to be sent a `missed`
+    /// event.
     has_gap: bool,
 }
 
@@ -101,7 +102,8 @@ impl MessageLine {
         self.topic.as_ref().is_none_or(|own| own == topic)
     }
 
-    /// Creates a `missed` event. It has no sender or topic, because any message may have been lost.
+    /// Creates a `missed` event. It has no sender or topic, because we do not know which messages
+    /// were lost.
     const fn missed() -> Self {
         Self { event: MessageEvent::Missed, from: None, topic: None, data: None }
     }

@@ -12,7 +12,8 @@ use metrics::{
 };
 use parking_lot::Mutex;
 
-/// Histogram bucket upper bounds, in seconds. All our histograms measure round-trip times.
+/// The upper bounds of the histogram buckets, in seconds. One set is enough, because all our
+/// histograms measure round-trip times.
 const BUCKET_LIMITS: [f64; 7] = [0.000_1, 0.000_5, 0.002, 0.01, 0.05, 0.2, 1.0];
 
 /// The metrics registry. Clones share the same metrics.

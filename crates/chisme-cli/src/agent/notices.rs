@@ -136,7 +136,8 @@ impl Notices {
         self.entries.push_back(Entry { at, described, count });
     }
 
-    /// Returns the past minute's notices about peers with a different cookie or encryption setting.
+    /// Returns the notices from the last minute about peers that use a different cookie or
+    /// encryption setting.
     pub(crate) fn mismatches(&self, now: SystemTime) -> Vec<String> {
         let mut texts = Vec::new();
         for entry in &self.entries {

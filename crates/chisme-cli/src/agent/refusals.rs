@@ -17,7 +17,8 @@ use crate::listener::source::Source;
 
 const METRIC: &str = "chisme_requests_refused_total";
 
-/// The maximum number of log lines per reason in each window. Duplicate lines are suppressed.
+/// The maximum number of lines logged for one [`Reason`] per [`LOG_WINDOW`]. Duplicate lines are
+/// suppressed.
 const MAX_LINES_PER_WINDOW: usize = 5;
 const LOG_WINDOW: Duration = Duration::from_secs(60);
 
@@ -28,9 +29,10 @@ const MAX_TEXT_CHARS: usize = 240;
 /// Why the agent refused a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Reason {
-    /// A write without `--http-write true`.
+    /// The request is a write, and `--http-write true` is not set.
     ReadOnly,
-    /// A write from or to an address other than loopback, without `--http-token-file`.
+    /// The request is a write from or to a non-loopback address, and `--http-token-file` is not
+    /// set.
     NotLoopback,
     /// The token is missing or wrong.
     Token,
@@ -110,7 +112,9 @@ impl Refusals {
     }
 
     /// Records a refusal. `why` should name the setting that would allow the request, if any.
-    /// Neither string may contain secrets because reading the status needs no token.
+    ///
+    /// `request` and `why` must not contain secrets. Both appear in the status report, which can be
+    /// read without a token.
     pub(crate) fn add(&self, reason: Reason, client: Source, request: &str, why: &str) {
         let text = format!("refused {} from {client}: {}", printable(request), printable(why));
         let mut history = self.by_reason[&reason].lock();

@@ -65,9 +65,9 @@ impl Reloader {
         }
 
         let cluster = &state.cluster;
-        // Apply the tags and services first so that nothing else has changed if they are rejected
-        // as too large. There is no need to wait until they are saved, since a restart applies the
-        // configuration file again.
+        // Apply the tags and services first, so that the reload changes nothing if they are
+        // rejected as too large. There is no need to wait until they are saved, since a restart
+        // applies the configuration file again.
         state.registry.submit(configuration(&settings)?).await?;
         let has_new_record = settings.services != self.settings.services
             || settings.sources.file.tags != self.settings.sources.file.tags;

@@ -32,8 +32,8 @@ pub(super) struct Cursor<T> {
     position: u64,
 }
 
-/// Entries were evicted before the cursor read them. The cursor continues with the oldest retained
-/// entry.
+/// The error returned when entries were evicted before the cursor could read them. The cursor
+/// continues with the oldest retained entry.
 pub(super) struct Lagged;
 
 struct State<T> {

@@ -20,14 +20,14 @@ use tokio::time::{sleep, timeout};
 use super::shell::{self, ProcessGroup};
 use crate::config::seed_setting::command_name;
 
-/// Bounds of the delay between runs, which avoids throttling by cloud APIs. The delay doubles on
-/// repeated failures, and up to 25% of jitter is added.
+/// The minimum delay between runs, to avoid being throttled by cloud APIs. The delay doubles on
+/// repeated failures, up to [`MAX_PAUSE`], and up to 25% jitter is added.
 const MIN_PAUSE: Duration = Duration::from_secs(15);
 const MAX_PAUSE: Duration = Duration::from_secs(120);
 
 const TIME_LIMIT: Duration = Duration::from_secs(20);
 
-/// The size limit for each of stdout and stderr.
+/// The maximum size of the command's output. The limit applies to stdout and stderr separately.
 const MAX_OUTPUT_BYTES: u64 = 64 << 10;
 
 /// The maximum length of the stderr line quoted in an error.
@@ -95,8 +95,8 @@ async fn run_on_demand(
         };
         failures = if outcome.is_ok() { 0 } else { failures + 1 };
         let last = outcomes.send_replace(Some(outcome.clone()));
-        // Refresh the seeds if the output changed, ignoring order. Each refresh requests another
-        // run, so a command that shuffles its output would otherwise keep triggering itself.
+        // Refresh the seeds if the output changed. Ignore the order of the output: each refresh
+        // requests another run, so a command that shuffles its output would keep triggering itself.
         if last.is_none_or(|last| words(&last) != words(&outcome)) {
             // Ignore the error, which only occurs if the node has stopped.
             _ = cluster.refresh_seeds().await;

@@ -56,7 +56,7 @@ pub(crate) struct AgentState {
 /// Describes where the cookie and seed settings came from, for the status report.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Origins {
-    /// The origin of the cookie, never the cookie itself.
+    /// A description of where the cookie came from. It never contains the cookie itself.
     pub(crate) cookie: String,
     /// The origin of each key's cookie.
     pub(crate) keys: BTreeMap<KeyId, KeyOrigin>,
@@ -66,7 +66,7 @@ pub(crate) struct Origins {
 /// Describes the cookie that a key is derived from.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyOrigin {
-    /// The origin of the cookie, never the cookie itself.
+    /// A description of where the cookie came from. It never contains the cookie itself.
     cookie: String,
     /// Whether the source has since stopped providing this cookie.
     is_replaced: bool,

@@ -37,8 +37,8 @@ impl<'de> Deserialize<'de> for CookieText {
     }
 }
 
-/// Rejects numbers and booleans with a custom error, because serde's default error would quote the
-/// value, which may be a cookie.
+/// A visitor that rejects numbers and booleans with a custom error. Serde's default error quotes
+/// the value and could therefore leak a cookie.
 struct CookieVisitor;
 
 impl CookieVisitor {

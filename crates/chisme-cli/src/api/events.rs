@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 /// The maximum number of changes that an event lists.
 const MAX_CHANGES: usize = 16;
 
-/// An event: a line of `agent --events json` and `chisme events --json`, and the data of a
-/// server-sent event.
+/// An event, as printed by `agent --events json` and `chisme events --json`. Server-sent events use
+/// the same format for their data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Event))]
 pub(crate) struct EventLine {
@@ -36,8 +36,8 @@ pub(crate) struct EventLine {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) down_cause: Option<DownCause>,
-    /// What has changed. Present only in `updated` events. After 16 changes, one entry of the kind
-    /// `more` stands for the rest.
+    /// What has changed. Present only in `updated` events. If there are more than 16 changes, the
+    /// rest are replaced by a single entry of kind `more`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) changes: Vec<ChangeRow>,
 }
@@ -48,7 +48,7 @@ pub(crate) struct EventLine {
 pub(crate) struct ChangeRow {
     /// `tag`, `service`, `addresses`, `other` or `more`. Later versions may add others.
     pub(crate) kind: String,
-    /// The key of the tag, or the id of the service.
+    /// The key of the tag, or the ID of the service.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) name: String,
     /// A human-readable description, such as `service web: running -> draining`.
@@ -124,7 +124,7 @@ impl std::fmt::Display for EventKind {
     }
 }
 
-/// The query of `GET /v1/events`.
+/// The query parameters of `GET /v1/events`.
 #[derive(Clone, Debug, Deserialize)]
 #[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(crate) struct EventsStart {

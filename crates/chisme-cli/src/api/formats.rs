@@ -63,7 +63,7 @@ pub(crate) mod duration {
         })
     }
 
-    /// Like the parent module, for an optional duration.
+    /// Serializes an `Option<Duration>` in the same format as the parent module.
     pub(crate) mod optional {
         use std::time::Duration;
 

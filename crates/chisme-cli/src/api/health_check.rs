@@ -21,20 +21,20 @@ const MAX_GRPC_SERVICE_BYTES: usize = 127;
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub(crate) enum CheckTarget {
-    /// An HTTP request succeeds.
+    /// Passes if an HTTP request succeeds.
     Http(Uri),
-    /// A TCP connection to the service's published address and port succeeds.
+    /// Passes if the service accepts a TCP connection on its published address and port.
     Port,
-    /// A TCP connection to `HOST:PORT` succeeds.
+    /// Passes if a TCP connection to `HOST:PORT` succeeds.
     Tcp(String),
-    /// The gRPC health checking protocol reports SERVING.
+    /// Passes if the server reports SERVING through the gRPC health checking protocol.
     Grpc {
         /// The server, as `HOST:PORT`.
         server: String,
         /// The gRPC service to check. If empty, the whole server is checked.
         service: String,
     },
-    /// A shell command exits with status 0.
+    /// Passes if a shell command exits with status 0.
     Command(String),
 }
 
@@ -48,12 +48,13 @@ pub(crate) struct CheckPlan {
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) target: CheckTarget,
     /// The maximum time from a successful check to the end of the next check. A failure is detected
-    /// within this time, even if the service hangs. A `timeout` of more than half the interval
-    /// extends it.
+    /// within this time, even if the service hangs. Detection can take longer if `timeout` is more
+    /// than half the interval.
     #[serde(default = "two_seconds", with = "super::formats::duration")]
     #[cfg_attr(test, schema(value_type = String, default = "2s"))]
     pub(crate) interval: Duration,
-    /// A check that takes longer fails. Default: 1s, or half the interval if that is shorter.
+    /// How long a check may take before it fails. Default: 1s, or half the interval if that is
+    /// shorter.
     #[serde(
         default,
         with = "super::formats::duration::optional",
@@ -124,7 +125,7 @@ impl CheckPlan {
             && self.body == other.body
     }
 
-    /// Rejects a method, headers or a body on a non-HTTP check.
+    /// Fails if a non-HTTP check specifies a method, headers or a body.
     pub(crate) fn validate(&self) -> Result<(), ParseCheckError> {
         let has_request = self.method.is_some() || !self.headers.is_empty() || self.body.is_some();
         if has_request && !matches!(self.target, CheckTarget::Http(_)) {

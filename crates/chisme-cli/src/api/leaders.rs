@@ -17,7 +17,7 @@ pub(crate) struct Job {
     pub(crate) candidates: Vec<String>,
     /// The number of votes that a leader needs, including its own.
     pub(crate) majority: usize,
-    /// The lease in use, in milliseconds.
+    /// The job's current lease time, in milliseconds.
     pub(crate) lease_ms: u64,
     /// A problem with `max_candidates` or `lease`, as human-readable text.
     pub(crate) conflict: Option<String>,
@@ -47,8 +47,8 @@ pub(crate) fn millis(duration: Duration) -> u64 {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct CandidacyRequest {
-    /// The maximum number of simultaneous candidates, from 1 to 256. A leader needs a majority of
-    /// this number.
+    /// The maximum number of simultaneous candidates, from 1 to 256. A leader needs more than half
+    /// this many votes.
     pub(crate) max_candidates: usize,
     /// The lease time of the job, from 1s to 60s. Default: 2500ms.
     #[serde(
@@ -65,8 +65,8 @@ pub(crate) struct CandidacyRequest {
     pub(crate) service: Option<String>,
 }
 
-/// The role of a candidate. After `leading`, any response but `leading` with the same term ends the
-/// term.
+/// The role of a candidate. A leader's term is over as soon as a response has a role other than
+/// `leading`, or a different term.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "role", rename_all = "snake_case")]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
@@ -75,12 +75,13 @@ pub(crate) enum Role {
     Leading {
         /// The fencing token.
         term: u64,
-        /// How long the term lasts without a renewal. Count from when you sent the request.
+        /// How long the term lasts without a renewal, measured from when the client sent the
+        /// request.
         time_left_ms: u64,
         /// The grace period for stopping the work after the term has ended.
         stop_time_ms: u64,
     },
-    /// Stop the work, and then resign from this term.
+    /// The term has ended. The program must stop its work and then resign from this term.
     Deposed {
         term: u64,
         /// Why the term has ended, as human-readable text.

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ConnectRequest {
-    /// The peer, in the format of a seed: an address, a DNS name, an SRV name or `name@host`.
+    /// The peer, written in the same way as a seed: an address, a DNS name, an SRV name or
+    /// `name@host`.
     pub(crate) peer: String,
 }
 
@@ -18,21 +19,21 @@ pub(crate) struct ConnectRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Connected))]
 pub(crate) struct ConnectAnswer {
-    /// Whether a peer was joined or was already a member.
+    /// Whether the agent joined a peer, or the peer was already a member.
     pub(crate) connected: bool,
     /// The result for each address.
     pub(crate) contacts: Vec<ContactRow>,
-    /// Why there was no address to try.
+    /// If there was no address to try, the reason why.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) error: Option<String>,
 }
 
-/// The result for one address.
+/// The result of contacting one address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Contact))]
 pub(crate) struct ContactRow {
-    /// The address.
+    /// The peer's address.
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) addr: SocketAddr,
     /// `joined`, `already_known`, `ourselves`, `somebody_else`, `refused`, `no_answer` or
@@ -47,16 +48,16 @@ pub(crate) struct ContactRow {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct PingRequest {
-    /// `name@host`.
+    /// The member's name, as `name@host`.
     pub(crate) name: String,
 }
 
-/// A down member to remove for good.
+/// A request to permanently remove a member that is down.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ForgetRequest {
-    /// `name@host`.
+    /// The member's name, as `name@host`.
     pub(crate) name: String,
 }
 
@@ -79,7 +80,7 @@ pub(crate) struct PingAnswer {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct BlockRequest {
-    /// The addresses. An empty list lifts the block.
+    /// The addresses to block. An empty list unblocks all addresses.
     #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub(crate) addrs: Vec<SocketAddr>,
 }

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A message, or a notice of missed messages: a line of `chisme subscribe --json`, and the data of
-/// a server-sent event.
+/// A message, or a notice that messages were missed, as printed by `chisme subscribe --json`.
+/// Server-sent events use the same format for their data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Message))]
 pub(crate) struct MessageLine {
@@ -21,7 +21,8 @@ pub(crate) struct MessageLine {
     pub(crate) data: Option<String>,
 }
 
-/// `message`, or `missed` if messages may be missing at this point.
+/// The kind of event: `message`, or `missed` if messages may have been lost at this point in the
+/// stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[cfg_attr(test, derive(utoipa::ToSchema))]

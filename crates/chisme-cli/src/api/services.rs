@@ -59,7 +59,8 @@ pub(crate) struct ServiceSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) check: Option<CheckPlan>,
-    /// Further health checks. The service runs only while none of its checks fails.
+    /// Additional health checks. The service counts as running only while none of its checks is
+    /// failing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) checks: Vec<CheckPlan>,
 }

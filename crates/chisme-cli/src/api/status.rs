@@ -17,7 +17,7 @@ use super::formats::rfc3339;
 pub(crate) struct Readiness {
     /// Whether the agent is ready.
     pub(crate) ready: bool,
-    /// The reason, as human-readable text.
+    /// Why the agent is or is not ready, as human-readable text.
     pub(crate) reason: String,
 }
 
@@ -49,7 +49,8 @@ pub(crate) struct StatusReport {
     pub(crate) cookie: String,
     /// The `--encrypt` setting: `false`, `true` or `required`.
     pub(crate) encrypt: String,
-    /// The accepted keys, primary key first. Empty on the `--http` address.
+    /// The accepted keys, primary key first. Empty if the status was requested through the `--http`
+    /// address.
     pub(crate) keys: Vec<KeyRow>,
     /// The agent's connectivity to the cluster.
     pub(crate) health: Health,
@@ -67,8 +68,8 @@ pub(crate) struct StatusReport {
     pub(crate) seeds_from: String,
     /// The status of each seed.
     pub(crate) seeds: Vec<SeedRow>,
-    /// The number of seed addresses that belong to other nodes, if the agent has no members and no
-    /// seed answers. Otherwise 0.
+    /// The number of seed addresses that have not answered, excluding the agent's own. This is 0 if
+    /// the agent knows another member or any seed has answered.
     pub(crate) unanswered: usize,
     /// The number of dropped datagrams by reason. Reasons with a count of zero are omitted.
     pub(crate) rejections: BTreeMap<String, u64>,
@@ -90,10 +91,10 @@ pub(crate) struct KeyRow {
     pub(crate) key: String,
     /// Where the key's cookie comes from. Does not contain the cookie.
     pub(crate) cookie: String,
-    /// `primary`, `next` (installed by a rotation), `configured` (only accepted) or `retired`. Only
-    /// primary and next keys can change keys.
+    /// The key's role: `primary`, `next` (installed by a rotation), `configured` (only accepted) or
+    /// `retired`. A request to change keys must be authenticated with a `primary` or `next` key.
     pub(crate) role: String,
-    /// Whether this is the primary key, with which the agent sends.
+    /// Whether this is the primary key, which the agent uses for sending.
     pub(crate) seals: bool,
     /// Whether the agent also encrypts the datagrams that it sends with this key.
     pub(crate) encrypts: bool,
@@ -108,11 +109,11 @@ pub(crate) struct KeyRow {
 pub(crate) struct SeedRow {
     /// The seed as configured.
     pub(crate) source: String,
-    /// The DNS name that resolved, including its search domain, or else all fully qualified names
-    /// that were tried.
+    /// The DNS name that resolved, including its search domain. If no name resolved, this lists all
+    /// the fully qualified names that were tried.
     pub(crate) full_names: Vec<String>,
-    /// `not_asked`, `found`, `no_such_name`, `no_data`, `server_failure`, `timeout`, `not_allowed`,
-    /// `failed` or `unknown`.
+    /// The result of the last lookup: `not_asked`, `found`, `no_such_name`, `no_data`,
+    /// `server_failure`, `timeout`, `not_allowed`, `failed` or `unknown`.
     pub(crate) last: String,
     /// The result as human-readable text.
     pub(crate) detail: String,

@@ -95,7 +95,8 @@ impl<'a> Candidacy<'a> {
         format!("waiting to lead {}: `chisme leaders` shows the candidates", self.job)
     }
 
-    /// Renews `term` until it ends and returns the reason. Passes each new deadline to `extend`.
+    /// Keeps renewing `term`, passing each new deadline to `extend`. Once the term has ended,
+    /// returns the reason why.
     pub(super) async fn renew_until_lost(
         &mut self,
         term: &mut Term,
@@ -132,8 +133,8 @@ impl<'a> Candidacy<'a> {
     /// Computes the deadline from a renewal response, counting from when the request was sent.
     fn deadline(&self, time_left_ms: u64, stop_time_ms: u64) -> Deadline {
         let stop_time = Duration::from_millis(stop_time_ms);
-        // End the term slightly early, which leaves time to kill the program after it has used its
-        // full stop time.
+        // End the term slightly early, to leave time to kill a program that is still running after
+        // `stop_time`.
         let time_left = Duration::from_millis(time_left_ms).saturating_sub(stop_time / 5);
         Deadline { term_ends: self.renewed + time_left, stop_time }
     }

@@ -5,8 +5,8 @@ use chisme_terminal::{Cell, Colour};
 
 use crate::api::events::EventKind;
 
-/// Returns a table cell with a member's state, annotated if the member is busy or unreachable, or
-/// its record is unknown.
+/// Returns a table cell with a member's state. The cell also notes if the member is busy or
+/// unreachable, or if its record is unknown.
 pub(crate) fn member_state(member: &Member) -> Cell {
     let name = member.state.as_str();
     if member.is_busy {

@@ -34,8 +34,8 @@ pub(super) struct Registration<'a> {
     target: &'a Target,
     /// A random ID that distinguishes this process from other lease holders of the same service.
     holder: String,
-    /// The agent in use and its node name. The name identifies the agent if more agents start on
-    /// this host later.
+    /// The agent in use and its node name. The name lets us find the same agent again, even if
+    /// other agents have since started on this host.
     agent: RefCell<Option<(Client, String)>>,
     dns_ttl: Cell<Duration>,
 }

@@ -19,8 +19,8 @@ use crate::api::messages::PublishRequest;
 use crate::api::services::{ServiceSpec, StatusChange, TagChanges};
 use crate::api::status::StatusReport;
 
-/// Percent-encodes everything except RFC 3986 unreserved characters and `/`, which names may
-/// contain.
+/// The characters to percent-encode: everything except `/`, which names may contain, and the
+/// unreserved characters of RFC 3986.
 const ESCAPED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 
@@ -35,12 +35,12 @@ impl Client {
         self.call(Method::GET, "/v1/services", &()).await
     }
 
-    /// Returns the instances of a service that should get requests. `name` must be valid.
+    /// Returns the instances of the service `name` that are available to handle requests.
     pub(crate) async fn instances(&self, name: &str) -> Result<Vec<Instance>, ClientError> {
         self.call(Method::GET, &format!("/v1/instances/{}", escape(name)), &()).await
     }
 
-    /// Registers a local service, or renews `holder`'s lease. `name` must be valid.
+    /// Registers a local service, or renews `holder`'s lease.
     pub(crate) async fn register(
         &self,
         name: &str,
@@ -50,7 +50,7 @@ impl Client {
         self.call(Method::PUT, &service_path(name, Some(holder)), spec).await
     }
 
-    /// Changes the status of a local service. `name` must be valid.
+    /// Changes the status of a local service.
     pub(crate) async fn set_status(
         &self,
         name: &str,
@@ -60,7 +60,7 @@ impl Client {
         self.call(Method::PATCH, &service_path(name, holder), change).await
     }
 
-    /// Deregisters a local service. `name` must be valid.
+    /// Deregisters a local service.
     pub(crate) async fn deregister(
         &self,
         name: &str,
@@ -178,7 +178,8 @@ impl Client {
         self.call(Method::POST, "/v1/refresh", &()).await
     }
 
-    /// Makes the agent drop all datagrams to and from `addrs`. An empty list lifts the block.
+    /// Makes the agent drop all datagrams to and from `addrs`. An empty list unblocks all
+    /// addresses.
     pub(crate) async fn block(&self, addrs: Vec<SocketAddr>) -> Result<(), ClientError> {
         self.call(Method::POST, "/v1/block", &BlockRequest { addrs }).await
     }
@@ -205,7 +206,8 @@ impl Client {
         self.call(Method::POST, &messages_path(topic), message).await
     }
 
-    /// Streams a topic's messages, resuming after the message ID `known` if given.
+    /// Streams a topic's messages. If `known` is given, the stream resumes after the message with
+    /// that ID.
     pub(crate) async fn messages(
         &self,
         topic: &str,

@@ -87,7 +87,7 @@ async fn addresses_of(host: &str, resolver: &Resolver) -> Result<Vec<IpAddr>, St
             "cannot resolve {host}: {error}; it is no interface either: this host has {interfaces}"
         )
     })?;
-    // Drop loopback addresses except for `localhost`, because Debian's /etc/hosts maps the
+    // Drop loopback addresses unless the host is `localhost`, because Debian's /etc/hosts maps the
     // machine's own name to 127.0.1.1.
     let wants_loopback = host.eq_ignore_ascii_case("localhost");
     ips.retain(|ip| {

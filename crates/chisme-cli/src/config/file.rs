@@ -30,7 +30,7 @@ const REQUIRED_ON_RELOAD: [&[&str]; 3] = [&["cookie", "cookie_file"], &["encrypt
 #[derive(Default)]
 pub(crate) struct ConfigFile {
     pub(crate) path: PathBuf,
-    /// Maps each setting's key to its values, formatted as command-line arguments.
+    /// Maps each setting's key to its values, written as they would be on the command line.
     pub(crate) settings: BTreeMap<String, Vec<String>>,
     pub(crate) tags: BTreeMap<String, String>,
     pub(crate) services: Vec<ServiceTable>,
@@ -79,7 +79,8 @@ impl ConfigFile {
             UsageError::new(format!("config file {shown}: {}", io_message(&error)))
         })?;
         if !metadata.is_file() {
-            // Reject pipes and other special files because SIGHUP has to read the file again.
+            // Reject pipes and other special files because the agent must be able to read the file
+            // again on SIGHUP.
             return Err(UsageError::new(format!("config file {shown} is not a file")));
         }
         if metadata.len() > MAX_CONFIG_BYTES {
@@ -133,8 +134,8 @@ impl ConfigFile {
         })
     }
 
-    /// Detects a possibly truncated file on reload. Describes the required key or final newline
-    /// that `before` had and this file lacks.
+    /// Returns a description of a required key or final newline that is present in `before` but
+    /// missing from this file. Used on reload to detect a file that may be truncated.
     pub(crate) fn lost_since(&self, before: &Self) -> Option<String> {
         for group in REQUIRED_ON_RELOAD {
             let was_set = group.iter().any(|key| before.settings.contains_key(*key));
@@ -153,7 +154,8 @@ impl ConfigFile {
 /// Converts a TOML value into the equivalent command-line values for `setting`.
 ///
 /// # Errors
-/// Describes the expected type if the value does not match it.
+///
+/// Fails if the value has the wrong type. The error describes the expected type.
 fn texts(value: &DeValue<'_>, setting: &Arg) -> Result<Vec<String>, &'static str> {
     const LIST: &str = "expected a string or a list of strings";
     let kind = setting.get_value_parser().type_id();

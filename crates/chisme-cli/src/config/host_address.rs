@@ -48,8 +48,8 @@ impl HostAddress {
         Ok(found)
     }
 
-    /// Returns whether the resolved address can change, which is assumed for anything but a literal
-    /// `IP:PORT`.
+    /// Returns whether the resolved address may change over time. Only a literal `IP:PORT` is
+    /// considered fixed.
     pub(crate) fn may_change(&self) -> bool {
         self.0.parse::<SocketAddr>().is_err()
     }
@@ -81,8 +81,8 @@ fn find(text: &str, default_port: u16) -> Vec<SocketAddr> {
     }
     let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
     if let Ok(ip) = text.trim_matches(['[', ']']).parse::<IpAddr>() {
-        // Accept a bare IP only if it is local. This catches `fd00::7:4747`, which parses as an IP
-        // but was meant as `[fd00::7]:4747`.
+        // Accept an IP address without a port only if it belongs to this host. This rejects
+        // `fd00::7:4747`, which is a valid IP address but probably a typo for `[fd00::7]:4747`.
         let is_ours = ip.is_loopback() || ip.is_unspecified();
         if is_ours || interfaces.iter().any(|interface| interface.ip() == ip) {
             return vec![SocketAddr::new(ip, default_port)];

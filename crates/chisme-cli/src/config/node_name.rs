@@ -34,8 +34,8 @@ pub(crate) fn long(text: &str) -> Result<NodeName, String> {
     }
 }
 
-/// Appends `@host` to `text`. An error about an invalid character in `text` quotes only what the
-/// user typed.
+/// Appends `@host` to `text` and parses the result. If `text` contains an invalid character, the
+/// error quotes only `text`, since that is what the user typed.
 fn with_host(text: &str, host: &str) -> Result<NodeName, NameError> {
     NodeName::parse(&format!("{text}@{host}")).map_err(|problem| match problem {
         NameError::Character { character, .. } if text.contains(character) => {

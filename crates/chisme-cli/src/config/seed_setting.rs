@@ -10,7 +10,7 @@ use chisme::seed::{ParseSeedError, Seed};
 /// A single `--connect` entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SeedSetting {
-    /// An address or a DNS name: a valid [`Seed`].
+    /// An address or DNS name that parses as a [`Seed`].
     Name(String),
     File(PathBuf),
     Command(String),

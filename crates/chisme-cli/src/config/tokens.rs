@@ -29,7 +29,8 @@ const WORLD_READ_WRITE_BITS: u32 = 0o006;
 /// A parsed token file.
 #[derive(Default)]
 pub(crate) struct Tokens {
-    /// The SHA-256 digest of each token. Comparing digests does not reveal the length of a token.
+    /// The SHA-256 digest of each token. Digests are compared instead of tokens so that the time
+    /// taken does not reveal a token's length.
     digests: Vec<Digest>,
     /// Problems with the file, as messages for the operator.
     pub(crate) problems: Vec<String>,
@@ -52,7 +53,8 @@ impl Tokens {
         tokens
     }
 
-    /// Returns an empty token set that reports `why` as its problem.
+    /// Returns an empty token set for a file that could not be read. The reason, `why`, is recorded
+    /// in `problems`.
     pub(crate) fn unreadable(path: &Path, why: &str) -> Self {
         let problem = format!("{}: {why}; all writes on --http are refused", name_of(path));
         Self { digests: Vec::new(), problems: vec![problem] }
@@ -100,8 +102,10 @@ fn is_token(line: &str) -> bool {
     line.len() >= MIN_TOKEN_CHARS && line.bytes().all(is_allowed)
 }
 
-/// Describes a token file for use in messages. Hides a path that does not look like a file, because
-/// the user may have passed the token itself by mistake.
+/// Returns the name to use for a token file in messages.
+///
+/// If `path` does not look like a path, it is hidden because the user may have passed the token
+/// itself by mistake.
 fn name_of(path: &Path) -> String {
     if path.exists() || is_in_folder(path) {
         return format!("token file {}", path.display());

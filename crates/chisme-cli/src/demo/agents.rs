@@ -22,7 +22,7 @@ use crate::runtime_dir::directory::RuntimeDir;
 /// The number of log lines to show when an agent exits unexpectedly.
 const LOG_LINES: usize = 12;
 
-/// How long an agent may take to leave when the demo ends.
+/// How long to wait for an agent to leave the cluster when the demo ends.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long to wait for the status of a process that has just exited.
@@ -33,8 +33,8 @@ const EXIT_STATUS_TIMEOUT: Duration = Duration::from_millis(100);
 pub(super) enum Output {
     /// One line of `--events json`.
     Event(Box<EventLine>),
-    /// The agent closed its stdout. `agent` is its index, and `run` identifies which of its runs
-    /// has ended.
+    /// The agent closed its stdout. `agent` is the agent's index. `run` identifies which process
+    /// ended, since an agent can be restarted.
     Ended { agent: usize, run: u32 },
 }
 
@@ -109,7 +109,7 @@ impl Agent {
     fn command(&self, home: &Home) -> anyhow::Result<Command> {
         let mut command =
             Command::new(std::env::current_exe().context("cannot find the chisme executable")?);
-        // Remove settings that the user has exported for other agents.
+        // Don't inherit environment variables that the user has set for agents outside the demo.
         for (variable, _) in std::env::vars_os() {
             if variable.to_string_lossy().starts_with("CHISME_") || variable == "CLUSTER_DNS_NAME" {
                 command.env_remove(variable);
@@ -165,7 +165,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Waits for the agent to exit and fails unless it exits successfully.
+    /// Waits for the agent to exit. Returns an error if the exit status indicates a failure.
     pub(super) async fn wait(&mut self) -> anyhow::Result<()> {
         if let Some(mut child) = self.child.take() {
             let status = child.wait().await?;

@@ -21,7 +21,7 @@ pub(super) const AGENTS: usize = 5;
 /// The port offset for the agent that restarts at a new address.
 pub(super) const MOVED: usize = AGENTS;
 
-/// The DNS zone, and the name of the SRV record in it.
+/// The demo's DNS zone. `SERVICE` is the name of the SRV record in this zone.
 pub(super) const ZONE: &str = "demo.test";
 const SERVICE: &str = "_chisme._udp.demo.test";
 
@@ -72,11 +72,12 @@ impl Environment {
         Ok(Self { agents, dns, screen, events, outputs, output_sender, net, home })
     }
 
-    /// Starts agent `index` on the base port plus `offset`, which is either `index` or [`MOVED`].
+    /// Starts agent `index`. Its port is the base port plus `offset`, where `offset` is either
+    /// `index` or [`MOVED`].
     pub(super) fn start(&mut self, index: usize, offset: usize) -> anyhow::Result<()> {
         let mut bind = self.net.addrs(offset);
         if self.net.has_v6 && index + 1 == AGENTS {
-            // The last agent uses only IPv6, so that it depends on AAAA records.
+            // Give the last agent only an IPv6 address, so that it needs the AAAA records to join.
             bind.remove(0);
         }
         self.screen.rows[index].start();
@@ -105,8 +106,8 @@ impl Environment {
         }
     }
 
-    /// Publishes an SRV record for each running agent, and the first agent's addresses at the zone
-    /// apex.
+    /// Publishes an SRV record for each running agent. Also publishes the first agent's addresses
+    /// at the zone apex.
     pub(super) fn publish(&mut self) {
         let mut entries = Vec::new();
         let mut hosts = Vec::new();
@@ -134,7 +135,7 @@ impl Environment {
         self.dns.publish(&entries);
     }
 
-    /// Waits until each agent in `group` sees exactly that group.
+    /// Waits until every agent in `group` sees the rest of the group, and no other agent, as up.
     pub(super) async fn until_view(&mut self, group: &[usize]) -> anyhow::Result<()> {
         self.until(|env| env.sees_exactly(group)).await
     }
@@ -224,8 +225,10 @@ impl Net {
         bail!("found no free UDP ports on loopback")
     }
 
-    /// Returns the addresses for a port offset, IPv4 first. Agents differ by port rather than by IP
-    /// because macOS only has 127.0.0.1 and ::1 on loopback.
+    /// Returns the loopback addresses with the base port plus `offset`, IPv4 first.
+    ///
+    /// Each agent gets its own port rather than its own IP address, because the only loopback
+    /// addresses on macOS are 127.0.0.1 and ::1.
     fn addrs(&self, offset: usize) -> Vec<SocketAddr> {
         let port = self.port + u16::try_from(offset).expect("at most MOVED");
         let mut addrs = vec![(Ipv4Addr::LOCALHOST, port).into()];

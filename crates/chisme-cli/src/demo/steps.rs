@@ -20,7 +20,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The number of lifelines that each agent opens in a cluster of five.
 const LIFELINES: u64 = 3;
 
-/// The agent that is killed, and the agent that leaves.
+/// `VICTIM` is the index of the agent that is killed. `LEAVER` is the index of the agent that
+/// leaves gracefully.
 const VICTIM: usize = 2;
 const LEAVER: usize = 3;
 
@@ -56,7 +57,7 @@ pub(super) async fn play(env: &mut Environment) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Starts five agents. Their only seed is a name without records.
+/// Starts five agents whose only seed is a DNS name that has no records yet.
 async fn start(env: &mut Environment) -> anyhow::Result<()> {
     env.screen
         .begin_step("1. Five agents start. Their only seed is a DNS name without records.")?;
@@ -233,8 +234,8 @@ impl Step {
         }
     }
 
-    /// Returns how many seconds it took for all other agents to report `kind` about `peer`. Fails
-    /// if a report is missing, or if a running agent was reported down.
+    /// Returns the number of seconds until every other agent had reported an event of type `kind`
+    /// for `peer`. Fails if a report is missing, or if a running agent was reported down.
     fn last_report(&self, env: &Environment, kind: &EventKind, peer: &str) -> anyhow::Result<f64> {
         let mut times = BTreeMap::new();
         for event in self.events(env) {
@@ -252,7 +253,7 @@ impl Step {
     }
 }
 
-/// Formats a duration.
+/// Formats a duration in seconds, or in milliseconds if it is less than a second.
 fn short(seconds: f64) -> String {
     if seconds < 1.0 { format!("{:.0} ms", seconds * 1e3) } else { format!("{seconds:.2} s") }
 }

@@ -111,8 +111,8 @@ impl Screen {
         }
         let table = self.table();
         self.drawn = Some(table.lines().count());
-        // Turn off line wrapping while writing the table so that `drawn` is right on a narrow
-        // terminal.
+        // Turn off line wrapping while writing the table, so that it occupies exactly `drawn` lines
+        // even on a narrow terminal.
         text.push_str(&format!("\x1b[?7l{table}\x1b[?7h"));
         print(&text)
     }

@@ -10,8 +10,8 @@ use rand::seq::SliceRandom;
 use super::names;
 use crate::api::service_tags::has_tag;
 
-/// How long a service name stays in DNS after its last instance is gone. This avoids NXDOMAIN,
-/// which some clients never retry.
+/// How long a service name stays in DNS after its last instance is gone. Keeping the name avoids an
+/// NXDOMAIN response, after which some clients never retry.
 const SERVICE_RETENTION: Duration = Duration::from_secs(600);
 const MAX_RETAINED_SERVICES: usize = 1_024;
 
@@ -25,9 +25,11 @@ pub(super) struct Directory {
 /// Caches the DNS name indexes across queries, since most snapshot changes do not affect them.
 #[derive(Default)]
 pub(super) struct NameCache {
-    /// The last snapshot seen. Weak, because a strong reference would force the node to clone the
-    /// snapshot on every change. `Arc::make_mut` reallocates while a weak reference exists, so
-    /// comparing pointers is enough to detect a change.
+    /// The last snapshot seen.
+    ///
+    /// This is a weak reference because a strong one would force the node to clone the snapshot on
+    /// every change. `Arc::make_mut` moves the snapshot to a new allocation if a weak reference
+    /// exists, so comparing pointers is enough to detect a change.
     snapshot: Weak<Snapshot>,
     services: Arc<ServiceNames>,
     members: Arc<MemberNames>,
@@ -38,7 +40,7 @@ struct ServiceNames {
     /// The service names that `tree` was built from.
     source: Vec<String>,
     tree: Tree<KnownService>,
-    /// When the oldest service without instances expires from `tree`.
+    /// The next time at which a service without instances is due to be removed from `tree`.
     expires: Option<Instant>,
 }
 
@@ -46,8 +48,8 @@ struct ServiceNames {
 struct MemberNames {
     /// The member names that `tree` is built from, and whether each member is up.
     source: Vec<(NodeName, bool)>,
-    /// Maps each DNS name to the member's index in the snapshot, or to `None` if it is ambiguous.
-    /// Built lazily because most queries are for services.
+    /// Maps each DNS name to the member's index in the snapshot, or to `None` if several members
+    /// share the name. Built lazily because most queries are for services.
     tree: OnceLock<Tree<Option<usize>>>,
 }
 
@@ -106,8 +108,8 @@ impl NameCache {
 impl Directory {
     /// Looks up a member by DNS name, without the `node.DOMAIN` suffix.
     ///
-    /// Returns `None` if the name does not exist, and an empty list if it is ambiguous or only a
-    /// parent of other names.
+    /// Returns `None` if the name does not exist. Returns an empty list if the name is ambiguous,
+    /// or if it exists only because it has subdomains.
     pub(super) fn member(&self, name: &str) -> Option<Vec<&Member>> {
         let members = self.members.tree.get_or_init(|| members(&self.snapshot));
         match members.get(name) {
@@ -125,11 +127,13 @@ impl Directory {
         if let Some((name, protocol)) = queried.rsplit_once("._")
             && let Some(name) = name.strip_prefix('_')
         {
-            // `_NAME._tcp` as in RFC 2782. Consul allows a tag instead of the protocol.
+            // The name has the RFC 2782 form `_NAME._tcp`. Like Consul, accept a tag in place of
+            // the protocol.
             let tag = if matches!(protocol, "tcp" | "udp") { None } else { Some(protocol) };
             return self.select(self.services.tree.get(name)?, tag);
         }
-        // Service names may contain dots, so match the longest suffix. The remainder is a tag.
+        // Service names may contain dots, so find the longest suffix that names a service. Anything
+        // before that suffix is a tag.
         let mut name = queried;
         loop {
             if let Some(service) = self.services.tree.get(name) {
@@ -213,7 +217,8 @@ impl<T> Tree<T> {
 }
 
 impl Tree<KnownService> {
-    /// Carries over the services in `last` that have since disappeared, until they expire.
+    /// Copies the services that are in `last` but missing from this tree, unless their retention
+    /// period has ended.
     fn remember(&mut self, last: &Self, now: Instant) {
         let mut remembered = 0;
         for (name, service) in &last.0 {

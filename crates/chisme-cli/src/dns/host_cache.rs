@@ -13,10 +13,11 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 
-/// How long a lookup result stays fresh. Also the lookup timeout.
+/// How long a lookup result stays fresh. This is also used as the timeout for a lookup.
 const RESULT_LIFETIME: Duration = Duration::from_secs(5);
 
-/// How long a query waits for its lookups. Stub resolvers retry after five seconds.
+/// How long a query waits for its host name lookups. This is well below the five seconds after
+/// which stub resolvers retry.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 
 const MAX_HOSTS: usize = 1_024;
@@ -34,7 +35,7 @@ struct Host {
     ips: Vec<IpAddr>,
     /// When the last lookup began.
     started: Instant,
-    /// Closed when the last lookup finishes.
+    /// A channel that is closed when the last lookup finishes.
     lookup: watch::Receiver<()>,
     /// Whether queries should wait for the last lookup.
     is_awaited: bool,
@@ -42,7 +43,7 @@ struct Host {
     is_answered: bool,
 }
 
-/// In-flight lookups whose results could improve a response.
+/// In-flight host name lookups that may add addresses to a response.
 #[derive(Default)]
 pub(super) struct Pending(Vec<watch::Receiver<()>>);
 
@@ -108,9 +109,10 @@ impl Host {
         !self.is_resolving() && self.started.elapsed() >= RESULT_LIFETIME
     }
 
-    /// Returns whether queries should wait for the next lookup. They don't wait if the name was
-    /// looked up recently or its name server is failing. The name is then refreshed in the
-    /// background.
+    /// Returns whether queries should wait for the next lookup.
+    ///
+    /// If the name was looked up recently or its name server is failing, queries use the cached
+    /// addresses instead, and the lookup runs in the background.
     fn is_worth_waiting_for(&self) -> bool {
         self.is_answered && self.started.elapsed() >= 2 * RESULT_LIFETIME
     }

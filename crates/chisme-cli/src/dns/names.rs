@@ -27,7 +27,8 @@ pub(crate) fn is_host_name_of(text: &str, name: &NodeName) -> bool {
     text == name.as_str() || text.eq_ignore_ascii_case(&host_name(name))
 }
 
-/// Returns an address's label under `addr.DOMAIN`: its bytes in hex, as in Consul.
+/// Returns the label for `ip` under `addr.DOMAIN`. As in Consul, the label is the address's bytes
+/// in hexadecimal.
 pub(super) fn of_ip(ip: IpAddr) -> String {
     match ip {
         IpAddr::V4(ip) => format!("{:08x}", ip.to_bits()),
@@ -72,7 +73,8 @@ pub(super) fn of(text: &str) -> String {
 
 /// Maps DNS names to service names. `names` must be sorted and lowercase.
 ///
-/// If several services share a DNS name, an exact match wins. Otherwise the first service wins.
+/// If several services have the same DNS name, the service whose name needed no conversion wins. If
+/// there is no such service, the first one wins.
 pub(super) fn of_services<'a>(names: impl Iterator<Item = &'a str>) -> BTreeMap<String, &'a str> {
     let mut services = BTreeMap::new();
     for name in names {

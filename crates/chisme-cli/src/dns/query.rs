@@ -27,8 +27,8 @@ pub(super) struct Query {
     /// The queried name in lowercase, with NUL in place of each unsupported byte.
     pub(super) name: String,
     pub(super) kind: RecordType,
-    /// The question exactly as the client sent it. Many clients check that the response preserves
-    /// its case.
+    /// The question exactly as the client sent it. Many clients check that the response repeats the
+    /// name in the same letter case.
     pub(super) question: op::Query,
     pub(super) request: Metadata,
     pub(super) edns: Option<Edns>,

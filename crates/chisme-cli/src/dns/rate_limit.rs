@@ -12,11 +12,12 @@ use std::time::{Duration, Instant};
 /// How often the byte counts are reset.
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// The response budget per address and window, enough for about 500 typical responses.
+/// The maximum number of bytes sent to one address per window. This is enough for about 500 typical
+/// responses.
 const MAX_BYTES_PER_ADDRESS: usize = 64 * 1024;
 
-/// The response budget per window across all addresses, because an attacker can spoof every address
-/// in the victim's network.
+/// The maximum number of bytes sent to all addresses per window. The per-address limit is not
+/// enough, because an attacker can spoof every address in the victim's network.
 const MAX_BYTES: usize = 1024 * 1024;
 
 /// The maximum number of addresses that get full responses in a window.
@@ -60,8 +61,10 @@ impl RateLimit {
     }
 }
 
-/// Localhost is exempt from the limit: other hosts cannot spoof it, and a local resolver forwards
-/// all of its clients' queries from there.
+/// Returns whether `client` is localhost, which is exempt from the limit.
+///
+/// Other hosts cannot spoof this address. It may also belong to a local resolver that forwards
+/// queries for many clients.
 fn is_localhost(client: IpAddr) -> bool {
     client == Ipv4Addr::LOCALHOST || client == Ipv6Addr::LOCALHOST
 }
@@ -70,7 +73,8 @@ fn is_localhost(client: IpAddr) -> bool {
 mod tests {
     use super::*;
 
-    /// Returns how many bytes `clients` get in full responses of `size` bytes.
+    /// Simulates one query per entry in `clients`, each with a response of `size` bytes. Returns
+    /// the total number of bytes that `limit` allows.
     fn flood(limit: &mut RateLimit, clients: &[IpAddr], size: usize, now: Instant) -> usize {
         let mut sent = 0;
         for &client in clients {

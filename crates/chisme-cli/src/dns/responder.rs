@@ -18,8 +18,8 @@ use crate::agent::refusals::{Reason, Refusals};
 use crate::config::dns_domain::Domain;
 use crate::listener::source::Source;
 
-/// An instance's address can be a host name in the agent's own domain. This limits how many such
-/// names are resolved for one query.
+/// The maximum number of host names in the agent's own domain that are resolved for one query. An
+/// instance may use such a name as its address.
 const MAX_OWN_NAMES: usize = 32;
 
 /// Builds the responses to DNS queries.
@@ -61,7 +61,7 @@ impl Responder {
         Self { zone, refusals, view: Box::new(view), names: Mutex::default(), hosts: None }
     }
 
-    /// Enables resolving service addresses that are external host names.
+    /// Enables DNS lookups for services whose address is a host name outside the agent's domain.
     pub(super) fn with_hosts(self, hosts: HostCache) -> Self {
         Self { hosts: Some(hosts), ..self }
     }

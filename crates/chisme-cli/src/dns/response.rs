@@ -29,8 +29,8 @@ struct Entry {
     additionals: Vec<rr::Record>,
 }
 
-/// Encodes a response, dropping trailing records that do not fit, along with their addresses. Over
-/// UDP, dropping records sets the truncation flag, so that the client retries over TCP.
+/// Encodes a response. If it is too large, trailing answers are dropped together with their address
+/// records. Over UDP, this also sets the truncation flag so that the client retries over TCP.
 pub(super) fn write(query: &Query, answer: &Answer, zone: &Zone, transport: Transport) -> Vec<u8> {
     let mut metadata = Metadata::response_from_request(&query.request);
     metadata.response_code = answer.code;
@@ -57,8 +57,8 @@ pub(super) fn write(query: &Query, answer: &Answer, zone: &Zone, transport: Tran
     encode_longest_prefix(query, metadata, &entries, complete_len, limit)
 }
 
-/// Encodes as many entries as fit into `limit` bytes. `complete_len` is the length with all
-/// entries, if known.
+/// Encodes as many entries as fit into `limit` bytes. `complete_len` is the length of the
+/// untruncated response, if known.
 ///
 /// hickory's own truncation is unsuitable because it drops the OPT record and keeps SRV records
 /// without their addresses. Instead, an interpolation search finds how many entries fit. Entries
@@ -185,8 +185,8 @@ fn soa(owner: Name, query: &Query, zone: &Zone) -> rr::Record {
     rr::Record::from_rdata(owner, zone.ttl, RData::SOA(soa))
 }
 
-/// Returns the `domain` suffix of the queried name, in the client's letter case, because name
-/// compression is case-sensitive.
+/// Returns the `domain` suffix of the queried name. The client's letter case is preserved because
+/// name compression is case-sensitive.
 fn suffix(query: &Query, domain: &str) -> Name {
     query.question.name.trim_to(domain.split('.').count())
 }

@@ -115,7 +115,7 @@ impl Sockets {
             let udp = UdpSocket::bind(addr).await?;
             match socket::bind(udp.local_addr()?) {
                 Ok(tcp) => return Ok(Self { udp, tcp }),
-                // The ephemeral UDP port is taken for TCP, so try another port.
+                // The ephemeral port chosen for UDP is already in use for TCP, so try another one.
                 Err(_) if addr.port() == 0 && tries < PORT_TRIES => tries += 1,
                 Err(error) => return Err(error),
             }
@@ -209,8 +209,8 @@ async fn answer_datagrams(udp: UdpSocket, messages: UdpSocketState, mut responde
     }
 }
 
-/// Sends a reply from the query's destination address, since clients ignore replies from any other
-/// address.
+/// Sends a reply from the address that the query was sent to, since clients ignore replies from any
+/// other address.
 fn send_reply(udp: &UdpSocket, messages: &UdpSocketState, reply: &Reply, query: &RecvMeta) {
     let Some(message) = &reply.message else { return };
     let datagram = Transmit {
@@ -236,7 +236,8 @@ async fn answer_connections(listener: TcpListener, clients: Clients, respond: Ar
     served.await;
 }
 
-/// Answers a TCP connection's queries in order (RFC 7766), until it is closed or times out.
+/// Answers the queries on a TCP connection in order (RFC 7766), until the connection is closed or
+/// times out.
 async fn answer_connection(
     mut stream: TcpStream,
     client: Client,

@@ -269,7 +269,8 @@ fn long_answers_are_truncated_at_record_boundaries() {
     assert_ne!(targets, part_of_targets(&responder), "the part is random");
 }
 
-/// Returns the SRV targets in a TCP response that cannot hold all instances.
+/// Queries a service that has too many instances for one TCP response, and returns the SRV targets
+/// that fit.
 fn part_of_targets(responder: &Responder) -> Vec<Name> {
     let answer = tcp(responder, BILLING, RecordType::SRV);
     assert!(!answer.metadata.truncation, "no other way has more room");
@@ -304,7 +305,7 @@ fn negative_response_for_a_name_of_many_labels_stays_within_512_bytes() {
         Responder::new(&domain, "dc1", Duration::ZERO, Arc::new(Refusals::new()), move || {
             Some(Listing { snapshot: Arc::clone(&snapshot), is_complete: true })
         });
-    // Defeat name compression: hickory only remembers the first 64 labels.
+    // Use 70 labels to defeat name compression, since hickory only remembers the first 64.
     let queried = format!("{}service.{domain}.", "a.".repeat(70));
     let answer = resolve(&responder, &queried, RecordType::A, Transport::Udp, None);
     assert_eq!(answer.metadata.response_code, ResponseCode::NXDomain);

@@ -87,7 +87,8 @@ impl Zone {
         let domain = domain.to_string();
         let cluster = cluster.to_ascii_lowercase();
         let mut branches = Vec::new();
-        // Consul clients may include a datacenter in the name. The cluster name fills that role.
+        // Consul clients may include a datacenter in the queried name, so accept the cluster name
+        // as the datacenter.
         for place in [String::new(), format!("{cluster}."), format!("{cluster}.dc.")] {
             let services = format!("service.{place}{domain}");
             let members = format!("node.{place}{domain}");
@@ -178,7 +179,8 @@ impl Zone {
         limit: usize,
         resolve: Resolve<'_>,
     ) -> Option<Vec<Record>> {
-        // Take one more record than can fit so that the encoder sets the truncation flag.
+        // Take one more record than can fit, so that the encoder notices the overflow and sets the
+        // truncation flag.
         let max_records = limit / MIN_RECORD_BYTES + 1;
         match content {
             Content::Members => {

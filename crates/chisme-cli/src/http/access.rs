@@ -27,8 +27,8 @@ use crate::config::tokens::Tokens;
 /// The path prefixes that are only allowed on the Unix socket.
 const SOCKET_ONLY_PATHS: [&str; 2] = ["/v1/keys", "/v1/block"];
 
-/// The path prefix of message subscriptions. Unlike other reads, they are subject to the token
-/// check, because messages may be confidential.
+/// The path prefix for message subscriptions. Unlike other read requests, subscriptions are subject
+/// to the token check, because messages may be confidential.
 const MESSAGES_PATH: &str = "/v1/messages/";
 
 /// How often an open subscription checks that its token is still in the token file.
@@ -109,7 +109,8 @@ pub(super) async fn authorize(
         Operation::Read => Ok(()),
         Operation::Administer => Err(Denied::SocketOnly),
         Operation::Write if !may_write => Err(Denied::ReadOnly),
-        // Prevent cross-site request forgery: browsers send `Origin` with every write request.
+        // Browsers send `Origin` with every write request, so rejecting such requests prevents
+        // cross-site request forgery.
         Operation::Write if request.headers().contains_key(header::ORIGIN) => Err(Denied::WebPage),
         Operation::Write | Operation::Subscribe => match &agent.token_file {
             Some(file) => check_token(file, &credentials).await,
@@ -191,8 +192,9 @@ fn is_allowed_host(headers: &HeaderMap) -> bool {
     host == "localhost" || host.parse::<IpAddr>().is_ok()
 }
 
-/// The tokens from a request's `X-Consul-Token` header, bearer authorization and `token` parameter.
-/// One valid token is enough because a proxy may add its own `Authorization` header.
+/// The tokens from a request's `X-Consul-Token` header, `Authorization` header and `token` query
+/// parameter. Only one of them needs to be valid, because a proxy may add its own `Authorization`
+/// header.
 struct Credentials(Vec<Vec<u8>>);
 
 impl Credentials {

@@ -12,7 +12,8 @@ use crate::agent::registry::handle::RegistryError;
 use crate::api::status::Problem;
 use crate::process::panics::Panicked;
 
-/// Builds a JSON error response. The error is also attached as an extension, for `refusal_log`.
+/// Builds a JSON error response. The error is also attached as a response extension so that
+/// `refusal_log` can read it.
 pub(crate) fn problem(status: StatusCode, error: impl Into<String>) -> Response {
     let problem = Problem { error: error.into() };
     (status, Extension(problem.clone()), Json(problem)).into_response()

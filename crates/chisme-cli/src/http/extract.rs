@@ -18,7 +18,8 @@ use crate::agent::state::AgentState;
 #[derive(Clone)]
 pub(super) struct HandlerState {
     pub(super) agent: Arc<AgentState>,
-    /// Serializes status reports so that concurrent clients cannot fill the node's request queue.
+    /// Ensures that only one status report is built at a time, so that concurrent clients cannot
+    /// fill the node's request queue.
     pub(super) reporting: Arc<Mutex<()>>,
     pub(super) access: Access,
 }

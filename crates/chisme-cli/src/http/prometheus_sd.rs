@@ -53,7 +53,8 @@ pub(super) async fn targets_of_service(
     answer(&shared, Some(&name))
 }
 
-/// Lists instances in any status, because a failing service's metrics matter most.
+/// Returns the scrape targets for the service `name`, or for all services. Instances are included
+/// regardless of status, because metrics matter most when a service is failing.
 fn answer(shared: &HandlerState, name: Option<&str>) -> Response {
     let snapshot = match shared.agent.catalog.listing().and_then(Listing::complete) {
         Ok(snapshot) => snapshot,
@@ -66,7 +67,8 @@ fn answer(shared: &HandlerState, name: Option<&str>) -> Response {
 }
 
 impl TargetGroup {
-    /// Returns `None` if the instance has no port or no address.
+    /// Creates the target group for `instance`. Returns `None` if the instance has no port or no
+    /// address.
     fn new(instance: Instance) -> Option<Self> {
         let addr = instance.authority()?;
         let Instance { member, service } = instance;

@@ -73,8 +73,11 @@ fn route_of(request: &Request) -> String {
     segments.join("/")
 }
 
-/// Redacts the quoted values in an error message, such as a check URL with a password. Keeps short
-/// words such as field names, unless serde reports them as an unexpected string value.
+/// Redacts the quoted values in an error message, since they may contain secrets such as a password
+/// in a check URL.
+///
+/// Short words such as field names are kept, unless serde reports them as an unexpected string
+/// value.
 fn without_values(error: &str) -> String {
     let unescaped = error.replace(r"\\", "?").replace(r#"\""#, "?");
     let mut safe = String::new();

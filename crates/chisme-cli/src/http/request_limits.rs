@@ -17,7 +17,8 @@ use crate::agent::clock::within;
 /// ports.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// The maximum request body size, which fits the largest record plus JSON quoting and escapes.
+/// The maximum request body size. This is enough for the largest record, including the overhead of
+/// JSON quoting and escaping.
 const MAX_BODY_BYTES: usize = 4 * chisme::MAX_RECORD_BYTES;
 
 /// Middleware that enforces the body size limit, the body timeout and the handler timeout.

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use chisme::{Cluster, Instance, Member, Snapshot};
 
-/// The minimum time between measurements, each of which has to compare all members.
+/// The minimum time between measurements. Measuring is expensive because it compares every member
+/// across two snapshots.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The approximate size of one entry in a snapshot's service index, allowing for half-empty map
@@ -27,7 +28,8 @@ pub(super) struct ResponseMemory {
 }
 
 impl ResponseMemory {
-    /// Creates an estimate for a body that holds `cluster`'s current snapshot, plus `own_bytes`.
+    /// Creates an estimate for a body that holds `cluster`'s current snapshot and `own_bytes` bytes
+    /// of other data.
     pub(super) fn new(cluster: &Cluster, snapshot: &Arc<Snapshot>, own_bytes: usize) -> Self {
         Self {
             cluster: cluster.clone(),

@@ -82,10 +82,11 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Creates a server. `name` labels its worker thread and metrics.
+    /// Creates a server. `name` is used to label its worker thread and metrics.
     ///
     /// # Errors
-    /// If the system cannot start a thread.
+    ///
+    /// Fails if the worker thread cannot be spawned.
     pub(crate) fn new(
         name: &'static str,
         router: Router,
@@ -115,7 +116,7 @@ impl Server {
     }
 }
 
-/// Serves a single request on `stream`. Passes the [`Client`] and [`Connection`] to handlers as
+/// Serves a single request on `stream`. Handlers can access the [`Client`] and [`Connection`] as
 /// request extensions.
 pub(crate) async fn serve_connection<S>(
     stream: S,

@@ -30,8 +30,10 @@ impl Exclusion {
     }
 }
 
-/// Returns the instances grouped by service, optionally only for `name`. Omits instances on another
-/// host's loopback address because a client would connect to its own host instead.
+/// Returns the instances grouped by service. If `name` is given, only that service is included.
+///
+/// Instances that listen on another host's loopback address are omitted, because a client using
+/// that address would connect to its own host.
 pub(super) fn by_service<'a>(snapshot: &'a Snapshot, name: Option<&str>) -> Vec<Vec<&'a Instance>> {
     match name {
         Some(name) => vec![in_reach(snapshot.all_instances(name))],
@@ -57,11 +59,11 @@ pub(super) fn all<'a>(instances: &[&'a Instance]) -> Vec<Entry<'a>> {
     entries
 }
 
-/// Returns a service's nearest instances among those that the Consul API reports as passing.
+/// Returns the nearest of the instances that the Consul API reports as passing.
 pub(super) fn passing<'a>(instances: &[&'a Instance], preference: &Preference) -> Vec<Entry<'a>> {
-    // The first pass drops suspect and unreachable instances, unless they make up too much of the
-    // service. That share is computed with the `Warning` instances included, so those are removed
-    // only afterwards. The second pass picks the nearest of the remaining instances.
+    // The first call to `best` drops suspect and unreachable instances, unless they make up too
+    // large a fraction of the service. `Warning` instances must count toward the total, so remove
+    // them only after that call. The second call picks the nearest of the remaining instances.
     let mut passing = select::best(instances, &Preference::default());
     passing.retain(|one| one.service.status == ServiceStatus::Running);
     let nearest = select::best(&passing, preference);

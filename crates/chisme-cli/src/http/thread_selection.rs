@@ -61,8 +61,8 @@ fn send_in_turns(mut response: Response, client: Client) -> Response {
 }
 
 impl Chunks {
-    /// Returns the next chunk and the remaining body. hyper polls for it once the previous chunk
-    /// has been written to the socket.
+    /// Returns the next chunk and the rest of the body. hyper asks for the next chunk once the
+    /// previous one has been written to the socket.
     async fn next(self) -> Result<Option<(Bytes, Self)>, BoxError> {
         let client = self.client.clone();
         client.set_memory(self.retained_bytes());

@@ -11,22 +11,24 @@ use crate::process::os::DirWatch;
 use crate::runtime_dir::directory::RuntimeDir;
 use crate::runtime_dir::location::session_parents;
 
-/// The delay after a change, so that `rm -r` can finish before the agent creates its files again.
+/// How long to wait after a change, so that an `rm -r` in progress can finish before the agent
+/// recreates its files.
 const SETTLE_TIME: Duration = Duration::from_millis(250);
 
 /// The minimum time between rescans, and the poll interval when inotify is unavailable.
 const MIN_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The maximum time between rescans. Some changes produce no inotify event, such as a killed
-/// sibling or a renamed parent directory.
+/// The maximum time between rescans. Periodic rescans are needed because inotify does not report
+/// every change, such as another agent being killed or a parent directory being renamed.
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Spawns a task that signals whenever the runtime directory or `files` may have changed. `named`
 /// is the `--runtime-dir` setting.
 ///
-/// Call this before the node opens its sockets. The kernel closes a killed process's descriptors
-/// from highest to lowest, and closing an inotify instance takes milliseconds. The lifeline sockets
-/// must close first, so that peers detect the crash without that delay.
+/// Call this before the node opens its sockets, so that they get higher file descriptors than the
+/// inotify instance. When a process is killed, the kernel closes its descriptors from highest to
+/// lowest, and closing an inotify instance takes milliseconds. If the lifeline sockets were closed
+/// after it, peers would detect the crash that much later.
 pub(super) fn follow(named: Option<PathBuf>, files: Vec<PathBuf>) -> watch::Sender<()> {
     let changes = watch::Sender::new(());
     let dirs = DirWatch::new().inspect_err(|error| {
@@ -51,8 +53,8 @@ async fn signal_changes(
             continue;
         };
         if has_changed {
-            // Rescan once more even without an event, because a login mounts the session directory
-            // some time after creating it.
+            // Rescan once more even if no event arrives. At login, the session directory is created
+            // first and only mounted some time later.
             sleep(MIN_INTERVAL).await;
             has_changed = timeout(Duration::ZERO, dirs.changed(is_relevant)).await.is_ok();
             continue;
@@ -75,8 +77,8 @@ fn add_watches(dirs: &DirWatch, named: Option<&Path>, files: &[PathBuf]) -> bool
         }
     }
     if named.is_none() {
-        // Watch for logins, which move the default runtime directory. Ignore errors because these
-        // paths do not exist on a host without login sessions.
+        // Watch for new login sessions, which change the location of the default runtime directory.
+        // Ignore errors because these paths do not exist on a host without login sessions.
         for parent in session_parents() {
             _ = dirs.add(&parent);
         }
@@ -85,8 +87,8 @@ fn add_watches(dirs: &DirWatch, named: Option<&Path>, files: &[PathBuf]) -> bool
     dirs.add(dir.path()).is_ok()
 }
 
-/// Filters out state files and temporary files, which change with every tag update and health check
-/// result.
+/// Returns whether a change to this file should trigger a rescan. State files and temporary files
+/// are ignored because they change with every tag update and health check result.
 fn is_relevant(file_name: &str) -> bool {
     !matches!(file_name.rsplit_once('.'), Some((_, "saved" | "new")))
 }

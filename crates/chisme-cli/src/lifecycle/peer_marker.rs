@@ -47,8 +47,8 @@ impl PeerMarker {
             return;
         }
         let path = self.path.clone();
-        // Write in the background, so that a slow disk cannot stall the health checks and control
-        // socket that share this thread.
+        // Write in the background so that a slow disk cannot block this thread, which also runs the
+        // health checks and serves the control socket.
         let result =
             in_background(
                 move || {
@@ -64,8 +64,8 @@ impl PeerMarker {
     }
 }
 
-/// Returns whether there is another member that has not left. Down members count because they may
-/// be merely unreachable and will try to reconnect.
+/// Returns whether there is another member that has not left. Members that are down are included,
+/// because they may only be unreachable and will try to reconnect.
 fn has_peers(snapshot: &Snapshot) -> bool {
     let mut all = snapshot.members().iter().chain(snapshot.departed());
     all.any(|member| !member.is_local && member.state != MemberState::Left)

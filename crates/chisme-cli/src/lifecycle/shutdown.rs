@@ -14,8 +14,8 @@ use crate::agent::state::AgentState;
 use crate::process::signals::{SignalRequest, Signals};
 use crate::process::systemd;
 
-/// Signals within this window count as one because `timeout(1)` signals both the process and its
-/// process group.
+/// The window within which repeated signals are treated as one. `timeout(1)` signals both the
+/// process and its process group, so the agent receives the signal twice.
 const REPEATED_SIGNAL_WINDOW: Duration = Duration::from_millis(100);
 
 pub(super) fn exit_code(ended: Result<(), Ended>, name: &NodeName) -> anyhow::Result<ExitCode> {

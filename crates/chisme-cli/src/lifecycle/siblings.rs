@@ -10,12 +10,15 @@ use tokio::sync::watch;
 use crate::runtime_dir::directory::RuntimeDir;
 use crate::runtime_dir::node_file::NodeFile;
 
-/// A directory modified this recently is reread even if its mtime is unchanged, because two changes
-/// can share a timestamp.
+/// How long after a modification the directory is reread even if its mtime is unchanged. Two
+/// changes in quick succession can have the same timestamp.
 const MTIME_GRANULARITY: Duration = Duration::from_secs(5);
 
-/// Scans the runtime directory for sibling nodes. Uses blocking I/O because a few system calls on
-/// an in-memory file system are cheaper than another thread.
+/// Scans the runtime directory for siblings, which are other agents on this host in the same
+/// cluster.
+///
+/// Uses blocking I/O because a few system calls on an in-memory file system are cheaper than
+/// handing the work to another thread.
 pub(crate) struct Siblings {
     /// The `--runtime-dir` setting, if any.
     runtime_dir: Option<PathBuf>,
@@ -46,7 +49,7 @@ impl Siblings {
         self.files.iter().filter_map(sibling).collect()
     }
 
-    /// Rescans and updates `current` whenever `changes` fires.
+    /// Rescans the directory and updates `current` whenever `changes` is notified.
     pub(crate) async fn follow(
         mut self,
         mut changes: watch::Receiver<()>,

@@ -79,7 +79,7 @@ pub(crate) fn run(argv: &[OsString]) -> anyhow::Result<ExitCode> {
         }
         None => None,
     };
-    // Make the files that the agent creates private to this user.
+    // Ensure that only this user can access the files that the agent creates.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let ended = runtime.block_on(run_node(settings, cookies, versions, stdout.clone()));
@@ -228,8 +228,9 @@ async fn finish_node(ended: &Result<(), Ended>, cluster: &Cluster, record_events
     if ended.is_ok() {
         _ = tokio::time::timeout(LAST_EVENTS_TIMEOUT, record_events).await;
     } else {
-        // Stop the node before its candidacies are dropped. Otherwise it would release its votes,
-        // and a successor could start while this leader's program is still running.
+        // Stop the node before its election candidacies are dropped. Otherwise it would release its
+        // votes, and a new leader could start while the program that this node runs as leader is
+        // still running.
         cluster.stop().await;
     }
 }

@@ -38,10 +38,11 @@ struct Slot {
 }
 
 impl Clients {
-    /// Starts the worker thread of a listener. `name` labels the thread and the metrics.
+    /// Starts the worker thread of a listener. `name` is used to label the thread and the metrics.
     ///
     /// # Errors
-    /// If the system cannot start a thread.
+    ///
+    /// Fails if the thread cannot be spawned.
     pub(crate) fn new(name: &'static str, max_connections: usize) -> io::Result<Self> {
         let connections = Connections::new(name, descriptors::scale_to_limit(max_connections));
         Ok(Self { connections: Arc::new(Mutex::new(connections)), worker: Worker::start(name)? })
@@ -123,7 +124,7 @@ impl Client {
         self.0.source
     }
 
-    /// Waits for this address's turn, then runs `work` on the worker thread.
+    /// Waits until it is the turn of this client's address, then runs `work` on the worker thread.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -131,8 +132,8 @@ impl Client {
         self.0.clients.worker.run(&self.0.turn, work).await
     }
 
-    /// Runs a future on the worker thread. Each poll uses one of this address's turns, so an idle
-    /// future uses none.
+    /// Runs a future on the worker thread. Client addresses take turns on that thread, and each
+    /// poll counts as one turn, so an idle future does not hold up other requests.
     pub(crate) async fn drive<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,

@@ -14,8 +14,8 @@ use tokio::sync::oneshot;
 use super::source::Source;
 use super::worker::Turn;
 
-/// The memory limit for a listener's unsent responses. Each response is charged at most half of the
-/// limit, so even a larger response can still be sent.
+/// The memory limit for a listener's unsent responses. A single response counts for at most half of
+/// this limit, so a response that exceeds the limit can still be sent.
 const MAX_MEMORY_BYTES: usize = 16 * 1024 * 1024;
 
 const EVICTED_METRIC: &str = "chisme_client_connections_evicted_total";
@@ -110,7 +110,8 @@ impl Connections {
     pub(super) fn set_memory(&mut self, id: Id, bytes: usize) {
         let Some(group) = self.by_source.get_mut(&id.source) else { return };
         let Some(connection) = group.connections.get_mut(&id.number) else { return };
-        // Cap the accounted size, or a response larger than the limit would always evict itself.
+        // Cap the recorded size. Otherwise a response larger than the limit would always cause its
+        // own connection to be evicted.
         let bytes = bytes.min(MAX_MEMORY_BYTES / 2);
         self.memory = self.memory - connection.memory + bytes;
         group.memory = group.memory - connection.memory + bytes;

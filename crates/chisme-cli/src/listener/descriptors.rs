@@ -3,12 +3,12 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// The open file limit that the agent aims for. Client connections use up to two thirds of it, and
-/// an accept burst briefly uses another quarter.
+/// The open file limit that the agent requests. Client connections use up to two thirds of the
+/// limit, and a batch of newly accepted connections can briefly use another quarter.
 pub(crate) const TARGET_LIMIT: u64 = 4096;
 
-/// Raises the soft open file limit, often only 1,024, to [`TARGET_LIMIT`] or the hard limit,
-/// whichever is lower.
+/// Raises the soft limit on open files to [`TARGET_LIMIT`] or to the hard limit, whichever is
+/// lower. The default soft limit is often only 1,024.
 pub(crate) fn raise_limit() {
     if available() == TARGET_LIMIT {
         return;

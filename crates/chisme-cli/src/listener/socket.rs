@@ -19,7 +19,8 @@ const MAX_UNSENT_BYTES: u32 = 16 * 1024;
 /// Spawns a thread with its own tokio runtime, which runs until the process exits.
 ///
 /// # Errors
-/// If the system is out of threads or file descriptors.
+///
+/// Fails if the system is out of threads or file descriptors.
 pub(crate) fn spawn_runtime(name: &str) -> io::Result<Handle> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();

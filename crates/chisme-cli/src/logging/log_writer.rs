@@ -163,7 +163,8 @@ mod tests {
         let (_go, wait) = channel();
         let lines = LogWriter::to("test", Stuck(wait)).expect("started");
         for _ in 0..MAX_WAITING_LINES + 10 {
-            // Use buffer-sized lines, or the writer thread would dequeue several before it blocks.
+            // Make each line as large as the write buffer. Otherwise the writer thread would
+            // dequeue several lines before blocking.
             lines.send(vec![b'\n'; MAX_WRITE_BYTES]);
         }
         // The writer thread may already have taken one line.

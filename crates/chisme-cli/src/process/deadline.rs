@@ -19,11 +19,13 @@ use rustix::net::{
     SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
 };
 
-/// The longest that the supervisor waits before rechecking the clock. One long wait could overshoot
-/// the deadline, because timeouts pause while the host is suspended but the lease does not.
+/// The maximum time that the supervisor waits before rechecking the clock.
+///
+/// A single long wait could overshoot the deadline, because timers stop while the host is
+/// suspended, whereas the leader's lease continues to run out.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// An encoded [`Deadline`]: both fields as little-endian nanoseconds.
+/// A [`Deadline`] with each of its two fields encoded as a little-endian number of nanoseconds.
 type Message = [[u8; 8]; 2];
 
 /// When a leader's program has to stop.
@@ -101,7 +103,8 @@ pub(crate) struct DeadlineReceiver {
 }
 
 impl DeadlineReceiver {
-    /// Takes the channel from standard input. Also returns the standard input for the program.
+    /// Creates the receiver from this process's standard input. Also returns the file descriptor to
+    /// use as the supervised program's standard input.
     pub(crate) fn from_stdin() -> io::Result<(Self, OwnedFd)> {
         let socket = UnixStream::from(stdin().as_fd().try_clone_to_owned()?);
         let mut message = Message::default();
@@ -125,8 +128,8 @@ impl DeadlineReceiver {
     /// Blocks until the deadline has passed, or `chisme run` has ended the term or exited.
     pub(crate) fn wait_for_end_of_term(&self) {
         loop {
-            // Read pending extensions before checking the deadline because they may have arrived
-            // while this process was frozen.
+            // Read any new deadlines before checking for expiry, because the term may have been
+            // extended while this process was frozen.
             let wait = self.deadline().time_left();
             match self.receive(wait.clamp(Duration::from_millis(1), CLOCK_CHECK_INTERVAL)) {
                 Ok(deadline) => *self.deadline.lock() = deadline,
@@ -146,7 +149,7 @@ impl DeadlineReceiver {
         }
     }
 
-    /// Blocks until the grace period after the term has elapsed.
+    /// Blocks until the end of the grace period that follows the term.
     pub(crate) fn wait_for_stop_time(&self) {
         while !self.deadline().time_to_stop().is_zero() {
             std::thread::sleep(self.deadline().time_to_stop().min(CLOCK_CHECK_INTERVAL));

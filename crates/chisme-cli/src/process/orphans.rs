@@ -9,7 +9,8 @@ use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
 
 use super::os;
 
-/// How long to wait for a killed process. A process stuck in disk I/O can outlast even SIGKILL.
+/// How long to wait for a killed process to exit. Even SIGKILL does not terminate a process while
+/// it is stuck in disk I/O.
 const REAP_TIMEOUT: Duration = Duration::from_secs(10);
 const REAP_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -18,8 +19,8 @@ const REAP_INTERVAL: Duration = Duration::from_millis(10);
 /// On Linux, this finds all orphans. On other systems, it finds only those in the process groups
 /// that the caller specifies.
 pub(crate) struct Orphans {
-    /// Processes to leave alone because they predate the program. One example is the agent in
-    /// `chisme agent & exec chisme run`.
+    /// Processes that must not be terminated because they were already running before the
+    /// supervised program started. One example is the agent in `chisme agent & exec chisme run`.
     unrelated: Vec<Pid>,
 }
 

@@ -21,7 +21,8 @@ pub(crate) fn run_as_init() -> Option<ExitCode> {
     if !getpid().is_init() {
         return None;
     }
-    // This process may have the cookie in its environment or arguments, so protect it too.
+    // Disable core dumps in this process too, since its environment or arguments may contain the
+    // cookie.
     disable_core_dumps();
     // Install handlers because the kernel drops unhandled signals sent to PID 1.
     let mut received = SignalsInfo::<WithOrigin>::new(AGENT_SIGNALS.map(Signal::as_raw)).ok()?;
@@ -31,8 +32,8 @@ pub(crate) fn run_as_init() -> Option<ExitCode> {
     std::thread::spawn(move || {
         for origin in received.forever() {
             let signal = AGENT_SIGNALS.into_iter().find(|one| one.as_raw() == origin.signal);
-            // Skip signals without a sender, such as Ctrl-C, which the child gets directly from the
-            // terminal.
+            // Don't forward a signal that has no sender, such as Ctrl-C. The child receives it
+            // directly from the terminal.
             if let (Some(signal), Some(_sender)) = (signal, origin.process) {
                 _ = kill_process(child, signal);
             }

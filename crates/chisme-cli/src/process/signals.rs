@@ -14,8 +14,8 @@ use tokio::time::{sleep, timeout};
 
 use super::os;
 
-/// The maximum expected gap between a terminal closing and its SIGHUP, which can come in either
-/// order.
+/// The maximum expected time between the terminal closing and SIGHUP arriving. Either can happen
+/// first.
 const TERMINAL_CLOSE_DELAY: Duration = Duration::from_millis(100);
 
 /// How often to poll the terminal if the session leader cannot be watched.

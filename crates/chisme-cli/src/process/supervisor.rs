@@ -40,8 +40,8 @@ pub(crate) const FORWARDED_SIGNALS: [Signal; 6] =
 /// The signals that ask the program to exit.
 pub(crate) const TERMINATING_SIGNALS: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
 
-/// The grace period before SIGKILL. Applies to a service's program after `chisme run` is killed,
-/// and to the processes that the program leaves behind.
+/// The grace period before SIGKILL is sent. It applies to a service's program if `chisme run` is
+/// killed, and to any processes that the program leaves behind.
 pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An exit status above this value means that the program was killed by a signal.
@@ -77,16 +77,16 @@ impl Program {
     }
 }
 
-/// Returns whether `chisme run` (PID `run`) is the terminal's foreground job. If so, a service
-/// joins its process group, so that it can read from the terminal and receive Ctrl-C.
+/// Returns whether `chisme run`, whose PID is `run`, is the terminal's foreground job. If so, a
+/// service runs in the same process group so that it can read from the terminal and receive Ctrl-C.
 fn has_terminal(run: Option<Pid>) -> bool {
     run.is_some() && run == process_group() && tcgetpgrp(stdin()).ok() == run
 }
 
-/// Returns the signals to forward, leaving out SIGHUP under `nohup`.
+/// Returns the signals to forward. SIGHUP is excluded when running under `nohup`.
 ///
-/// SIGINT is forwarded even if it was ignored, as in a shell's background job, because a SIGINT
-/// sent explicitly to `chisme run` is meant for the program.
+/// SIGINT is included even if this process started with it ignored, as a shell's background jobs
+/// do. A SIGINT sent explicitly to `chisme run` is still meant for the program.
 pub(crate) fn forwarded() -> Vec<i32> {
     let mut signals = FORWARDED_SIGNALS.map(Signal::as_raw).to_vec();
     if ignores_hangup() {
@@ -109,9 +109,9 @@ pub(crate) fn supervise(
 ) -> anyhow::Result<ExitCode> {
     let parent = i32::try_from(parent).ok().and_then(Pid::from_raw);
     let received = SignalsInfo::<WithOrigin>::new(forwarded())?;
-    // Catch SIGTTIN and SIGTTOU so that they do not suspend the supervisor. If the program uses the
-    // terminal from the background, they are sent to its whole process group, which may include the
-    // supervisor.
+    // Catch SIGTTIN and SIGTTOU so that they do not suspend the supervisor. If the program accesses
+    // the terminal from the background, the kernel sends these signals to the program's whole
+    // process group, which may include the supervisor.
     for signal in [Signal::TTIN, Signal::TTOU] {
         signal_hook::flag::register(signal.as_raw(), Arc::default())?;
     }

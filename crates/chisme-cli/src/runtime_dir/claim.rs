@@ -17,8 +17,8 @@ use super::node_file::{NodeFile, read_node, replace_file};
 /// The longest Unix socket path that all supported systems accept, in bytes.
 pub(super) const MAX_SOCKET_PATH: usize = 103;
 
-/// An exclusive claim on a node name in a runtime directory. Removes the control socket and node
-/// file on drop.
+/// An exclusive claim on a node name in a runtime directory. Dropping the claim removes the control
+/// socket and the node file.
 #[derive(Debug)]
 pub(crate) struct Claim {
     pub(super) json: PathBuf,
@@ -26,10 +26,12 @@ pub(crate) struct Claim {
 }
 
 impl RuntimeDir {
-    /// Claims `name` by creating its control socket, with mode 0600.
+    /// Claims `name` by creating its control socket with mode 0600.
     ///
     /// # Errors
-    /// If an agent with that name is already running here, or the socket cannot be created.
+    ///
+    /// Fails if a running agent has already claimed the name in this directory, or if the socket
+    /// cannot be created.
     pub(crate) fn claim(&self, name: &NodeName) -> anyhow::Result<(Claim, UnixListener)> {
         let stem = self.stem(name.as_str())?;
         let json = self.path.join(format!("{stem}.json"));
@@ -45,8 +47,8 @@ impl RuntimeDir {
                  --runtime-dir for another cluster"
             );
         }
-        // Create the `Claim` only after the check above. Dropping it on that error path would
-        // delete the running agent's files.
+        // Create the `Claim` only after checking that the name is free. Otherwise the early return
+        // above would drop the `Claim` and delete the running agent's files.
         let claim = Claim { json, socket };
         claim.remove_files();
         let listener = UnixListener::bind(&claim.socket).with_context(|| {

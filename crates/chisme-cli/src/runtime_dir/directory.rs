@@ -22,11 +22,13 @@ pub(crate) struct RuntimeDir {
 }
 
 impl RuntimeDir {
-    /// Opens the `named` directory, or else the default. Creates it with mode 0700 if it is
-    /// missing.
+    /// Opens the directory given by `named`, or the default directory if `named` is `None`. Creates
+    /// it with mode 0700 if it is missing.
     ///
     /// # Errors
-    /// If the directory is a symlink, is owned by another user, or is writable by other users.
+    ///
+    /// Fails if the directory is a symlink, is owned by another user, or is writable by other
+    /// users.
     pub(crate) fn open(named: Option<&Path>) -> anyhow::Result<Self> {
         let path = match named {
             Some(path) => path.to_owned(),

@@ -25,8 +25,8 @@ pub(super) fn existing_default() -> Option<PathBuf> {
     }
 }
 
-/// Returns an agent's default directory. In `/tmp`, also tries to create it, and falls back to a
-/// random name if the usual name is taken.
+/// Returns an agent's default runtime directory. If the directory is in `/tmp`, this also tries to
+/// create it, falling back to a random name if the usual name is taken.
 pub(super) fn default_for_agent() -> PathBuf {
     if let Some(path) = in_session().or_else(find_in_temp_dir) {
         return path;

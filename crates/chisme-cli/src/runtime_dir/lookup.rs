@@ -14,10 +14,12 @@ use super::no_agent_hint::no_agent_message;
 impl RuntimeDir {
     /// Opens the runtime directory for a client command, without creating it.
     ///
-    /// Root may name another user's directory, except in a world-writable location such as `/tmp`,
-    /// where an attacker could have created it to capture root's cookies.
+    /// The root user may specify another user's directory, unless it is in a world-writable
+    /// location such as `/tmp`. An attacker could have created such a directory to capture the
+    /// cookies that root sends.
     ///
     /// # Errors
+    ///
     /// Same as [`open`](Self::open). A missing directory is reported as "no agent is running".
     pub(crate) fn find(named: Option<&Path>) -> anyhow::Result<Self> {
         let path = match named {
@@ -56,7 +58,8 @@ impl RuntimeDir {
     }
 }
 
-/// Returns whether any user could have created `path`, as in `/tmp`.
+/// Returns whether `path` is in a world-writable directory such as `/tmp`, where any user could
+/// have created it.
 fn is_in_public_folder(path: &Path) -> bool {
     let Ok(path) = path.canonicalize() else { return true };
     for folder in path.ancestors().skip(1) {

@@ -16,7 +16,8 @@ pub(super) fn no_agent_message(path: &Path) -> String {
     if path != location::existing_default().unwrap_or_else(location::preferred) {
         return plain;
     }
-    // Search the kernel's socket table, which is world-readable, unlike other users' directories.
+    // Other users' runtime directories are private, so look for their agents in the kernel's socket
+    // table, which anyone can read.
     let sockets = os::unix_socket_table();
     let Some((user, dir)) = agent_elsewhere(&sockets, path) else { return plain };
     // Verify the owner because anyone can create a directory named after another user's ID.
@@ -49,8 +50,8 @@ pub(super) fn agent_elsewhere<'a>(sockets: &'a str, path: &Path) -> Option<(u32,
     None
 }
 
-/// Returns the ID of the user whose default runtime directory is `dir`. The system directory maps
-/// to root, who can always query its agent.
+/// Returns the ID of the user whose default runtime directory is `dir`. For the system directory,
+/// returns root's ID, because root can always query the agent there.
 fn user_of(dir: &str) -> Option<u32> {
     if dir == SYSTEM_DIR {
         return Some(0);

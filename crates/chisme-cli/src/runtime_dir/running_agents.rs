@@ -79,11 +79,12 @@ impl RuntimeDir {
         nodes
     }
 
-    /// Returns the control socket path of the `wanted` agent (`node1` or `node1@host`). Defaults to
-    /// the only running agent.
+    /// Returns the control socket path of the agent named `wanted` (`node1` or `node1@host`). If
+    /// `wanted` is `None`, selects the only running agent.
     ///
     /// # Errors
-    /// If no agent matches, or several do. The error lists the choices.
+    ///
+    /// Fails unless exactly one agent matches. The error lists the agents to choose from.
     pub(crate) fn select(&self, wanted: Option<&str>) -> anyhow::Result<PathBuf> {
         let all = self.nodes();
         if all.is_empty() {

@@ -227,7 +227,8 @@ export class History {
     const last = this.wrong.at(-1);
     if (last[0] === Math.max(event.at, 0)) last[1] = views.wrong;
     else if (last[1] !== views.wrong) this.wrong.push([event.at, views.wrong]);
-    // Exclude cluster formation from the peak because nearly all views are wrong then.
+    // Leave the initial cluster formation out of the peak, because nearly all views are wrong
+    // during that phase.
     if (event.at > 0) this.mostWrong = Math.max(this.mostWrong, views.wrong);
   }
 
@@ -308,8 +309,8 @@ export class History {
   }
 
   logMissed({ at, receiver }) {
-    // Nodes report possibly missed messages whenever a member joins or goes down. Hide these
-    // reports until a message has actually been sent.
+    // Whenever a member joins or goes down, nodes report that they may have missed messages. Hide
+    // these reports until a message has actually been sent.
     if (this.messages.length === 0) return;
     const key = "missed";
     let line = this.openLines.get(key);

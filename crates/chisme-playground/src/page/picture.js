@@ -165,7 +165,7 @@ export function drawTrack(canvas, history, faults, end, span) {
   brush.fillStyle = css("--accent");
   faults.forEach(({ from, to }, place) => {
     const until = Math.min(to ?? end, span);
-    // Draw instantaneous faults more opaquely, since they are only a thin mark.
+    // Use a higher opacity for instantaneous faults, since they appear only as a thin mark.
     brush.globalAlpha = to === from ? 0.8 : 0.25;
     if (from < span) brush.fillRect(x(from), 2 + (place % 4) * 6, Math.max(x(until) - x(from), 3), 5);
   });

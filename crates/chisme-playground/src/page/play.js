@@ -207,8 +207,8 @@ function endFaults(kind, nodes, later = 0) {
     fault.lasts = now - fault.at + later;
     if (!rest.length) continue;
     if (SUSPENDING.includes(kind)) {
-      // Give the nodes that stay suspended their own fault with the original start time. A fault
-      // that started now would let them resume briefly.
+      // Create a separate fault for the nodes that stay suspended, keeping the original start time.
+      // If the new fault started now, those nodes would briefly resume.
       experiment.faults.push({ ...fault, nodes: rest, lasts: undefined });
       fault.nodes = fault.nodes.filter((node) => nodes.includes(node));
       since = Math.min(since, fault.at);
@@ -463,7 +463,8 @@ function newCard(place) {
 let told;
 function drawStory() {
   const faults = planned.filter((fault) => fault.from <= now && !TOLD_BY_EFFECT.includes(fault.kind)).flatMap(({ from, to, kind, label }) => {
-    // Relabel the user's link faults because the engine's label omits the scenario's own loss.
+    // Relabel the link faults that the user added, because the engine's label does not include the
+    // scenario's own packet loss.
     const own = kind === "link" && experiment.faults.find((fault) => fault.kind === kind && fault.at === from);
     const words = own ? describeLink(own.is) : label;
     return [{ at: from, text: `${capitalised(words)}.` }, ...(to !== null && from < to && to <= now ? [{ at: to, text: `Ended: ${words}.` }] : [])];
@@ -663,7 +664,7 @@ function listen() {
     now = Math.min(Number(target.value), Math.max(end, 0));
   });
   on("scrub", "change", saveToUrl);
-  // In exports, ongoing faults stop at the end of the simulated history.
+  // When exporting, end any ongoing faults at the last simulated time.
   on("save", "click", () => download("scenario", requested(Math.max(end, 0)), "playground.toml", "application/toml"));
   on("report", "click", () => {
     const to = Math.max(end, 0);

@@ -32,11 +32,11 @@ pub(crate) enum Action {
     CheckReturn(Id),
     /// Tell a peer that a newer session exists under its name.
     NotifyStaleSession(Box<Peer>),
-    /// Probe all of a member's addresses, because it has no path yet or its path has stopped
-    /// working.
+    /// Probe all of a member's addresses to find a path. Used when the member has no path yet or
+    /// its path has stopped working.
     FindPath(Id),
-    /// Dial addresses to compare views. If `member` is set, its rate limit for unsolicited
-    /// datagrams applies.
+    /// Dial addresses to compare membership views. If `member` is set, the dials count toward the
+    /// rate limit on unsolicited datagrams to that member.
     Dial { addrs: Vec<SocketAddr>, member: Option<Id> },
     /// Add, change or remove a candidacy in this node's record.
     Announce(Subject, Option<Participant>),
@@ -57,7 +57,8 @@ pub(crate) enum Action {
 pub(crate) enum Carrier {
     /// A datagram from this node's main socket.
     Datagram,
-    /// A datagram from a new socket, which a load balancer may route to a different host.
+    /// A datagram from a new socket. A load balancer may route it to a different host than earlier
+    /// datagrams.
     NewSocket,
     /// A new TCP connection, which stays open as a lifeline.
     Lifeline(LifelineId),
@@ -75,8 +76,8 @@ pub(crate) enum Transmission {
     Reply(SocketAddr),
 }
 
-/// An anti-entropy event for MTU discovery. Anti-entropy pages fill whole datagrams, so they double
-/// as MTU probes.
+/// An anti-entropy event that is reported to MTU discovery. Anti-entropy pages fill whole
+/// datagrams, so they double as MTU probes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum MtuSignal {
     /// A periodic anti-entropy round has started.

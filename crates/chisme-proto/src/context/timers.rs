@@ -6,9 +6,10 @@ use crate::types::{Index, NameHash};
 use crate::wire::Nonce;
 use crate::{Instant, RequestId};
 
-/// Stalls shorter than this do not postpone the timers that spread updates. Otherwise a CPU-starved
-/// process that stalls repeatedly would rarely gossip, and members would stay suspect because their
-/// refutations would not spread.
+/// The shortest process stall that also postpones the timers that spread updates.
+///
+/// If every stall postponed them, a CPU-starved process would rarely gossip, and members would stay
+/// suspect because their refutations would not spread.
 pub(crate) const LONG_STALL_THRESHOLD: Duration = Duration::from_secs(3);
 
 /// Identifies a timer by what to do when it fires. Setting a timer again replaces its deadline.
@@ -24,7 +25,7 @@ pub(crate) enum Timer {
     Forward,
     /// Forward queued records, messages and checkpoints to this node's neighbours.
     ForwardItems,
-    /// Retransmit a probe, or time out a verifier state.
+    /// Retransmit a probe, or handle a timeout in the verifier.
     Verifier,
     /// Resolve the seeds.
     Seeds,
@@ -34,13 +35,13 @@ pub(crate) enum Timer {
     ReconnectSweep,
     /// Start an anti-entropy round with a random member.
     AntiEntropy,
-    /// Resume sending anti-entropy pages to a rate-limited member.
+    /// Resume sending anti-entropy pages to a member after the rate limit paused the transfer.
     Pages(Index),
     /// Publish the next version of this node's record.
     Record,
-    /// Stop waiting for overdue records and make their members visible to users.
+    /// Stop waiting for overdue records, and make the members that own them visible to users.
     AwaitedRecords,
-    /// Drop departed members' expired records.
+    /// Drop the expired records of departed members.
     Retention,
     /// Stop waiting for the member list while joining.
     MemberList,
@@ -50,7 +51,8 @@ pub(crate) enum Timer {
     Publish,
     /// Announce the sequence number of this node's latest message.
     Checkpoint,
-    /// Repair or give up on gaps in message sequences, and repeat departed senders' checkpoints.
+    /// Repair gaps in message sequences, or give up on them. Also repeat the checkpoints of senders
+    /// that have departed.
     Gaps,
     /// Announce sequence numbers on behalf of senders that have not done so themselves.
     Unannounced,
@@ -155,12 +157,12 @@ impl Timers {
         Some(self.set.swap_remove(index).timer)
     }
 
-    /// Detects a process stall, postpones the timers by its length, and returns that length. The
-    /// process has stalled if `now` is more than `tolerance` past both the earliest timer and the
-    /// last input.
+    /// Checks for a process stall. If there was one, postpones the timers by the stall's duration
+    /// and returns that duration.
     ///
-    /// Timers that only spread updates are not postponed by a stall shorter than
-    /// [`LONG_STALL_THRESHOLD`].
+    /// The process has stalled if `now` is more than `tolerance` past both the earliest deadline
+    /// and the last input. Timers that only spread updates are not postponed by a stall shorter
+    /// than [`LONG_STALL_THRESHOLD`].
     pub(crate) fn shift_if_late(&mut self, now: Instant, tolerance: Duration) -> Option<Duration> {
         let last_input = std::mem::replace(&mut self.last_input, now);
         let next = self.next()?;
@@ -172,7 +174,7 @@ impl Timers {
             if late >= LONG_STALL_THRESHOLD || !timer.timer.only_spreads_updates() {
                 timer.at = timer.at + late;
             } else {
-                // Move an overdue timer up to `now` so that this stall is not counted twice.
+                // Reset an overdue deadline to `now` so that this stall is not counted twice.
                 timer.at = timer.at.max(now);
             }
         }

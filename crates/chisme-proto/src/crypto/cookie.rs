@@ -9,8 +9,10 @@ use secrecy::{ExposeSecret, SecretBox};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-/// Rounds of HMAC-SHA-512. Equivalent to 120,000 rounds of HMAC-SHA-256, going by the ratio of
-/// OWASP's recommendations for the two hashes (210,000 to 600,000).
+/// The PBKDF2 iteration count for HMAC-SHA-512.
+///
+/// OWASP recommends 210,000 iterations for SHA-512 and 600,000 for SHA-256. By that ratio, this
+/// count is equivalent to 120,000 iterations of HMAC-SHA-256.
 const PBKDF2_ROUNDS: NonZeroU32 = NonZeroU32::new(42_000).expect("not zero");
 const PBKDF2_SALT: &[u8] = b"chisme cookie v1";
 

@@ -25,16 +25,17 @@ const HKDF_INFO_ENCRYPTION: &[u8] = b"chisme encryption key v1 ";
 numbered! {
     /// What a node allows the holders of a key to do. Every key opens datagrams.
     pub enum KeyRole {
-        /// The node seals with this key. Its holders can change the node's keys.
+        /// The key that seals outgoing datagrams. Peers that hold it can change this node's keys.
         Primary = 0 "primary",
-        /// A member has installed this key for a rotation. Its holders can change the node's keys,
-        /// so that an interrupted rotation can be completed.
+        /// A key that a member installed for a rotation. Peers that hold it can change this node's
+        /// keys, so that an interrupted rotation can be completed.
         Next = 1 "next",
-        /// The node was configured to also accept this key, which may be an old one. Its holders
-        /// can only gossip. The key is withdrawn when the configuration no longer has it.
+        /// An additional key, possibly an old one, that the node was configured to accept. Peers
+        /// that hold it can gossip but cannot change keys. The key is dropped when it is removed
+        /// from the configuration.
         Configured = 2 "configured",
-        /// The node has replaced this key, perhaps because it has leaked. Its holders can only
-        /// gossip, until the key is revoked.
+        /// A key that has been replaced, perhaps because it leaked. Peers that hold it cannot
+        /// change keys, but can still gossip until it is revoked.
         Retired = 3 "retired",
     }
 }

@@ -25,10 +25,10 @@ numbered! {
     /// to `Required`. The names in text are `false`, `true` and `required`.
     #[derive(Default)]
     pub enum Encryption {
-        /// Sends plain datagrams and accepts both kinds.
+        /// Sends unencrypted datagrams. Accepts both encrypted and unencrypted datagrams.
         #[default]
         Off = 0 "false",
-        /// Sends encrypted datagrams and accepts both kinds.
+        /// Sends encrypted datagrams. Accepts both encrypted and unencrypted datagrams.
         On = 1 "true",
         /// Sends encrypted datagrams and drops plain ones as
         /// [`Rejection::Unencrypted`](crate::Rejection::Unencrypted).
@@ -42,7 +42,7 @@ numbered! {
 pub struct KeyRing {
     cluster: ClusterName,
     primary: Key,
-    /// Keys that only open datagrams, newest first.
+    /// Keys that are accepted on incoming datagrams but not used for sending, newest first.
     accepted: Vec<Key>,
     /// Revoked keys, oldest first. They stay revoked even if a new configuration lists them.
     revoked: Vec<Key>,
@@ -127,7 +127,8 @@ impl KeyRing {
         self.primary.id
     }
 
-    /// Returns a copy of this keyring whose configured keys are replaced by those of `cookies`.
+    /// Returns a copy of this keyring with its configured keys replaced by keys derived from
+    /// `cookies`.
     pub(crate) fn with_configured(&self, cookies: &[StretchedCookie]) -> Self {
         let mut ring = self.replaced(&self.primary.cookie);
         for cookie in cookies {
@@ -167,8 +168,8 @@ impl KeyRing {
                 continue;
             }
             if key.role == KeyRole::Primary {
-                // Retire the old primary key only if a peer has used it. Otherwise it was a wrong
-                // cookie or a placeholder, and need not be kept.
+                // Retire the old primary key only if a peer has used it. An unused key came from a
+                // wrong cookie or a placeholder, and need not be kept.
                 key.role =
                     if key.last_used.is_some() { KeyRole::Retired } else { KeyRole::Configured };
             }
@@ -280,7 +281,8 @@ impl KeyRing {
         &self.primary
     }
 
-    /// Looks up a key by either its plaintext id or its encrypted-datagram id.
+    /// Looks up a key by either of its ids. Encrypted and unencrypted datagrams use different ids
+    /// for the same key.
     pub(crate) fn find(&self, id: KeyId) -> Option<&Key> {
         self.keys().find(|key| key.has_id(id))
     }

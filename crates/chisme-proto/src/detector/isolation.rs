@@ -78,9 +78,9 @@ impl Isolation {
 
     /// Warns once if no member reaches this node at an advertised address.
     ///
-    /// Members try the advertised addresses first, so a working address is confirmed quickly. An
-    /// auto-detected address is checked only if the node has services, because a wrong address
-    /// breaks service clients but not membership.
+    /// Members try the advertised addresses first, so a working address is confirmed quickly. If
+    /// the address was auto-detected, the check only runs when the node has services: membership
+    /// still works with a wrong address, but clients cannot reach the services.
     pub(crate) fn check_advertised(&mut self, has_services: bool, cx: &mut Context<'_>) {
         let is_needed = has_services || !cx.config.endpoint_is_guess;
         if self.is_reach_known || !is_needed || cx.members.up() == 0 {

@@ -16,10 +16,11 @@ use crate::{Instant, LifelineId, Output, Usage};
 /// The maximum number of outgoing lifelines.
 const MAX_LIFELINES: usize = 3;
 
-/// Debounces rebalancing because many members may change at once.
+/// How long to wait before choosing new lifeline targets, so that a burst of membership changes
+/// causes only one rebalance.
 const REBALANCE_DELAY: Duration = Duration::from_millis(50);
 
-/// Replaces [`REBALANCE_DELAY`] while churn is high.
+/// The delay used instead of [`REBALANCE_DELAY`] while churn is high.
 ///
 /// A joining node receives the member table in name hash order. If it picked targets from the first
 /// pages, every joining node would connect to the same three members.
@@ -83,8 +84,8 @@ impl Lifelines {
         }
     }
 
-    /// Reopens all lifelines after this host loses an address, because connections from that
-    /// address would no longer see a member exit.
+    /// Reopens all lifelines. Called when this host loses an IP address, because connections made
+    /// from that address can no longer detect that a member has exited.
     pub(crate) fn reopen(&mut self, cx: &mut Context<'_>) {
         for lifeline in std::mem::take(&mut self.watched).into_iter().filter_map(|one| one.lifeline)
         {
@@ -93,7 +94,7 @@ impl Lifelines {
         self.rebalance(cx);
     }
 
-    /// Schedules a new choice of lifeline targets after members or their addresses change.
+    /// Schedules an update of the lifeline targets. Called when members or their addresses change.
     pub(crate) fn rebalance(&mut self, cx: &mut Context<'_>) {
         if !cx.config.lifelines {
             return;

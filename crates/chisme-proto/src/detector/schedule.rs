@@ -8,7 +8,7 @@ use rand::RngExt;
 
 use crate::context::{Context, Timer};
 
-/// Which prober owns a probe period.
+/// Whether a probe period is used for foca's probe or for a ring probe.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Turn {
     #[default]

@@ -35,14 +35,15 @@ const MAX_FORWARD_INTERVAL: Duration = Duration::from_millis(1_280);
 /// keep sending requests to a departed member until they are notified.
 const MAX_DEPARTURE_DELAY: Duration = Duration::from_millis(160);
 
-/// The batching delay grows while broadcasts follow each other within this window.
+/// The window within which consecutive broadcasts count as a burst. The batching delay grows during
+/// a burst.
 const BURST_WINDOW: Duration = Duration::from_millis(500);
 
 /// The minimum fanout while churn is high. Each member is still reached from four points on the
 /// ring: see `Members::neighbours`.
 const MIN_NEIGHBOURS_IN_CHURN: usize = 2;
 
-/// How long after a handshake this node also forwards updates directly to the peer.
+/// How long this node forwards updates directly to a peer after completing a handshake with it.
 const NEWCOMER_PERIOD: Duration = Duration::from_secs(4);
 const MAX_NEWCOMERS: usize = 16;
 
@@ -128,7 +129,8 @@ impl Broadcast {
         cx.timers.set_earlier(Timer::ForwardItems, cx.now.max(self.items_sent + ITEM_INTERVAL));
     }
 
-    /// Schedules the next update broadcast for `pause` after the previous broadcast.
+    /// Schedules the next broadcast of updates to run once `pause` has elapsed since the previous
+    /// one.
     fn forward_after(&self, pause: Duration, cx: &mut Context<'_>) {
         cx.timers.set_earlier(Timer::Forward, cx.now.max(self.last + pause));
     }
@@ -204,8 +206,9 @@ const MAX_LEAVES: usize = 256;
 /// The changes that have not been sent to this node's neighbours yet.
 #[derive(Default)]
 struct PendingUpdates {
-    /// Leave updates, captured when queued because the member may restart before they are sent.
-    /// Neighbours that heard only of the new process would report the old process as down.
+    /// Updates about members that have left. They are built when queued, because a member may
+    /// restart before its update is sent. Neighbours that heard only of the new process would
+    /// report the old process as down.
     leaves: Vec<Update>,
     /// Members with any other kind of change. Their status is read at send time.
     changed: BTreeSet<Index>,
@@ -225,7 +228,7 @@ impl PendingUpdates {
         }
     }
 
-    /// Drains the queue into a list of updates, with leaves first.
+    /// Drains the queue into a list of updates, with `Left` updates first.
     fn take(&mut self, cx: &Context<'_>) -> Vec<Update> {
         let mut updates = std::mem::take(&mut self.leaves);
         updates.reserve(self.changed.len());

@@ -15,7 +15,8 @@ use crate::{Instant, Usage};
 /// The maximum total size of the stored deltas and old versions.
 const MAX_HISTORY_BYTES: usize = 2 * 1024 * 1024;
 
-/// A member that is further behind than this gets the whole record instead of deltas.
+/// The maximum number of deltas in one answer. A member that needs more gets the whole record
+/// instead.
 const MAX_DELTAS_PER_ANSWER: u64 = 16;
 
 /// The rate limit for rebuilding records from deltas, in bytes. Even a 40-byte delta requires
@@ -23,11 +24,11 @@ const MAX_DELTAS_PER_ANSWER: u64 = 16;
 /// probes.
 const REBUILD_RATE: Rate = Rate { per_second: 8 << 20, burst: 16 << 20 };
 
-/// The factor by which the rate limit cost is reduced for each delta after the first in a chain,
-/// which helps a lagging node catch up.
+/// The divisor applied to the rate limit cost of every delta in a chain except the first. This
+/// discount helps a lagging node catch up.
 ///
-/// A chain's result is verified and decoded only once. Each additional delta costs just a copy,
-/// which is at least this many times cheaper.
+/// A chain's result is verified and decoded only once. Each additional delta needs just a copy,
+/// which is cheaper by at least this factor.
 const COPY_SPEEDUP: usize = 16;
 
 #[derive(Debug)]

@@ -25,8 +25,8 @@ const MAX_FETCHES: usize = 4_096;
 /// node can still receive large messages while it downloads records.
 const MAX_PARTIAL_BYTES: usize = 2 * 1024 * 1024;
 
-/// The number of record fragments requested at a time, shared among all fetches. Sized so that the
-/// replies fit in a default socket receive buffer, with room to spare for probes.
+/// The total number of record fragments requested at a time across all fetches. It is chosen so
+/// that the replies fit in a default socket receive buffer, with room to spare for probes.
 const WINDOW: usize = 256;
 
 /// The bounds on one fetch's share of [`WINDOW`]. The minimum covers a small record, and the
@@ -229,8 +229,8 @@ impl Transfer {
         None
     }
 
-    /// Removes and returns a fetch that the record `id` makes obsolete, because it asked for an
-    /// older version or a delta.
+    /// Removes and returns a fetch that the record `id` makes obsolete, that is, a fetch of an
+    /// older version or of a delta that the record already includes.
     fn end_answered_by(&mut self, id: &ContentId) -> Option<Fetch> {
         if id.kind != ContentKind::Record {
             return None;
@@ -306,8 +306,8 @@ impl Transfer {
 
     /// Sends items to one member, dropping any that exceed the rate limit.
     ///
-    /// Uses minimum-size datagrams, because the items often replace a broadcast that was too large
-    /// for the path MTU (see the `narrow-tunnel` scenario).
+    /// Uses minimum-size datagrams, because the member often needs the items after missing a
+    /// broadcast that was too large for the path MTU (see the `narrow-tunnel` scenario).
     pub(crate) fn send(&mut self, to: Id, items: &[Item], cx: &mut Context<'_>) {
         let Some(member) = cx.members.get(&to) else { return };
         let Some(addr) = cx.local.address_of(member) else { return };

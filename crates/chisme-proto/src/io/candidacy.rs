@@ -17,7 +17,8 @@ pub struct CandidacyId(pub u64);
 pub enum Goal {
     /// Lead the job with this name.
     Lead(String),
-    /// Own keys of a service, while an instance in this node's record is running.
+    /// Own a share of a service's keys for as long as the given instance, listed in this node's
+    /// record, is running.
     OwnKeys {
         /// The name of the service.
         service: String,
@@ -53,10 +54,11 @@ pub enum CandidacyCommand {
         goal: Goal,
         /// The maximum number of participants that run at once, from 1 to [`MAX_PARTICIPANTS`].
         bound: usize,
-        /// The lease, which must be the same on all participants.
+        /// The lease duration, which must be the same for all participants.
         lease: LeaseTime,
     },
-    /// Try to become the leader. For keys: take the instance's share, and keep it.
+    /// For a job, try to become the leader. For a sharded service, acquire and keep the instance's
+    /// share of the keys.
     Campaign,
     /// Renew the lease for this term.
     Renew(Term),
@@ -81,7 +83,7 @@ pub enum CandidacyError {
     /// This node already has a candidacy for the subject. Each node gets only one vote.
     #[error("this node is already a candidate for {0}")]
     AlreadyCandidate(Subject),
-    /// The node has [`MAX_CANDIDACIES`] candidacies.
+    /// The node has reached its limit of [`MAX_CANDIDACIES`] candidacies.
     #[error("a node can be a candidate for at most {MAX_CANDIDACIES} jobs and sharded services")]
     TooMany,
     /// The node is leaving its cluster.
@@ -106,8 +108,8 @@ pub struct Grant {
 pub enum Right {
     /// Lead the job in this term.
     Lead(Term),
-    /// Assign each key to the claim with the highest score, and with the highest id among equal
-    /// scores.
+    /// Assign each key to the claim with the highest score. Ties go to the claim with the highest
+    /// id.
     AssignKeys {
         /// All claims that may be in force, in ascending order.
         claims: Arc<[Claim]>,
@@ -121,7 +123,8 @@ pub enum Right {
 pub enum OwnClaim {
     /// The instance is not running, or has weight 0.
     Absent,
-    /// Another instance may not know of the claim yet, and may still serve its keys.
+    /// The claim is not in force yet. Another instance may be unaware of it and still be serving
+    /// the claimed keys.
     Settling,
     /// The claim is in force.
     Settled(ClaimId),

@@ -21,15 +21,15 @@ pub enum Command {
     Connect {
         /// The id that the result will carry.
         request: RequestId,
-        /// At most [`MAX_CONTACTS`]. Further contacts are not dialled, and are reported as
-        /// `NoAnswer`.
+        /// The contacts to dial. Any beyond the first [`MAX_CONTACTS`] are not dialled, and are
+        /// reported as `NoAnswer`.
         contacts: Vec<Contact>,
     },
     /// Measure the round-trip time to a member. The result is [`Output::Ponged`].
     Ping {
         /// The id that the result will carry.
         request: RequestId,
-        /// The member.
+        /// The name of the member to ping.
         name: NodeName,
     },
     /// Remove a failed member from the cluster. Does nothing unless the member is down.
@@ -40,48 +40,50 @@ pub enum Command {
     SetSiblings(Vec<Sibling>),
     /// Use this encryption setting from now on.
     Encrypt(Encryption),
-    /// Seal with the first key of this ring from now on. Earlier keys are retired: they still open
-    /// datagrams, but cannot change keys. The ring's other keys replace the configured keys.
+    /// Seal datagrams with this keyring's first key from now on. Its other keys replace the
+    /// configured keys. Previously used keys are retired: they still open datagrams, but cannot
+    /// authorize key changes.
     SetKeys(KeyRing),
     /// Replace the [configured](crate::KeyRole::Configured) keys. The sealing key does not change.
     SetAccepted(Vec<StretchedCookie>),
-    /// Record that the cookie of this key is saved for the next start: see
+    /// Record that this key's cookie has been saved for use after a restart. See
     /// [`KeyReport::saved`](crate::KeyReport::saved).
     SetSaved(KeyId),
     /// Change the keys of all members. The result is [`Output::KeysChanged`].
     ChangeKeys {
         /// The id that the result will carry.
         request: RequestId,
-        /// The change.
+        /// The key change to apply.
         change: KeyChange,
     },
     /// Change the record of this node. The result is [`Output::RecordEdited`].
     EditRecord {
         /// The id that the result will carry.
         request: RequestId,
-        /// The change.
+        /// The edit to apply.
         edit: RecordEdit,
     },
     /// Publish a message to the cluster. The result is [`Output::Published`].
     Publish {
         /// The id that the result will carry.
         request: RequestId,
-        /// At most [`MAX_TOPIC_BYTES`](crate::MAX_TOPIC_BYTES).
+        /// The topic, at most [`MAX_TOPIC_BYTES`](crate::MAX_TOPIC_BYTES) bytes long.
         topic: String,
-        /// At most [`MAX_MESSAGE_BYTES`](crate::MAX_MESSAGE_BYTES), with the topic.
+        /// The payload. The payload and topic together must not exceed
+        /// [`MAX_MESSAGE_BYTES`](crate::MAX_MESSAGE_BYTES).
         data: Vec<u8>,
     },
     /// Begin, continue or end a candidacy for a job, or for the keys of a service.
     Candidacy(CandidacyId, CandidacyCommand),
-    /// Set the time of day, in Unix milliseconds. Without it, the node derives the time from its
-    /// session.
+    /// Set the wall-clock time, in milliseconds since the Unix epoch. Until it is set, the node
+    /// derives the time from its session's timestamp.
     SetClock(u64),
-    /// Report that the addresses of this host have changed. The node advertises these endpoints,
-    /// and keeps a current endpoint first if the host still has its address.
+    /// Report that this host's addresses have changed. The node advertises the given endpoints, but
+    /// continues to prefer its current endpoint if the host still has that address.
     SetAddresses {
         /// The endpoints to advertise, best first.
         endpoints: Endpoints,
-        /// All addresses of the host. The endpoints are only some of them.
+        /// All of the host's IP addresses, including those that are not advertised.
         all: Vec<IpAddr>,
     },
     /// Resolve the seeds now, without waiting for the next interval.
@@ -116,15 +118,16 @@ pub struct Sibling {
 pub enum KeyChange {
     /// Change nothing, and only collect each member's key report.
     None,
-    /// Accept the key of this cookie, unless it was revoked. The cookie is sent encrypted with the
-    /// current key.
+    /// Accept the key derived from this cookie, unless that key was revoked. The cookie is
+    /// encrypted with the current key in transit.
     Accept(StretchedCookie),
     /// Make the members accept a key that this node already accepts.
     Share(KeyId),
     /// Seal datagrams with a key that this node accepts. Members that do not have the key yet
     /// receive it.
     Seal(KeyId),
-    /// Reject datagrams with this key. A member that still seals with it keeps it.
+    /// Reject datagrams sealed with this key. A member that still uses it as its sealing key does
+    /// not revoke it.
     Revoke(KeyId),
     /// Seal with this key, and reject all others.
     ///

@@ -84,7 +84,7 @@ pub enum Event<M = MemberView, S = Infallible> {
     /// The current view. Sent as the first event, and after every `Lagged`. No `Up` is sent for the
     /// members in it.
     Snapshot(S),
-    /// A member is up. It has its tags and services, unless `is_record_known` is false.
+    /// A member is up. The event includes its tags and services, unless `is_record_known` is false.
     Up(M),
     /// A member is suspected. It still counts as up.
     Suspect(M),
@@ -93,10 +93,11 @@ pub enum Event<M = MemberView, S = Infallible> {
     Busy(M),
     /// A member is no longer suspected.
     Recovered(M),
-    /// A member has failed. It has its last tags and services, and `down_cause` has the reason.
+    /// A member has failed. The event includes its last known tags and services, and `down_cause`
+    /// gives the reason.
     Down(M),
-    /// A member has left the cluster, or a user has removed a member that was down. It has its last
-    /// tags and services.
+    /// A member has left the cluster, or a user has removed a member that was down. The event
+    /// includes the member's last known tags and services.
     Left(M),
     /// A member's addresses, tags or services have changed while it was up. The list has at least
     /// one change. The member can be this node (`is_local`).
@@ -108,17 +109,18 @@ pub enum Event<M = MemberView, S = Infallible> {
     Reachable(M),
     /// Members are missing and no peer responds, so this node may be isolated.
     CutOff,
-    /// This node is no longer isolated: a member responds again, or none is missing.
+    /// This node is no longer isolated, because a member has responded or no members are missing
+    /// any more.
     Reconnected,
     /// Two live nodes have the same name.
     NameConflict {
-        /// The name.
+        /// The contested name.
         name: NodeName,
         /// The address of the node that has the name.
         holder: SocketAddr,
-        /// The address of the node that wants it.
+        /// The address of the node that is trying to claim the name.
         claimant: SocketAddr,
-        /// Whether it is the name of this node.
+        /// Whether the contested name is this node's own.
         ours: bool,
     },
     /// This node has refused a peer, or a peer has refused this node.
@@ -130,8 +132,8 @@ pub enum Event<M = MemberView, S = Infallible> {
         /// The reason.
         reason: Refusal,
     },
-    /// No member can reach this node at its configured advertised address. Members that this node
-    /// contacts send to the source address of its datagrams instead.
+    /// No member can reach this node at the address that it is configured to advertise. When this
+    /// node contacts a member, that member replies to the datagram's source address instead.
     Unreached {
         /// The advertised address.
         advertised: SocketAddr,
@@ -139,16 +141,18 @@ pub enum Event<M = MemberView, S = Infallible> {
         observed: Option<SocketAddr>,
     },
     /// A member consistently answers too slowly for the configured `down_after`, so it may be
-    /// reported down although it runs. Repeated only to suggest a longer value.
+    /// reported as down while it is still running. The event is emitted again only if the suggested
+    /// value increases.
     HighLatency {
         /// The slow member.
         peer: NodeName,
-        /// The fastest of its recent answers.
+        /// The shortest round-trip time among the member's recent answers.
         round_trip: Duration,
-        /// A value of `down_after` that suits this round trip.
+        /// A `down_after` value that is long enough for this round-trip time.
         suggested: Duration,
     },
-    /// Datagrams were dropped. There is at most one such event per source in ten seconds.
+    /// Incoming datagrams were dropped. This event is emitted at most once every ten seconds for
+    /// each source.
     Rejected {
         /// The source address.
         from: SocketAddr,

@@ -27,9 +27,9 @@ pub enum Input<'a> {
     Refused(ProbeId),
     /// The kernel of a member's host has answered [`Output::ProbeHost`].
     HostAnswered(ProbeId),
-    /// The connection of [`Output::OpenLifeline`] has closed, or could not be opened.
+    /// A connection requested by [`Output::OpenLifeline`] has closed, or could not be opened.
     LifelineEnded {
-        /// The id from the output.
+        /// The id that was given in [`Output::OpenLifeline`].
         lifeline: LifelineId,
         /// Whether the member had accepted the connection.
         was_open: bool,
@@ -39,16 +39,16 @@ pub enum Input<'a> {
     /// The answer to [`Output::ResolveSeeds`]: all addresses to which the seeds currently resolve.
     /// At most [`MAX_SEEDS`] are kept.
     SeedsResolved(Vec<Contact>),
-    /// The answer to [`Output::ResolveSeeds`] if each seed was resolved, but one has no address,
-    /// for example because its name does not exist.
+    /// The answer to [`Output::ResolveSeeds`] when every lookup completed but at least one seed has
+    /// no address, for example because its name does not exist.
     SeedsMissing(Vec<Contact>),
-    /// The answer to [`Output::ResolveSeeds`] if a seed could not be resolved: the addresses that
-    /// are known anyway. An incomplete list is no evidence that this node is the
-    /// [first](crate::NodeState::First).
+    /// The answer to [`Output::ResolveSeeds`] when a seed could not be resolved. Contains the
+    /// addresses that are known despite the failure. Because the list is incomplete, the node
+    /// cannot conclude from it that it is the [first](crate::NodeState::First) node.
     SeedsUnanswered(Vec<Contact>),
     /// The answer to [`Output::ProbeSeed`].
     SeedProbed {
-        /// The address from the output.
+        /// The address that was probed.
         addr: SocketAddr,
         /// The result of the connection attempt.
         port: SeedPort,
@@ -64,6 +64,7 @@ pub enum SeedPort {
     Node(crate::Greeting),
     /// The host is up and has refused the connection.
     Closed,
-    /// The host did not answer, or something other than a node did, such as a proxy.
+    /// The host did not answer, or the answer came from something other than a node, such as a
+    /// proxy.
     Silent,
 }

@@ -36,9 +36,11 @@ pub enum Output {
         /// detection slower.
         probe: Option<ProbeId>,
     },
-    /// Send a datagram from a new socket, and pass any reply within a second to the node as a
-    /// datagram from `to`. Behind a virtual address, a new flow may reach a different host. A
-    /// driver that cannot do this drops the datagram.
+    /// Send a datagram from a new socket. If a reply arrives within a second, pass it to the node
+    /// as a datagram from `to`.
+    ///
+    /// If `to` is a virtual address, traffic from a new socket may reach a different host. A driver
+    /// that does not support this output should drop the datagram.
     TransmitFromNewSocket {
         /// The receiver.
         to: SocketAddr,
@@ -49,12 +51,13 @@ pub enum Output {
     /// and pass [`Input::HostAnswered`](crate::Input::HostAnswered) if the host itself replies
     /// "port unreachable" within a second.
     ///
-    /// Neither a router's reply nor an open connection counts, because both can stand in for a dead
-    /// host. A driver that cannot tell the difference ignores this output.
+    /// A reply from a router does not count, and neither does an open connection, because both are
+    /// possible even when the host is dead. A driver that cannot tell whether the host itself
+    /// replied should ignore this output.
     ProbeHost {
         /// The address of the member.
         member: SocketAddr,
-        /// Returned with the answer.
+        /// The id to pass back when the host answers.
         probe: ProbeId,
     },
     /// Open a TCP connection, send `bytes`, and keep it open without further traffic. When it
@@ -84,17 +87,17 @@ pub enum Output {
     /// [`Input::SeedsMissing`](crate::Input::SeedsMissing) or
     /// [`Input::SeedsUnanswered`](crate::Input::SeedsUnanswered).
     ResolveSeeds,
-    /// Open a TCP connection to a seed that does not answer, read its greeting, and answer with
-    /// [`Input::SeedProbed`](crate::Input::SeedProbed). Without that answer, the node keeps waiting
-    /// for the seed.
+    /// Open a TCP connection to an unresponsive seed, read its greeting, and report the result with
+    /// [`Input::SeedProbed`](crate::Input::SeedProbed). If the driver never reports a result, the
+    /// node keeps waiting for the seed.
     ProbeSeed(SocketAddr),
     /// The answer to [`Command::Connect`](crate::Command::Connect).
     Connected {
         /// The id of the request.
         request: RequestId,
-        /// One report for each contact, in the given order, followed by reports about discovered
-        /// siblings. Once a node that was wanted by name is found, contacts that have not answered
-        /// get no report.
+        /// One report for each contact, in the given order, followed by reports for any siblings
+        /// that were discovered. If a node was requested by name, the request completes as soon as
+        /// that node is found, and contacts that have not answered by then are omitted.
         report: Vec<ContactReport>,
     },
     /// The answer to [`Command::Ping`](crate::Command::Ping).
@@ -113,11 +116,12 @@ pub enum Output {
         /// An error if the edit was rejected.
         result: Result<(), RecordError>,
     },
-    /// A message for the subscribers on this node, including its own messages, or a notice that
-    /// messages may be missing.
+    /// A message for this node's subscribers, or a notice that messages may be missing. Messages
+    /// published by this node are delivered too.
     Received(Received),
-    /// The answer to [`Command::Publish`](crate::Command::Publish), once two members have confirmed
-    /// the message. After a second, one confirmation is enough.
+    /// The answer to [`Command::Publish`](crate::Command::Publish). A publish succeeds once two
+    /// members have confirmed the message. If that takes more than a second, one confirmation is
+    /// enough.
     Published {
         /// The id of the request.
         request: RequestId,
@@ -136,9 +140,9 @@ pub enum Output {
     /// A member has rotated this node's sealing key. Save the cookie for the next start, and then
     /// pass [`Command::SetSaved`](crate::Command::SetSaved).
     NewCookie {
-        /// The key.
+        /// The id of the new sealing key.
         key: KeyId,
-        /// The cookie.
+        /// The cookie from which the new key is derived.
         cookie: StretchedCookie,
     },
     /// The answer to [`CandidacyCommand::Begin`](crate::CandidacyCommand::Begin).
@@ -148,15 +152,16 @@ pub enum Output {
         /// An error if the candidacy could not begin.
         result: Result<(), CandidacyError>,
     },
-    /// A candidacy's grant has changed. Make this visible to the application before you handle the
-    /// next output, which may let another node take over.
+    /// A candidacy's grant has changed. Make the change visible to the application before handling
+    /// the next output, because that output may allow another node to take over.
     Granted {
-        /// The candidacy.
+        /// The candidacy whose grant changed.
         candidacy: CandidacyId,
-        /// `None` if the candidacy has no majority.
+        /// The new grant, or `None` if the candidacy has no majority.
         grant: Option<Grant>,
     },
-    /// The node has dropped the records of some departed members. No event reports that.
+    /// The node has dropped the records of some departed members. There is no corresponding
+    /// [`Event`].
     RecordsDropped,
     /// The node has stopped. It sends nothing more and ignores all inputs.
     Stopped(StopReason),

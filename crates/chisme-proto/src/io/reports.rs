@@ -20,17 +20,18 @@ pub struct ContactReport {
 pub enum ContactResult {
     /// The two nodes are now members of one cluster.
     Joined(NodeName),
-    /// The node was a member already.
+    /// The contacted node was already a member.
     AlreadyKnown(NodeName),
     /// The address belongs to this node.
     Ourselves,
-    /// A node other than the expected one answered. It was not joined.
+    /// A node other than the expected one answered, so this node did not join it.
     SomebodyElse(NodeName),
     /// One of the two nodes refused the other.
     Refused(Refusal),
     /// The address is outside the allowed networks.
     NotAllowed,
-    /// No authentic answer has arrived: no node is there, or it has another cookie or cluster name.
+    /// No authenticated answer arrived. Either no node is running at the address, or the node there
+    /// uses a different cookie or cluster name.
     NoAnswer,
 }
 
@@ -56,14 +57,14 @@ impl fmt::Display for ContactResult {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// The two nodes use different protocol versions.
+    /// The two nodes have no protocol version in common.
     #[error("incompatible protocol versions: {by} speaks {theirs}, this node speaks {ours}")]
     Version {
         /// The other node.
         by: NodeName,
-        /// Its versions.
+        /// The protocol versions that the other node supports.
         theirs: VersionRange,
-        /// The versions of this node.
+        /// The protocol versions that this node supports.
         ours: VersionRange,
     },
     /// One node has a short name, and the other a long name.
@@ -73,9 +74,9 @@ pub enum Refusal {
     NameKind {
         /// The other node.
         by: NodeName,
-        /// The kind of its name.
+        /// The kind of name that the other node uses.
         theirs: NameKind,
-        /// The kind of this node's name.
+        /// The kind of name that this node uses.
         ours: NameKind,
     },
     /// A live node already has the name.
@@ -83,9 +84,9 @@ pub enum Refusal {
         "the name {name} is taken by a live node at {holder}; choose another name or stop that node"
     )]
     NameConflict {
-        /// The name.
+        /// The contested name.
         name: NodeName,
-        /// The address of its holder.
+        /// The address of the node that holds the name.
         holder: SocketAddr,
     },
     /// The joining node's clock is more than ten years ahead.

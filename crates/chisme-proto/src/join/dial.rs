@@ -28,9 +28,10 @@ const RECONNECT_WAITS_MS: [u64; 2] = [200, 300];
 /// The timeout after each Proof. The last is longer, because the peer may first have to probe the
 /// previous holder of this node's name.
 const PROOF_WAITS_MS: [u64; 5] = [200, 300, 500, 1000, 3000];
-/// How many times to redial a seed from a new source port if the dial reaches this node itself. The
-/// seed may be a virtual address, where another source port can reach another node.
-/// [`MAX_NEW_PORT_RETRIES_IF_KNOWN`] applies instead if the dial reaches a known member.
+/// How many times to redial a seed from a new source port when the dial loops back to this node.
+/// The seed may be a virtual address that routes different source ports to different nodes.
+///
+/// [`MAX_NEW_PORT_RETRIES_IF_KNOWN`] applies instead when the dial reaches a known member.
 const MAX_NEW_PORT_RETRIES: u8 = 8;
 const MAX_NEW_PORT_RETRIES_IF_KNOWN: u8 = 2;
 /// The maximum number of concurrent dials to seeds and missing members.
@@ -58,7 +59,7 @@ pub(super) enum DialReason {
     Seed,
     /// Reconnecting to a known node, usually a member that is down or recently left.
     Reconnect,
-    /// Scanning the ports above a seed's default port, which was closed.
+    /// Trying the next few ports after finding a seed's default port closed.
     NextPort,
 }
 
@@ -79,8 +80,8 @@ pub(super) enum Stage {
 pub(crate) enum NextStep {
     /// Continue the handshake by calling [`Join::prove`].
     Prove,
-    /// The peer knows a newer, defunct session for this node's name. Start a session above it, and
-    /// dial again.
+    /// The peer knows of a newer session under this node's name, but that session has ended. Start
+    /// a higher session and dial again.
     Supersede(Session),
 }
 
@@ -181,8 +182,8 @@ impl Join {
         }
         let mut due = cx.now + Duration::from_millis(wait);
         if attempt.tries == waits.len() {
-            // Make the final timeout long enough for a distant member to answer. Never allow less
-            // than the default settings would, so that a node whose `down_after` is too short for
+            // Make the final timeout long enough for a distant member to answer. Wait at least as
+            // long as with the default settings, so that a node whose `down_after` is too short for
             // its network can still join and warn about the latency.
             let default = Detector::default().max_round_trip();
             due = due.max(attempt.started + cx.config.detector.max_round_trip().max(default));
@@ -295,7 +296,7 @@ impl Join {
     }
 
     /// Returns the address that the Proof was sent to, if `welcome` answers a pending Proof. The
-    /// Welcome validates that address, regardless of its own source address.
+    /// Welcome shows that this address works, even if the Welcome came from a different one.
     pub(crate) fn proved_address(&self, peer: &Peer, welcome: &Welcome) -> Option<SocketAddr> {
         let attempt = self.attempts.get(&welcome.nonce)?;
         match &attempt.stage {

@@ -36,8 +36,8 @@ pub(super) enum Verdict {
     Member,
     /// Nothing answers at the address, so either the host or the network is down.
     Silent,
-    /// The seed does not block readiness: no node runs there, or that node does not take precedence
-    /// over this node.
+    /// The seed does not block readiness, because either no node is running there or the node there
+    /// does not take precedence over this one.
     Harmless,
     Rejects(NotReady),
 }

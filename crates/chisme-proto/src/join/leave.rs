@@ -9,11 +9,13 @@ use crate::types::NameHash;
 use crate::wire::Body;
 use crate::{Instant, StopReason};
 
-/// The number of members notified per attempt. [`LEAVE_ACK_THRESHOLD`] acks complete the leave.
+/// The number of members notified in each attempt to leave. The node stops once
+/// [`LEAVE_ACK_THRESHOLD`] members have acknowledged the announcement.
 const LEAVE_FANOUT: usize = 8;
 const LEAVE_ACK_THRESHOLD: usize = 3;
 
-/// How often the leave is resent. After [`LEAVE_TIMEOUT`], the node stops even without acks.
+/// How often the leave announcement is resent. After [`LEAVE_TIMEOUT`], the node stops even if no
+/// member has acknowledged it.
 const LEAVE_RETRY_INTERVAL: Duration = Duration::from_millis(150);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 

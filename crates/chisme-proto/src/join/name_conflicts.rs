@@ -17,7 +17,8 @@ use crate::types::NameHash;
 use crate::wire::{Body, Notice, Token, Update};
 use crate::{DownCause, Event, Instant, NodeName, Refusal, Session, Usage};
 
-/// The number of probes per round. A round gives the holder about half a second to answer.
+/// The number of probes sent to a name's current holder in one round. A round gives the holder
+/// about half a second to answer.
 const HOLDER_PROBES: u8 = 3;
 const HOLDER_PROBE_INTERVAL: Duration = Duration::from_millis(166);
 
@@ -95,7 +96,7 @@ pub(crate) enum NameWinner {
     Newcomer(Newcomer),
     /// A process reported by another member.
     Reported(Update),
-    /// This node, which must start a session above its rival's.
+    /// This node, which must now start a session higher than its rival's.
     ThisNode {
         above: Session,
     },
@@ -160,8 +161,8 @@ impl Join {
         self.open_conflict(name, process, claimant, cx);
     }
 
-    /// Handles a Notice about this node's name. If it reports a newer, defunct session, returns
-    /// that session so that the caller can supersede it.
+    /// Handles a Notice about this node's name. If the notice reports a newer session that has
+    /// ended, returns that session so that the caller can start a higher one.
     pub(crate) fn handle_notice(
         &mut self,
         peer: &Peer,
@@ -244,7 +245,7 @@ impl Join {
             Claimant::Newcomer(newcomer) => NameWinner::Newcomer(*newcomer),
             Claimant::Report(update) => NameWinner::Reported(*update),
         };
-        // Stop if the name's session has changed, since the conflict was then resolved elsewhere.
+        // If a different session now holds the name, the conflict was already resolved elsewhere.
         let holder = cx.members.in_session(hash, process.session)?;
         if holder.is_up() {
             cx.act(Action::DeclareDown(
@@ -273,7 +274,8 @@ impl Join {
             Claimant::ThisNode(contest) => {
                 self.continue_contest(process, contest.answered_since.unwrap_or(cx.now), 0, cx);
             }
-            // The name's session has changed, so the conflict was already resolved elsewhere.
+            // A different session now holds the name, so the conflict was already resolved
+            // elsewhere.
             _ if is_settled => {}
             Claimant::Newcomer(newcomer) => {
                 let claimed = Notice::Claimed { claimant: newcomer.peer.from };
@@ -281,8 +283,8 @@ impl Join {
                 self.refuse(&newcomer, Refusal::NameConflict { name, holder }, cx);
             }
             Claimant::Report(update) => {
-                // Tell the holder about the newer process. The holder then probes that process
-                // itself and gives up the name if it keeps answering.
+                // Tell the holder about the newer process. The holder then sends its own probes,
+                // and gives up the name if the newer process keeps answering them.
                 let conflict =
                     Notice::Conflict { session: update.session, holder: update.endpoints };
                 cx.send(holder, process.session, Body::Notice(conflict));
@@ -290,11 +292,11 @@ impl Join {
         }
     }
 
-    /// Starts another round of probes to a rival for this node's name, which first answered at
-    /// `since`.
+    /// Starts another round of probes to a rival process that uses this node's name. `since` is the
+    /// time at which the rival first answered.
     ///
-    /// This node yields after [`NAME_LOST_AFTER`], but keeps probing so that it can reclaim the
-    /// name when the rival exits.
+    /// This node gives up the name after [`NAME_LOST_AFTER`], but keeps probing so that it can
+    /// reclaim the name when the rival exits.
     fn continue_contest(
         &mut self,
         process: Process,

@@ -24,15 +24,17 @@ use crate::{Endpoints, Instant, MemberState};
 const MIN_RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_RECONNECT_INTERVAL: Duration = Duration::from_secs(20);
 
-/// The reconnect interval is the time that a member has been missing, divided by this value.
-/// Without the backoff, one dead member in a five-node cluster increases idle traffic sevenfold.
+/// The divisor for the reconnect backoff: the interval between attempts is the duration of the
+/// member's absence divided by this value. Without the backoff, one dead member in a five-node
+/// cluster increases idle traffic sevenfold.
 const ABSENCE_PER_INTERVAL: u32 = 100;
 
 /// The expected number of random reconnect attempts per interval, across the whole cluster.
 const DIALS_PER_CLUSTER: u32 = 3;
 
 /// The period within which the cluster dials every down member. Any of them may be the only
-/// survivor on the other side of a partition, and a healed partition must merge within 60 s.
+/// survivor on the other side of a partition, and the two sides must merge within 60 s of the
+/// network recovering.
 const SWEEP_PERIOD: Duration = Duration::from_secs(45);
 
 /// Dials this node's share of the down members, round-robin.
@@ -59,10 +61,10 @@ impl Sweep {
     }
 }
 
-/// Returns the down members that this node sweeps, sorted by name hash.
+/// Returns the down members that this node is responsible for dialling, sorted by name hash.
 ///
-/// Each down member is assigned to its nearest ring predecessor that saw it go down, because
-/// members that joined later have never heard of it.
+/// Each down member is assigned to the nearest ring predecessor that saw it go down. Members that
+/// joined later are skipped because they have never heard of it.
 fn own_share<'a>(cx: &Context<'a>) -> Vec<&'a Entry> {
     let mut share = Vec::new();
     // Track the earliest time at which any live member between this node and `entry` came up. If
@@ -153,8 +155,9 @@ fn set_timer(interval: Duration, cx: &mut Context<'_>) {
     cx.timers.set(Timer::Reconnect, at);
 }
 
-/// Tells member `to`, which cannot reach `target`, the address that works for this node. This is
-/// done only if `target` does not advertise that address, as with a published container port.
+/// Sends this node's working address for `target` to the member `to`, which cannot reach `target`.
+/// The address is sent only if `target` does not advertise it, for example because it is a
+/// published container port.
 pub(crate) fn introduce(target: &Entry, to: Id, cx: &mut Context<'_>) {
     let Some(path) = target.path() else { return };
     if !target.endpoints().contains(path) {

@@ -73,7 +73,7 @@ pub(super) fn to_wire(
     RefusalBody { nonce, challenge, code, versions: cx.config.versions, addr }
 }
 
-/// Converts a refusal received from `peer` from its wire form.
+/// Decodes the wire form of a refusal sent by `peer`.
 pub(super) fn from_wire(body: &RefusalBody, peer: &Peer, cx: &Context<'_>) -> Refusal {
     let by = peer.sender.name.clone();
     let name = cx.local.name.clone();

@@ -16,7 +16,7 @@ use crate::{
     Output, Participant, QuorumConflict, Record, Right, Subject,
 };
 
-/// The maximum number of voters to contact. Twice the participant limit, because crashed
+/// The maximum number of voters to contact. It is twice the participant limit, because crashed
 /// participants linger in the member table alongside their replacements.
 const MAX_VOTERS: usize = 2 * MAX_PARTICIPANTS;
 
@@ -150,8 +150,8 @@ impl Candidacy {
             if member.is_up() {
                 participants.push(*other);
             }
-            // Keep contacting a down member for one lease. After a short partition, it may be
-            // reachable before membership has healed.
+            // Keep contacting a down member for one lease period. After a short partition, the
+            // member may be reachable again while it is still marked as down.
             let may_return =
                 member.state() == MemberState::Down && cx.now - member.since < self.lease.length();
             if member.is_up() || may_return {

@@ -31,7 +31,8 @@ enum State {
     /// Running a non-binding pre-vote. Without it, a candidate that can send but not receive would
     /// tie up the voters forever.
     Polling,
-    /// Requesting binding votes. The campaign fails if a voter that was `free` in the poll refuses.
+    /// Requesting binding votes. `free` lists the voters that granted the pre-vote. The campaign
+    /// fails if any of them refuses.
     Campaigning {
         term: Term,
         until: Instant,
@@ -51,15 +52,15 @@ pub(super) struct Election {
     holder: Holder,
     voter: Voter,
     state: State,
-    /// The send time of the latest request that each voter granted in the current state.
+    /// For each voter, the send time of the latest request that it granted in the current state.
     votes: BTreeMap<NameHash, Instant>,
     next_requests: Instant,
     /// The highest term that this candidate has used or heard of.
     highest_term: Term,
     /// The number of failed campaigns since this candidate last saw a leader.
     failures: u32,
-    /// When the application's last `Campaign` command expires. `renew_until` is the equivalent for
-    /// `Renew`.
+    /// `campaign_until` and `renew_until` are the times at which the application's last `Campaign`
+    /// and `Renew` commands expire.
     campaign_until: Instant,
     renew_until: Instant,
 }
@@ -140,7 +141,7 @@ impl Election {
         self.send_requests(round);
     }
 
-    /// Returns when [`step`](Self::step) is due.
+    /// Returns the time at which [`step`](Self::step) should next be called.
     pub(super) fn deadline(&self, lease: LeaseTime, now: Instant) -> Option<Instant> {
         match self.state {
             State::Following { .. } => {

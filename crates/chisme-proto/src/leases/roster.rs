@@ -39,8 +39,8 @@ impl Roster {
         pages.map(|page| RosterPage { claims: page.to_vec(), ..empty.clone() }).collect()
     }
 
-    /// Extends a claim's listing by one lease. Returns its id once it has been listed for a full
-    /// lease, by which time every answer that omitted it has expired.
+    /// Keeps a claim listed for one lease period from now. Returns the claim's id once it has been
+    /// listed for a full period, by which time every answer that omitted it has expired.
     fn list(&mut self, claim: Claim, lease: LeaseTime, now: Instant) -> Option<ClaimId> {
         if self.listed.len() >= MAX_CLAIMS && !self.listed.contains_key(&claim) {
             return None;

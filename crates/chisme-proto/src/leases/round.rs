@@ -8,8 +8,8 @@ use crate::types::NameHash;
 use crate::wire::LeaseMessage;
 use crate::{Instant, LeaseTime};
 
-/// Releases are not acknowledged, so each is sent several times. If every copy is lost, the promise
-/// simply expires.
+/// The number of times a release is sent, since releases are not acknowledged. If every copy is
+/// lost, the promise simply expires.
 const RELEASE_COPIES: usize = 3;
 
 pub(super) struct Round<'a> {
@@ -34,8 +34,8 @@ impl Round<'_> {
         }
     }
 
-    /// Returns when a command issued now expires. Allows two intervals, to tolerate one late
-    /// command.
+    /// Returns the expiry time of a command issued now. A command is valid for two command
+    /// intervals, in case the next one is late.
     pub(super) fn command_expiry(&self) -> Instant {
         self.now + 2 * self.lease.command_interval()
     }

@@ -86,8 +86,8 @@ impl Sharding {
         Some(Grant { right, until, stop_time: round.lease.stop_time() })
     }
 
-    /// Returns when the current majority of answers expires. If `settled` is given, counts only
-    /// answers that report that claim as settled.
+    /// Returns the time until which a majority of answers is valid. If `settled` is `Some`, an
+    /// answer counts only if it reports that claim as settled.
     fn majority_until(&self, settled: Option<ClaimId>, round: &Round<'_>) -> Option<Instant> {
         let mut requested = Vec::new();
         for answer in self.answers.values() {
@@ -166,7 +166,7 @@ impl Sharding {
         }
     }
 
-    /// Returns when [`step`](Self::step) is due.
+    /// Returns the time at which [`step`](Self::step) should next be called.
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         (now < self.renew_until).then_some(self.next_requests)
     }

@@ -22,7 +22,7 @@ fn release(voter: &mut Voter, term: u64, work: Work, millis: u64) {
     voter.release(release, LeaseTime::DEFAULT, at(millis));
 }
 
-/// Returns a voter that has elected A in term 5, at 10 s.
+/// Returns a voter that granted its vote for term 5 to A at the 10-second mark.
 fn promised() -> Voter {
     let mut voter = Voter::new(at(0));
     assert!(grants(&mut voter, A, Purpose::Elect(Term(5)), 10_000));

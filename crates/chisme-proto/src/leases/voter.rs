@@ -31,8 +31,8 @@ impl Voter {
         promised_until.max(self.first_vote_at(lease))
     }
 
-    /// Returns when this voter may first vote. It waits for one lease, because it may be replacing
-    /// a voter whose promise has not expired yet.
+    /// Returns the time at which this voter may first vote. A new voter waits for one lease period,
+    /// because it may be replacing a voter whose promise has not expired yet.
     fn first_vote_at(&self, lease: LeaseTime) -> Instant {
         self.started + lease.length()
     }

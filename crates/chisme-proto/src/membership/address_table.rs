@@ -7,7 +7,8 @@ use std::net::SocketAddr;
 
 use crate::{Endpoints, Instant, Reachability};
 
-/// Enough for a member's six advertised addresses, plus a few NAT-translated addresses.
+/// The capacity of an address table. It fits a member's six advertised addresses, plus a few
+/// addresses translated by NAT.
 const MAX_ROWS: usize = 10;
 
 /// The test results for one member's addresses.
@@ -114,8 +115,8 @@ impl AddressTable {
         offered
     }
 
-    /// Returns the endpoints to show for a member without services. Keeps the advertised order,
-    /// unless the first address has failed and another works.
+    /// Returns the endpoints to show for a member without services. They keep their advertised
+    /// order, except that a working address moves to the front if the first address has failed.
     pub(super) fn listed(&self, advertised: &Endpoints) -> Endpoints {
         let mut listed = *advertised;
         let Some(first) = advertised.all().next() else { return listed };

@@ -11,9 +11,10 @@ use crate::{Config, Counters, Instant, MemberState};
 
 /// Limits how many members a faulty peer can invent.
 ///
-/// Unknown members are accepted while the number of up members is below this allowance, plus
-/// [`UNVERIFIED_PER_VERIFIED`] for each member that has answered a probe. A node that joins a large
-/// cluster raises its limit by probing members as it learns of them.
+/// An unknown member is accepted only while the number of up members is below a limit. The limit
+/// starts at this value and grows by [`UNVERIFIED_PER_VERIFIED`] for each member that has answered
+/// a probe. A node that joins a large cluster raises its limit by probing members as it learns of
+/// them.
 const UNVERIFIED_ALLOWANCE: usize = 1_024;
 const UNVERIFIED_PER_VERIFIED: usize = 16;
 
@@ -22,10 +23,11 @@ const UNVERIFIED_PER_VERIFIED: usize = 16;
 pub(crate) enum Verdict {
     Accepted,
     Withheld,
-    /// Deferred: the update has a newer session for a member that is up, so the current holder of
-    /// the name must be probed first.
+    /// The update is deferred because it carries a newer session for a member that is still up. The
+    /// current holder of the name must be probed first.
     NameIsTaken,
-    /// Deferred: too many members have never answered this node, so some must be probed first.
+    /// The update is deferred because too many members have never answered this node. Some of them
+    /// must be probed first.
     TooManyUnverified,
 }
 
@@ -86,7 +88,8 @@ impl Admission<'_> {
         SenderVerdict::Update(update, verdict)
     }
 
-    /// Checks a new update that one member sent about another, and counts it if it is withheld.
+    /// Checks a new update that one member sent about another. Increments `updates_withheld` if the
+    /// update is not accepted.
     pub(crate) fn check_update(&mut self, update: &Update) -> Verdict {
         let verdict = if self.is_plausible(update) {
             self.check_unverified(update)

@@ -25,7 +25,8 @@ pub(super) struct Awaited {
 #[derive(Debug)]
 struct Wait {
     since: Instant,
-    /// The departed member that users still see under this name.
+    /// The view of the departed member that last had this name. Users see this view until the wait
+    /// ends.
     view_before: Option<Box<MemberView>>,
 }
 

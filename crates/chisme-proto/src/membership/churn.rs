@@ -8,14 +8,15 @@ use std::time::Duration;
 use crate::Instant;
 use crate::limit::{Rate, TokenBucket};
 
-/// Churn is high when joins and leaves exceed this rate.
+/// The highest rate of joins and leaves that does not count as high churn.
 const NORMAL_CHURN_RATE: Rate = Rate { per_second: 1, burst: 128 };
 
-/// Smaller clusters never count as having high churn, because their changes are cheap.
+/// The minimum cluster size at which churn can count as high. In smaller clusters, membership
+/// changes are cheap.
 const MIN_MEMBERS_FOR_CHURN: usize = 64;
 
-/// How long churn stays high after the rate was last exceeded. Longer than the broadcast's maximum
-/// batching delay.
+/// How long churn counts as high after `NORMAL_CHURN_RATE` was last exceeded. This is longer than
+/// the maximum batching delay for broadcasts.
 const HIGH_CHURN_DURATION: Duration = Duration::from_secs(3);
 
 /// How long churn must stay high before anti-entropy slows down. A few hundred nodes that start

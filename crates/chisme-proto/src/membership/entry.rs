@@ -41,12 +41,12 @@ pub(crate) struct Entry {
     pub(super) index: Index,
     pub(crate) name: NodeName,
     addresses: Addresses,
-    /// Whether the member is suspect while its host still answers.
+    /// Whether the member is suspect even though its host still responds.
     pub(super) is_busy: bool,
     pub(crate) status: Status,
     /// Whether the member has answered this node in this session, which proves that it exists.
     pub(crate) has_answered: bool,
-    /// Whether no update has been applied yet. A blank entry accepts any status.
+    /// `true` until the first update is applied to this entry. A blank entry accepts any status.
     pub(super) is_blank: bool,
     pub(super) endpoints_state: EndpointsState,
     /// The member's record for this session, if this node has received one.
@@ -54,7 +54,8 @@ pub(crate) struct Entry {
     pub(super) record_state: RecordState,
     /// Whether the process listens for lifelines.
     pub(crate) accepts_lifelines: bool,
-    /// Whether the process had already run for [`ESTABLISHED_AFTER`] at the time `since`.
+    /// Whether the process had already been running for [`ESTABLISHED_AFTER`] at the time stored in
+    /// `since`.
     pub(super) was_established: bool,
     /// The state last reported to users, or `None` if they have never seen the member up.
     pub(super) shown: Option<MemberState>,

@@ -6,7 +6,8 @@ use crate::{Change, DownCause, Event, Instant, MemberState, MemberView, Reachabi
 pub(super) fn events(old: Option<MemberView>, new: MemberView) -> Vec<Event> {
     let Some(old) = old else { return events_of_arrival(new) };
     if old.session != new.session {
-        // The member restarted, so report the old process down before the new process comes up.
+        // The member restarted, so emit `Down` for the old process before the events for the new
+        // one.
         let mut events = Vec::new();
         if old.state.is_up() {
             events.push(Event::Down(replaced(old, new.since)));
@@ -18,7 +19,8 @@ pub(super) fn events(old: Option<MemberView>, new: MemberView) -> Vec<Event> {
         return events_after_up(&old, new);
     }
     if old.state == MemberState::Down && new.state == MemberState::Left {
-        // A down member still gets a `Left` event, typically because a user removed it.
+        // Emit `Left` even though the member was already down. This typically happens when a user
+        // removes the member.
         return vec![Event::Left(new)];
     }
     events_of_arrival(new)

@@ -5,7 +5,8 @@
 
 use crate::types::{BucketSet, Index, NameHash, digest};
 
-/// The number of lists. The top [`LIST_BITS`] bits of a hash select its list.
+/// The number of lists that the members are divided among. The top [`LIST_BITS`] bits of a member's
+/// hash select its list.
 const LIST_COUNT: usize = 1 << LIST_BITS;
 const LIST_BITS: u32 = 9;
 
@@ -72,8 +73,8 @@ impl Order {
         List { rows: &self.lists[(prefix >> (32 - LIST_BITS)) as usize], prefix }
     }
 
-    /// Returns the insertion point for `hash`. `is_before` breaks prefix ties, by returning whether
-    /// the given member sorts first.
+    /// Returns the insertion point for `hash`. `is_before` is called for members with the same
+    /// prefix, and must return whether the member sorts before `hash`.
     pub(super) fn position(&self, hash: NameHash, is_before: impl Fn(Index) -> bool) -> Position {
         let prefix = prefix_of(hash);
         let list = list_of(hash);
@@ -113,8 +114,8 @@ impl Order {
         above.chain(below).map(|row| row.index)
     }
 
-    /// Iterates over the members in `buckets`, from `first` up to and including the prefix of
-    /// `last`.
+    /// Iterates over the members in `buckets`, starting at `first`. Stops once a member's hash
+    /// prefix exceeds the prefix of `last`.
     pub(super) fn in_buckets(
         &self,
         buckets: BucketSet,
@@ -133,8 +134,8 @@ impl Order {
     }
 }
 
-/// Counts the rows with a lower prefix. A list spans only about three cache lines, so a linear scan
-/// beats a binary search, whose cache misses cannot overlap.
+/// Counts the rows whose prefix is less than `prefix`. A list spans only about three cache lines,
+/// so a linear scan is faster than a binary search, which has to wait for each cache miss in turn.
 fn rows_below(rows: &[Row], prefix: u32) -> usize {
     rows.iter().filter(|row| row.prefix < prefix).count()
 }

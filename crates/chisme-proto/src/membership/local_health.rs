@@ -65,7 +65,7 @@ impl LocalHealth {
         }
     }
 
-    /// Records that this process was paused for `stop`.
+    /// Adds `stop` to the total time that this process has spent paused.
     pub(crate) fn note_stop(&mut self, stop: Duration) {
         self.stopped_for += stop;
     }
@@ -113,8 +113,8 @@ impl LocalHealth {
         if self.is_deaf(now) { Some(self.run_time(now)) } else { self.hears_since }
     }
 
-    /// Returns whether traffic has only just resumed after a silence, in which case incoming
-    /// datagrams may have been buffered and be stale.
+    /// Returns whether traffic has only just resumed after a silence. If so, incoming datagrams may
+    /// be stale from waiting in a buffer.
     pub(crate) fn is_catching_up(&self, now: Instant) -> bool {
         self.hears_since.is_some_and(|since| self.run_time(now) - since < self.probe_period)
     }

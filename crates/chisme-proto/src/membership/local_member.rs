@@ -17,7 +17,7 @@ use crate::{Config, Endpoints, Identity, Instant, MemberState, NodeName, NodeSta
 pub(crate) enum SyncState {
     /// Waiting for a complete member list from a peer.
     AwaitsMembers,
-    /// The member list was complete at the given time. Waiting for those members' records.
+    /// Waiting for the members' records. Holds the time at which the member list became complete.
     AwaitsRecords(Instant),
     /// The sync is complete. It is repeated only if this node loses its name.
     Done,
@@ -116,8 +116,8 @@ impl LocalMember {
         self.room_in(self.mtu)
     }
 
-    /// Returns the number of bytes available for the body of a `len`-byte datagram. Always reserves
-    /// space for two sender endpoints, since they may be discovered later.
+    /// Returns the number of bytes available for the body of a `len`-byte datagram. Space for two
+    /// sender endpoints is always reserved, because this node may discover its endpoints later.
     pub(crate) fn room_in(&self, len: usize) -> usize {
         const OTHER_FIELDS: usize = 40;
         let sender = SECTION_HEADER_LEN + 3 + self.name.as_str().len() + OTHER_FIELDS;
@@ -126,8 +126,8 @@ impl LocalMember {
 
     /// Returns the peer endpoints that are worth trying.
     ///
-    /// Skips this node's own addresses and skips loopback unless this node is on loopback too.
-    /// Falls back to the first endpoint if nothing is left.
+    /// This node's own addresses are always skipped. Loopback addresses are skipped unless this
+    /// node advertises one too. If no endpoint remains, the first one is returned anyway.
     pub(crate) fn candidates(&self, endpoints: &Endpoints) -> Vec<SocketAddr> {
         let is_on_loopback = self.endpoints.all().any(|own| own.ip().is_loopback());
         let mut candidates = Vec::new();
@@ -174,7 +174,8 @@ impl LocalMember {
     }
 }
 
-/// A session further than this in the future is assumed to come from a broken clock.
+/// A session whose timestamp is further in the future than this is assumed to come from a broken
+/// clock.
 const TEN_YEARS_MILLIS: u64 = 10 * 365 * 24 * 3600 * 1000;
 /// 2025-01-01 in Unix milliseconds. A clock that reads earlier is assumed to be unset.
 const YEAR_2025_MILLIS: u64 = 1_735_689_600_000;

@@ -3,10 +3,10 @@
 use super::Members;
 use crate::types::{Id, NameHash};
 
-/// With at most this many other members up, a node forwards to all of them.
+/// A node forwards broadcasts to every up member if no more than this many other members are up.
 const FULL_MESH_THRESHOLD: usize = 7;
-/// The bounds on the broadcast fanout, which averages six. The minimum ensures that one lost
-/// datagram cannot stop a node's own update from spreading.
+/// `MIN_NEIGHBOURS` and `MAX_NEIGHBOURS` bound the broadcast fanout. The average fanout is six. The
+/// minimum ensures that one lost datagram cannot stop a node's own update from spreading.
 const MIN_NEIGHBOURS: usize = 4;
 const MAX_NEIGHBOURS: usize = 32;
 

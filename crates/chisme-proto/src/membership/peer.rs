@@ -13,8 +13,8 @@ pub(crate) struct Peer {
     pub(crate) hash: NameHash,
     pub(crate) session: Session,
     pub(crate) sender: Sender,
-    /// Whether the datagram answers a recent request from this node, which proves that it is fresh
-    /// and that the sender can receive at its address.
+    /// Whether the datagram answers a recent request from this node. Such an answer proves that the
+    /// datagram is fresh and that the sender can receive at its source address.
     pub(crate) is_proved: bool,
 }
 

@@ -13,8 +13,8 @@ use crate::wire::Published;
 use crate::{Event, Instant, MemberState, MemberView};
 
 impl Members {
-    /// Hides a newly up member until its record arrives. If it replaces a process that users saw as
-    /// up, returns the Down event for that process.
+    /// Hides a member that has just come up until its record arrives. If the member replaces a
+    /// process that users saw as up, returns the `Down` event for the old process.
     pub(super) fn await_record(
         &mut self,
         index: Index,

@@ -18,7 +18,7 @@ use crate::types::{BucketSet, Digests, Flags, Id, Index, NameHash, Progress, Sho
 use crate::wire::Update;
 use crate::{DownCause, Endpoints, Event, Instant, MemberState, NodeName, Session};
 
-/// The number of random picks spent looking for a member with a validated path.
+/// The maximum number of random members to draw when looking for one with a validated path.
 const MAX_PATH_DRAWS: usize = 4;
 
 /// The number of random slots to try before falling back to a full scan.
@@ -36,7 +36,8 @@ pub(crate) struct Details {
     pub(crate) last_number: Option<u64>,
     /// The member's flags. Applied only if the process is new or was not up.
     pub(crate) flags: Option<Flags>,
-    /// The third party that reported the status, which is likely to have the member's record.
+    /// The member that relayed the status. It is likely to have the record of the member that the
+    /// status describes.
     pub(crate) reporter: Option<Id>,
 }
 
@@ -79,8 +80,8 @@ pub(crate) struct Members {
     digests: Digests,
     /// The members that are down or have left, with the `tombstone_clock` value at their departure.
     pub(super) tombstones: BTreeMap<Index, u64>,
-    /// The failure cause of each down member. Stored here because it would double the size of
-    /// `Entry`.
+    /// The failure cause of each down member. Storing the cause in `Entry` would double the size of
+    /// every entry.
     pub(super) causes: BTreeMap<Index, DownCause>,
     /// The message checkpoint of each member that has published messages. Stored here to keep
     /// `Entry` small.
@@ -134,8 +135,8 @@ impl Members {
 
     /// Returns the updates that would change the table. Most incoming updates are duplicates.
     ///
-    /// A large table is rarely in the CPU cache, so each lookup stage runs over the whole batch,
-    /// which lets the cache misses overlap.
+    /// A large table is rarely in the CPU cache. Running each lookup stage over the whole batch
+    /// lets the CPU wait for several cache misses in parallel.
     pub(crate) fn new_among<'a>(
         &self,
         updates: impl Iterator<Item = &'a Update>,
@@ -245,7 +246,7 @@ impl Members {
         let first = self.position(above.unwrap_or_default());
         let candidates = self.order.in_buckets(buckets, first, up_to);
         let entries = candidates.filter_map(|index| self.at(index));
-        // `None` compares below every hash, so it acts as no lower bound.
+        // `None` is less than any `Some`, so there is no lower bound if `above` is `None`.
         entries.filter(move |entry| Some(entry.hash()) > above && entry.hash() <= up_to)
     }
 
@@ -267,8 +268,8 @@ impl Members {
         all.choose(rng).copied()
     }
 
-    /// Picks a random up member, preferring members with a validated path, which can be contacted
-    /// without delay.
+    /// Picks a random up member. Members with a validated path are preferred, because they can be
+    /// contacted without delay.
     pub(crate) fn random_preferring_path(&self, rng: &mut ChaCha8Rng) -> Option<&Entry> {
         if self.up == 0 {
             return None;

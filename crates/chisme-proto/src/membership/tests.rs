@@ -166,7 +166,8 @@ fn names_with_colliding_hash_prefixes_stay_distinct() {
 fn random_member_choice_is_uniform() {
     const DRAWS: usize = 400;
     let mut rng = ChaCha8Rng::from_seed([3; 32]);
-    // The small ranges exercise the full-scan fallback, since random slots rarely hit an up member.
+    // The small ranges exercise the full-scan fallback: with so few members up, a randomly chosen
+    // slot rarely holds one.
     for up in [1..=200, 1..=5, 70..=71, 5..=5] {
         let mut members = Members::new();
         let mut ids = Vec::new();

@@ -6,7 +6,7 @@ use super::{Entry, Members};
 use crate::MemberState;
 use crate::types::Id;
 
-/// The lower bound on the tombstone limit, which applies to small clusters.
+/// The number of tombstones that the table may hold however small the cluster is.
 const MIN_TOMBSTONES: usize = 256;
 
 /// How long to keep dialling a member after it leaves. It may have restarted without finding the
@@ -32,11 +32,12 @@ impl Members {
         MIN_TOMBSTONES.max(self.peak + 1)
     }
 
-    /// Returns the next tombstone to evict. Members that have left go before members that are down,
-    /// and older tombstones go before newer ones.
+    /// Returns the next tombstone to evict. Members that have left are evicted before members that
+    /// are down, oldest first.
     ///
     /// Down members are kept longer because this node still tries to reconnect to them. The newest
-    /// tombstone always goes last, because this node may still be handling that member's datagram.
+    /// tombstone is always evicted last, because this node may still be handling that member's
+    /// datagram.
     pub(crate) fn tombstone_to_forget(&self) -> Option<Id> {
         let first = self.gone().min_by_key(|entry| {
             let created = self.tombstones[&entry.index];

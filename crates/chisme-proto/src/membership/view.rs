@@ -56,8 +56,8 @@ impl Members {
         events
     }
 
-    /// Returns the number of members that are up at an address of this node's host. Loopback
-    /// addresses do not count.
+    /// Returns the number of up members whose first endpoint is a non-loopback address of this
+    /// node's host.
     pub(crate) fn up_on_this_host(&self) -> usize {
         let mut count = 0;
         for entry in self.iter().filter(|entry| entry.is_up()) {
@@ -74,7 +74,8 @@ impl Members {
         first.ip().is_loopback() || self.host_addresses.contains(&first.ip())
     }
 
-    /// Marks a suspect as busy after its host answered. Returns the `Busy` event the first time.
+    /// Marks a suspect member as busy because its host answered. Returns a `Busy` event if the
+    /// member was not already busy.
     pub(crate) fn set_busy(&mut self, id: &Id) -> Option<Event> {
         let entry = self.at_mut(id.index)?;
         if entry.is_busy || entry.is_record_awaited() || entry.shown != Some(MemberState::Suspect) {

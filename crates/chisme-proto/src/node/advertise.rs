@@ -91,8 +91,8 @@ impl Node {
         self.emit_own_changes(vec![Change::Addresses]);
     }
 
-    /// Keeps the currently preferred addresses first in `endpoints`. If the host has lost one,
-    /// prefers a replacement from the same subnet.
+    /// Reorders `endpoints` so that the currently preferred addresses stay first. If the host has
+    /// lost one of them, an address from the same subnet takes its place.
     fn prefer_known(&self, endpoints: &mut Endpoints) {
         for first in self.local.endpoints.iter() {
             let has_it = self.config.addresses.contains(&first.ip());

@@ -54,8 +54,9 @@ impl Node {
 
     /// Handles a direct probe.
     ///
-    /// Only the first transmission, which carries a digest, updates the sender's source address.
-    /// Retransmissions may come from a temporary socket that does not read replies.
+    /// The sender's source address is recorded only for a probe's first transmission, which is
+    /// recognised by its digest. Retransmissions may come from a temporary socket that does not
+    /// read replies.
     pub(super) fn handle_probe(&mut self, peer: &Peer, probe: Probe, digest: Option<u64>) {
         let Some(sender) = self.admit_sender_in_any_state(peer) else { return };
         if digest.is_some() {
@@ -99,7 +100,8 @@ impl Node {
         Ok(())
     }
 
-    /// Like `admit_sender`, but also lets a down member probe, answer and relay.
+    /// Like `admit_sender`, but also accepts a member that is marked down, so that its probes, acks
+    /// and relayed messages are handled.
     ///
     /// Such traffic is not treated as a sign of life. Otherwise two members that consider each
     /// other down would trigger each other's probes forever over a slow link.
@@ -241,8 +243,8 @@ impl Components {
         }
         if turn == Turn::Ring {
             self.verifier.probe_successor(cx);
-            // The verifier probes in this period, so skip foca unless it has an unanswered `Ping`
-            // that must time out now.
+            // It is the verifier's turn to probe, so skip foca unless one of foca's `Ping`s is
+            // unanswered and must time out now.
             if !self.verifier.has_open_ping() {
                 return None;
             }

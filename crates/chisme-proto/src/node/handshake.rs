@@ -71,8 +71,8 @@ impl Node {
         }
     }
 
-    /// Admits a peer that has proved its address. A peer that is marked down is probed instead,
-    /// which lets it refute that status.
+    /// Admits a peer that has proved its address. If the peer is marked down, it is probed instead,
+    /// so that it can show that it is alive.
     fn admit_proven(&mut self, peer: &Peer) -> Option<Id> {
         if let Some(entry) = self.members.in_session(peer.hash, peer.session) {
             self.set_path(entry.id(), peer.from);

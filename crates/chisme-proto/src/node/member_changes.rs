@@ -81,7 +81,8 @@ impl Node {
         }
     }
 
-    /// Records a direct answer from a member, which verifies both the member and its address.
+    /// Records a direct answer from a member. The answer proves that the member exists and that its
+    /// address works.
     pub(super) fn member_answered(&mut self, id: &Id) {
         self.members.note_answer(id);
         if let Some(probed) = self.members.get(id).and_then(|one| self.local.address_of(one)) {

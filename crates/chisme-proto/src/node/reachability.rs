@@ -16,8 +16,8 @@ impl Node {
     /// member has a single address and there is no reason to doubt it.
     pub(super) fn check_new_addresses(&mut self, id: Id) {
         let Some(entry) = self.member_with_services(&id) else { return };
-        // Also test a member that shares an address with this node, as containers on different
-        // hosts can.
+        // Also test a member that advertises one of this node's own addresses. This can happen with
+        // containers on different hosts.
         let has_own_address =
             entry.endpoints().all().any(|addr| self.local.endpoints.contains(addr));
         if has_own_address || entry.is_unreachable() || entry.has_several_addresses() {
@@ -51,7 +51,7 @@ impl Node {
         }
     }
 
-    /// Sends due address probes and concludes finished tests.
+    /// Sends the address probes that are due, and records the results of tests that have finished.
     pub(super) fn run_address_tests(&mut self) {
         while let Some(step) = self.run(|components, cx| components.address_tests.next_step(cx)) {
             match step {

@@ -15,7 +15,7 @@ use crate::types::Id;
 use crate::wire::{ContentId, ContentKind, Item, Malformed, Origin, Published, Request};
 use crate::{Change, Event, LeaseTime, Output};
 
-/// This node's own record.
+/// Methods that publish and serve this node's own record.
 impl Node {
     pub(super) fn publish_record(&mut self) {
         let (id, bytes) = self.run(|components, cx| components.metadata.publish(cx));
@@ -49,7 +49,7 @@ impl Node {
     }
 }
 
-/// Other members' records.
+/// Methods that fetch, store and evict other members' records.
 impl Node {
     /// Fetches the record of a member that came up, or starts the retention timer for a member that
     /// departed. The record is requested from `reporter`, the peer that reported the change.
@@ -186,7 +186,7 @@ impl Node {
         self.run(|components, cx| components.pubsub.deliver_held(publisher, cx));
     }
 
-    /// Stops waiting for overdue records, which makes their members visible to users.
+    /// Stops waiting for overdue records, and shows the affected members to users without a record.
     pub(super) fn end_overdue_waits(&mut self) {
         let awaited: Vec<_> = self.members.awaited_records().collect();
         for (member, deadline) in awaited {
@@ -263,7 +263,7 @@ impl Node {
     }
 }
 
-/// Returns whether this node lacks a record version or its delta, and has room for it.
+/// Returns whether this node lacks the record or delta identified by `id` and has room to store it.
 pub(super) fn is_needed(id: &ContentId, history: &RecordHistory, cx: &Context<'_>) -> bool {
     let Some(publisher) = cx.members.in_session(id.origin.hash, id.origin.session) else {
         return false;

@@ -21,8 +21,9 @@ impl Node {
     /// Handles a status reported for this node's current session, refuting it if it is false.
     pub(super) fn handle_status_about_self(&mut self, status: Status) {
         match status.state {
-            // This node never used that incarnation, so a faulty member must have made it up. Move
-            // past it, or peers would ignore this node's updates as outdated.
+            // This node never used that incarnation, so a faulty member must have made it up.
+            // Switch to a higher incarnation, or peers would ignore this node's updates as
+            // outdated.
             MemberState::Alive if status.incarnation > self.local.incarnation => {
                 self.refute(status.incarnation);
             }

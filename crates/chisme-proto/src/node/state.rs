@@ -15,9 +15,9 @@ use crate::{Connectivity, Greeting, NodeState, NotReady};
 /// How long to wait for the complete member list after first contact with a member.
 const MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a node that isn't ready greets callers with `Greeting::Starting`, which can make other
-/// starting nodes wait for it. This is long enough for a 30 s negative DNS cache entry to expire
-/// and for the seeds to be dialled.
+/// How long after startup a node that isn't ready responds with `Greeting::Starting`. This greeting
+/// can make other starting nodes wait for it. The period is long enough for a 30 s negative DNS
+/// cache entry to expire and for the seeds to be dialled.
 const STARTUP_TIME: Duration = Duration::from_secs(60);
 
 impl Node {
@@ -55,7 +55,8 @@ impl Node {
         }
     }
 
-    /// Handles a Welcome from a ready member, which confirms that this is the right cluster.
+    /// Handles a `Welcome` from a ready member. Receiving one confirms that this node has found the
+    /// right cluster.
     pub(super) fn accepted_by_ready_node(&mut self) {
         if self.config.require_seeds && self.local.state == NodeState::Joining {
             self.components.join.note_accepted();

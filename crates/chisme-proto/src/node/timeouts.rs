@@ -6,10 +6,10 @@ use crate::join::{NameWinner, reconnect};
 use crate::{Detector, Output};
 
 impl Node {
-    /// Detects a process pause from an overdue timer and returns whether there was one.
+    /// Returns whether the process was paused, as indicated by an overdue timer.
     ///
-    /// Timers and suspicions are postponed by the length of the pause, so that queued datagrams are
-    /// read before any member is declared down.
+    /// If it was, timers and suspicions are postponed by the length of the pause, so that queued
+    /// datagrams are read before any member is declared down.
     pub(super) fn shift_if_frozen(&mut self) -> bool {
         let tolerance = self.config.detector.probe_timeout;
         let Some(late) = self.timers.shift_if_late(self.now, tolerance) else { return false };
@@ -36,7 +36,8 @@ impl Node {
     pub(super) fn handle_timeouts(&mut self) {
         while let Some(timer) = self.timers.pop_due(self.now) {
             if self.phase == Phase::Leaving && timer.is_detector_timer() {
-                // A leaving node no longer processes replies, so it must not judge other members.
+                // A leaving node no longer processes probe replies, so it must not run failure
+                // detection.
                 continue;
             }
             self.fire(timer);

@@ -10,8 +10,8 @@ use crate::pubsub::PubSub;
 use crate::types::Id;
 use crate::wire::{Checkpoint, ContentId, ContentKind, Fragment, Item, Origin, Request, SyncRow};
 
-/// Stop answering a datagram's requests once the reply has this many fragments. The member will
-/// request the rest again.
+/// The number of reply fragments after which the remaining requests in a datagram are ignored. The
+/// member will repeat those requests.
 const MAX_ANSWER_FRAGMENTS: usize = 256;
 
 impl Node {

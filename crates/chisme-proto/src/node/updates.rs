@@ -19,8 +19,8 @@ enum Source {
 }
 
 impl Node {
-    /// Handles an Updates datagram. Updates about this node are always handled, and the rest only
-    /// if the sender is admitted.
+    /// Handles an `Updates` datagram. Updates about this node are always handled. Other updates are
+    /// handled only if the sender is admitted.
     pub(super) fn handle_updates(&mut self, peer: &Peer, body: &[u8]) -> Result<(), Rejection> {
         let updates = parse_updates(body).map_err(|_| Rejection::Malformed)?;
         for update in &updates {
@@ -40,9 +40,9 @@ impl Node {
             {
                 self.adopt_endpoints(entry.id(), update);
             }
-            // Right after an outage, updates may have been buffered and be stale. Probe a down
-            // member rather than trust an update that says it is up. See the test
-            // `stale_broadcast_revives_nobody`.
+            // Right after an outage, updates may be stale from waiting in a buffer. If an update
+            // says that a down member is up, probe the member instead of trusting the update. See
+            // the test `stale_broadcast_revives_nobody`.
             if self.local.health.is_catching_up(self.now) && self.verify_return(update) {
                 continue;
             }
@@ -168,8 +168,8 @@ impl Node {
         update.with_cause(cause)
     }
 
-    /// Returns whether `verdict` allows applying the update. If a name conflict or unverified
-    /// members block it, starts probing the members involved.
+    /// Returns whether `verdict` allows the update to be applied. If the update is blocked by a
+    /// name conflict or by the limit on unverified members, starts probing the members involved.
     pub(super) fn admit_or_verify(&mut self, update: &Update, verdict: Verdict) -> bool {
         match verdict {
             Verdict::Accepted => return true,
@@ -210,8 +210,8 @@ impl Node {
         self.apply_mtu();
     }
 
-    /// Applies the updates in an anti-entropy page. Most aren't rebroadcast, because this node may
-    /// be the only one that missed them.
+    /// Applies the updates in an anti-entropy page. A known member's leave is always rebroadcast.
+    /// Other new updates are not rebroadcast during a bulk sync, or once the rate limit is reached.
     fn apply_page(&mut self, page: &SyncPage, by: &Peer) {
         let mut new_updates = self.members.new_among(page.rows.iter().map(|row| &row.update));
         new_updates.retain(|update| update.hash() != self.local.hash);

@@ -23,15 +23,15 @@ use crate::{Instant, Usage};
 /// test in 800.
 const ROUNDS: u8 = 10;
 
-/// Multiplied by the cluster size to give the maximum random delay before a test. A new node
-/// therefore tests about 200 members per second and is tested at the same rate.
+/// How much each up member adds to the maximum random delay before a test. With this value, a new
+/// node tests about 200 members per second and is tested at the same rate.
 const SPREAD_PER_MEMBER: Duration = Duration::from_millis(5);
 
 /// The lower bound on a reachable member's retest interval, in probe periods and before jitter. In
 /// larger clusters the interval grows, so that a node retests about one member per period.
 const MIN_RETEST_PERIODS: usize = 10;
 
-/// The approximate cluster-wide limit on retests of a single member per probe period.
+/// Roughly how many times per probe period the cluster as a whole may retest any one member.
 const MAX_RETESTS_OF_A_MEMBER: usize = 10;
 
 /// Limits probes from new sockets. The driver keeps at most 64 such sockets, for up to a second
@@ -77,7 +77,7 @@ impl AddressTests {
         }
     }
 
-    /// `slots` is the size of the member table.
+    /// Reports the number of tests. It is bounded by `slots`, the size of the member table.
     pub(crate) fn usage(&self, slots: usize) -> Usage {
         Usage::new("address_tests", self.tests.len(), slots)
     }
@@ -86,7 +86,8 @@ impl AddressTests {
         self.tests.get(&member.index).is_some_and(|test| test.member == *member && test.rounds > 0)
     }
 
-    /// Starts a test after a random delay because all nodes learn of a new service at once.
+    /// Starts a test after a random delay. All nodes learn of a new service at once, and would
+    /// otherwise test the member at the same time.
     pub(crate) fn start_soon(&mut self, member: Id, cx: &mut Context<'_>) {
         let members = u32::try_from(cx.members.up()).unwrap_or(u32::MAX);
         let delay = SPREAD_PER_MEMBER * cx.rng.random_range(0..=members);
@@ -116,8 +117,8 @@ impl AddressTests {
         if let Some(lost) = entry.address_table().last_loss()
             && cx.now.saturating_since(lost) < wait
         {
-            // An address that has just failed is likely to return soon, so retest early. Waiting as
-            // long as it has been failing gives an exponential backoff.
+            // An address that has just failed is likely to recover soon, so retest early. The delay
+            // equals the time since the failure, so it doubles with each retest.
             self.start_at(member, cx.now + cx.now.saturating_since(lost).max(period), cx);
         } else if entry.has_services() && entry.has_several_addresses() {
             // Add jitter so that members discovered together aren't retested together.
@@ -204,7 +205,8 @@ fn remaining_addresses(entry: &Entry, test: &Test, cx: &Context<'_>) -> Vec<Sock
     open
 }
 
-/// Returns the candidates worth probing: those not superseded by a better address that `works`.
+/// Returns the candidate addresses that are worth probing. An address is left out if it is
+/// superseded by a better address for which `works` returns `true`.
 fn contenders(
     entry: &Entry,
     works: impl Fn(SocketAddr) -> bool,

@@ -16,11 +16,11 @@ const FALLBACK_LENGTHS: [usize; 2] = [1_000, MIN_DATAGRAM];
 /// How long to wait for a requested anti-entropy page before counting it as lost.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The number of pages lost within `LOST_PAGES_WINDOW` that triggers a fallback.
+/// The MTU is lowered once this many pages have been lost within `LOST_PAGES_WINDOW`.
 const LOST_PAGES_THRESHOLD: u32 = 4;
 const LOST_PAGES_WINDOW: Duration = Duration::from_secs(10);
 
-/// How long the arrival of a large datagram prevents lost pages from triggering a fallback.
+/// Lost pages do not lower the MTU if a large datagram has arrived within this period.
 const LONG_DATAGRAM_WINDOW: Duration = Duration::from_secs(2);
 
 /// How long to use a reduced MTU before retrying the full size.
@@ -80,8 +80,8 @@ impl MtuDiscovery {
         }
     }
 
-    /// Counts a lost page and lowers the MTU after repeated losses during which no large datagram
-    /// arrived.
+    /// Counts a lost page. Lowers the MTU if several pages have been lost while no large datagrams
+    /// were arriving.
     fn page_lost(&mut self, in_use: usize, now: Instant) {
         self.page_requested_at = None;
         let Some(shorter) = fallback(in_use) else { return };

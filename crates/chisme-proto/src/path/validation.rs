@@ -35,8 +35,9 @@ const PATH_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_SEARCHES: usize = 256;
 const MAX_HELD_DATAGRAMS: usize = 2;
 
-/// Rate limits for sending to unvalidated addresses, per host and in total. A faulty member could
-/// otherwise flood a victim by inventing thousands of members at its address.
+/// `UNVALIDATED_RATE_PER_HOST` and `UNVALIDATED_RATE` limit the datagrams sent to unvalidated
+/// addresses, per host and in total. A faulty member could otherwise flood a victim by inventing
+/// thousands of members at the victim's address.
 const UNVALIDATED_RATE_PER_HOST: Rate = Rate { per_second: 50, burst: 500 };
 const UNVALIDATED_RATE: Rate = Rate { per_second: 2_000, burst: 4_000 };
 
@@ -79,8 +80,8 @@ struct PathProbe {
     addr: SocketAddr,
     socket: Socket,
     at: Instant,
-    /// If set, a reply won't change the path, usually because a better address has already
-    /// answered.
+    /// Whether a reply to this probe must leave the path unchanged. This is usually set because a
+    /// better address has already answered.
     is_outranked: bool,
 }
 
@@ -141,7 +142,7 @@ impl Paths {
         self.unvalidated.allow(SocketAddr::new(addr.ip(), 0), now)
     }
 
-    /// Queues a datagram until the member's path is known and starts a path search.
+    /// Starts a path search, and queues a datagram to be sent once the path is found.
     pub(crate) fn hold(&mut self, to: &Id, datagram: Vec<u8>, cx: &mut Context<'_>) {
         self.search(to, cx);
         let Some(search) = self.searches.get_mut(&to.index) else { return };
@@ -282,8 +283,9 @@ impl Paths {
         self.send_echos(to, better, cx);
     }
 
-    /// Probes a member on its path, or at all candidate addresses if it has no path. The probe
-    /// tells a member that is still running that this node believes it has left.
+    /// Probes a member on its path and at its latest source address, or at all candidate addresses
+    /// if it has no path. If the member is still running, it learns from the probe that this node
+    /// has marked it as having left.
     pub(crate) fn probe_path(&mut self, to: &Id, cx: &mut Context<'_>) {
         let Some(entry) = cx.members.at(to.index) else { return };
         let mut addrs = addresses(entry, cx);
@@ -362,8 +364,8 @@ impl Paths {
         }
         let rank = entry.endpoints().rank(addr);
         for other in &mut self.probes {
-            // Stop late replies from equal or worse addresses from replacing this path. Probes to
-            // the same address are exempt, since their replies may refute a suspicion.
+            // Don't let a late reply from an equally or less preferred address replace this path.
+            // Probes to the same address are exempt, since their replies may refute a suspicion.
             if !is_outranked && other.member == member && other.addr != addr {
                 other.is_outranked |= entry.endpoints().rank(other.addr) >= rank;
             }

@@ -100,8 +100,8 @@ impl Missed {
         cx.members.gone().all(|other| cx.now - other.since >= RESTART_WINDOW)
     }
 
-    /// Handles a previously down member becoming visible to users again. `Missed` was already
-    /// reported when the member returned. Reports it again if the member's record took
+    /// Called when a member that was down becomes visible to users again. `Missed` was already
+    /// reported when the member returned, and is reported again if the member's record took
     /// `COALESCE_PERIOD` or longer to arrive.
     pub(super) fn on_late_return(&mut self, member: &Entry, cx: &mut Context<'_>) {
         if cx.now - member.since >= COALESCE_PERIOD {

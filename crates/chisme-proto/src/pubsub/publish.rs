@@ -15,8 +15,9 @@ use crate::{Instant, NodeState, Output, PublishError, RequestId, Usage};
 /// The maximum number of messages that are queued or awaiting acknowledgement.
 const MAX_IN_FLIGHT: usize = 64;
 
-/// Sending pauses while this many bytes are unacknowledged. A burst of large messages would
-/// otherwise overflow the broadcast queue and evict its own first messages from the log.
+/// Sending pauses while at least this many bytes are unacknowledged. A burst of large messages
+/// would otherwise overflow the broadcast queue, and its later messages would evict the earlier
+/// ones from the log.
 const SEND_WINDOW_BYTES: usize = 32 * 1024;
 
 /// How long a message may wait to be sent and, once sent, how long it may wait to be acknowledged.
@@ -28,8 +29,9 @@ const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(200);
 const CONFIRMATIONS: usize = 2;
 const SINGLE_CONFIRMATION_AFTER: Duration = Duration::from_secs(1);
 
-/// The delay from a message to its checkpoint, and the minimum interval between checkpoints.
-/// Checkpoints are throttled because each one changes the anti-entropy digest on every node.
+/// How long to wait after publishing a message before announcing a checkpoint. Checkpoints are also
+/// at least `CHECKPOINT_INTERVAL` apart, because each one changes the anti-entropy digest on every
+/// node.
 const CHECKPOINT_DELAY: Duration = Duration::from_millis(300);
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -152,7 +154,8 @@ impl PubSub {
         self.outbox.in_flight.insert(id.number, in_flight);
     }
 
-    /// Records an acknowledgement and completes the publish once it has enough of them.
+    /// Records an acknowledgement, and completes the publish once enough members have acknowledged
+    /// the message.
     pub(crate) fn acknowledged(&mut self, number: u64, by: Id, cx: &mut Context<'_>) {
         let Some(message) = self.outbox.in_flight.get_mut(&number) else { return };
         if !message.confirmed_by.contains(&by.index) {
@@ -192,8 +195,8 @@ impl PubSub {
         self.send_waiting(cx);
     }
 
-    /// Resends unacknowledged messages to the neighbours, and to the member most recently heard
-    /// from, which may be the only reachable one.
+    /// Resends unacknowledged messages to the neighbours. They are also sent to the member that
+    /// this node last heard from, since it may be the only reachable member.
     fn retransmit(&mut self, cx: &mut Context<'_>) {
         let mut items = Vec::new();
         for (number, message) in &mut self.outbox.in_flight {

@@ -31,9 +31,9 @@ const NEWCOMER_PERIOD: Duration = Duration::from_secs(5);
 /// test `forged_response_does_not_block_delivery`).
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The delay before a departed sender's final checkpoint is first resent to the neighbours. A
-/// neighbour may never have heard of a short-lived sender, and anti-entropy can't repair that
-/// because it covers only live members.
+/// The delay before a departed sender's final checkpoint is first resent to the neighbours.
+/// Resending is needed because a neighbour may never have heard of a short-lived sender, and
+/// anti-entropy covers only members that are up.
 const FIRST_DEPARTURE_REPEAT: Duration = Duration::from_secs(2);
 const MAX_DEPARTURE_REPEATS: usize = 512;
 
@@ -68,8 +68,9 @@ struct Stream {
 /// Whether a stream is known to be complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
-    /// More messages may follow. Holds the time of the latest delivery, or `None` if nothing has
-    /// been delivered or the latest delivery is known to have been followed by `Missed`.
+    /// More messages may follow. Holds the time of the latest delivery. The value is `None` if
+    /// nothing has been delivered yet, or if subscribers are known to have received `Missed` since
+    /// that delivery.
     Open(Option<Instant>),
     /// The sender left gracefully and announced its final message number.
     Closed,
@@ -92,8 +93,8 @@ struct Gap {
     /// When the gap opened or the stream last advanced.
     since: RunTime,
     request_at: Instant,
-    /// The member to request the missing messages from, because it reported a higher message
-    /// number.
+    /// The member from which to request the missing messages. It is the one that reported a higher
+    /// message number.
     source: Id,
 }
 
@@ -155,7 +156,8 @@ impl PubSub {
         Ok(())
     }
 
-    /// Handles a checkpoint received from `from`, which shows how far a sender has published.
+    /// Handles a checkpoint, which states how far a sender has published. `from` is the member that
+    /// sent the checkpoint to this node.
     pub(crate) fn handle_checkpoint(
         &mut self,
         checkpoint: &Checkpoint,
@@ -196,10 +198,12 @@ impl PubSub {
         if entry.state() == MemberState::Left {
             stream.end = End::Closed;
         }
-        // Resend the checkpoint twice: soon, and again after the longest failure detection time. A
-        // neighbour that stays unreachable for longer will declare members down, which makes it
-        // report `Missed` anyway. The second delay is never shorter than with the default settings,
-        // because a paused neighbour detects no failures however short `down_after` is.
+        // Resend the checkpoint twice: after a short delay, and again after the longest failure
+        // detection time. A neighbour that is unreachable for longer than that will declare members
+        // down and report `Missed` anyway.
+        //
+        // A paused neighbour detects no failures, however short `down_after` is, so the second
+        // delay is at least the default detection time.
         let default = Detector::default();
         let suspicion = cx.config.detector.longest_suspicion().max(default.longest_suspicion());
         let longest_detection = default.probe_period + suspicion;
@@ -238,8 +242,8 @@ impl PubSub {
         overdue
     }
 
-    /// Creates a stream for `origin` if there is none. At capacity, evicts the least recently
-    /// active departed sender.
+    /// Creates a stream for `origin` if there is none. If the stream limit has been reached, first
+    /// evicts the least recently active stream whose sender has departed.
     fn open(&mut self, origin: Origin, name: &NodeName, cx: &mut Context<'_>) {
         if self.streams.all.contains_key(&origin) {
             return;
@@ -275,8 +279,8 @@ impl PubSub {
             cx.timers.set_earlier(Timer::Unannounced, cx.now + ANNOUNCEMENT_TIMEOUT);
         }
         let old_next = stream.next;
-        // Subscribers may look up the sender, so hold its messages until its `Up` event, or for at
-        // most `GAP_TIMEOUT`.
+        // Subscribers may look up the sender, so hold back its messages until its `Up` event has
+        // been emitted. They are held for at most `GAP_TIMEOUT`.
         let sender = cx.members.in_session(origin.hash, origin.session);
         if !sender.is_some_and(Entry::is_record_awaited) {
             self.deliver_next(origin, cx);

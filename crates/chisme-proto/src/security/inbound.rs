@@ -154,7 +154,7 @@ fn is_for_this_node(header: &Header, kind: Kind, cx: &Context<'_>) -> bool {
     header.receiver == cx.local.session && is_from_another
 }
 
-/// Datagrams from superseded sessions.
+/// Methods that handle datagrams from superseded sessions.
 impl Security {
     /// Returns the newest known session for a name, which may be this node's own name.
     pub(crate) fn newest_session(&self, hash: NameHash, cx: &Context<'_>) -> Option<Session> {

@@ -30,9 +30,8 @@ const MAX_KEY_CHANGE_TRIES: u8 = 25;
 /// The maximum number of key changes in progress.
 const MAX_CHANGES: usize = 16;
 
-/// How long a member stays locked to the key of the latest change, refusing orders for other keys.
-/// This is longer than a change is retried, so the lock still holds when the rotation's next step
-/// begins.
+/// How long a member refuses changes to other keys after accepting a change to one key. The lock
+/// outlasts the change's retries, so it is still held when the next step of the rotation begins.
 const KEY_CHANGE_LOCK: Duration = Duration::from_secs(6);
 
 /// How long a node waits after its own lock expires before initiating a change to a different key.
@@ -90,8 +89,8 @@ impl KeyChanges {
         Usage::new("key_changes", self.waiting.len(), MAX_CHANGES)
     }
 
-    /// Takes the rotation lock for `key`. Returns `false` if a different key took it less than
-    /// `lock_time` ago.
+    /// Takes the rotation lock for `key`. Returns `false` if the lock was taken for a different key
+    /// less than `lock_time` ago.
     fn try_lock(&mut self, key: KeyId, lock_time: Duration, now: Instant) -> bool {
         if let Some((locked, at)) = self.locked
             && locked != key
@@ -297,8 +296,9 @@ impl Security {
         }
     }
 
-    /// Handles a member refusing this node's primary key as revoked. If peers have been using
-    /// another known key, this node missed a rotation and switches to that key.
+    /// Called when a member reports that this node's primary key has been revoked. If peers have
+    /// been using another key in the ring, this node must have missed a rotation, so it switches to
+    /// that key.
     pub(crate) fn own_key_revoked(&mut self, cx: &mut Context<'_>) {
         let refused = self.keys.id();
         if let Some(id) = self.keys.last_used_by_others().map(|key| key.id) {

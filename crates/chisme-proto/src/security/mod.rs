@@ -30,8 +30,8 @@ use replay::Windows;
 
 pub(crate) use inbound::Datagram;
 
-/// The size to which Hello and Proof are padded. A HelloAck is never larger, which prevents
-/// amplification attacks.
+/// The size to which `Hello` and `Proof` datagrams are padded. To prevent amplification attacks, a
+/// `HelloAck` never exceeds this size.
 const PADDED_HANDSHAKE_LEN: usize = 448;
 
 /// The minimum interval between unsolicited dials or Echos to the same member.
@@ -47,7 +47,7 @@ pub(crate) struct Security {
     pub(crate) windows: Windows,
     answers: Answers,
     rejections: Rejections,
-    /// Rate limits unsolicited dials and Echos per member.
+    /// Limits the rate of unsolicited dials and `Echo` datagrams to each member.
     pub(crate) unrequested: OncePer<Index>,
     key_changes: KeyChanges,
 }

@@ -69,7 +69,7 @@ const fn list_of(name: NameHash) -> usize {
     (name.high() >> (64 - LIST_BITS)) as usize
 }
 
-/// Returns the index of `name` in `list`, or its insertion point as the error.
+/// Returns `Ok` with the index of `name` in `list`, or `Err` with the index at which to insert it.
 fn search<T>(list: &[(NameHash, T)], name: NameHash) -> Result<usize, usize> {
     list.binary_search_by_key(&name, |(known, _)| *known)
 }

@@ -41,8 +41,8 @@ impl Security {
         let mut sender = cx.local.as_sender(cx.now);
         let all_endpoints = sender.endpoints;
         sender.endpoints = all_endpoints.primaries();
-        // Most kinds omit the fallback endpoints, which the receiver already knows or will learn
-        // from updates.
+        // Most datagram kinds omit the fallback endpoints, because the receiver already knows them
+        // or will learn them from updates.
         if names_all_endpoints(kind) {
             sender.endpoints = all_endpoints;
         }
@@ -65,8 +65,8 @@ impl Security {
         (header, datagram)
     }
 
-    /// Appends the authentication tag, encrypting the body if encryption is enabled. Keys datagrams
-    /// can carry secrets, so they are always encrypted.
+    /// Appends the authentication tag, encrypting the body if encryption is enabled. A `Keys`
+    /// datagram can carry secrets, so it is always encrypted.
     pub(super) fn seal_in_place(
         &self,
         key: &Key,

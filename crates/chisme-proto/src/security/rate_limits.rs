@@ -47,8 +47,9 @@ pub(crate) enum AnswerClass {
     Outdated,
 }
 
-/// Seen tags and reply budgets, indexed by [`AnswerClass`]. The classes are independent, so old
-/// replays can't exhaust the budget for recent Hellos, even by spoofing a legitimate address.
+/// The recently seen tags and the reply rate limiter for each [`AnswerClass`]. The classes are
+/// independent, so an attacker who replays old datagrams can't use up the rate limit for recent
+/// Hellos, even by spoofing a legitimate address.
 #[derive(Debug)]
 pub(super) struct Answers([Answered; 3]);
 
@@ -100,8 +101,8 @@ fn class_at(unix_millis: u64, sent_at: u64) -> AnswerClass {
     if is_recent { AnswerClass::RecentHello } else { AnswerClass::OldHello }
 }
 
-/// Recently seen tags, in two generations. `young` replaces `old` when it fills up or reaches the
-/// retention time.
+/// Recently seen tags, in two generations. When `young` is full or reaches the retention time, it
+/// replaces `old`.
 #[derive(Debug, Default)]
 struct RecentTags {
     young: BTreeSet<Tag>,

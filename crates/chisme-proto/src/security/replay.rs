@@ -19,10 +19,11 @@ use crate::{Rejection, Session, Usage};
 const MIN_NAMES: usize = 1_024;
 
 impl Security {
-    /// Rejects replays, checking a Hello by its tag and anything else against the sender's window.
+    /// Rejects replayed datagrams. A `Hello` is checked against recently seen tags. Other datagrams
+    /// are checked against the sender's replay window.
     ///
-    /// `is_proved` means that the datagram echoes this node's nonce or challenge, which proves it
-    /// is fresh. If the window table is full, non-members are evicted unless `is_wanted` returns
+    /// `is_proved` means that the datagram echoes this node's nonce or challenge, and is therefore
+    /// fresh. If the window table is full, non-members are evicted unless `is_wanted` returns
     /// `true` for them.
     pub(crate) fn check_replay(
         &mut self,
@@ -50,7 +51,8 @@ impl Security {
         self.windows.set_live(cx.members.up() + 1);
         let mut verdict = self.windows.accept(peer.hash, peer.session, *sequence, is_proved);
         if verdict == Verdict::OverLimit {
-            // Evict non-members and retry, so that refused nodes can't lock out new ones.
+            // Evict the windows of non-members and retry. Otherwise, nodes that were refused
+            // admission could fill the table and lock out new nodes.
             self.windows.keep_only(|name| is_wanted(name) || cx.members.find(name).is_some());
             verdict = self.windows.accept(peer.hash, peer.session, *sequence, is_proved);
         }
@@ -178,7 +180,7 @@ impl Windows {
     }
 
     /// Checks and records a datagram's sequence number. `is_proved` means that the datagram echoes
-    /// this node's nonce or challenge, which allows even an older session to open a window.
+    /// this node's nonce or challenge. Such a datagram may open a window even for an older session.
     pub(crate) fn accept(
         &mut self,
         name: NameHash,

@@ -26,18 +26,18 @@ pub enum Change {
     Service {
         /// The service's id.
         id: String,
-        /// The previous service, or `None` if it was registered.
+        /// The previous service, or `None` if the service is newly registered.
         old: Option<Box<Service>>,
         /// The new service, or `None` if it was deregistered.
         new: Option<Box<Service>>,
     },
     /// The member's addresses have changed, or a different address is now known to work.
     Addresses,
-    /// The member's part in a leader election or in key ownership has changed.
+    /// The member's participation in a leader election or in key ownership has changed.
     Candidacies,
-    /// The member's record was unknown, and has arrived.
+    /// The member's record, which was previously unknown, has arrived.
     RecordKnown,
-    /// The member's record was dropped, because the records of all members take too much memory.
+    /// The member's record was dropped because the memory limit for records was reached.
     RecordUnknown,
 }
 

@@ -18,7 +18,7 @@ pub(crate) const SHORT_DIGESTS_LEN: usize = 512;
 const MIN_BUCKETS: usize = 64;
 pub(crate) const MAX_BUCKETS: usize = MIN_BUCKETS << MAX_BUCKET_BITS;
 
-/// The highest [`BucketBits`].
+/// The maximum value of [`BucketBits`].
 const MAX_BUCKET_BITS: u8 = 3;
 
 /// The target number of members per bucket. The bucket count doubles when the average exceeds this,
@@ -30,7 +30,8 @@ const MEMBERS_PER_BUCKET: usize = 16;
 pub(crate) struct Progress {
     /// The member's record version.
     pub(crate) version: u64,
-    /// The member's latest announced message number, which can lag its messages by a few seconds.
+    /// The latest message number that the member has announced. The announcement can come a few
+    /// seconds after the message itself.
     pub(crate) checkpoint: u64,
 }
 
@@ -101,7 +102,7 @@ impl Digests {
         ShortDigests { bucket_bits, salt, bytes }
     }
 
-    /// Returns the buckets that differ from those of another node.
+    /// Returns the set of buckets whose digests differ between `self` and `theirs`.
     pub(crate) fn differences(&self, theirs: &ShortDigests) -> BucketSet {
         let ours = self.shortened(theirs.bucket_bits, theirs.salt);
         let each = SHORT_DIGESTS_LEN / theirs.bucket_bits.buckets();

@@ -9,14 +9,14 @@ numbered! {
     /// The evidence on which a member was declared down.
     #[non_exhaustive]
     pub enum DownReason {
-        /// The member answered no probe, either directly or through relays. Its host may be dead,
-        /// or the network partitioned.
+        /// The member did not answer any probes, either directly or through relays. Its host may be
+        /// down, or the network may be partitioned.
         NoResponse = 0 "no_response",
-        /// The host of the member is up, and reports that no process listens on the member's port.
-        /// A firewall that rejects all traffic looks the same.
+        /// The member's host is up, but reports that no process is listening on the member's port.
+        /// A firewall that rejects all traffic has the same effect.
         ProcessExited = 1 "process_exited",
-        /// The host of the member answered, but the process stayed silent for longer than
-        /// `max_freeze`. A firewall that drops only the port of the member looks the same.
+        /// The member's host answered, but the process stayed silent for longer than `max_freeze`.
+        /// A firewall that drops only the traffic to the member's port has the same effect.
         Frozen = 2 "frozen",
         /// A newer process has joined under the member's name, and the old process no longer
         /// answers.

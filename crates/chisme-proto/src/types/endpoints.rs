@@ -197,13 +197,14 @@ numbered! {
     #[derive(Default)]
     #[non_exhaustive]
     pub enum Reachability {
-        /// The member has answered there, or it has only this address and no probe has failed.
+        /// The member has answered at the offered address, or it has only one address and no probe
+        /// to that address has failed.
         #[default]
         Reachable = 0 "reachable",
         /// The member has several addresses, and none has answered yet. The offered address is a
         /// guess, but nothing suggests that the member is unreachable.
         Unverified = 1 "unverified",
-        /// The member is up, but answers this node at none of its addresses.
+        /// The member is up, but this node cannot reach it at any of its addresses.
         Unreachable = 2 "unreachable",
     }
 }

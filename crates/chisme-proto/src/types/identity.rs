@@ -45,7 +45,7 @@ impl Session {
         self.to_u64() >> RANDOM_BITS
     }
 
-    /// Returns a session greater than `self`, one millisecond later.
+    /// Returns a session whose timestamp is one millisecond later than this session's.
     pub(crate) const fn above(self, random: u32) -> Self {
         Self::new(self.unix_millis() + 1, random)
     }

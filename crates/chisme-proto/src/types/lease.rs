@@ -12,9 +12,9 @@ pub const MAX_CANDIDACIES: usize = 64;
 /// What a majority decides.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
-    /// Who leads the job with this name.
+    /// Leadership of the named job.
     Job(String),
-    /// Which instances own the keys of the service with this name.
+    /// Ownership of the named service's keys.
     Keys(String),
 }
 
@@ -101,7 +101,7 @@ impl LeaseTime {
 pub struct Term(pub(crate) u64);
 
 impl Term {
-    /// Lower than the term of any election.
+    /// A term that is lower than any term used in an election.
     pub(crate) const ZERO: Self = Self(0);
     pub(crate) const MAX: Self = Self(i64::MAX.cast_unsigned());
 
@@ -169,14 +169,15 @@ impl Participant {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum QuorumConflict {
-    /// More participants are up than the bound allows. A crashed one counts until it is detected.
+    /// More participants are up than the bound allows. A crashed participant counts as up until its
+    /// failure is detected.
     #[error(
         "{running} participants are up, but the bound is {bound}: raise the bound, unless one of them has just crashed"
     )]
     Exceeded {
-        /// The number of participants.
+        /// The number of participants that are up.
         running: usize,
-        /// The largest bound that a participant has.
+        /// The largest bound configured on any participant.
         bound: usize,
     },
     /// The participants were started with different bounds.

@@ -38,10 +38,10 @@ impl Message {
 /// An item that a subscriber receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Received {
-    /// A message.
+    /// A message published by a member of the cluster.
     Message(Message),
-    /// Messages of any sender and topic may be missing before this point. Reload any state that the
-    /// messages keep up to date.
+    /// Messages may have been lost before this point, from any sender and on any topic. Reload any
+    /// state that you keep up to date through messages.
     Missed,
 }
 
@@ -53,12 +53,12 @@ pub enum PublishError {
     /// The topic is empty or too long.
     #[error("the message was not sent: its topic must have 1 to {MAX_TOPIC_BYTES} bytes")]
     Topic,
-    /// The message has more than [`MAX_MESSAGE_BYTES`].
+    /// The message, including its topic, is larger than [`MAX_MESSAGE_BYTES`].
     #[error(
         "the message was not sent: the limit is {MAX_MESSAGE_BYTES} bytes including the topic, and this one has {0}; send a reference to the data instead"
     )]
     TooLong(usize),
-    /// Too many messages of this node are awaiting confirmation.
+    /// Too many of this node's messages are queued or awaiting confirmation.
     #[error("the message was not sent: too many messages of this node are in flight; retry later")]
     Busy,
     /// The node was still [joining](crate::NodeState::Joining) after 5 s.
@@ -72,8 +72,8 @@ pub enum PublishError {
     /// The node is leaving, or has stopped.
     #[error("the message was not sent: this node has stopped")]
     Stopped,
-    /// The message was sent, and no member has confirmed it within 5 s, or before this node
-    /// stopped.
+    /// The message was sent, but no member confirmed it before the 5 s timeout expired or this node
+    /// stopped. It may still have been delivered.
     #[error("the message may have been delivered, but no member has confirmed it")]
     NotConfirmed,
 }

@@ -80,9 +80,9 @@ impl fmt::Debug for NameHash {
 /// same kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NameKind {
-    /// `node1@host`
+    /// A name with a short host name, such as `node1@host`.
     Short,
-    /// `node1@host.example.com`
+    /// A name with a dot in its host part, such as `node1@host.example.com`.
     Long,
 }
 
@@ -90,7 +90,7 @@ pub enum NameKind {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NameError {
-    /// The `@` is missing, or one of the two parts is empty.
+    /// The `@` is missing, or the part before or after it is empty.
     #[error("{0:?} is not a node name: it must look like name@host")]
     NotNameAtHost(String),
     /// The name contains a character that is not allowed.
@@ -103,12 +103,12 @@ pub enum NameError {
         /// The first character that is not allowed.
         character: char,
     },
-    /// Longer than the limit.
+    /// The name exceeds the length limit.
     #[error("the name {start:?}... is too long: {len} bytes, but the limit is {limit}")]
     TooLong {
         /// The start of the name.
         start: String,
-        /// Its length in bytes.
+        /// The length of the name, in bytes.
         len: usize,
         /// The limit in bytes.
         limit: usize,
@@ -270,7 +270,8 @@ struct NameCache {
 }
 
 thread_local! {
-    /// Shared by all nodes on a thread, such as those in a simulation.
+    /// The name cache. It is shared by all nodes that run on this thread, as the nodes of a
+    /// simulation do.
     static NAME_CACHE: RefCell<NameCache> = const { RefCell::new(NameCache { slots: Vec::new() }) };
 }
 

@@ -9,18 +9,20 @@ numbered! {
     /// The state of a node in relation to its cluster.
     #[derive(Default)]
     pub enum NodeState {
-        /// The node expects other members and has not joined them yet, or still fetches their tags
-        /// and services. It may also have been refused, or have lost its name to another process.
+        /// The node expects other members but has not joined them yet, or is still fetching their
+        /// tags and services. A node is also in this state if it has been refused, or has lost its
+        /// name to another process.
         #[default]
         Joining = 0 "joining",
-        /// The node has had no peer and expects none: it has no seeds, they resolve to no other
-        /// node, or no node runs at their addresses. With `require_seeds`, a silent address does
-        /// not count.
+        /// The node has never had a peer and does not expect one: it has no seeds, the seeds
+        /// resolve to no other node, or no node is running at their addresses. With
+        /// `require_seeds`, a silent address counts as unused only if another seed has sent a
+        /// greeting.
         First = 1 "first",
-        /// The node is a member. It stays joined if all its peers leave, or if their processes are
-        /// seen to exit.
+        /// The node has joined a cluster. It stays in this state even if all of its peers leave or
+        /// are known to have exited.
         Joined = 2 "joined",
-        /// The node is isolated: members are unreachable, and no member answers.
+        /// The node is isolated: it has lost contact with its peers, and none of them answers.
         CutOff = 3 "cut_off",
         /// The node is leaving the cluster, or has stopped.
         Stopped = 4 "stopped",
@@ -42,23 +44,24 @@ pub enum NotReady {
     /// A seed has not been resolved, so other nodes may exist.
     #[error("the seeds have not been resolved: check DNS, or the seed file or command")]
     SeedsUnresolved,
-    /// The seeds resolve to other nodes, and none that is ready has admitted this node yet.
+    /// The seeds resolve to other nodes, but no ready node has admitted this one yet.
     #[error("the seeds resolve to other nodes, but none of them has answered as a ready node yet")]
     SeedsSilent,
-    /// A node greets on the TCP port of this seed, but does not answer the handshake.
+    /// The seed at this address sends a greeting over TCP, but does not answer the UDP handshake.
     #[error(
         "the seed {0} accepts TCP but does not answer: check the cookie, the cluster name, encryption and the UDP port"
     )]
     SeedIgnoresNode(SocketAddr),
-    /// The previous process of this node had peers, which may still reconnect.
+    /// The node had peers before it restarted, and is waiting for them to reconnect.
     #[error("the node had peers before its restart and is waiting for them to reconnect")]
     FormerPeers,
-    /// The node has met a member, and waits for the member list and the members' records.
+    /// The node has contacted a member, and is waiting for the member list and the members'
+    /// records.
     #[error(
         "the node has met its cluster, and is fetching the members with their tags and services"
     )]
     Syncing,
-    /// A node has refused this one, or another process has its name.
+    /// Another node has refused to admit this node, or another process holds this node's name.
     #[error("the cluster refuses this node: see the log for the reason")]
     Refused,
     /// The node is leaving the cluster, or has stopped.
@@ -70,7 +73,7 @@ pub enum NotReady {
 /// these. They are not authenticated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Greeting {
-    /// The node is ready, or only waits for its former peers or the member list.
+    /// The node is ready, or is waiting only for its former peers or for the initial sync.
     Ready,
     /// The node has just started, and is still trying its seeds.
     Starting,

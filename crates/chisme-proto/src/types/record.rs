@@ -44,7 +44,7 @@ pub enum RecordEdit {
     RemoveTags(Vec<String>),
     /// Adds a service that is not registered yet.
     Register(Service),
-    /// Adds a service, or replaces the one with its id.
+    /// Adds a service, replacing any existing service with the same id.
     Put(Service),
     /// Changes the status of a service.
     SetStatus {

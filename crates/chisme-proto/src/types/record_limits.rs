@@ -25,7 +25,8 @@ pub const MAX_SERVICE_NAME_BYTES: usize = 128;
 /// The maximum length of a service version, in bytes.
 pub const MAX_SERVICE_VERSION_BYTES: usize = 128;
 
-/// The maximum lengths of a host name and of each of its labels (RFC 1035, section 2.3.4).
+/// `MAX_HOST_BYTES` limits the length of a host name, and `MAX_LABEL_BYTES` limits each of its
+/// labels (RFC 1035, section 2.3.4).
 const MAX_HOST_BYTES: usize = 253;
 const MAX_LABEL_BYTES: usize = 63;
 
@@ -49,14 +50,14 @@ pub enum RecordError {
         /// The kind of text, such as a tag's key.
         what: &'static str,
     },
-    /// Longer than its limit.
+    /// A key, name or other text exceeds its length limit.
     #[error("a {what} is limited to {limit} bytes, but has {len}: {start:?}...")]
     TooLong {
         /// The kind of text, such as a tag's key.
         what: &'static str,
         /// The start of the text.
         start: String,
-        /// Its length in bytes.
+        /// The length of the text, in bytes.
         len: usize,
         /// The limit in bytes.
         limit: usize,
@@ -66,7 +67,7 @@ pub enum RecordError {
     Character {
         /// The kind of text, such as a tag's key.
         what: &'static str,
-        /// The text.
+        /// The rejected text.
         text: String,
         /// The first character that is not allowed.
         character: char,
@@ -84,15 +85,15 @@ pub enum RecordError {
     /// The address of a service is neither an IP address nor a host name.
     #[error("invalid service address {0:?}: expected an IP address or a host name, without a port")]
     Address(String),
-    /// There is no such status.
+    /// The name doesn't match any service status.
     #[error("invalid service status: {0}")]
     Status(#[from] UnknownName),
-    /// The id is in use on this node.
+    /// A service with this id is already registered on this node.
     #[error(
         "the service {0:?} is already registered on this node: deregister it first, or use a different id"
     )]
     AlreadyRegistered(String),
-    /// There is no such service.
+    /// No service with this id is registered on this node.
     #[error("the service {0:?} is not registered on this node")]
     NotRegistered(String),
 }

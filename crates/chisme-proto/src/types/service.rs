@@ -138,18 +138,19 @@ numbered! {
     #[derive(Default)]
     #[non_exhaustive]
     pub enum ServiceStatus {
-        /// Not ready yet.
+        /// The service is not ready yet.
         Starting = 0 "starting",
-        /// Accepts requests.
+        /// The service accepts requests.
         #[default]
         Running = 1 "running",
-        /// Finishes its current requests and accepts no new ones.
+        /// The service is finishing its current requests and accepts no new ones.
         Draining = 2 "draining",
-        /// Temporarily accepts no requests.
+        /// The service has temporarily stopped accepting requests.
         Paused = 3 "paused",
-        /// Accepts no requests, because a health check has failed.
+        /// The service accepts no requests because a health check has failed.
         Failing = 4 "failing",
-        /// Runs and accepts requests, but a health check reports overload or degradation.
+        /// The service accepts requests, but a health check reports that it is overloaded or
+        /// degraded.
         Warning = 5 "warning",
     }
 }
@@ -218,7 +219,8 @@ impl Services {
         Some(Arc::unwrap_or_clone(self.0.remove(self.find(id).ok()?)))
     }
 
-    /// Returns `None` unless the ids are in strictly ascending order.
+    /// Builds the set from a sorted list. Returns `None` if the ids are not in strictly ascending
+    /// order.
     pub(crate) fn from_sorted(services: Vec<Service>) -> Option<Self> {
         if !services.is_sorted_by(|a, b| a.id < b.id) {
             return None;

@@ -64,7 +64,7 @@ impl Status {
         }
     }
 
-    /// Returns the state shown to users, in which a forgotten member appears as left.
+    /// Returns the state shown to users. A forgotten member is shown as `Left`.
     pub(crate) const fn shown(self) -> MemberState {
         if self.is_forgotten { MemberState::Left } else { self.state }
     }

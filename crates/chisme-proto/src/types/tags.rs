@@ -163,7 +163,7 @@ impl From<&BTreeMap<String, String>> for Tags {
     }
 }
 
-/// Panics if the key has no value.
+/// Panics if the key is not present.
 impl Index<&str> for Tags {
     type Output = str;
 

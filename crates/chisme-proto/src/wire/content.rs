@@ -19,7 +19,7 @@ pub(crate) struct Published {
     pub(crate) version: u64,
     pub(crate) record: Arc<Record>,
     pub(crate) encoded: Arc<[u8]>,
-    /// The memory that the record and its encoding take, in bytes.
+    /// The memory used by the record and its encoding, in bytes.
     pub(crate) memory_size: usize,
 }
 

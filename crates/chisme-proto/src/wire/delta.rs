@@ -102,9 +102,10 @@ impl<'a> Blocks<'a> {
         Self(blocks)
     }
 
-    /// Returns an offset at which `block` occurs, preferring the first at or after `from`. Similar
-    /// services in a record often contain the same block. Their order is stable between versions,
-    /// so the next occurrence tends to give the longest copy.
+    /// Returns an offset at which `block` occurs, preferring the first at or after `from`.
+    ///
+    /// Similar services in a record often contain the same block. Services keep their order between
+    /// versions, so the next occurrence tends to give the longest copy.
     fn find(&self, block: &[u8], from: usize) -> Option<usize> {
         let next = self.0.partition_point(|entry| *entry < (block, from));
         for index in [next, next.saturating_sub(1)] {

@@ -23,7 +23,7 @@ pub(crate) const OVERHEAD: usize = HEADER_LEN + TAG_LEN;
 /// The size of the salt that precedes an encrypted body.
 const SALT_LEN: usize = 8;
 
-/// The maximum number of bytes by which sealing grows a datagram.
+/// The maximum number of bytes that sealing adds to a datagram.
 pub(crate) const MAX_SEAL_LEN: usize = TAG_LEN + SALT_LEN;
 
 /// The maximum body size. It always leaves room for the salt, so it is the same with and without
@@ -151,7 +151,7 @@ pub(crate) fn open_with<'a>(
     Ok(Opened { header, body, key: key.id, is_encrypted })
 }
 
-/// The `N` bytes of the header that start at `offset`.
+/// Returns `N` bytes of the header, starting at `offset`.
 fn at<const N: usize>(header: &[u8; HEADER_LEN], offset: usize) -> [u8; N] {
     header[offset..offset + N].try_into().expect("every field lies within the header")
 }

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use super::{ContentId, Malformed, Published};
 use crate::types::NameHash;
 
-/// The cache capacity. A full cache is cleared, which is harmless because nodes keep their own
-/// references.
+/// The maximum number of cached records. The cache is cleared when it fills up, which is harmless
+/// because nodes keep their own references.
 const MAX_SHARED: usize = 65_536;
 
 /// A cache of each member's latest record, shared by several nodes: see

@@ -7,7 +7,8 @@ use chisme_proto::{Input, Instant, LifelineId, Output, ProbeId};
 
 use super::{Datagram, Fate, Firewall, Network, ProcessState};
 
-/// The maximum number of packets or timeouts at one instant, as a guard against infinite loops.
+/// The maximum number of packets or timeouts handled without the clock advancing. This guards
+/// against infinite loops.
 const MAX_STEPS: usize = 20_000;
 
 pub(super) enum Packet {
@@ -199,7 +200,7 @@ impl Network {
         self.drain(to);
     }
 
-    /// Returns an ICMP error to the sender of a datagram, if the sender watches for one.
+    /// Sends an ICMP error back to the sender of a datagram, if the sender is watching for one.
     fn refuse(&mut self, sender: SocketAddr, probe: Option<ProbeId>) {
         if let Some(probe) = probe
             && let Some(n) = self.node_at(sender)

@@ -27,7 +27,8 @@ use chisme_proto::{
 use delivery::Packet;
 use setup::{Setup, contact, millis, name, secs};
 
-/// Numbered nodes and the packets between them. By default there is no loss and no latency.
+/// A test network of numbered nodes and the packets between them. By default, there is no loss and
+/// no latency.
 #[derive(Default)]
 pub(crate) struct Network {
     pub(crate) now: Instant,
@@ -38,7 +39,7 @@ pub(crate) struct Network {
     pub(crate) sends_icmp: bool,
     /// If set, this node receives a forged ICMP error in response to each of its probes.
     pub(crate) forges_icmp_to: Option<u8>,
-    /// The result of each seed lookup. With `None`, lookups never complete.
+    /// The result that every seed lookup returns. If `None`, lookups never complete.
     pub(crate) seeds: Option<Vec<Contact>>,
     pub(crate) observer: Option<Box<dyn Observer>>,
 
@@ -181,7 +182,7 @@ impl Network {
     }
 }
 
-/// Fault injection.
+/// Methods for injecting faults.
 impl Network {
     /// Advances the clock without running any node, as if all of them were paused.
     pub(crate) fn skip(&mut self, time: Duration) {
@@ -206,7 +207,7 @@ impl Network {
         self.process(n).state = ProcessState::WithoutTimers;
     }
 
-    /// Kills a process. Its kernel closes its lifelines.
+    /// Kills a process and closes its lifelines, as the kernel would.
     pub(crate) fn kill(&mut self, n: u8) {
         self.process(n).state = ProcessState::Killed;
         self.lifelines.retain(|(watcher, _), _| *watcher != n);
@@ -293,7 +294,7 @@ impl Network {
         matches!(self.processes[&n].state, ProcessState::Killed)
     }
 
-    /// Returns the state in which node `n` sees `member`.
+    /// Returns the state of `member`, as seen by node `n`.
     pub(crate) fn state(&self, n: u8, member: u8) -> MemberState {
         self.node(n).member(&name(member)).expect("the member has been up").state
     }

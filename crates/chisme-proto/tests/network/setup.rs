@@ -11,7 +11,7 @@ use chisme_proto::{
 /// The wall-clock time at which each test starts, in Unix milliseconds.
 pub(crate) const START: u64 = 1_767_225_600_000;
 
-/// What a test can change before a node starts.
+/// The settings that a test can change before a node starts.
 pub(crate) struct Setup {
     /// The address of the node's socket, which may differ from its advertised endpoints.
     pub(crate) addr: SocketAddr,

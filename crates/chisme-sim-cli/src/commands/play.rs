@@ -56,7 +56,7 @@ pub(crate) fn play(args: &PlayArgs) -> anyhow::Result<ExitCode> {
     })
 }
 
-/// Returns all scenarios by name, skipping invalid and duplicate ones with a warning.
+/// Returns all scenarios, keyed by name. Warns about invalid or duplicate scenarios and skips them.
 fn scenarios(dir: Option<&Path>) -> Result<BTreeMap<String, Scenario>, UsageError> {
     let (listed, wrong) = load::all(None, dir)?;
     for error in &wrong {

@@ -70,7 +70,7 @@ fn reject_duplicate_names(loaded: &[Loaded]) -> Result<(), UsageError> {
     Ok(())
 }
 
-/// Adds a baseline copy of each scenario, which runs plain foca.
+/// Adds a baseline copy of each scenario. The copy runs plain foca.
 fn with_baseline(loaded: Vec<Loaded>) -> anyhow::Result<Vec<Loaded>> {
     let baseline: Point =
         [("detector".to_owned(), toml::Value::String("baseline".to_owned()))].into();

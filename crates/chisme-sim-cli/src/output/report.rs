@@ -12,7 +12,7 @@ use chisme_terminal::{UsageError, io_message};
 use crate::args::Report;
 use crate::scenarios::replay_command::ReplayCommand;
 
-/// Checks before the first run that the requested report can be written.
+/// Checks that the requested report can be written. Called before the first run.
 pub(crate) fn check_writable(report: &Report) -> Result<(), UsageError> {
     let Some(path) = &report.path else { return Ok(()) };
     if path.as_os_str() == "-" {

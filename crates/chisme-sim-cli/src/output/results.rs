@@ -140,7 +140,7 @@ pub(crate) fn settings<K: std::fmt::Display, V: std::fmt::Display>(
     settings.collect::<Vec<_>>().join(" ")
 }
 
-/// Returns the name of a scenario, marked if it runs the baseline.
+/// Returns the name of a scenario, with a suffix if the scenario runs the baseline detector.
 pub(crate) fn title(scenario: &Scenario) -> String {
     match scenario.detector {
         DetectorMode::Chisme => scenario.name.clone(),
@@ -216,7 +216,7 @@ pub(crate) fn known_misses(batches: &[Batch]) -> String {
 }
 
 /// Returns the worst failure of the named expectation across all runs, if any. A missing
-/// measurement ranks worst.
+/// measurement counts as the worst possible value.
 fn worst_miss<'a>(batch: &'a Batch, name: &str) -> Option<&'a Expectation> {
     let mut worst = None;
     let mut highest = f64::NEG_INFINITY;
@@ -368,8 +368,8 @@ fn time(seconds: Option<f64>) -> String {
     }
 }
 
-/// Renders one row per fault, group pair and reason. Returns an empty string if there were no Down
-/// events.
+/// Renders a table of Down events, with one row for each combination of fault, pair of groups and
+/// reason. Returns an empty string if there were no Down events.
 fn downs_table(all: &[FaultDowns]) -> String {
     if all.is_empty() {
         return String::new();

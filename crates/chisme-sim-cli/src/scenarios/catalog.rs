@@ -66,8 +66,8 @@ pub(super) struct Catalog {
 }
 
 impl Catalog {
-    /// Scans `dir` for scenarios. The default is `simulations` plus the built-in scenarios, where a
-    /// file shadows a built-in scenario of the same name.
+    /// Scans `dir` for scenarios. If `dir` is `None`, scans `simulations` and adds the built-in
+    /// scenarios. A file shadows a built-in scenario of the same name.
     pub(super) fn open(dir: Option<&Path>) -> Result<Self, UsageError> {
         if let Some(dir) = dir {
             if !dir.is_dir() {

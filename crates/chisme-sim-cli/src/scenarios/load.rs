@@ -23,7 +23,7 @@ pub(crate) struct Loaded {
     pub(crate) scenario: Scenario,
 }
 
-/// A scenario and its folder, which is empty at the top level.
+/// A scenario and the name of its folder. The folder name is empty for a top-level scenario.
 pub(crate) struct Listed {
     pub(crate) folder: String,
     pub(crate) scenario: Scenario,
@@ -42,8 +42,8 @@ pub(crate) fn one(
     }
 }
 
-/// Loads the scenarios that `selectors` refer to. A folder expands to those of its scenarios that
-/// aren't already selected.
+/// Loads the scenarios that `selectors` refer to. A folder expands to the scenarios it contains,
+/// except those already selected.
 pub(crate) fn many(
     selectors: &[String],
     dir: Option<&Path>,

@@ -15,7 +15,7 @@ use super::catalog::{Catalog, Entry};
 use super::replay_command::quoted;
 use crate::args::DEFAULT_DIR;
 
-/// The similarity, from 0 to 1, that a name must exceed to be suggested for a typo.
+/// The similarity score, from 0 to 1, above which a name is suggested as the correction for a typo.
 const SUGGESTION_THRESHOLD: f64 = 0.6;
 
 /// What a command-line argument resolved to.

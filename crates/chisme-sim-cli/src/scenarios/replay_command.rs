@@ -13,7 +13,7 @@ use crate::args::Overrides;
 #[derive(Clone, Debug)]
 pub(crate) struct ReplayCommand {
     selector: String,
-    /// The folder given by `--dir`. None if `selector` is a file or was found without `--dir`.
+    /// The folder given by `--dir`, or `None` if `selector` is a file or was found without `--dir`.
     dir: Option<String>,
     /// The keys and values of `--set`.
     set: Vec<(String, String)>,

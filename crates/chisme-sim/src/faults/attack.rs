@@ -16,7 +16,8 @@ use rand::seq::IndexedRandom;
 use crate::scenario::{Attack, AttackKind, Fault};
 use crate::world::{Datagram, World, keys};
 
-/// The addresses of the attacker and the reflection victim. Neither belongs to a simulated machine.
+/// `ATTACKER` is the attacker's address, and `VICTIM` is the target of reflection attacks. Neither
+/// belongs to a simulated machine.
 const ATTACKER: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 66);
 const VICTIM: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 9);
 const PORT: u16 = 4747;

@@ -25,8 +25,8 @@ use ongoing::Ongoing;
 /// The number of bursts that an attacker sends per second.
 const VOLLEYS_PER_SECOND: u32 = 10;
 
-/// The ids of the RNG streams used by faults. No machine uses these streams, so faults are
-/// independent of other random draws.
+/// `GROUPS`, `ATTACKS` and `ORDERS` identify the RNG streams used by faults. No machine uses these
+/// streams, so faults are independent of other random draws.
 const GROUPS: u64 = u64::MAX;
 const ATTACKS: u64 = u64::MAX - 1;
 const ORDERS: u64 = u64::MAX - 2;
@@ -62,7 +62,7 @@ pub struct FaultSpan<'a> {
 pub(crate) struct Faults {
     /// This cluster's unique id, stored in each `FaultId`.
     cluster: u64,
-    /// Node `i` is in zone `zones[i % zones.len()]`.
+    /// The zone names. Node `i` is in zone `zones[i % zones.len()]`.
     pub(crate) zones: Vec<String>,
     /// The RNG that picks the members of random groups.
     groups: ChaCha8Rng,

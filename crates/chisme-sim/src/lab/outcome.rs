@@ -66,7 +66,7 @@ impl Outcome {
 pub enum Verdict {
     /// All checks passed.
     Passed,
-    /// All invariants hold, but a figure exceeds its expectation.
+    /// All invariants held, but a measurement exceeded its expected limit.
     Unexpected(String),
     /// After the faults, the views did not become correct in time or did not stay correct.
     NotLive(String),

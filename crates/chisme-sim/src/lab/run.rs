@@ -241,7 +241,7 @@ fn watch_downs(cluster: &mut Simulation) {
     let mut windows = Vec::new();
     for (number, span) in cluster.faults.spans(start).iter().enumerate() {
         let effect = match span.fault {
-            // These only generate load, so don't attribute Down events to them.
+            // These faults only generate load, so don't attribute Down events to them.
             Fault::Record { .. } | Fault::Message { .. } => continue,
             Fault::Crash(_)
             | Fault::Kill(_)
@@ -285,7 +285,7 @@ fn window(span: &FaultSpan<'_>, effect: Effect, start: Instant) -> Window {
 struct Run<'a> {
     scenario: &'a Scenario,
     cluster: Simulation,
-    /// How often each fault and network setting took effect.
+    /// The number of times that each fault and network setting took effect.
     effect_counts: BTreeMap<String, u64>,
     /// The rule for the scenario's `[network]`, if it is not the default.
     network: Option<RuleId>,
@@ -454,8 +454,8 @@ impl<'a> Run<'a> {
         figures
     }
 
-    /// Records how often each `[network]` setting took effect. A count of zero fails the run, so it
-    /// is omitted if the setting could have had no effect purely by chance.
+    /// Records how many times each `[network]` setting took effect. A recorded count of zero fails
+    /// the run, so a zero that could be due to chance is left out.
     fn count_network_effects(&mut self) {
         let Some(rule) = self.network.take() else { return };
         let world = &mut self.cluster.world;

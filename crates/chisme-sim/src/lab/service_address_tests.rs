@@ -55,8 +55,9 @@ fn view(cluster: &Simulation, from: usize, of: usize) -> MemberView {
     cluster.member(&format!("n{from}"), &format!("n{of}")).expect("a member")
 }
 
-/// Describes any error in how node `from` sees node `of`: either a listed address does not work, or
-/// the member is marked unreachable although it has a working address.
+/// Describes what is wrong, if anything, with the view that node `from` has of node `of`. Either a
+/// listed address does not work, or the member is marked unreachable although it has a working
+/// address.
 fn wrong_answer(cluster: &mut Simulation, from: usize, of: usize) -> Option<String> {
     let member = view(cluster, from, of);
     if member.reachability == Reachability::Unreachable {
@@ -79,8 +80,8 @@ fn any_wrong_answer(cluster: &mut Simulation) -> Option<String> {
     None
 }
 
-/// Asserts once a second, for `seconds`, that every node reports addresses and reachability
-/// correctly.
+/// Runs for the given number of seconds, asserting once a second that every node reports addresses
+/// and reachability correctly.
 fn assert_right_for(cluster: &mut Simulation, seconds: u64) {
     for _ in 0..seconds {
         if let Some(wrong) = any_wrong_answer(cluster) {

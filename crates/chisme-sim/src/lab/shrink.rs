@@ -29,7 +29,7 @@ pub struct Patience {
 }
 
 impl Default for Patience {
-    /// 300 runs.
+    /// Allows up to 300 runs.
     fn default() -> Self {
         Self { runs: 300, stop: Arc::default() }
     }
@@ -71,7 +71,8 @@ fn shrink_by(
 ) -> Option<Shrunk> {
     let mut table = scenario.at(point).and_then(|here| here.drawn(seed)).ok()?.table;
     table.remove("grid");
-    // Drop the targets: they aggregate over all seeds, and shrinking runs just one.
+    // Drop the targets, because they are aggregated over all seeds and shrinking uses only one
+    // seed.
     table.remove("target");
     table.insert("seeds".to_owned(), Value::String(seed.to_string()));
     let name = format!("{}-shrunk", scenario.name);
@@ -94,7 +95,7 @@ fn shrink_by(
 
 struct Search<'a, T, R> {
     name: String,
-    /// The smallest scenario so far that fails in the same way.
+    /// The smallest scenario found so far that fails in the same way as the original.
     table: Table,
     patience: &'a Patience,
     on_progress: T,

@@ -15,7 +15,8 @@ use toml::Table;
 use super::swarm_subnets;
 use crate::scenario::{Ranges, Scenario, ScenarioError};
 
-/// The earliest start and the shortest duration of a fault, in milliseconds.
+/// `EARLIEST_FAULT_MILLIS` is the earliest time at which a fault can start, and `MIN_FAULT_MILLIS`
+/// is a fault's minimum duration.
 const EARLIEST_FAULT_MILLIS: u64 = 500;
 const MIN_FAULT_MILLIS: u64 = 200;
 
@@ -135,8 +136,9 @@ const PROCESSES: [(&str, bool); 13] = [
 ];
 
 /// Extra faults that occasionally replace a scenario's last fault. They are drawn from a separate
-/// RNG stream, so adding an entry affects only the scenarios that use this list. `PAIR` expands to
-/// two nodes that aren't targeted by any process fault.
+/// RNG stream, so adding an entry affects only the scenarios that use this list.
+///
+/// `PAIR` expands to two nodes that aren't targeted by any process fault.
 const OTHERS: [&str; 4] = [
     "record = { nodes = '<all|half|random(2)>', bytes = <1..8000>, every = '<0..2000ms>' }",
     "restart = { nodes = 'PAIR', swap_addresses = true }<return>",

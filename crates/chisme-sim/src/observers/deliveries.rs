@@ -16,8 +16,8 @@ use chisme_proto::{
 
 use crate::world::{Member, Observer, World, label};
 
-/// How long a process counts as joining after it receives its first `Missed`. Notifications in this
-/// period are expected, so they are not counted.
+/// How long a process counts as joining after it receives its first `Missed`. Further `Missed`
+/// notifications are expected in this period, so they are not counted.
 const JOIN_PERIOD: Duration = Duration::from_secs(1);
 
 /// Tracks which messages each process has yet to receive.
@@ -29,7 +29,8 @@ pub(crate) struct Deliveries {
     messages: Vec<Sent>,
     /// Maps sender name, session and sequence number to an index into `messages`.
     indices: BTreeMap<(NameHash, Session, u64), usize>,
-    /// How often readers received `Missed`, other than while joining.
+    /// The number of `Missed` notifications that readers received, excluding those received while
+    /// joining.
     pub(crate) missed: u64,
 }
 
@@ -37,7 +38,7 @@ pub(crate) struct Deliveries {
 struct Process {
     /// Publish requests that have been neither sent nor rejected, oldest first.
     unsent: VecDeque<RequestId>,
-    /// Sent publish requests that await their result, each with its message index.
+    /// Publish requests that have been sent and are awaiting a result, each with its message index.
     unanswered: BTreeMap<RequestId, usize>,
     /// Messages neither received nor covered by a `Missed`, keyed by sender machine and message
     /// index.

@@ -13,8 +13,8 @@ pub(crate) struct Window {
     pub(crate) from: Instant,
     pub(crate) to: Option<Instant>,
     pub(crate) effect: Effect,
-    /// The names of the fault's node groups. `groups` maps machines to indices into this list,
-    /// omitting the groups `all` and `rest`.
+    /// The names of the fault's node groups. `groups` maps each machine to the index of its group
+    /// in this list. Membership of `all` or `rest` is not recorded.
     pub(crate) group_names: Vec<String>,
     pub(crate) groups: BTreeMap<usize, usize>,
 }
@@ -26,7 +26,7 @@ pub(crate) enum Effect {
     Cuts(Vec<Scope>),
     /// Leaves nodes running but unresponsive.
     StopsNodes,
-    /// Anything milder, such as loss.
+    /// Has a milder effect, such as packet loss.
     Disturbs,
 }
 
@@ -47,7 +47,8 @@ struct Down {
     subject: usize,
     observer: usize,
     at: Instant,
-    /// When the subject's process exited, or `None` if it is still running.
+    /// The time at which the process that was declared down exited, or `None` if it is still
+    /// running.
     ended: Option<Instant>,
 }
 
@@ -60,16 +61,19 @@ pub(crate) struct DownsByFault {
     machines: FastMap<NameHash, usize>,
     /// The most recent process exit time on each machine.
     ends: BTreeMap<usize, Instant>,
-    /// Machine `i` is in zone `zones[i % zones.len()]`.
+    /// The zone names. Machine `i` is in zone `zones[i % zones.len()]`.
     zones: Vec<String>,
-    /// Down counts, keyed by window index, subject side, observer side and reason.
+    /// The number of Down events, keyed by the window index, the side of the member declared down,
+    /// the side of the node that declared it down, and the reason.
     tallies: BTreeMap<(usize, Side, Side, &'static str), Tally>,
     detections: Vec<Detection>,
-    /// First and last partition detection times, keyed by window index and subject.
+    /// The first and last times at which a partitioned member was declared down, keyed by window
+    /// index and member.
     detected: BTreeMap<(usize, usize), Tally>,
 }
 
-/// The category under which a machine is reported: its group in the fault, or else its zone.
+/// The category under which a machine is reported. This is the fault's group that contains the
+/// machine or, if there is none, the machine's zone.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Side {
     Group(usize),
@@ -160,8 +164,8 @@ impl DownsByFault {
         self.zones = zones.to_vec();
     }
 
-    /// Returns the fit and index of the fault that best explains `down`. On a tie, the later fault
-    /// wins, unless both are partitions.
+    /// Finds the fault that best explains `down`, and returns its [`Fit`] and index. On a tie, the
+    /// later fault wins, unless both are partitions.
     fn best_window(&self, down: &Down) -> Option<(Fit, usize)> {
         let mut best = None;
         for (index, window) in self.windows.iter().enumerate() {

@@ -185,8 +185,8 @@ pub(crate) mod tests {
             vec![up(), Event::Down(member(Down, 1))],
             vec![up(), Event::Left(member(Left, 1))],
         ];
-        // Each array says whether the event is allowed for an unknown, alive, suspect, down or left
-        // member.
+        // Each array says whether the event is allowed in each prior state, in this order: unknown,
+        // alive, suspect, down, left.
         for (event, allowed) in [
             (Event::Up(member(Alive, 1)), [true, false, false, true, true]),
             (Event::Suspect(member(Suspect, 1)), [false, true, false, false, false]),

@@ -22,8 +22,8 @@ pub(crate) struct Invariants {
     processes: Vec<Vec<Process>>,
     /// The most recent process on each machine, with its latest session.
     present: FastMap<usize, (ProcessId, Session)>,
-    /// How often a member came back up after being declared down, keyed by observer machine,
-    /// observer run and member name.
+    /// The number of times a member came back up after being declared down, keyed by the observer's
+    /// machine, the observer's run number and the member's name.
     revivals: BTreeMap<(usize, u64, NameHash), u32>,
     /// The run's metrics. This observer fills in the detection times and event counts.
     pub(crate) figures: Figures,
@@ -42,8 +42,8 @@ struct ProcessId {
 #[derive(Debug, Default)]
 struct Process {
     machine: usize,
-    /// Every session that the process has used. It switches to a higher session when it discovers a
-    /// newer one under its own name.
+    /// Every session that the process has used. A process starts a new session when it discovers
+    /// that its name has been used with a newer one.
     sessions: Vec<Session>,
     started: Instant,
     leaving: bool,
@@ -79,8 +79,8 @@ impl Observer for Invariants {
         }
     }
 
-    /// Re-reads the session after each input, because a node switches to a higher session when it
-    /// discovers a newer one under its own name.
+    /// Re-reads the session after each input, because a node starts a new session when it discovers
+    /// that its name has been used with a newer one.
     fn handled(&mut self, world: &World, machine: usize) {
         if let Some(process) = &world.hosts[machine].process {
             self.takes_session(machine, process.node.session());

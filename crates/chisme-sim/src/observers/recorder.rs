@@ -28,7 +28,7 @@ pub struct Change {
 /// The status of a member in a view. The playground page depends on the order of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Seen {
-    /// Unknown to the observer, or the observer has just started.
+    /// The member is unknown to the observer, or the observer has just started.
     Unknown,
     /// The member is alive.
     Alive,

@@ -9,8 +9,8 @@ use chisme_proto::{Input, Instant, MemberView, NodeName, NodeStatus};
 
 use crate::world::{Member, Observer, ProcessState, Sent, World};
 
-/// The number of tombstones and replay windows allowed in a small cluster. Both limits grow with
-/// the cluster size.
+/// `TOMBSTONES` and `WINDOWS` are the numbers of tombstones and replay windows allowed in a small
+/// cluster. Both limits grow with the cluster size.
 const TOMBSTONES: usize = 256;
 const WINDOWS: usize = 1_024;
 
@@ -23,10 +23,12 @@ const WINDOWS_PER_MEMBER: usize = 4;
 const SENDS_PER_SECOND: u64 = 4_000;
 const SENDS_PER_MACHINE: u64 = 8;
 
-/// Above this cluster size, checking every input would cost more than handling it, so checks are
-/// sampled. Views are then compared before and after one in `hosts.len()` datagrams, and table
-/// sizes and error counters are checked once a second. This still finds bugs, because counters
-/// never decrease and an oversized table rarely shrinks.
+/// The cluster size above which checks are sampled, because checking every input would cost more
+/// than handling it.
+///
+/// When sampling, only one in every `hosts.len()` datagrams is checked for its effect on the view,
+/// and table sizes and error counters are checked once a second. This still finds bugs, because
+/// counters never decrease and an oversized table rarely shrinks.
 const SAMPLING_THRESHOLD: usize = 48;
 
 /// The number of inputs between checks of a node's maps and queues. Periodic checks are enough
@@ -44,7 +46,7 @@ struct Sizes {
     sent: u64,
     /// The second in which the sizes were last checked.
     looked: Option<u64>,
-    /// The most datagrams sent within one second.
+    /// The highest number of datagrams sent within one second.
     peak: u64,
 }
 
@@ -132,7 +134,7 @@ pub(crate) struct UsageLimits {
 }
 
 impl UsageLimits {
-    /// Returns the most datagrams that a node has sent within one second.
+    /// Returns the highest number of datagrams that any node has sent within one second.
     pub(crate) fn peak(&self) -> u64 {
         self.sizes.iter().map(|sizes| sizes.peak).max().unwrap_or(0)
     }

@@ -74,7 +74,8 @@ fn sees_all(node: &Member, all: &RunningNodes) -> bool {
     others.next().is_none()
 }
 
-/// Lists the differences between a view, including the node itself, and the running nodes.
+/// Lists the differences between a node's view and the set of running nodes. The view includes the
+/// node itself.
 fn differences(label: &str, node: &Member, all: &RunningNodes) -> String {
     let local = node.local();
     let mut seen: BTreeMap<NodeName, Session> = BTreeMap::from([(local.name, local.session)]);

@@ -8,7 +8,8 @@ use serde::Deserialize;
 
 use crate::conditions::span;
 
-/// The names by which `known_misses` refers to built-in checks that have no `[expect]` key.
+/// `CONVERGED` and `QUIET` are the names used in `known_misses` for the built-in checks that have
+/// no `[expect]` key.
 pub(crate) const CONVERGED: &str = "converged";
 pub(crate) const QUIET: &str = "quiet";
 

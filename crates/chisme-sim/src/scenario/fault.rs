@@ -30,7 +30,7 @@ pub struct TimedFault {
     pub(super) again: Option<Repetition>,
 }
 
-/// How often a fault repeats, and the pause before each repetition.
+/// How many times a fault repeats, and the pause before each repetition.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Repetition {
@@ -61,8 +61,8 @@ pub enum Fault {
     },
     /// Partitions the network.
     Cut(Cut),
-    /// Alternately isolates and reconnects nodes, each for `period`. With `ingress` only incoming
-    /// datagrams are lost.
+    /// Alternately isolates and reconnects nodes, with each phase lasting `period`. If `ingress` is
+    /// set, only incoming datagrams are lost.
     FlipFlop {
         nodes: Group,
         #[serde(deserialize_with = "span")]
@@ -70,21 +70,21 @@ pub enum Fault {
         #[serde(default)]
         ingress: bool,
     },
-    /// Clogs the links of nodes one by one, then releases them in another order.
+    /// Clogs the nodes' links one node at a time, then releases them in a different order.
     Swizzle {
         nodes: Group,
         #[serde(deserialize_with = "span")]
         step: Duration,
     },
-    /// Crashes processes together with their hosts, as a power failure does. With a duration, they
-    /// are started again after it.
+    /// Crashes processes together with their hosts, as a power failure would. If the fault has a
+    /// duration, the processes restart when it ends.
     Crash(Group),
-    /// Kills processes (SIGKILL). Their hosts stay up, and close their connections. With a
-    /// duration, they are started again after it.
+    /// Kills processes, as SIGKILL would. The hosts stay up and close the processes' connections.
+    /// If the fault has a duration, the processes restart when it ends.
     Kill(Group),
-    /// Crashes processes and starts new ones, either immediately or when the fault ends. With
-    /// `new_address` they get unused addresses. With `swap_addresses` each takes the address of the
-    /// next node in the group.
+    /// Crashes processes and starts new ones, either immediately or when the fault ends. If
+    /// `new_address` is set, the new processes get unused addresses. If `swap_addresses` is set,
+    /// each takes the address of the next node in the group.
     Restart {
         nodes: Group,
         #[serde(default)]
@@ -105,8 +105,8 @@ pub enum Fault {
         #[serde(default, deserialize_with = "span")]
         every: Duration,
     },
-    /// Makes nodes publish new tags, with this many bytes of text, one after another if `every` is
-    /// not zero.
+    /// Makes nodes publish new tags containing `bytes` bytes of text. If `every` is not zero, the
+    /// nodes publish one after another.
     Record {
         nodes: Group,
         bytes: usize,
@@ -123,7 +123,7 @@ pub enum Fault {
     Freeze(Group),
     /// Pauses whole machines: their processes are frozen, and their kernels do not respond.
     Pause(Group),
-    /// Stops reading from the sockets while timers still run.
+    /// Makes processes stop reading from their sockets, while their timers keep running.
     Stall(Group),
     /// Sets the processing time of each datagram.
     Slow {
@@ -133,12 +133,12 @@ pub enum Fault {
     },
     /// Limits the number of datagrams that the sockets can hold.
     SmallBuffer { nodes: Group, datagrams: usize },
-    /// Crashes processes and starts new nodes with other names at their addresses.
+    /// Crashes processes and starts differently named nodes at the same addresses.
     ReuseAddress(Group),
-    /// Starts a second node with the name of each node.
+    /// For each node in the group, starts a second node with the same name.
     DuplicateName(Group),
-    /// Makes both clocks drift and moves the wall clock by some seconds. Running nodes notice a
-    /// step at their next DNS lookup.
+    /// Makes the monotonic and wall clocks drift, and steps the wall clock by `step_seconds`.
+    /// Running nodes notice the step at their next DNS lookup.
     Clock {
         nodes: Group,
         #[serde(default)]
@@ -146,10 +146,10 @@ pub enum Fault {
         #[serde(default)]
         step_seconds: i64,
     },
-    /// Changes the DNS answers for the seeds. `addresses` is the length of a partial answer,
-    /// default 1.
+    /// Changes the DNS answers for the seeds. `addresses` is the number of addresses in a partial
+    /// answer, and defaults to 1.
     Dns { nodes: Group, answer: Answer, addresses: Option<usize> },
-    /// Sends datagrams from an attacker without the cluster key.
+    /// Sends datagrams from an attacker who doesn't have the cluster key.
     Attack(Attack),
     /// Changes the interfaces of nodes in one subnet.
     Subnet { name: String, nodes: Group, change: SubnetChange },
@@ -166,13 +166,14 @@ pub enum Cut {
     OneWay { from: Group, to: Group },
     /// Drops datagrams between two groups in both directions. Other nodes still reach both.
     Between(Group, Group),
-    /// Groups that are only connected internally. They must not overlap. Nodes in no group are
-    /// isolated.
+    /// Isolates the groups from each other. The groups must not overlap. A node that is in no group
+    /// is cut off from all other nodes.
     Islands(Vec<Group>),
-    /// Two halves that do not reach each other, and nodes that reach both.
+    /// Splits the nodes outside the group into two halves that can't reach each other. The nodes in
+    /// the group can still reach both halves.
     Bridge(Group),
-    /// Nodes on a ring that reach only the majority nearest to them, so that each sees a different
-    /// majority.
+    /// Arranges the nodes in a ring. Each reaches just enough of its nearest neighbours to form a
+    /// majority, so each sees a different majority.
     Majorities,
 }
 
@@ -230,9 +231,9 @@ pub struct Attack {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AttackKind {
-    /// Hellos of a node with another cookie.
+    /// Hellos from a node with a different cookie.
     WrongKey,
-    /// Hellos of a node with the same cookie but another cluster name.
+    /// Hellos from a node with the same cookie but a different cluster name.
     ForeignCluster,
     /// Recorded datagrams with a flipped bit.
     Tamper,
@@ -242,7 +243,7 @@ pub enum AttackKind {
     Reflect,
     /// Random bytes.
     Flood,
-    /// ICMP port unreachable messages that quote datagrams of the target, half of them damaged.
+    /// Forged ICMP port unreachable errors for the target's latest probe.
     Unreachable,
 }
 

@@ -10,14 +10,14 @@ use toml::{Spanned, Table, Value};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ScenarioError {
-    /// The text is not valid TOML or does not match the schema. The message contains line, column
-    /// and key.
+    /// The text is not valid TOML or does not match the schema. The message includes the line,
+    /// column and key.
     #[error("{0}")]
     Syntax(String),
     /// The values are valid by themselves but not together.
     #[error("{place}: {problem}")]
     Meaning {
-        /// The key with the error.
+        /// The key that caused the error.
         place: String,
         /// The error, and how to fix it.
         problem: String,

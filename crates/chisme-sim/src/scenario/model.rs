@@ -54,7 +54,7 @@ pub struct Scenario {
     /// The length of the quiet phase after that, in which nothing may change.
     #[serde(default = "twenty_seconds", deserialize_with = "span")]
     pub quiet: Duration,
-    /// The events that are intended behaviour during the quiet phase.
+    /// The kinds of events that are allowed during the quiet phase.
     #[serde(default)]
     pub(crate) quiet_allows: Vec<AllowedEvent>,
     /// Further expectations of each run.
@@ -151,8 +151,8 @@ pub struct Ranges {
 }
 
 impl Default for Ranges {
-    /// Returns ranges in which a correct implementation passes. Small clusters find the most bugs,
-    /// because every fault affects every node.
+    /// Returns ranges within which a correct implementation passes every check. Small clusters
+    /// expose the most bugs, because every fault affects every node.
     fn default() -> Self {
         Self {
             nodes: 4..=20,
@@ -170,7 +170,8 @@ pub enum DetectorMode {
     /// The production node.
     #[default]
     Chisme,
-    /// An unmodified foca with its own LAN preset, on the same network.
+    /// An unmodified `foca` node that uses foca's LAN preset. It runs on the same simulated network
+    /// for comparison.
     Baseline,
 }
 
@@ -229,7 +230,8 @@ pub struct Override {
 /// between the two.
 const LETTERS: [char; 2] = ['x', 'y'];
 
-/// Returns tags with `bytes` bytes of filler text that differs from `before`.
+/// Returns tags that hold `bytes` bytes of filler text, using a different letter from the one in
+/// `before`.
 pub(crate) fn other_tags(before: &Tags, bytes: usize) -> Tags {
     let [first, second] = LETTERS;
     let has_first = before.iter().any(|(_, text)| text.starts_with(first));

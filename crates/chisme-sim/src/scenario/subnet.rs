@@ -52,7 +52,7 @@ const fn thirty_seconds() -> Duration {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SubnetChange {
-    /// No datagram passes. The nodes keep their addresses and notice nothing.
+    /// The subnet silently drops all datagrams. The nodes keep their addresses.
     Break,
     /// A firewall drops incoming datagrams on the gossip port.
     Firewall,

@@ -35,7 +35,8 @@ const MAX_RATE: u32 = 10_000;
 /// prefixes.
 const MAX_RECORD_BYTES: usize = 65_000;
 
-/// The allowed wall clock step, in seconds. Capped at 50 years, so that the clock stays after 1970.
+/// The allowed range of a wall clock jump, in seconds. It is limited to 50 years in either
+/// direction so that the clock stays after 1970.
 const STEP: RangeInclusive<i64> = -MAX_STEP..=MAX_STEP;
 const MAX_STEP: i64 = 50 * 365 * 24 * 60 * 60;
 
@@ -78,7 +79,7 @@ fn not_zero(key: &str, time: Duration) -> Checked {
     if time.is_zero() { wrong(key, "is 0s, which has no effect: increase it") } else { Ok(()) }
 }
 
-/// Checks the `[swarm]` ranges, and that the file sets none of the generated keys.
+/// Checks that the `[swarm]` ranges are valid and that the file sets none of the keys in `DRAWN`.
 pub(super) fn swarm(scenario: &Scenario) -> Checked {
     let Some(ranges) = &scenario.swarm else { return Ok(()) };
     for nodes in [ranges.nodes.start(), ranges.nodes.end()] {
@@ -95,7 +96,7 @@ pub(super) fn swarm(scenario: &Scenario) -> Checked {
     }
 }
 
-/// Checks the node count and age, and that no setting conflicts with `acquainted`.
+/// Checks that the node count and age are in range and that no setting conflicts with `acquainted`.
 pub(super) fn nodes(scenario: &Scenario) -> Checked {
     let nodes = &scenario.nodes;
     within("nodes.count", nodes.count, 2..=20_000)?;
@@ -126,7 +127,7 @@ pub(super) fn nodes(scenario: &Scenario) -> Checked {
     Ok(())
 }
 
-/// Checks that a grid has at least one point, and not too many.
+/// Checks that a grid has between one and `MAX_POINTS` points.
 pub(super) fn grid(grid: &BTreeMap<String, Vec<toml::Value>>) -> Checked {
     let mut points = 1_usize;
     for (key, values) in grid {

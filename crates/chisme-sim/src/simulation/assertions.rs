@@ -11,7 +11,7 @@ use crate::observers::{Deliveries, views};
 use crate::scenario::AllowedEvent;
 use crate::world::{Host, describe, describe_cause, label};
 
-/// How many changes and recent events a failure message lists at most.
+/// The maximum number of changes listed in a failure message.
 const MAX_LISTED: usize = 12;
 const MAX_RECENT_EVENTS: usize = 8;
 
@@ -164,7 +164,8 @@ impl Simulation {
         panic!("after {:?}: {what}", self.elapsed())
     }
 
-    /// Describes how a view differs from the expected one, and the events that led to it.
+    /// Describes how the view of node `of` differs from the expected members `is`, including the
+    /// events that led to the difference. Returns `None` if the view is as expected.
     fn wrong_view(&self, of: &str, is: &[&str]) -> Option<String> {
         let wanted: BTreeSet<String> = is.iter().map(|&label| label.to_owned()).collect();
         let seen = self.view_of(of);

@@ -10,7 +10,7 @@ use super::{Simulation, random_seeds};
 use crate::secs;
 use crate::world::{Network, Setup, assert_latency_range, checked_fraction};
 
-/// The time limit for a cluster to form on a network without loss.
+/// The time limit for a cluster to form on a lossless network.
 const FORMATION_TIMEOUT: Duration = secs(30);
 
 /// A callback that receives a node's index and adjusts its setup.

@@ -406,8 +406,8 @@ impl Simulation {
 
 impl Drop for Simulation {
     fn drop(&mut self) {
-        // Print how to reproduce a failed test. The scenario runner catches panics and reports them
-        // itself.
+        // If a test is failing, print the command that reproduces the failure. Skip this under the
+        // scenario runner, which catches and reports panics itself.
         if std::thread::panicking() && !panics::are_caught() {
             let again = random_seeds::command(self.world.seed);
             eprintln!("this was seed {} at {:?}; again: {again}", self.rng_seed(), self.elapsed());

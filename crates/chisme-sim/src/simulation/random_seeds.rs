@@ -23,7 +23,7 @@ pub fn runs_all() -> bool {
     env::var_os("CHISME_SIM_ALL").is_some_and(|value| value == "1")
 }
 
-/// Returns `seeds`, unless `CHISME_SIM_SEED` overrides them with a single seed.
+/// Returns `seeds`, or only the seed in `CHISME_SIM_SEED` if that variable is set.
 pub(crate) fn chosen(seeds: impl IntoIterator<Item = u64>) -> impl Iterator<Item = u64> {
     let only = match env::var(VARIABLE) {
         Ok(text) => match text.parse::<u64>() {

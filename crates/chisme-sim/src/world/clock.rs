@@ -14,18 +14,18 @@ const MILLION: i128 = 1_000_000;
 /// A machine's monotonic and wall clocks. Both drift at the same rate.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Clock {
-    /// The true time at which the drift last changed. `shown` is this clock's reading at that
+    /// The simulation time at which the drift last changed. `shown` is this clock's reading at that
     /// moment.
     since: Instant,
     shown: Instant,
-    /// The drift against true time, in parts per million.
+    /// The drift relative to simulation time, in parts per million.
     drift_ppm: i64,
     /// How far the wall clock is ahead of the monotonic clock, in nanoseconds.
     wall_ahead: i64,
 }
 
 impl Clock {
-    /// Converts true time to this clock's local time.
+    /// Converts simulation time to this clock's local time.
     pub(crate) fn local(&self, now: Instant) -> Instant {
         if self.drift_ppm == 0 && self.since == self.shown {
             return now;
@@ -35,7 +35,7 @@ impl Clock {
         self.shown + nanos(gained)
     }
 
-    /// Returns the earliest true time at which this clock reads `local` or later.
+    /// Returns the earliest simulation time at which this clock reads `local` or later.
     pub(crate) fn when(&self, local: Instant) -> Instant {
         if self.drift_ppm == 0 && self.since == self.shown {
             return local;
@@ -53,7 +53,8 @@ impl Clock {
         epoch.saturating_add(local.saturating_add(self.wall_ahead) / 1_000_000)
     }
 
-    /// Changes the drift from now on. The value is clamped to [`DRIFT`].
+    /// Sets the drift to `ppm` parts per million, starting at `now`. The value is clamped to
+    /// [`DRIFT`].
     pub(crate) fn drift(&mut self, now: Instant, ppm: i64) {
         self.shown = self.local(now);
         self.since = now;

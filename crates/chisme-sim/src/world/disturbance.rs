@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use chisme_proto::Instant;
 
-/// How long after a disturbance ends a `Down` event still doesn't count as a false positive. In a
-/// 1,000-member cluster, this covers the time from a failed probe until the last node learns the
-/// outcome.
+/// The grace period after a disturbance ends, during which a `Down` event does not count as a false
+/// positive. It is long enough for the outcome of a failed probe to reach every node in a
+/// 1,000-member cluster.
 pub(crate) const GRACE: Duration = Duration::from_secs(20);
 
 /// A condition that can justify declaring a running member down.
@@ -18,7 +18,7 @@ pub(crate) const GRACE: Duration = Duration::from_secs(20);
 pub(crate) enum Disturbance {
     /// Machines that are frozen, stalled or slow.
     Impaired(Vec<usize>),
-    /// Datagrams sent by `from` do not reach `to`, or only with a long delay.
+    /// Datagrams sent from `from` to `to` are either lost or severely delayed.
     Apart { from: Vec<usize>, to: Vec<usize> },
     /// The links from `from` to `to` are degraded. The smaller of the two groups counts as
     /// impaired, unless it is the whole cluster. `all` is the cluster size.

@@ -12,10 +12,10 @@ use super::topology::Topology;
 use crate::conditions::Answer;
 use crate::{millis, secs};
 
-/// Flapping DNS alternates between empty and correct answers at this interval.
+/// The interval at which a flapping DNS server alternates between empty and correct answers.
 const FLAP_PERIOD_NANOS: u64 = 5_000_000_000;
 
-/// The latency of a normal lookup, and the timeout for an unanswered lookup.
+/// The latency of a normal lookup. An unanswered lookup takes `LOOKUP_TIMEOUT` instead.
 const LOOKUP_TIME: Duration = millis(5);
 const LOOKUP_TIMEOUT: Duration = secs(5);
 
@@ -28,8 +28,9 @@ impl World {
         }
     }
 
-    /// Starts a DNS fault on a machine. `addresses` is the length of a partial answer, and `peers`
-    /// lists the machines that a disjoint answer may include.
+    /// Starts a DNS fault on a machine. `addresses` is the number of addresses returned for
+    /// `Answer::Partial`, and `peers` lists the machines that may be returned for
+    /// `Answer::Disjoint`.
     pub(crate) fn begin_dns_fault(
         &mut self,
         index: usize,
@@ -47,8 +48,8 @@ impl World {
         self.hosts[index].wrong_dns.take().map_or(0, |wrong| wrong.wrong_answers)
     }
 
-    /// Resolves a machine's seeds. Like the production seed sources, falls back to the last good
-    /// answer if the lookup fails.
+    /// Resolves a machine's seeds. If the lookup fails, this falls back to the last good answer, as
+    /// the production seed sources do.
     pub(super) fn resolve_seeds(&mut self, index: usize) -> Input<'static> {
         let truth = self.true_addresses(index);
         let now = self.now;

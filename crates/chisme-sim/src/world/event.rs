@@ -12,7 +12,7 @@ pub(crate) enum Scheduled {
     Arrive(Datagram, Option<PendingProbe>),
     /// An ICMP port unreachable error arrives in response to a probe.
     Refused(PendingProbe),
-    /// The target kernel's reply to a host probe arrives.
+    /// A reply to a host probe arrives from the target's kernel.
     HostAnswered(PendingProbe),
     OpenLifeline(Opening),
     LifelineEnded(LifelineEnd),
@@ -82,7 +82,8 @@ pub(crate) struct Opening {
     pub(super) bytes: Vec<u8>,
 }
 
-/// Notifies the process that opened a TCP connection that it has closed or failed.
+/// A notification that a TCP connection has closed or failed, addressed to the process that opened
+/// the connection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LifelineEnd {
     pub(crate) host: usize,
@@ -97,7 +98,7 @@ pub(crate) struct Sent<'a> {
     /// The receiving machine, or [`NOBODY`](super::NOBODY).
     pub(crate) to: usize,
     pub(crate) bytes: &'a [u8],
-    /// `None` if the bytes are the initial payload of a TCP connection.
+    /// The datagram being sent, or `None` if the bytes are the initial payload of a TCP connection.
     pub(crate) datagram: Option<&'a Datagram>,
     /// The datagram's latency, or `None` if it is lost, rejected or held back.
     pub(crate) arrives: Option<Duration>,

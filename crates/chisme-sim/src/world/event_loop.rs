@@ -10,8 +10,9 @@ use super::host::ProcessState;
 use super::network::{Datagram, Delivery, Fate};
 use super::view::change;
 
-/// How many timers may fire at the same instant before the run fails as a busy loop. The machine
-/// count is added to this limit, because every node may have a timer due at once.
+/// The number of timers that may fire at the same instant before the simulator assumes a busy loop
+/// and fails the run. The number of machines is added to this limit, because every node may have a
+/// timer due at once.
 const SPIN_LIMIT: usize = 1_000;
 
 /// The maximum number of datagrams held back by clogged links. Any excess is dropped.
@@ -70,8 +71,8 @@ impl World {
         }
     }
 
-    /// Passes a seed lookup result to a node. As in production, first refreshes the node's wall
-    /// clock, in case the host clock has been stepped.
+    /// Passes a seed lookup result to a node. As in production, the node's wall clock is refreshed
+    /// first, in case the host clock has jumped.
     pub(super) fn pass_seeds(&mut self, index: usize, answer: Input<'_>) {
         let unix_millis = self.hosts[index].unix_millis(self.now);
         self.feed(index, Input::Command(Command::SetClock(unix_millis)));

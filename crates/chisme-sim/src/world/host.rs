@@ -27,7 +27,8 @@ use crate::conditions::Answer;
 /// The Unix time in milliseconds at which every simulation starts: 20 November 2026.
 pub(crate) const EPOCH_MILLIS: i64 = 1_795_132_800_000;
 
-/// The default socket buffer capacity, in datagrams. Any excess is dropped.
+/// The default socket buffer capacity, in datagrams. Datagrams that arrive while the buffer is full
+/// are dropped.
 pub(crate) const SOCKET_BUFFER: usize = 2_000;
 
 /// The configuration of a machine's node. Changes take effect at its next start.
@@ -50,7 +51,8 @@ pub struct Setup {
     /// Enters the node in a leader election with at most this many candidates. The run fails if
     /// there are two leaders at once.
     pub max_candidates: Option<usize>,
-    /// Runs an unmodified foca instead of the production node, configured for this cluster size.
+    /// If set, the machine runs an unmodified foca instead of the production node. The value is the
+    /// cluster size for which foca is configured.
     pub(crate) baseline: Option<NonZeroU32>,
 }
 
@@ -142,8 +144,8 @@ pub(crate) struct Host {
     pub(crate) last_probe: Option<PendingProbe>,
     /// The last non-empty DNS answer that the current process received.
     pub(crate) good_seeds: Vec<SocketAddr>,
-    /// Whether the previous process had peers when it exited. Carried across restarts, as the real
-    /// agent does.
+    /// Whether the previous process had peers when it exited. This flag survives restarts, as it
+    /// does in the real agent.
     had_peers: bool,
     /// A per-machine RNG, so that activity on other machines does not change this machine's random
     /// values.
@@ -157,9 +159,9 @@ pub enum ProcessState {
     Running,
     /// The process is frozen.
     Frozen,
-    /// The process ended without a leave.
+    /// The process exited without leaving the cluster gracefully.
     Crashed,
-    /// The process left and ended.
+    /// The process left the cluster gracefully and exited.
     Left,
 }
 
@@ -169,7 +171,7 @@ pub(super) struct WrongDns {
     pub(super) answer: Answer,
     /// The number of addresses in a partial answer.
     pub(super) addresses: usize,
-    /// The machines in the same zone, to which a disjoint answer is restricted.
+    /// The machines in the same zone. With `Answer::Disjoint`, lookups return only these machines.
     pub(super) peers: Vec<usize>,
     /// The correct answer at the start of the fault.
     pub(super) before: Vec<SocketAddr>,
@@ -182,18 +184,17 @@ pub(super) struct WrongDns {
 pub(crate) struct Process {
     pub(crate) node: Member,
     since: Instant,
-    /// The node's next timeout as last polled, converted to true time.
+    /// The deadline last returned by the node's `poll_timeout`, converted to simulation time.
     pub(super) first_timer: Option<Instant>,
     /// The time of this process's pending wake-up in the event queue.
     pub(crate) wake: Option<Instant>,
-    /// The number of active faults that freeze the process. `stalled` counts those that only block
-    /// socket reads. The process resumes when the count drops to zero.
+    /// The number of active faults that freeze the process, which resumes when this drops to zero.
+    /// `stalled` likewise counts the faults that only block socket reads.
     pub(crate) frozen: u32,
     pub(crate) stalled: u32,
     /// Datagrams queued in the socket buffer.
     pub(crate) inbox: VecDeque<Datagram>,
-    /// While a timer is overdue, the number of queued datagrams that must still be read before it
-    /// fires.
+    /// The number of queued datagrams that must still be read before an overdue timer may fire.
     pub(crate) older_than_timer: Option<usize>,
     /// When the process will finish handling the current datagram.
     pub(crate) busy_until: Instant,

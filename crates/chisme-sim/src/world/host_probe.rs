@@ -26,9 +26,9 @@ impl World {
         self.schedule(answered, Scheduled::HostAnswered(probe));
     }
 
-    /// Returns when an ICMP error sent by machine `from` reaches `to`, or `None` if it is lost or
-    /// rate-limited. A machine without a process stays silent, unless the process was killed or
-    /// `port_unreachable` is enabled.
+    /// Returns the time at which an ICMP error sent by machine `from` reaches `to`, or `None` if
+    /// the error is lost or rate-limited. A machine with no running process sends no errors, unless
+    /// its process was killed or `port_unreachable` is enabled.
     pub(super) fn icmp_arrival(
         &mut self,
         from: usize,

@@ -83,8 +83,8 @@ impl World {
         }
     }
 
-    /// Closes every connection whose link currently resets TCP. The processes at both ends keep
-    /// running.
+    /// Closes every connection that crosses a link set to `Tcp::Reset`. The processes at both ends
+    /// keep running.
     pub(crate) fn reset_lifelines(&mut self) {
         for ((host, lifeline), held) in std::mem::take(&mut self.lifelines) {
             if self.network.tcp(host, held.to, self.now) == Some(Tcp::Reset) {
@@ -141,14 +141,15 @@ impl World {
         }
     }
 
-    /// Sends a connection close from machine `from` to the client, unless the network drops it.
+    /// Notifies the client that machine `from` has closed the connection, unless the network drops
+    /// the notification.
     fn report_end(&mut self, from: usize, end: LifelineEnd) {
         if let Some(topology) = &self.topology
             && !topology.connects(from, end.host)
         {
             return;
         }
-        // The close is lost if a firewall blocks TCP or has expired the idle connection.
+        // The notification is lost if a firewall blocks TCP or has timed out the idle connection.
         let is_dropped =
             matches!(self.network.tcp(end.host, from, self.now), Some(Tcp::Block | Tcp::Forget));
         let arrives = self.segment(from, end.host);
@@ -172,8 +173,8 @@ impl World {
         }
     }
 
-    /// Returns the delivery time of a TCP segment including retransmissions, or `None` if every
-    /// attempt is lost.
+    /// Returns how long a TCP segment takes to arrive, including retransmissions, or `None` if
+    /// every attempt is lost.
     fn segment(&mut self, from: usize, to: usize) -> Option<Duration> {
         RETRANSMISSION_TIMES.into_iter().find_map(|wait| {
             match self.network.fate_of_segment(from, to, self.now + wait) {

@@ -98,7 +98,7 @@ impl World {
         can
     }
 
-    /// Replaces a node's tags and keeps them across restarts. Returns `false` if the node is
+    /// Replaces a node's tags. The new tags persist across restarts. Returns `false` if the node is
     /// stopped or frozen.
     pub(crate) fn publish(&mut self, index: usize, tags: Tags) -> bool {
         let host = &mut self.hosts[index];
@@ -196,7 +196,8 @@ impl World {
         self.set_alarm(index);
     }
 
-    /// Assigns an unused address to a machine, for its next process.
+    /// Assigns an unused address to a machine. The address takes effect when the machine next
+    /// starts a process.
     pub(crate) fn readdress(&mut self, index: usize) {
         if let Some(topology) = &mut self.topology {
             return topology.readdress(index);
@@ -271,8 +272,8 @@ impl World {
         self.network.push(scope, link, pulse, self.now)
     }
 
-    /// Removes a rule, delivers any datagrams that this unblocks, and returns the rule's effect
-    /// counts.
+    /// Removes a rule and delivers any datagrams that are no longer held back. Returns how often
+    /// each of the rule's settings took effect.
     pub(crate) fn end_rule(&mut self, id: RuleId) -> EffectCounts {
         let effects = self.network.remove(id).unwrap_or_default();
         self.release();

@@ -74,7 +74,7 @@ pub(crate) use topology::{Barrier, NatSettings, SubnetSettings, Topology};
 use view::SharedRegistry;
 pub(crate) use view::{SeenMember, View, change};
 
-/// Read-only hooks into everything that happens in a world.
+/// Read-only hooks that are called for everything that happens in a [`World`].
 ///
 /// An observer reports an invariant violation by calling [`World::report_violation`].
 pub(crate) trait Observer: Any + Send {
@@ -126,7 +126,7 @@ pub(crate) trait Observer: Any + Send {
     fn acquainted(&mut self, _: &World) {}
 }
 
-/// Machines and the network between them, in virtual time.
+/// The simulated machines and the network that connects them, all running in virtual time.
 pub(crate) struct World {
     pub(crate) seed: u64,
     pub(crate) now: Instant,
@@ -146,7 +146,7 @@ pub(crate) struct World {
     ephemeral_ports: EphemeralPorts,
     pub(crate) disturbances: Disturbances,
     queue: Queue<Scheduled>,
-    /// How many timers have fired at the current instant, to detect busy loops.
+    /// The number of timers that have fired at the current instant. Used to detect busy loops.
     spins: usize,
     /// The labels of the seed machines.
     pub(crate) seeds: Vec<String>,
@@ -243,7 +243,7 @@ impl World {
         self.now - Instant::default()
     }
 
-    /// Returns the true Unix time in milliseconds.
+    /// Returns the simulated Unix time in milliseconds, without any machine's clock skew.
     pub(crate) fn unix_millis(&self) -> u64 {
         EPOCH_MILLIS.unsigned_abs() + self.now.as_nanos() / 1_000_000
     }

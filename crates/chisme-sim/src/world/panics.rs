@@ -31,7 +31,8 @@ pub(crate) fn are_caught() -> bool {
 pub(crate) fn node<T>(work: impl FnOnce() -> T) -> T {
     let outer = IN_NODE.replace(true);
     let result = work();
-    // A panic deliberately skips this reset so that `catch` can tell that the node caused it.
+    // If `work` panics, this reset is skipped. That is how `catch` knows that the panic came from
+    // the node.
     IN_NODE.set(outer);
     result
 }

@@ -10,9 +10,9 @@ use super::World;
 const BATCH_SIZE: usize = 256;
 
 impl World {
-    /// Gives every node the full member list, without any join traffic. Discards the resulting `Up`
-    /// events and fills in each event-derived view directly. An observer then checks the views
-    /// against the nodes' snapshots.
+    /// Gives every node the full member list without any join traffic. The resulting `Up` events
+    /// are discarded, and the views that are normally built from those events are filled in
+    /// directly. An observer then checks the views against the nodes' snapshots.
     ///
     /// Call this only on freshly started nodes, because it overwrites their existing views.
     pub(crate) fn preform(&mut self) {

@@ -8,7 +8,8 @@ use chisme_proto::Instant;
 /// Items sorted by their due time.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
-    /// Time, serial number and index into `slots`. Small entries make the heap operations cheap.
+    /// A min-heap of `(due time, serial number, index into slots)`. The items are stored separately
+    /// to keep heap operations cheap.
     order: BinaryHeap<Reverse<(u64, u64, u32)>>,
     slots: Vec<Option<T>>,
     free: Vec<u32>,

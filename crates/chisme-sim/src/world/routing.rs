@@ -221,7 +221,8 @@ impl World {
         self.forward(index, receiver, datagram, None);
     }
 
-    /// Returns the machine bound to `addr`, which may be an ephemeral port, or [`NOBODY`].
+    /// Returns the machine bound to `addr`, or [`NOBODY`] if there is none. Ephemeral ports that
+    /// await a reply count as bound.
     pub(super) fn receiver(&self, addr: SocketAddr) -> usize {
         if let Some(&machine) = self.machine_by_addr.get(&addr) {
             return machine;

@@ -23,14 +23,15 @@ pub(crate) struct SeenMember {
 /// The member list obtained by applying all of a node's events.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct View {
-    /// The last reported state of each member, indexed by its name's registry index.
+    /// The last reported state of each member, stored at the index that the registry assigned to
+    /// the member's name.
     members: Vec<Option<Seen>>,
     up: usize,
     registry: SharedRegistry,
 }
 
-/// A process ID, packed with the member state in the low two bits. IDs start at 1, so that
-/// `Option<Seen>` also fits in four bytes.
+/// An interned process ID in the high bits and the member state in the low two bits. IDs start at 1
+/// so that `Option<Seen>` also fits in four bytes.
 #[derive(Clone, Copy, Debug)]
 struct Seen(NonZeroU32);
 

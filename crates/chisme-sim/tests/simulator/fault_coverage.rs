@@ -152,7 +152,7 @@ fn duplicate_name_needs_two_running_nodes() {
 
 #[test]
 fn lone_node_needs_no_peer_messages() {
-    // One of two nodes crashes at the start and returns shortly before the end.
+    // One of the two nodes crashes at the start of the run and restarts shortly before the end.
     let text = "why = ''\nexpected = ''\nsource = ''\nquiet = '0s'\n\
         [nodes]\ncount = 2\n[config]\nrecord_bytes = 100\n\
         [[fault]]\nfor = '40s'\ncrash = 'node[1]'\n";

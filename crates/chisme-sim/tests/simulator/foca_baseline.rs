@@ -52,8 +52,8 @@ fn both_detectors_notice_a_crash() {
     // cluster size.
     let first = theirs.figures.first_detections[0];
     assert!((5.0..20.0).contains(&first), "{first}");
-    // For foca, the first failed probe counts as the suspicion. Expect it within a few probe
-    // periods.
+    // For foca, the first failed probe counts as the first suspicion. It should occur within a few
+    // probe periods.
     let suspected = theirs.figures.first_suspicions[0];
     assert!((1.0..5.0).contains(&suspected) && suspected + 4.0 < first, "{suspected}");
 }

@@ -34,8 +34,8 @@ const LARGE: [&str; 11] = [
 /// Grid points with more nodes than this are skipped, because they take minutes.
 const MOST_NODES: i64 = 400;
 
-/// Scenarios with more nodes than this dominate the test time, so they run only with
-/// `CHISME_SIM_ALL=1`, as in CI.
+/// Scenarios with more nodes than this would dominate the test time, so they run only if
+/// `CHISME_SIM_ALL=1` is set, as it is in CI.
 const MANY: usize = 40;
 
 /// Expected trace hashes, from a release build. They should change only if the protocol or a
@@ -49,8 +49,8 @@ const HASHES: [(&str, u64, u64); 6] = [
     ("swizzle-clog", 1, 0x437f_3025_d4aa_39ca),
 ];
 
-/// Returns the paths of the scenario files in the subdirectories of `simulations`, by scenario
-/// name.
+/// Returns the paths of the scenario files in the subdirectories of `simulations`, keyed by
+/// scenario name.
 fn files() -> BTreeMap<String, PathBuf> {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../../simulations");
     let mut files = BTreeMap::new();

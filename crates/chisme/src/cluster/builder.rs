@@ -34,7 +34,7 @@ pub enum StartError {
     /// A requested address cannot be bound.
     #[error("cannot bind the requested address {addr}: {error}")]
     Bind {
-        /// The address.
+        /// The address that could not be bound.
         addr: SocketAddr,
         /// The operating system error.
         error: io::Error,
@@ -55,7 +55,7 @@ pub enum StartError {
     /// The settings conflict or are out of range. The message has the details.
     #[error("{0}")]
     Config(String),
-    /// The operating system cannot provide a thread or random numbers for the node.
+    /// The operating system failed to spawn the node's thread or to provide random numbers.
     #[error("cannot run the node: {0}")]
     System(io::Error),
 }

@@ -63,11 +63,11 @@ struct Inner {
     task: NodeTask,
 }
 
-/// Stops the node and waits for its thread when dropped. Field order matters: `stop` must be
-/// dropped before `_thread`.
+/// A guard that stops the node and waits for its thread to exit when dropped. Field order matters:
+/// `stop` must be dropped before `_thread`.
 #[derive(Debug)]
 pub(super) struct NodeTask {
-    /// Modifying or dropping this sender stops the node.
+    /// Publishing a value on this sender, or dropping it, stops the node.
     pub(super) stop: latest::Sender<()>,
     /// Closes once the node has released its sockets. No value is ever sent.
     pub(super) sockets: latest::Receiver<()>,
@@ -113,12 +113,13 @@ pub enum ConnectError {
     /// The name cannot be resolved.
     #[error("cannot resolve {seed}: {error}")]
     Lookup {
-        /// The seed.
+        /// The seed that could not be resolved.
         seed: String,
         /// The lookup error.
         error: SeedError,
     },
-    /// No address led to a member. The report has the result for each address.
+    /// The node could not join through any of the addresses. The report contains the result for
+    /// each address.
     #[error("could not join any member; {0}")]
     NotJoined(ConnectReport),
     /// The node name is invalid.

@@ -26,12 +26,13 @@ pub enum KeyError {
         "no member accepts key {0}: it may have been revoked; `chisme keys` lists the keys in use"
     )]
     Unknown(KeyId),
-    /// A member still seals with this key, so revoking it would isolate that member.
+    /// A member still seals its datagrams with this key, so revoking the key would isolate that
+    /// member.
     #[error("{by} still sends with key {key}: switch to another key first")]
     Seals {
-        /// The key.
+        /// The key that is still in use.
         key: KeyId,
-        /// The member.
+        /// The member that still uses the key.
         by: NodeName,
     },
     /// Other key changes are still in progress.

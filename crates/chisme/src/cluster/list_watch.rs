@@ -60,8 +60,10 @@ impl<T: Clone + PartialEq> Watched<T> {
         (self, None)
     }
 
-    /// Computes the current list. Returns `None` if the node stopped before this watch yielded its
-    /// first list, because the view is stale. Otherwise, a stopped node yields a final list that no
+    /// Computes the current list.
+    ///
+    /// Returns `None` if the node stopped before this watch yielded its first list, because the
+    /// view is stale by then. If the node stops later, the watch yields one final list, which no
     /// longer includes the node itself.
     fn list(&mut self) -> Option<Vec<T>> {
         let published = self.snapshots.get_and_mark();

@@ -35,9 +35,10 @@ impl Cluster {
 pub enum MemberChange {
     /// A member came up.
     Added(Member),
-    /// A member's tags, services, addresses, or suspect, busy or reachability state changed.
+    /// A member changed. This covers its tags, services and addresses, and whether it is suspect,
+    /// busy or reachable.
     Changed(Member),
-    /// A member is no longer up. It has the values with which it was last reported.
+    /// A member is no longer up. Contains the member as it was last reported.
     Removed(Member),
 }
 

@@ -22,7 +22,7 @@ pub(super) const MAX_IN_FLIGHT: usize = 64;
 /// How long a publish waits for one of the [`MAX_IN_FLIGHT`] slots.
 const SLOT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Broadcast messages (publish/subscribe).
+/// Methods for publishing and subscribing to broadcast messages.
 impl Cluster {
     /// Publishes a message to the subscribers of a topic on all members, including this node.
     ///

@@ -22,10 +22,10 @@ pub enum ChangeError {
     Stopped(#[from] Stopped),
 }
 
-/// This node's record: its tags and services.
+/// Methods for this node's record, which consists of its tags and services.
 ///
 /// A change is visible in the local snapshot when the call returns, and on other nodes within about
-/// a second. Changes within 50 ms are batched. A record is limited to 64 KiB
+/// a second. Changes made within a 50 ms window are batched. A record is limited to 64 KiB
 /// ([`MAX_RECORD_BYTES`](crate::MAX_RECORD_BYTES)).
 impl Cluster {
     /// Returns the tags and services of this node.

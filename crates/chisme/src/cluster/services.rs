@@ -74,11 +74,11 @@ fn in_random_order(mut instances: Vec<Instance>, rng: &mut impl Rng) -> Vec<Inst
 pub enum ServiceChange {
     /// An instance was added.
     Added(Instance),
-    /// The service changed, or its member's tags, addresses, or suspect, busy or reachability
-    /// state.
+    /// The service or the member that runs it changed. For the member, this covers its tags and
+    /// addresses, and whether it is suspect, busy or reachable.
     Changed(Instance),
-    /// The instance is no longer running, or its member is no longer up. With
-    /// [`Cluster::watch`], it may also have dropped out of the best group.
+    /// The instance is no longer running, or its member is no longer up. [`Cluster::watch`] also
+    /// reports this when the instance is no longer among the most preferred instances.
     Removed(Instance),
 }
 

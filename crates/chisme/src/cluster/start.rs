@@ -71,7 +71,7 @@ impl Builder {
         stop: latest::Receiver<()>,
         sender: oneshot::Sender<Result<Opened, StartError>>,
     ) {
-        // Send errors are ignored: they only mean that the caller has cancelled `start`.
+        // Ignore errors from `send`, which only mean that the caller has cancelled `start`.
         match self.open(session).await {
             Ok((opened, driver)) => {
                 _ = sender.send(Ok(opened));

@@ -7,7 +7,7 @@ use chisme_proto::RecordEdit;
 use super::handle::Cluster;
 use super::record::ChangeError;
 
-/// The tags of this node.
+/// Methods for managing this node's tags.
 impl Cluster {
     /// Replaces all tags of this node.
     ///

@@ -20,7 +20,7 @@ pub enum WaitError {
         /// The timeout.
         waited: Duration,
     },
-    /// Services had no running instance when the timeout expired.
+    /// At least one of the services had no running instance when the timeout expired.
     #[error("no running instance of {} after {waited:?}", missing.join(", "))]
     Services {
         /// The services without a running instance.
@@ -33,10 +33,10 @@ pub enum WaitError {
     Stopped(#[from] Stopped),
 }
 
-/// Waiting for members and services, for example at startup.
+/// Methods that wait for members and services, for example at startup.
 ///
-/// While the node is still syncing the member list, both methods wait for the sync to finish or for
-/// the timeout.
+/// If the node is still syncing the member list, both methods wait until the sync finishes or the
+/// timeout expires.
 impl Cluster {
     /// Waits until `n` members are up, including this node, and returns that snapshot. The members
     /// have their tags and services, unless these are [unknown](crate::Member::is_record_known).

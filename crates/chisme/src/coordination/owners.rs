@@ -70,7 +70,8 @@ impl Cluster {
 #[must_use = "the service is deregistered when this is dropped"]
 pub struct Owners {
     shared: Arc<Shared>,
-    /// The assignment that [`changed`](Self::changed) last reported on this clone.
+    /// The assignment that [`changed`](Self::changed) last reported. Each clone tracks this
+    /// separately.
     seen: Mutex<Option<Assignment>>,
 }
 

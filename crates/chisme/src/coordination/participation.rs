@@ -36,7 +36,7 @@ impl Participation {
         // waits would drop `Self` and withdraw a candidacy that never began.
         let room = cluster.channels().requests.reserve().await.map_err(|_| Stopped)?;
         let (sender, grants) = latest::channel(None);
-        // From here on, a cancelled call withdraws the candidacy.
+        // From here on, cancelling this call drops `participation`, which withdraws the candidacy.
         let participation = Self { cluster: cluster.clone(), id, lease, grants };
         let (answer, result) = oneshot::channel();
         let command = CandidacyCommand::Begin { goal, bound: quorum.bound, lease };
@@ -59,9 +59,10 @@ impl Participation {
         self.lease.command_interval()
     }
 
-    /// Returns a future that repeats a command until `has_ended` is set or the node stops. Spawn it
-    /// on the application's runtime: if that runtime hangs or ends, the core stops asking for
-    /// votes.
+    /// Returns a future that repeats `command` until `has_ended` is set or the node stops.
+    ///
+    /// Spawn the future on the application's runtime, so that the core stops asking for votes if
+    /// that runtime hangs or shuts down.
     pub(super) fn repeat(
         &self,
         command: CandidacyCommand,

@@ -65,7 +65,7 @@ pub enum CoordinationError {
     /// The lease is shorter than 1 s or longer than 60 s.
     #[error("invalid lease {0:?}: expected 1s to 60s")]
     Lease(Duration),
-    /// The name or the bound is invalid, or this node already participates.
+    /// The name or the quorum bound is invalid, or this node is already a candidate.
     #[error(transparent)]
     Candidacy(#[from] CandidacyError),
     /// The service could not be registered, or the node has stopped.
@@ -79,8 +79,8 @@ impl From<Stopped> for CoordinationError {
     }
 }
 
-/// Returns the live members that participate in `subject` and their announced candidacies, as
-/// parallel lists.
+/// Returns two parallel lists: the live members that participate in `subject`, and the candidacy
+/// that each of them has announced.
 pub(super) fn participants<'a>(
     snapshot: &'a Snapshot,
     subject: &Subject,

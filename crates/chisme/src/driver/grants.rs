@@ -7,8 +7,8 @@ use tokio::sync::oneshot;
 
 use crate::view::latest;
 
-/// One channel per candidacy. The map is bounded, because the core limits the number of
-/// candidacies.
+/// The channels that deliver grants, one per candidacy. The map is bounded because the core limits
+/// the number of candidacies.
 #[derive(Debug, Default)]
 pub(super) struct Grants {
     channels: BTreeMap<CandidacyId, Channel>,

@@ -6,14 +6,14 @@ use std::net::SocketAddr;
 use chisme_proto::Input;
 use tokio::task::{AbortHandle, JoinSet};
 
-/// Waits for the ICMP responses to up to `LIMIT` probes.
+/// A set of up to `LIMIT` tasks, each waiting for the ICMP response to a probe.
 ///
-/// At the limit, a new probe cancels an older wait. Otherwise probes to dead hosts could use up all
-/// sockets, and a process that is merely frozen would be reported down.
+/// When the set is full, a new probe evicts an older one. Otherwise, probes to dead hosts could use
+/// up all the sockets, and a process that is merely frozen would be reported down.
 #[derive(Default)]
 pub(super) struct IcmpWaits<const LIMIT: usize> {
     tasks: JoinSet<Option<Input<'static>>>,
-    /// The destination and task of each pending wait, oldest first.
+    /// The destination and abort handle of each pending probe, oldest first.
     pending: Vec<(SocketAddr, AbortHandle)>,
 }
 

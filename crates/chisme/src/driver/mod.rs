@@ -42,8 +42,8 @@ use crate::view::clock::Clock;
 use crate::view::event::Queued;
 use crate::view::latest;
 
-/// The maximum number of datagrams to read before firing a due timer. This is enough to drain a
-/// default-sized socket buffer on Linux.
+/// The maximum number of datagrams to read before handling an expired timer. This is enough to
+/// drain a default-sized socket buffer on Linux.
 const MAX_DATAGRAMS: usize = 1_024;
 
 /// How long the driver reads datagrams before it yields to other tasks.
@@ -64,7 +64,7 @@ const SEED_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The backoff after a socket receive error.
 const RECEIVE_ERROR_PAUSE: Duration = Duration::from_millis(10);
 
-/// Saves a new cookie for the next start and returns whether that succeeded.
+/// A callback that saves a new cookie for the node's next start. Returns `true` on success.
 pub(crate) type SaveCookie = Arc<dyn Fn(Cookie) -> bool + Send + Sync>;
 
 pub(crate) struct Driver {
@@ -95,12 +95,12 @@ pub(crate) struct State {
     awaiting_reply: JoinSet<Option<(SocketAddr, Vec<u8>)>>,
     /// Pending TCP probes, at most one per seed being dialled.
     seed_probes: JoinSet<Input<'static>>,
-    /// The last published node state, used with `not_ready` to detect changes.
+    /// The last published node state. This field and `not_ready` are kept to detect changes.
     node_state: NodeState,
     not_ready: Option<NotReady>,
     lookups: JoinSet<Input<'static>>,
     lookup_wanted: bool,
-    /// Events queued for the next publish.
+    /// Events that are waiting to be published.
     events: Vec<Queued>,
     batch_record_memory: usize,
     /// Whether the snapshot still holds records that the node has dropped.
@@ -137,21 +137,21 @@ enum Wake {
     Release(Release),
     /// `stop` was called, or the last handle was dropped.
     Stop,
-    /// An ICMP or seed probe has finished, with the resulting input for the node.
+    /// An ICMP probe or a seed probe has finished. Holds the resulting input for the node, if any.
     Probed(Option<Input<'static>>),
-    /// A task in `awaiting_reply` has finished, with the sender and the reply. `None` if no reply
-    /// arrived.
+    /// A task in `awaiting_reply` has finished. Holds the sender's address and the reply, or `None`
+    /// if no reply arrived.
     ReplyAtNewSocket(Option<(SocketAddr, Vec<u8>)>),
     Lifeline(LifelineEvent),
-    /// A seed lookup has finished, with the resulting input for the node.
+    /// A seed lookup has finished. Holds the resulting input for the node.
     Seeds(Input<'static>),
-    /// Saving a cookie has finished. Holds the key id on success.
+    /// An attempt to save a cookie has finished. Holds the key id on success.
     Saved(Option<KeyId>),
     Siblings(Vec<Sibling>),
 }
 
 impl Driver {
-    /// Runs until the node has left or is stopped, or its last handle is dropped.
+    /// Runs until the node leaves the cluster, `stop` is signalled, or the last handle is dropped.
     pub(crate) async fn run(mut self, stop: latest::Receiver<()>) {
         let mut buffer = vec![0; MAX_RECEIVE_BYTES];
         let local = self.snapshot().local().clone();
@@ -513,7 +513,7 @@ impl Driver {
         self.state.saving.spawn(self.platform.unblock(move || save(cookie).then_some(key)));
     }
 
-    /// Logs a warning if the node has no members and no seed answers, or a seed rejects it.
+    /// Logs a warning if a seed rejects this node, or if the node has no peers and no seed answers.
     fn check_seed_warnings(&mut self) {
         let snapshot = self.snapshot();
         let is_rejected = matches!(self.state.not_ready, Some(NotReady::SeedIgnoresNode(_)));

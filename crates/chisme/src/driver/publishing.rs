@@ -12,8 +12,8 @@ use crate::view::published::Published;
 use crate::view::snapshot::Snapshot;
 use crate::view::{fanout, latest};
 
-/// The limit on record memory in one batch of events, in bytes. A batch that exceeds it is
-/// published early.
+/// The maximum number of bytes that member records may occupy in one batch of events. A batch that
+/// exceeds this limit is published early.
 const MAX_BATCH_RECORD_MEMORY: usize = 4 << 20;
 
 /// The channels from the driver to the handles.
@@ -23,7 +23,8 @@ pub(crate) struct Publisher {
     pub(crate) events: fanout::Sender<EventQueue>,
     pub(crate) messages: fanout::Sender<MessageQueue>,
     pub(crate) clock: Clock,
-    /// Set before a clean shutdown. If it is still `None` on drop, the node is reported as crashed.
+    /// Why the node stopped. This is set before a clean shutdown, so if it is still `None` on drop,
+    /// the node is reported as crashed.
     pub(crate) stop_reason: Option<StopReason>,
 }
 
@@ -68,9 +69,9 @@ impl Driver {
         // Publish the snapshot before the events so that a reader that receives an `Up` or `Down`
         // event finds the change already reflected in the snapshot.
         self.publisher.snapshots.modify(|published| {
-            // Do not report the node as ready yet: more `Up` events may be pending, and a ready
-            // node must list those members. `publish_state` reports readiness once all outputs are
-            // handled.
+            // Do not report the node as ready yet. More `Up` events may be pending, and the
+            // snapshot must include their members first. `publish_state` reports readiness once all
+            // outputs have been handled.
             let becomes_ready = published.connectivity.state == NodeState::Joining
                 && connectivity.not_ready.is_none();
             if !becomes_ready {

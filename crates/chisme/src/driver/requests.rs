@@ -73,8 +73,8 @@ pub(crate) enum Request {
     },
 }
 
-/// Reports that a guard was dropped. Releases have their own unbounded queue, because `drop` cannot
-/// wait for capacity, and a later request must not overtake them.
+/// Tells the driver that a guard was dropped. Releases have their own unbounded queue because
+/// `drop` cannot wait for capacity, and because a release must be handled before any later request.
 ///
 /// The release queue stays short because guards are only created by requests, and the driver
 /// handles all releases before each request. The queue holds at most one release per queued
@@ -88,7 +88,8 @@ pub(crate) enum Release {
 
 impl Driver {
     pub(super) fn handle_request(&mut self, request: Request) {
-        // Handle releases first so that this request cannot overtake an earlier guard drop.
+        // Handle releases first, so that dropping a guard takes effect before any request sent
+        // afterwards.
         self.handle_releases();
         self.state.last_request += 1;
         let id = RequestId(self.state.last_request);
@@ -185,8 +186,8 @@ impl Driver {
         self.input(Input::Command(command));
     }
 
-    /// Checks a record edit against its guard and stores `answer` for the result. Returns false if
-    /// the edit must not be applied.
+    /// Checks that `guard` permits the edit, and stores `answer` so that the result can be sent
+    /// later. Returns `false` if the edit must not be applied.
     fn begin_edit(
         &mut self,
         id: RequestId,
@@ -226,7 +227,8 @@ impl Driver {
             });
         }
         let snapshot = self.snapshot();
-        // Count seeds that are live members as answering, even if they were not dialled recently.
+        // A seed that is a live member counts as responsive, even if it has not been dialled
+        // recently.
         self.seeds.mark_answering(self.platform.time_of_day(), |addr| {
             snapshot.others().any(|member| member.endpoints.contains(addr))
         });

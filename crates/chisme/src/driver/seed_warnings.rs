@@ -13,8 +13,8 @@ use crate::seed::SeedAddresses;
 
 /// The time until the first warning.
 const FIRST_WARNING_DELAY: Duration = Duration::from_secs(10);
-/// The time until the first warning if the seeds resolve only to this node. It is longer, because
-/// this node may simply be the first to start.
+/// The time until the first warning if the seeds resolve only to this node. This is longer than the
+/// usual delay because the node may simply be the first to start.
 const FIRST_WARNING_DELAY_ALONE: Duration = Duration::from_secs(30);
 /// The time between later warnings.
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use chisme_proto::{RecordEdit, RequestId};
 
-/// Identifies one registration of a service, unique in this process.
+/// A process-wide unique id for one registration of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct GuardId(u64);
 

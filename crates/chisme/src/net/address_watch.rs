@@ -7,11 +7,12 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::system::os::AddressNotifications;
 
-/// The minimum interval between address comparisons. Also the poll interval when netlink is
-/// unavailable.
+/// The minimum interval between checks for address changes. This is also the poll interval when
+/// netlink is unavailable.
 const MIN_COMPARE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The maximum interval between address comparisons, in case a change triggers no notification.
+/// The maximum interval between checks for address changes. The periodic check catches changes that
+/// trigger no notification.
 const MAX_COMPARE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Signals when this host's addresses or routes may have changed. This saves callers from rereading

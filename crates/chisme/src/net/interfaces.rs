@@ -47,7 +47,7 @@ const ROUTE_PROBE_ADDRESSES: [IpAddr; 2] = [
     IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
 ];
 
-/// Returns the endpoints to advertise, and whether they are guessed.
+/// Returns the endpoints to advertise, and whether they were auto-detected.
 pub(crate) fn advertised(bound: &[SocketAddr], advertise: &[SocketAddr]) -> (Endpoints, bool) {
     if advertise.is_empty() {
         return guess(bound);
@@ -61,7 +61,8 @@ pub(crate) fn advertised(bound: &[SocketAddr], advertise: &[SocketAddr]) -> (End
     (endpoints, false)
 }
 
-/// Returns the endpoints of sockets bound to `bound`, and whether they are guessed.
+/// Returns the endpoints at which the `bound` addresses can be reached, and whether any had to be
+/// auto-detected because a socket is bound to a wildcard address.
 fn guess(bound: &[SocketAddr]) -> (Endpoints, bool) {
     let mut endpoints = Endpoints::default();
     let mut guessed = false;
@@ -114,7 +115,8 @@ fn is_routable(ip: &IpAddr) -> bool {
 }
 
 /// Returns the local addresses that other hosts may be able to reach. A container bridge's address
-/// is included only if the default route uses it, or if its address family has no alternative.
+/// is included only if the default route uses it, or if the host has no other address of that
+/// family.
 pub(crate) fn addresses() -> Vec<IpAddr> {
     // A failure is not fatal, because `guess` can still use the default route's source address.
     let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
@@ -150,8 +152,8 @@ pub(crate) fn addresses() -> Vec<IpAddr> {
     addresses
 }
 
-/// Returns the IPv4 link-local addresses (169.254.0.0/16), which hosts use without DHCP. IPv6
-/// link-local addresses are excluded, because they need a scope id.
+/// Returns the IPv4 link-local addresses (169.254.0.0/16), which hosts assign themselves when DHCP
+/// is unavailable. IPv6 link-local addresses are excluded because they need a scope id.
 fn link_local_addresses(interfaces: &[Interface]) -> Vec<IpAddr> {
     let all = interfaces.iter().map(Interface::ip);
     all.filter(|ip| matches!(ip, IpAddr::V4(ip) if ip.is_link_local())).collect()
@@ -219,8 +221,8 @@ fn is_container_bridge(sysfs: &Path) -> bool {
     true
 }
 
-/// Returns whether an interface is administratively down. A lost carrier does not count, because it
-/// may return at any time.
+/// Returns whether an interface is administratively down. An interface that has only lost its
+/// carrier does not count, because the link may come back at any time.
 fn is_admin_down(sysfs: &Path) -> bool {
     /// The "interface is up" flag from `linux/if.h`.
     const IFF_UP: u32 = 1;
@@ -229,8 +231,8 @@ fn is_admin_down(sysfs: &Path) -> bool {
     flags.is_ok_and(|flags| flags & IFF_UP == 0)
 }
 
-/// Replaces a temporary IPv6 address with a stable address from the same /64, or returns `None` if
-/// there is none. `all` lists the host's stable addresses.
+/// Returns `ip` unchanged unless it is a temporary IPv6 address. In that case, returns a stable
+/// address from the same /64, or `None` if there is none. `all` lists the host's stable addresses.
 fn stable_address(ip: IpAddr, all: &[IpAddr]) -> Option<IpAddr> {
     let IpAddr::V6(v6) = ip else { return Some(ip) };
     if all.is_empty() || all.contains(&ip) {

@@ -18,15 +18,15 @@ use tokio::time::{sleep, timeout};
 
 use super::transport::{Connecting, Connection, Listener, Transport};
 
-/// Limits on incoming connections per listener: in total, and per source IP address. A node
-/// typically has three incoming lifelines.
+/// The maximum number of incoming connections per listener. At most [`MAX_ACCEPTED_PER_IP`] of them
+/// may come from one IP address. A node typically has three incoming lifelines.
 const MAX_ACCEPTED: usize = 64;
 const MAX_ACCEPTED_PER_IP: usize = 16;
 
 /// The capacity of the queue that passes [`FirstBytes`] to the driver.
 const MAX_PENDING_FIRST_BYTES: usize = 16;
 
-/// How long an incoming connection has to send its first message.
+/// How long to wait for the first message on an incoming connection.
 const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The connect timeout for outgoing lifelines.
@@ -35,13 +35,13 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The backoff after an accept error, such as running out of file descriptors.
 const ACCEPT_ERROR_PAUSE: Duration = Duration::from_millis(100);
 
-/// The only message on an incoming lifeline: a datagram that the node checks to decide whether to
-/// keep the connection.
+/// The first and only message received on an incoming lifeline. The node inspects it to decide
+/// whether to keep the connection open.
 #[derive(Debug)]
 pub(crate) struct FirstBytes {
     pub(crate) from: SocketAddr,
     pub(crate) bytes: Vec<u8>,
-    /// Carries the node's decision: true keeps the connection open.
+    /// The channel for the node's decision. Sending `true` keeps the connection open.
     pub(crate) answer: oneshot::Sender<bool>,
 }
 
@@ -189,8 +189,8 @@ async fn wait_for_end(stream: &mut Connection) {
     let _ = stream.read(&mut [0]).await;
 }
 
-/// Accepts incoming lifelines. Connections that exceed the limits or fail the allowlist are closed
-/// immediately.
+/// Accepts incoming lifelines. A connection is closed immediately if it would exceed a connection
+/// limit or its source address is not allowed.
 async fn accept(
     mut listener: Box<dyn Listener>,
     allowed: Vec<IpNet>,

@@ -18,7 +18,7 @@ pub(crate) struct OsTransport {
 }
 
 impl OsTransport {
-    /// Binds all of `addrs`, or none if one fails.
+    /// Binds a socket to each of `addrs`. Fails if any address cannot be bound.
     pub(crate) fn bind(addrs: &[SocketAddr]) -> Result<Self, (SocketAddr, io::Error)> {
         Ok(Self { sockets: Sockets::bind(addrs)?, guess: None })
     }

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 /// The maximum number of cached peers. At the limit, the cache is cleared.
 const MAX_PEERS: usize = 4_096;
 
-/// How long a cached source address stays valid. After half of this time, the next reply refreshes
-/// the entry and rechecks the kernel's default source address.
+/// How long a cached source address stays valid. Once half of this time has elapsed, sending a
+/// reply refreshes the entry and rechecks the kernel's default source address.
 const ENTRY_TTL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]

@@ -14,8 +14,8 @@ use crate::system::{BoxFuture, os};
 /// connections after a few minutes.
 const KEEPALIVE: Duration = Duration::from_secs(60);
 
-/// The keepalive idle time for incoming connections, so that connections from dead hosts eventually
-/// close.
+/// The keepalive idle time for incoming connections. Keepalive ensures that connections from dead
+/// hosts eventually close.
 const ACCEPTED_KEEPALIVE: Duration = Duration::from_secs(600);
 
 /// The maximum number of connections waiting to be accepted.

@@ -47,12 +47,13 @@ pub(crate) trait Transport: Send + Sync {
         None
     }
 
-    /// Probes a member's host and resolves to true if its kernel responds.
+    /// Probes a member's host. The returned future resolves to `true` if the host's kernel
+    /// responds.
     fn probe_host(&self, _member: SocketAddr) -> BoxFuture<'static, bool> {
         Box::pin(async { false })
     }
 
-    /// Opens a TCP connection when the future is polled.
+    /// Returns a future that opens a TCP connection. Nothing is sent until the future is polled.
     fn connect(&self, _to: SocketAddr) -> Connecting {
         Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
     }
@@ -129,6 +130,6 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// Accepts TCP connections.
 pub(crate) trait Listener: Send {
-    /// Returns the next connection and its source. Cancel safe.
+    /// Accepts the next connection and returns it with the peer's address. Cancel safe.
     fn next(&mut self) -> BoxFuture<'_, io::Result<(Connection, SocketAddr)>>;
 }

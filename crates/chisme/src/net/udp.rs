@@ -15,16 +15,16 @@ use super::tcp;
 use super::transport::Received;
 use crate::system::os;
 
-/// The requested receive buffer size, which absorbs bursts until the driver runs. The kernel may
-/// grant less.
+/// The requested size of the receive buffer. The kernel may grant less.
 ///
-/// The buffer holds about 300 datagrams on Linux. It is deliberately small: with a long backlog, a
-/// CPU-starved process answers probes ten seconds late and is declared down. In a test with 1 MiB
-/// buffers, 1,000 agents on two CPUs lagged like this for minutes.
+/// The buffer absorbs bursts until the driver runs, and holds about 300 datagrams on Linux. It is
+/// deliberately small: with a long backlog, a CPU-starved process answers probes ten seconds late
+/// and is declared down. In a test with 1 MiB buffers, 1,000 agents on two CPUs lagged like this
+/// for minutes.
 const RECEIVE_BUFFER: usize = 128 << 10;
 const SEND_BUFFER: usize = 256 << 10;
 
-/// The maximum number of per-datagram errors, such as ICMP errors, that one read skips.
+/// The maximum number of per-datagram errors (such as ICMP errors) to skip in a single read.
 const MAX_ERRORS: usize = 64;
 
 /// How long a temporary socket waits for an ICMP error or a reply.
@@ -42,9 +42,9 @@ pub(crate) struct Sockets {
 #[derive(Debug)]
 struct Socket {
     udp: UdpSocket,
-    /// Gets and sets each datagram's local address through ancillary data. `None` where that is
-    /// unsupported, as for IPv4 under Wine. A multihomed host may then reply from the wrong
-    /// address.
+    /// The state needed to get and set a datagram's local address through ancillary data. `None`
+    /// where that is unsupported, such as for IPv4 under Wine. Without it, a multihomed host may
+    /// reply from the wrong address.
     ancillary: Option<UdpSocketState>,
     local: SocketAddr,
     /// Whether this IPv6 socket also sends and receives IPv4.
@@ -52,7 +52,7 @@ struct Socket {
 }
 
 impl Sockets {
-    /// Binds all of `addrs`, or none if one fails.
+    /// Binds a socket to each of `addrs`. Fails if any address cannot be bound.
     pub(crate) fn bind(addrs: &[SocketAddr]) -> Result<Self, (SocketAddr, io::Error)> {
         let has_v4 = addrs.iter().any(SocketAddr::is_ipv4);
         let mut all = Vec::new();
@@ -83,7 +83,8 @@ impl Sockets {
     /// Reads one datagram or a coalesced batch without blocking. The sockets are read round-robin.
     ///
     /// # Errors
-    /// `WouldBlock` if nothing is pending, or the socket's error.
+    ///
+    /// Returns `WouldBlock` if no datagram is pending, or the underlying error if a socket fails.
     pub(crate) fn try_receive(&mut self, buffer: &mut [u8]) -> io::Result<Received> {
         self.turn = self.turn.wrapping_add(1);
         let (before, first) = self.all.split_at(self.turn % self.all.len().max(1));
@@ -144,8 +145,10 @@ impl Sockets {
 }
 
 /// Sends a datagram from a new socket connected to `to`, because only connected sockets receive
-/// ICMP errors. A probe's Ack still arrives on the main socket, because members send it to the
-/// advertised endpoint.
+/// ICMP errors.
+///
+/// The Ack for a probe sent this way still arrives on the main socket, since members reply to this
+/// node's advertised endpoint.
 pub(crate) fn send_connected(bytes: &[u8], from: IpAddr, to: SocketAddr) -> io::Result<UdpSocket> {
     let socket = std::net::UdpSocket::bind(SocketAddr::new(from, 0))?;
     socket.set_nonblocking(true)?;
@@ -204,7 +207,8 @@ impl Socket {
             }
             to => to,
         };
-        // Bypass tokio, which would not send until it had seen the socket become writable.
+        // Write to the socket directly. tokio refuses to send until its reactor has reported the
+        // socket as writable.
         let Some(ancillary) = &self.ancillary else {
             return SockRef::from(&self.udp).send_to(contents, &destination.into()).is_ok();
         };

@@ -28,8 +28,8 @@ const DNS_PORT: u16 = 53;
 pub(super) struct Dns {
     /// The user-configured name servers. If empty, the system's name servers are used.
     chosen_servers: Arc<[SocketAddr]>,
-    /// The fully qualified name under which each name last resolved. Holds at most [`MAX_SEEDS`]
-    /// entries.
+    /// Maps each name to its fully qualified form, as of the last successful lookup. Holds at most
+    /// [`MAX_SEEDS`] entries.
     resolved_names: Arc<Mutex<BTreeMap<String, Name>>>,
 }
 
@@ -55,8 +55,8 @@ impl Dns {
     ) -> Result<Vec<IpAddr>, SeedError> {
         let listed = hosts_file(&host, &[family]);
         // If the hosts file lists only this host's own addresses, query DNS too. Several containers
-        // may share their service name as a host name, and each container's hosts file lists only
-        // that container.
+        // may use the same service name as their host name, but each container's hosts file has
+        // only its own address.
         if listed.iter().any(|ip| !is_own(*ip)) {
             return Ok(listed);
         }
@@ -67,8 +67,9 @@ impl Dns {
         }
     }
 
-    /// Returns the targets, sorted by priority and then by descending weight. RFC 2782 asks for a
-    /// random choice by weight, but a node dials all targets.
+    /// Returns the SRV targets of `name`, sorted by priority and then by descending weight. RFC
+    /// 2782 calls for a weighted random choice, but that is unnecessary because a node dials all
+    /// targets.
     pub(super) async fn targets(&self, name: &str) -> Result<Vec<Target>, SeedError> {
         let mut records = Vec::new();
         for data in self.query(name, RecordType::SRV).await? {
@@ -91,8 +92,8 @@ impl Dns {
         Ok(targets)
     }
 
-    /// Returns the fully qualified name under which `name` last resolved, or all candidate names if
-    /// it has not resolved yet.
+    /// Returns the fully qualified form of `name` from the last successful lookup. If no lookup has
+    /// succeeded yet, returns all the forms that would be tried.
     pub(super) fn full_names(&self, name: &str) -> Vec<String> {
         if let Some(found) = self.resolved_names().get(name) {
             return vec![found.to_ascii()];
@@ -111,8 +112,8 @@ impl Dns {
                     self.remember_full_name(name, full_name);
                     return Ok(found);
                 }
-                // Ignore REFUSED for a single-label name, which systemd-resolved declines to look
-                // up.
+                // Ignore REFUSED for single-label names, because systemd-resolved declines to look
+                // them up.
                 Err(error) if full_name.num_labels() == 1 && name_servers::is_refusal(&error) => {}
                 Err(error) => worst = std::cmp::max_by_key(worst, error, SeedError::severity),
             }

@@ -22,8 +22,8 @@ use crate::system::{BoxFuture, os};
 /// How long a lookup waits for its remaining queries after the first addresses arrive.
 const GRACE: Duration = Duration::from_millis(300);
 
-/// The maximum number of threads blocked in the system resolver. A call cannot be cancelled, and
-/// may take 30 s.
+/// The maximum number of threads blocked in the system resolver. The limit is needed because a
+/// resolver call cannot be cancelled and may take 30 s.
 const MAX_SYSTEM_THREADS: usize = 16;
 
 static SYSTEM_THREADS: Semaphore = Semaphore::const_new(MAX_SYSTEM_THREADS);

@@ -15,7 +15,8 @@ type Reply = oneshot::Sender<Result<Vec<Contact>, SeedError>>;
 /// A handle to a seed source on another thread. Dropping the handle stops the thread as soon as the
 /// source yields.
 pub(crate) struct Isolated {
-    /// Bounded to one request, so that requests cannot pile up behind a blocked source.
+    /// The queue of lookup requests. Its capacity is one, so that requests cannot pile up behind a
+    /// blocked source.
     requests: mpsc::Sender<Reply>,
     names: Arc<Mutex<Names>>,
 }

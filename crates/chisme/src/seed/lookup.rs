@@ -56,8 +56,8 @@ pub(crate) trait NameService: Debug + Send + Sync {
     /// Returns the targets of an SRV name.
     fn targets<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<Target>, SeedError>>;
 
-    /// Returns the fully qualified name under which a name last resolved, or all candidate names if
-    /// it has not resolved yet.
+    /// Returns the fully qualified form of a name from the last successful lookup. If no lookup has
+    /// succeeded yet, returns all the forms that would be tried.
     fn full_names(&self, _name: &str) -> Vec<String> {
         Vec::new()
     }
@@ -66,13 +66,13 @@ pub(crate) trait NameService: Debug + Send + Sync {
 /// A target of an SRV record.
 pub(crate) struct Target {
     pub(super) host: String,
-    /// Zero means the default port.
+    /// The target's port, or 0 to use the default port.
     pub(super) port: u16,
 }
 
 type Lookups = JoinSet<Result<(usize, Vec<Contact>), SeedError>>;
 
-/// Waits for concurrent lookups up to the deadline `until`, and returns their contacts ordered by
+/// Waits until all `lookups` finish or the deadline passes, and returns their contacts ordered by
 /// lookup index.
 ///
 /// Fails if every lookup fails. Also fails if some lookups got no definite answer and the rest
@@ -153,8 +153,8 @@ fn is_own_non_loopback(ip: IpAddr) -> bool {
 pub(super) fn is_own(ip: IpAddr) -> bool {
     match if_addrs::get_if_addrs() {
         Ok(interfaces) => ip.is_loopback() || interfaces.iter().any(|own| own.ip() == ip),
-        // If a sandbox hides the interfaces, try binding instead. This is only a fallback, because
-        // any bind succeeds under Wine, or on Linux with `ip_nonlocal_bind`.
+        // If a sandbox hides the interfaces, check whether `ip` can be bound. This is only a
+        // fallback because Wine, and Linux with `ip_nonlocal_bind`, allow binding to any address.
         Err(_) => std::net::UdpSocket::bind((ip, 0)).is_ok(),
     }
 }

@@ -57,14 +57,14 @@ pub enum SeedError {
         /// Why an entry failed to resolve.
         cause: Box<Self>,
     },
-    /// Any other error, for example no configured name server or an unreadable file.
+    /// Any other error, such as an unreadable file or a missing name server configuration.
     #[error("{0}")]
     Other(String),
 }
 
 impl SeedError {
-    /// Returns a rank that is higher for less conclusive errors. NXDOMAIN ranks lowest because it
-    /// proves that the name does not exist, whereas a server failure proves nothing.
+    /// Ranks this error: the less conclusive it is, the higher the rank. NXDOMAIN ranks lowest
+    /// because it proves that the name does not exist, whereas a server failure proves nothing.
     const fn severity(&self) -> u8 {
         match self {
             Self::NoSuchName => 0,

@@ -29,14 +29,15 @@ pub type SeedFuture<'a> =
 /// lookup times out and the node keeps running. On a [simulated host](crate::testing), the source
 /// runs on the test's runtime.
 pub trait SeedSource: Send + Sync + 'static {
-    /// Returns the source's name, for the status and the log.
+    /// Returns the source's name, as shown in status reports and logs.
     fn name(&self) -> String;
 
-    /// Returns the addresses to dial now. A member is not removed when its address is missing here.
+    /// Returns the current addresses to dial. Omitting a member's address does not remove that
+    /// member from the cluster.
     fn contacts(&self) -> SeedFuture<'_>;
 
-    /// Returns the fully qualified DNS names of the last lookup, for the status and the log.
-    /// Default: none.
+    /// Returns the fully qualified DNS names used in the last lookup, as shown in status reports
+    /// and logs. The default implementation returns an empty list.
     fn full_names(&self) -> Vec<String> {
         Vec::new()
     }
@@ -177,7 +178,7 @@ pub enum SeedOutcome {
     /// The first lookup has not finished yet.
     #[default]
     NotAsked,
-    /// The source returned this number of contacts.
+    /// The lookup succeeded. Holds the number of contacts found.
     Found(usize),
     /// The lookup failed. Contacts from earlier lookups stay in use.
     Failed(SeedError),
@@ -340,8 +341,8 @@ impl Seeds {
         }
     }
 
-    /// Sets the `answered` time of each source that has a contact for which `is_there` returns
-    /// true.
+    /// Marks a source as having answered at `now` if `is_there` returns `true` for any of its
+    /// contacts.
     pub(crate) fn mark_answering(&self, now: SystemTime, is_there: impl Fn(SocketAddr) -> bool) {
         let mut states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
         for state in states.iter_mut() {

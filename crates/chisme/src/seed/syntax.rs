@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use chisme_proto::{DEFAULT_PORT, NodeName};
 
-/// The maximum length of a seed in bytes: a node name and a port.
+/// The maximum length of a seed in bytes. This is enough for a node name and a port.
 const MAX_LEN: usize = 270;
 
 /// An address or DNS name through which a node joins a cluster.
@@ -109,7 +109,7 @@ fn address(text: &str) -> Result<Option<SocketAddr>, &'static str> {
     Ok(Some(address))
 }
 
-/// Returns whether the last group of an IPv6 address could be meant as a port, as in
+/// Returns whether the last group of an IPv6 address looks like a port number, as in
 /// `fd00::7:4747`.
 fn seems_to_end_with_port(address: &str) -> bool {
     let Some((start, last_group)) = address.rsplit_once(':') else { return false };

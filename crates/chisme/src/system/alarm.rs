@@ -8,8 +8,8 @@ use super::os::KernelTimer;
 
 /// A timer that wakes the thread only once per deadline.
 ///
-/// tokio's timer wheel causes two wake-ups for a deadline more than 64 ms away, such as the next
-/// probe.
+/// In contrast, tokio's timer wheel wakes the thread twice for a deadline more than 64 ms away, as
+/// the next probe usually is.
 #[derive(Debug)]
 pub(crate) struct Alarm {
     kernel: Option<KernelTimer>,
@@ -33,8 +33,8 @@ impl Alarm {
     pub(crate) async fn wait(&mut self, deadline: Instant) {
         let Some(timer) = &self.kernel else { return sleep_until(deadline).await };
         if self.armed != Some(deadline) {
-            // Round up to whole milliseconds like tokio, so that nearby deadlines share a wake-up.
-            // Wait at least 1 ns, because zero would disarm the timer.
+            // Round up to whole milliseconds, as tokio does, so that nearby deadlines share a
+            // wake-up. Wait at least 1 ns, because a delay of zero would disarm the timer.
             let nanos = deadline.saturating_duration_since(Instant::now()).as_nanos();
             let millis = u64::try_from(nanos.div_ceil(1_000_000)).unwrap_or(u64::MAX);
             let delay = Duration::from_millis(millis).max(Duration::from_nanos(1));

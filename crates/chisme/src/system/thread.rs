@@ -10,8 +10,8 @@ use tracing::subscriber::NoSubscriber;
 
 use super::BoxFuture;
 
-/// The maximum time that dropping a [`NodeThread`] blocks. A node normally stops within a
-/// millisecond.
+/// The maximum time to wait for the thread when a [`NodeThread`] is dropped. A node normally stops
+/// within a millisecond.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A handle to a node's thread. Dropping it blocks until the node has closed its sockets, so tell
@@ -19,7 +19,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct NodeThread {
     id: ThreadId,
-    /// Disconnects when the thread has closed its sockets.
+    /// A channel that disconnects once the thread has closed its sockets.
     ended: Mutex<mpsc::Receiver<()>>,
 }
 
@@ -46,8 +46,9 @@ pub(crate) fn spawn_runtime(
     let thread = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
         // Declared first so that it is dropped last, even on panic.
         let _on_end = on_end;
-        // Inherit the caller's subscriber, which may be thread-local in a test. If there is none,
-        // set nothing, so that a global subscriber installed later still takes effect.
+        // Inherit the caller's subscriber, which may be thread-local in a test. If the caller has
+        // none, leave this thread's default unset so that a global subscriber installed later still
+        // takes effect.
         let _subscriber = if log.is::<NoSubscriber>() {
             None
         } else {

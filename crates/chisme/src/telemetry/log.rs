@@ -74,8 +74,7 @@ pub(crate) fn event(event: &Event) {
     }
 }
 
-/// Checks each local service that is new or has a new address, and warns if the address is
-/// loopback.
+/// Warns about each local service that was just registered with, or moved to, a loopback address.
 fn check_service_addresses(local: &Member, changes: &[Change]) {
     for change in changes {
         if let Change::Service { old, new: Some(service), .. } = change
@@ -110,7 +109,7 @@ fn down(member: &Member) {
     );
 }
 
-/// Formats the first few changes for a log line and counts the rest.
+/// Formats the first few changes for a log line, followed by the number of changes omitted.
 fn list(changes: &[Change]) -> String {
     const MAX: usize = 8;
     let mut shown: Vec<String> = changes.iter().take(MAX).map(Change::to_string).collect();

@@ -20,7 +20,8 @@ pub(crate) struct Metrics {
     pub(crate) sent: Traffic,
     pub(crate) received: Traffic,
     pub(crate) round_trip: Histogram,
-    /// Each rejection counter and its last reported value, ordered like [`Counters::rejections`].
+    /// Each rejection counter and its last reported value, in the same order as
+    /// [`Counters::rejections`].
     rejections: Vec<(Counter, u64)>,
 }
 
@@ -53,7 +54,8 @@ impl Metrics {
     }
 }
 
-/// Traffic counters for one direction. A rejected datagram is counted under the kind in its header.
+/// Traffic counters for one direction, by datagram kind. A rejected datagram is counted as the kind
+/// that its header claims.
 #[derive(Debug)]
 pub(crate) struct Traffic {
     direction: &'static str,

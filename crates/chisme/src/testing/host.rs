@@ -21,8 +21,8 @@ use crate::system::thread::NodeThread;
 /// The wall-clock time at which every simulation starts, as a Unix timestamp.
 const EPOCH: Duration = Duration::from_secs(1_800_000_000);
 
-/// The simulated startup time of a node. It gives nodes that start in sequence distinct start
-/// times, and lets a dropped node release its port before a successor binds it.
+/// How long a simulated node takes to start. The delay ensures that consecutive nodes have distinct
+/// start times, and lets a dropped node release its port before a successor binds it.
 const START_DELAY: Duration = Duration::from_millis(1);
 
 /// A simulated host, for [`Builder::run_on`](crate::Builder::run_on). Clone it to run several nodes

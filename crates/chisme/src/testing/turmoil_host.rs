@@ -97,8 +97,9 @@ impl Link for TurmoilLink {
     }
 }
 
-/// Verifies that `ip` belongs to the current host by sending a datagram to it. turmoil does not
-/// expose the current host, and assigns an address to any name, even a mistyped one.
+/// Verifies that `ip` belongs to the current host by sending a datagram to that address. This is
+/// necessary because turmoil does not expose the current host, and assigns an address to any name,
+/// even a mistyped one.
 async fn check_is_this_host(ip: IpAddr, any: IpAddr) -> io::Result<()> {
     let udp = UdpSocket::bind((any, 0)).await?;
     let is_sent = udp.try_send_to(&[0], (ip, udp.local_addr()?.port())).is_ok();

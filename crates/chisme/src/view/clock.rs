@@ -40,7 +40,7 @@ impl Clock {
         self.heard.store(at.map_or(0, Instant::as_nanos), Ordering::Relaxed);
     }
 
-    /// Returns when the node last heard from a peer.
+    /// Returns the time at which the node last heard from a peer, or `None` if it never has.
     pub(crate) fn last_heard(&self) -> Option<Instant> {
         let at = self.heard.load(Ordering::Relaxed);
         (at > 0).then(|| Instant::from_nanos(at))

@@ -52,8 +52,8 @@ pub(crate) struct Queued {
 pub(crate) struct EventQueue {
     waiting: VecDeque<Arc<Queued>>,
     record_memory: usize,
-    /// The number of events dropped on overflow. The reader gets `Lagged` and a fresh snapshot
-    /// instead.
+    /// The number of events dropped because the queue overflowed. In their place, the reader gets
+    /// `Lagged` and a fresh snapshot.
     lost: u64,
 }
 

@@ -15,7 +15,7 @@ use super::select;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct InstanceIndex {
-    /// Keyed by lowercase service name. Lists are never empty.
+    /// The instances of each service, keyed by lowercase service name. No list is ever empty.
     lists: BTreeMap<Arc<str>, Arc<List>>,
 }
 
@@ -63,7 +63,8 @@ impl InstanceIndex {
         }
     }
 
-    /// Removes the services of a member. `member` must be the version that was added.
+    /// Removes a member's services. `member` must equal the value that was passed to
+    /// [`add`](Self::add).
     pub(super) fn remove(&mut self, member: &Member) {
         for service in member.record.services.values() {
             let name = key(&service.name);
@@ -95,7 +96,7 @@ impl InstanceIndex {
 }
 
 impl List {
-    /// Inserts an instance after the other instances of its member.
+    /// Inserts an instance after any existing instances on the same member.
     fn insert(&mut self, instance: Instance, hash_seed: u64) {
         let position = self.end_of(&instance.member.name);
         self.instances.insert(position, instance);

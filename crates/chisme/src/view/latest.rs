@@ -23,7 +23,7 @@ pub(crate) struct Receiver<T> {
     seen: u64,
 }
 
-/// The sender was dropped, and the receiver has seen the last value.
+/// The error returned once the sender has been dropped and the receiver has seen the last value.
 #[derive(Debug)]
 pub(crate) struct Closed;
 
@@ -82,8 +82,8 @@ impl<T: Clone> Receiver<T> {
         slot.value.clone()
     }
 
-    /// Waits until there is a value that this receiver has not seen. Only
-    /// [`get_and_mark`](Self::get_and_mark) marks it as seen. Cancel safe.
+    /// Waits until there is a value that this receiver has not seen. This does not mark the value
+    /// as seen; use [`get_and_mark`](Self::get_and_mark) for that. Cancel safe.
     pub(crate) async fn changed(&self) -> Result<(), Closed> {
         loop {
             let notified = self.shared.changed.notified();

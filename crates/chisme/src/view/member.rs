@@ -54,7 +54,8 @@ pub struct Member {
 }
 
 impl Member {
-    /// Creates a member from the core's view. `since` is [`MemberView::since`] as wall-clock time.
+    /// Creates a member from the core's view of it. The `since` argument is [`MemberView::since`]
+    /// converted to wall-clock time.
     pub(crate) fn new(view: MemberView, since: SystemTime, context: &NodeContext) -> Self {
         Self {
             name: view.name,

@@ -19,7 +19,7 @@ pub(crate) struct Published {
 }
 
 impl Published {
-    /// Returns whether the node has started to discover members, but its list may be incomplete.
+    /// Returns whether the node has started to discover members but may not know all of them yet.
     pub(crate) fn is_syncing(&self) -> bool {
         match self.connectivity.not_ready {
             None => false,

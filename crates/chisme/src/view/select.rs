@@ -28,18 +28,21 @@ pub use super::preference::Preference;
 
 /// A member or instance that can own keys or receive requests.
 pub trait Candidate {
-    /// Returns the member itself, or the member that hosts the candidate.
+    /// Returns the member that hosts this candidate, or the candidate itself if it is a member.
     fn member(&self) -> &Member;
 
-    /// Returns the candidate's relative weight. Zero means no share.
+    /// Returns the candidate's relative weight. A candidate with a weight of zero gets no share of
+    /// the load.
     fn weight(&self) -> u16;
 
-    /// Returns the id that distinguishes candidates on the same member. Default: empty.
+    /// Returns the id that distinguishes candidates on the same member. The default implementation
+    /// returns an empty string.
     fn id(&self) -> &str {
         ""
     }
 
-    /// Returns the service, if the candidate is an instance. Default: none.
+    /// Returns the service if the candidate is an instance. The default implementation returns
+    /// `None`.
     fn service(&self) -> Option<&Service> {
         None
     }
@@ -166,7 +169,7 @@ fn by_weight<C: Candidate>(candidates: &[C]) -> Option<&C> {
     at_weight(candidates, at)
 }
 
-/// Returns the candidate whose cumulative weight range contains `at`.
+/// Returns the first candidate at which the running total of weights exceeds `at`.
 fn at_weight<C: Candidate>(candidates: &[C], at: u64) -> Option<&C> {
     let mut end = 0;
     for one in candidates {

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use chisme::seed::{Resolver, ResolverSettings};
 
-/// The environment variable that marks the re-executed test. It holds the outer PID as a unique run
-/// id, because the PID inside the namespace is always the same.
+/// The environment variable that tells the test it has been re-executed inside the namespace. Its
+/// value is the outer PID, which serves as a unique run id. The inner PID is the same on every run.
 const INSIDE: &str = "CHISME_TEST_INSIDE";
 
 /// The address that `seeds.corp.test` resolves to.
@@ -81,8 +81,8 @@ const CASES: &[Case] = &[
           i.test j.test corp.test\n",
     ),
     Case { host: "seeds", resolv_conf: b"", hosts: b"# \xff\nnonsense\n10.0.0.1 seeds # \xff\n" },
-    // The hosts file maps the name only to this host's own address. That yields no peer, so DNS
-    // must still be queried.
+    // The hosts file maps the name only to this host's own address, so the resolver must still
+    // query DNS to find a peer.
     Case { host: "seeds.corp.test", resolv_conf: b"", hosts: b"10.9.0.1 seeds.corp.test\n" },
 ];
 

@@ -34,7 +34,7 @@ pub(crate) enum Fault {
     SilenceOnce,
     /// Responds with this error code.
     Code(ResponseCode),
-    /// Rejects EDNS queries like an old server and answers plain queries normally.
+    /// Rejects EDNS queries, as an old server would, but answers plain queries normally.
     WithoutEdns,
 }
 

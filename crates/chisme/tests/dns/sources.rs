@@ -25,7 +25,7 @@ impl SeedSource for Endless {
     }
 }
 
-/// A source that returns more contacts than a node uses.
+/// A source that returns more contacts than a node will accept.
 struct Boundless;
 
 impl SeedSource for Boundless {

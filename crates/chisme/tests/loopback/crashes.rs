@@ -74,7 +74,7 @@ async fn crash_is_detected_without_lifelines() {
     crash_is_noticed(["127.0.0.1", "127.0.0.1"], false).await;
 }
 
-/// Starts a two-node cluster. The first node reports a silent member down after 2 s, or after
+/// Starts a two-node cluster. The first node declares a member down after 2 s of silence, or after
 /// `max_freeze` if the member's kernel still responds.
 async fn pair(on: &str, max_freeze: Duration) -> (Cluster, Cluster) {
     let a = node("a@h", on).down_after(Duration::from_secs(2)).max_freeze(max_freeze);
@@ -176,7 +176,8 @@ mod linux {
     use super::{counter, gone, lifelines_opened, pair, started};
     use crate::join;
 
-    /// Checks that `max_freeze` applies instead of `down_after` while the member's kernel responds.
+    /// Checks that a silent member whose kernel still responds is declared down after `max_freeze`
+    /// rather than `down_after`.
     async fn busy_member_has_more_time(on: &str) {
         let (a, b) = pair(on, Duration::from_secs(4)).await;
         // Assert only a lower bound on the time so that a slow machine cannot fail the test.

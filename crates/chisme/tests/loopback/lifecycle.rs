@@ -22,8 +22,8 @@ async fn start_rejects_invalid_settings() {
     assert!(error.contains("\"not a seed\""), "{error}");
 }
 
-/// The session must be timestamped before the slow cookie stretching. Otherwise a process that
-/// starts later could appear older.
+/// The session must be timestamped before the cookie is stretched. Stretching is slow, so a process
+/// that starts later could otherwise appear to be older.
 #[tokio::test]
 async fn session_is_timestamped_before_cookie_stretching() {
     let stretched = Cookie::new("a cookie that takes a while").expect("valid");

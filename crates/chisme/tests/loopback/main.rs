@@ -24,7 +24,7 @@ use self::ports::unused_addr;
 /// The timeout for every wait. Deliberately generous, since it only guards against hangs.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Returns a cookie of 64 hex digits, which skips key stretching.
+/// Returns a cookie of 64 hex digits. Cookies in this format need no key stretching.
 pub(crate) fn cookie() -> Cookie {
     Cookie::new(&"5a".repeat(32)).expect("64 digits are a cookie")
 }
@@ -39,14 +39,14 @@ pub(crate) fn node(name: &str, ip: &str) -> Builder {
 
 /// Returns a builder for a node bound to `addr`.
 ///
-/// Suspicions do not time out, so a busy machine cannot cause false down reports. Crashes are still
-/// detected because probes to a closed port are refused.
+/// Suspicions do not time out, so a busy machine cannot cause a healthy member to be declared down.
+/// Crashes are still detected because probes to a closed port are refused.
 pub(crate) fn node_at(name: &str, addr: SocketAddr) -> Builder {
     Cluster::builder(name).cookie(cookie()).bind(addr).down_after(NEVER)
 }
 
-/// Starts a node that reports a silent member down within a second. On a busy machine, it may also
-/// report healthy members down.
+/// Starts a node that declares a member down after less than a second of silence. On a busy
+/// machine, this may also happen to healthy members.
 pub(crate) async fn impatient(name: &str) -> Cluster {
     let time = Duration::from_millis(800);
     // Shorten `max_freeze` too. On loopback, a silent member's kernel still responds, so the member

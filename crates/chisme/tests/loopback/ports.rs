@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 const FIRST_PORT: u32 = 10_000;
 const PORTS: u32 = 2_000;
 
-/// The offset between the starting ports of consecutive PIDs. It avoids collisions under
-/// cargo-nextest, which runs each test in its own process.
+/// Each process starts its port search at an offset of its PID times this stride. This avoids
+/// collisions under cargo-nextest, which runs each test in its own process.
 const PROCESS_STRIDE: u32 = 37;
 
 /// Returns an address on `ip` whose port is free for both UDP and TCP. Never returns the same port

@@ -61,8 +61,8 @@ async fn unreachable_instance_gets_no_requests_and_keeps_its_keys() {
     assert_eq!(hosts(&nodes[1]), "abcde");
     assert_eq!(owners(&nodes[0]), before);
 
-    // With three of five instances unreachable, the fault is probably the caller's, so all five are
-    // returned again.
+    // When three of the five instances are unreachable, the problem is probably on the caller's
+    // side, so `instances` returns all five again.
     network.partition(&["a"], &["c", "d"]);
     sleep(secs(20)).await;
     assert_eq!(hosts(&nodes[0]), "abcde");
@@ -84,7 +84,7 @@ async fn preference_narrows_the_instances_and_moves_no_keys() {
     assert_eq!(client.running_instances("web").len(), 5);
 }
 
-/// Returns the hosts of the instances that get requests, such as `abc`.
+/// Returns the concatenated host names of the instances that receive requests, such as `abc`.
 fn hosts(cluster: &Cluster) -> String {
     let instances = cluster.instances("web");
     let mut hosts: Vec<&str> = instances.iter().map(|one| one.member.name.host()).collect();

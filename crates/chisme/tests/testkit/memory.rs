@@ -26,7 +26,7 @@ fn views(nodes: &[Cluster]) -> Vec<String> {
     nodes.iter().map(view).collect()
 }
 
-/// Waits for the next `Down` event and returns its reason and the time waited.
+/// Waits for the next `Down` event and returns its reason and the elapsed time.
 async fn next_down(cluster: &Cluster) -> (DownReason, Duration) {
     let since = Instant::now();
     let mut events = cluster.events();

@@ -71,7 +71,7 @@ async fn call(host: &str, request: &str) -> anyhow::Result<String> {
     service::call((turmoil::lookup(host), PORT).into(), request).await
 }
 
-/// Sends increments and limit reads to random instances.
+/// Sends requests to random instances to increment counters and read limits.
 async fn count(seen: Rc<RefCell<Seen>>, mut rng: ChaCha8Rng) -> turmoil::Result {
     sleep(secs(3)).await;
     while turmoil::elapsed() < LOAD_ENDS {
@@ -164,8 +164,9 @@ fn begin(fault: Fault, sim: &mut Sim<'_>, leave: &Notify) {
         Fault::OneLink => sim.partition("a", "c"),
         Fault::Loss => sim.set_fail_rate(0.05),
         Fault::Crash => {
-            // Isolate the host before crashing it. Otherwise, peers would see turmoil close its
-            // connections, which a dead host cannot do, and the order would be nondeterministic.
+            // Isolate the host before crashing it. Otherwise, peers would see turmoil close the
+            // host's connections, and in nondeterministic order. A real dead host does not close
+            // its connections.
             HOSTS[1..].iter().chain(&CLIENTS).for_each(|other| sim.partition("a", *other));
             sim.crash("a");
         }
@@ -208,7 +209,8 @@ fn check(fault: Fault) {
         let Seen { confirmed, failed, counted, .. } = first.seen;
         assert!(confirmed > 30 && failed > 0, "the fault does not hit the calls; {what}");
         assert!(counted <= confirmed + failed, "{what}");
-        // Counts are kept in memory, so a crash may lose confirmed increments. No other fault may.
+        // Only a crash is allowed to lose confirmed increments, because the counts are kept in
+        // memory.
         assert!(counted >= confirmed || fault == Fault::Crash, "{what}");
         assert!(first.seen.stale.is_empty(), "{what}");
         let is_a_hit = !matches!(fault, Fault::OneLink | Fault::Loss);

@@ -9,7 +9,7 @@ from lab.testbed.network import LOCAL, Namespace
 from lab.testbed.process import Child
 from lab.testbed.sandbox import WORK_DIR, wait_until
 
-# The simulator's cookie so that agents can also join simulated members.
+# Agents use the same cookie as the simulator so that they can join simulated members.
 COOKIE = "c0" * 32
 
 
@@ -42,7 +42,7 @@ class EventFile:
         return events[-1]["n"] if events else 0
 
     def downs(self, peer: str | None = None) -> list[float]:
-        """Returns the Unix times at which the node reported `peer`, or any member, down."""
+        """Returns the Unix times of the node's `down` events, filtered by `peer` if it is given."""
         downs = [event for event in self.read() if event["event"] == "down"]
         return [event["t"] / 1e9 for event in downs if peer in (None, event["peer"])]
 
@@ -53,7 +53,7 @@ class Agent:
     `variables` is the environment of the agent and its CLI. By default, it only sets the cookie.
     """
 
-    # The most recent process and its events. Both are set by `start`.
+    # `start` sets `process` and `events`, which belong to the most recent run of the agent.
     process: Child
     events: EventFile
 
@@ -76,7 +76,8 @@ class Agent:
         self._variables |= {"CHISME_COOKIE": COOKIE} if variables is None else variables
 
     def start(self, *flags: str, program: Path | None = None) -> None:
-        """Starts the agent without waiting for it. `program` selects another build."""
+        """Starts the agent without waiting until it is ready. Pass `program` to run another build.
+        """
         command = [program or self._program, "agent", "--name", self.name, "--events", "json"]
         self.events = EventFile(self.folder / "events.jsonl")
         with self.events.path.open("a") as events:

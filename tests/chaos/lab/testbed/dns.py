@@ -8,7 +8,7 @@ TIMEOUT_SECONDS = 2
 
 TYPE_A = 1
 CLASS_IN = 1
-# Id, flags, and the question, answer, authority and additional record counts.
+# The DNS header: the id, the flags, and the number of entries in each of the four sections.
 HEADER = struct.Struct(">6H")
 # The fields after a record's name: type, class, TTL and data length.
 RECORD = struct.Struct(">HHIH")
@@ -17,7 +17,9 @@ POINTER = 0xC0
 
 
 def resolve(server: str, port: int, name: str) -> list[str] | None:
-    """Returns the sorted addresses of a name, or None if the server does not answer. Blocks."""
+    """Sends a blocking query for `name`. Returns the sorted addresses, or None if the server does
+    not answer.
+    """
     query = encode_query(name)
     for _ in range(ATTEMPTS):
         try:

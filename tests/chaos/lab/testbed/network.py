@@ -45,7 +45,10 @@ class Namespace:
         self.run("nft", "-f", "-", lines=script)
 
     def counted_bytes(self) -> int:
-        """Returns the bytes that the only `counter` rule has matched, including IP headers."""
+        """Returns the number of bytes matched by the `counter` rule, including IP headers.
+
+        The namespace must have exactly one such rule.
+        """
         (count,) = re.findall(r" bytes (\d+)", self.run("nft", "list", "table", "inet", "lab"))
         return int(count)
 
@@ -96,5 +99,5 @@ def create_lan(numbers: Iterable[int]) -> dict[int, LanHost]:
 
 
 def loss_rule(percent: int) -> str:
-    """Returns a rule that drops packets at random, including TCP and ICMP."""
+    """Returns a rule that randomly drops packets of all protocols, including TCP and ICMP."""
     return f"numgen random mod 100 < {percent} drop"

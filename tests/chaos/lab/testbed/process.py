@@ -61,14 +61,15 @@ class Child(subprocess.Popen):
         return sum(int(text.split()[0]) for text in self._thread_files("schedstat")) / 1e9
 
     def wakeups(self) -> int:
-        """Counts voluntary context switches: each time a thread sleeps, it later wakes up."""
+        """Returns the number of thread wakeups, measured as voluntary context switches."""
         return sum(_field(text, "voluntary_ctxt_switches") for text in self._thread_files("status"))
 
     def resident_kib(self) -> int:
         return _field((self._proc / "smaps_rollup").read_text(), "Rss")
 
     def private_kib(self) -> int:
-        """Returns the anonymous memory, which excludes pages shared with the program file."""
+        """Returns the amount of anonymous memory, which excludes pages mapped from the executable.
+        """
         return _field((self._proc / "smaps_rollup").read_text(), "Anonymous")
 
     def peak_resident_kib(self) -> int:

@@ -26,7 +26,10 @@ MAX_LOGS_SHOWN = 20
 
 
 class Failed(SystemExit):
-    """The sandbox has failed and printed the reason. If uncaught, the script exits with 1."""
+    """Raised when a sandbox fails. The reason has already been printed.
+
+    If this exception is not caught, the script exits with status 1.
+    """
 
 
 def run(function: Callable[..., Any], *arguments: Any, new_session: bool = False) -> Any:
@@ -111,7 +114,7 @@ def _exit_when_stdin_closes() -> NoReturn:
 
 
 def _abort(error: BaseException) -> NoReturn:
-    """Prints the end of the most recently written logs, then the error, and exits."""
+    """Prints the last lines of the most recent logs, followed by the error, and then exits."""
     try:
         logs = [log for log in WORK_DIR.rglob("*.log") if log.stat().st_size]
         for log in sorted(logs, key=os.path.getmtime)[-MAX_LOGS_SHOWN:]:

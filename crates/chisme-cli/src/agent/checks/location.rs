@@ -12,7 +12,8 @@ use tokio::time::{sleep, timeout};
 
 use super::tcp::Dialer;
 
-/// Bounds of the exponential backoff between connection attempts.
+/// The initial delay between connection attempts. It grows exponentially up to
+/// [`MAX_TEST_INTERVAL`].
 const MIN_TEST_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_TEST_INTERVAL: Duration = Duration::from_secs(4);
 
@@ -29,8 +30,10 @@ pub(crate) fn translated_address(local: &Member) -> Option<IpAddr> {
 }
 
 /// Returns whether this process appears to be in a container, meaning that no network interface is
-/// backed by a device. Outside a container, a non-local advertised address belongs to a router,
-/// whose open ports say nothing about our services.
+/// backed by a device.
+///
+/// Only in a container is it worth looking for services on a non-local advertised address.
+/// Elsewhere, such an address belongs to a router, whose open ports say nothing about our services.
 pub(crate) fn is_in_container() -> bool {
     let Ok(interfaces) = std::fs::read_dir("/sys/class/net") else { return false };
     !interfaces.flatten().any(|interface| interface.path().join("device").exists())

@@ -89,8 +89,9 @@ impl PublishedPort {
         }
     }
 
-    /// Tries loopback after all published addresses have failed. A loopback-only service passes
-    /// only if the node itself publishes nothing but loopback addresses.
+    /// Tries the loopback address after all published addresses have failed. A service that listens
+    /// only on loopback fails the check, unless all of the node's published addresses are loopback
+    /// addresses too.
     async fn try_loopback(
         &self,
         instance: &Instance,

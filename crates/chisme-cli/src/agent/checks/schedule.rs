@@ -12,7 +12,7 @@ use crate::agent::clock::within;
 use crate::agent::desired::check::{CheckResult, Health};
 use crate::api::health_check::CheckPlan;
 
-/// [`CheckPlan::interval`] is clamped to this range.
+/// The lower bound to which [`CheckPlan::interval`] is clamped.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(24 * 3600);
@@ -25,7 +25,8 @@ const MAX_OUTPUT_CHARS: usize = 256;
 /// trusted forever.
 const MAX_UNCHECKED_TIME: Duration = Duration::from_secs(30);
 
-/// The timeout for checks that do not set one.
+/// The timeout for checks that do not set one. Half the check's interval is used instead if that is
+/// shorter.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a check periodically and calls `changed` whenever the result changes. Switching between

@@ -55,8 +55,8 @@ impl Dialer {
         for addr in self.resolve(server).await? {
             match TcpStream::connect(addr).await {
                 Ok(stream) => return Ok(stream),
-                // Keep the first error, unless it was a local one such as an unusable address
-                // family. A later error then says more about the service.
+                // Keep the first error, unless it was a local problem such as an unusable address
+                // family. In that case, prefer a later error, which says more about the service.
                 Err(error)
                     if failure.as_ref().is_none_or(|first| is_resource_exhaustion(first)) =>
                 {

@@ -14,7 +14,8 @@ const MAX_AGE_CHECKS: usize = 10;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FileVersions(Vec<Option<Version>>);
 
-/// A file's inode and ctime, which reveal a replacement, a write or a mode change.
+/// A file's inode and ctime. At least one of them changes when the file is replaced, written to or
+/// given new permissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Version {
     inode: u64,
@@ -35,7 +36,8 @@ impl Version {
     }
 }
 
-/// Waits until the file has not been modified for [`FILE_SETTLE_TIME`], with bounded retries.
+/// Waits until the file has not been modified for [`FILE_SETTLE_TIME`]. Gives up after
+/// [`MAX_AGE_CHECKS`] attempts.
 pub(crate) async fn until_written(path: &Path) {
     for _ in 0..MAX_AGE_CHECKS {
         let Ok(modified) = path.metadata().and_then(|metadata| metadata.modified()) else {

@@ -16,8 +16,8 @@ pub(super) const MAX_LEASES: usize = 16;
 /// A change to the desired state.
 #[derive(Clone, Debug)]
 pub(crate) enum Change {
-    /// Applies the differences from the previously applied configuration file. Runtime changes are
-    /// preserved, unless the file changes the same entry.
+    /// Applies what has changed in the configuration file since it was last loaded. A change made
+    /// at runtime is preserved, unless the same entry has also changed in the file.
     Configure {
         tags: BTreeMap<String, String>,
         /// The configured services, keyed by ID.
@@ -27,7 +27,8 @@ pub(crate) enum Change {
     EditTags(TagChanges),
     /// Registers a service, replaces its registration, or renews its lease.
     ///
-    /// Only a renewal preserves the requested status, so re-registering a service ends a drain.
+    /// The requested status is reset unless this is a renewal, so re-registering a draining service
+    /// ends the drain.
     Register {
         id: String,
         spec: ServiceSpec,
@@ -53,7 +54,7 @@ pub(crate) enum Change {
         id: String,
         holder: Option<String>,
     },
-    /// Adds a check, or replaces the check with the same id.
+    /// Adds a check, or replaces the check with the same ID.
     PutCheck(Scope, NewCheck),
     /// Removes the check with the given ID.
     RemoveCheck(String),
@@ -123,7 +124,8 @@ pub(crate) enum Refusal {
         "{MAX_LEASES} programs already hold a lease on {0}: use --id to register another instance"
     )]
     TooManyLeases(String),
-    // Keep Consul's wording because some clients match on it to re-register their service.
+    // The check does not exist. The message keeps Consul's wording, because some clients match on
+    // it to decide whether to re-register their service.
     #[error("CheckID {0:?} does not have associated TTL: this agent has no such check")]
     UnknownCheck(String),
     #[error("{0:?} is not a TTL check")]
@@ -148,8 +150,8 @@ impl Scope {
         }
     }
 
-    /// Returns the fallback ID for a lost check whose original ID is unknown or taken. The node
-    /// scope reuses the maintenance ID, so that ending maintenance removes the check.
+    /// Returns the fallback ID for a lost check whose original ID is unknown or already in use. A
+    /// lost node check gets the ID of the maintenance check, so that ending maintenance removes it.
     pub(super) fn lost_check_id(&self) -> String {
         match self {
             Self::Node => self.maintenance_id(),

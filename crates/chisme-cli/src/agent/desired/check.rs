@@ -38,7 +38,7 @@ pub(crate) enum CheckKind {
     Probe(CheckPlan),
     /// A client reports the result, at least once per TTL.
     Ttl(#[serde(with = "duration")] Duration),
-    /// Maintenance mode, which is critical until it is removed.
+    /// Represents maintenance mode. The check is critical until it is removed.
     Maintenance,
     /// A placeholder for a check that was lost, for example to state file corruption. The
     /// placeholder is critical until it is removed.
@@ -158,7 +158,8 @@ impl Check {
         Self::new(CheckDefinition::new(id, CheckKind::Lost), result, step)
     }
 
-    /// Returns a copy of this check with an [equivalent](CheckKind::tests_the_same) definition.
+    /// Returns a copy of this check that uses `definition`, which must be
+    /// [equivalent](CheckKind::tests_the_same) to the current definition.
     ///
     /// The last result is preserved, because many clients re-register periodically.
     pub(super) fn redefined(&self, definition: CheckDefinition, step: Step) -> Self {
@@ -185,7 +186,8 @@ impl Check {
 
     /// Records a result and restarts the TTL.
     pub(super) fn report(&mut self, mut result: CheckResult, step: Step) {
-        // Until the check has passed once, treat a failure as the service still starting.
+        // Until the check has passed once, assume that a failure means the service is still
+        // starting.
         if self.result.health == Health::Starting && result.health == Health::Critical {
             result.health = Health::Starting;
         }
@@ -227,7 +229,8 @@ impl Check {
         self.result.health == Health::Critical && self.result.output == TTL_EXPIRED
     }
 
-    /// Returns when the TTL expires, or `None` if there is no TTL or it has already expired.
+    /// Returns the time at which the TTL expires, or `None` if there is no TTL or it has already
+    /// expired.
     pub(super) fn ttl_deadline(&self) -> Option<RunTime> {
         let CheckKind::Ttl(ttl) = self.kind() else { return None };
         if self.has_expired() {
@@ -245,7 +248,7 @@ impl Check {
         }
     }
 
-    /// Returns when the service will be deregistered if the check stays critical.
+    /// Returns the time at which the service will be deregistered if the check stays critical.
     pub(super) fn deregistration_deadline(&self) -> Option<RunTime> {
         let after = self.definition.deregister_after?;
         if self.result.health != Health::Critical {

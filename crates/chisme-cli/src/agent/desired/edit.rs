@@ -270,14 +270,15 @@ impl DesiredState {
     }
 
     /// Enforces the limit on checks and validates the record. Failure reasons and detected
-    /// addresses are not counted, because they are dropped if they do not fit.
+    /// addresses do not count towards the record's size, because they are dropped if they do not
+    /// fit.
     pub(super) fn check_limits(&self) -> Result<(), Refusal> {
         if self.count_checks() > MAX_CHECKS {
             return Err(Refusal::TooManyChecks);
         }
         let mut record = Record::default().with_tags((&self.tags).into());
         for service in self.services.values() {
-            // Budget for the largest registration because any of them may become active.
+            // Any of the registrations may become active, so reserve room for the largest.
             let mut largest = Record::default();
             for registration in &service.registrations {
                 let alone = Record::default().with_service(registration.definition.clone());
@@ -293,7 +294,8 @@ impl DesiredState {
         Ok(record.check()?)
     }
 
-    /// Counts probe and TTL checks. Maintenance mode is exempt so that it works even at the limit.
+    /// Counts the probes and TTL checks. Maintenance checks are excluded, so that maintenance mode
+    /// can be enabled even when the limit has been reached.
     fn count_checks(&self) -> usize {
         let of_services = self.services.values().flat_map(|service| service.all_checks());
         self.node_checks.values().chain(of_services).filter(|check| check.is_monitoring()).count()

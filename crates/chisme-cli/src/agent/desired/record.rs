@@ -10,11 +10,12 @@ use super::state::DesiredState;
 /// The service metadata key under which a check's failure reason is published.
 pub(crate) const FAILURE_KEY: &str = "check";
 
-/// The maximum length of a failure reason, which is gossiped to all members.
+/// The maximum length of a failure reason. Reasons are kept short because they are gossiped to all
+/// members.
 const MAX_REASON_CHARS: usize = 120;
 
-/// An upper bound on the length-prefix overhead of adding a reason: the prefixes of the key and the
-/// value, plus growth of the map's prefix.
+/// The maximum number of bytes that length prefixes add to a record when a failure reason is
+/// inserted. The key and the value each need a prefix, and the map's own prefix may grow.
 const LENGTH_BYTES: usize = 6;
 
 impl DesiredState {

@@ -91,8 +91,8 @@ impl DesiredState {
             }
         }
         let Some(index) = index else {
-            // Without an index we cannot tell what was lost. Fail all services because the node may
-            // have been in maintenance mode.
+            // Without an index we cannot tell what was lost. Mark all services as failing, because
+            // the node may have been in maintenance mode.
             state.add_lost_check(&Scope::Node, Scope::Node.lost_check_id());
             return Loaded { state, lost: vec!["an unknown number of entries".to_owned()] };
         };
@@ -108,8 +108,8 @@ impl DesiredState {
         }
     }
 
-    /// Returns operator messages that describe the [`CheckKind::Lost`] placeholders and how to
-    /// clear them.
+    /// Returns messages that tell the operator about each [`CheckKind::Lost`] placeholder and how
+    /// to clear it.
     pub(crate) fn lost_checks(&self) -> Vec<String> {
         let mut problems = Vec::new();
         for (id, check) in &self.node_checks {
@@ -151,8 +151,8 @@ impl DesiredState {
         }
     }
 
-    /// Adds critical placeholder checks for indexed entries that failed to load. Returns a
-    /// description of each missing entry.
+    /// Adds critical placeholder checks for entries that are listed in the index but failed to
+    /// load. Returns a description of each missing entry.
     fn replace_missing(&mut self, index: Index) -> Vec<String> {
         let mut lost = Vec::new();
         if index.has_tags && self.tags.is_empty() && self.configured_tags.is_empty() {
@@ -183,8 +183,8 @@ impl DesiredState {
     }
 }
 
-/// Returns whether the service has a runtime change, such as a drain, that the configuration file
-/// or a lease renewal would undo if the service's entry were lost.
+/// Returns whether the service was changed at runtime, for example by a drain. If such a service's
+/// entry were lost, the configuration file or a lease renewal would undo the change.
 fn has_runtime_override(service: &LocalService) -> bool {
     let is_from_file = service.active().is_some_and(|active| active.source == Source::File);
     if service.configured.is_some() && !is_from_file {

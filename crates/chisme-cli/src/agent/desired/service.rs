@@ -21,7 +21,7 @@ use crate::api::services::{ServiceSpec, as_spec};
 /// Health checks, keyed by ID.
 pub(super) type Checks = BTreeMap<String, Check>;
 
-/// Everything that the agent knows about one service id.
+/// Everything that the agent knows about one service ID.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct LocalService {
     /// The definition from the last applied configuration file. Kept after deregistration so that a
@@ -145,7 +145,7 @@ impl LocalService {
     }
 
     /// Adds or renews a leased registration. Returns the revision at which the registration was
-    /// created, which a plain renewal does not change.
+    /// created, so a plain renewal returns the same revision as before.
     pub(super) fn lease(&mut self, mut new: Registration, step: Step) -> Result<Revision, Refusal> {
         let id = new.definition.id.clone();
         if let Some(active) = self.active() {
@@ -209,7 +209,7 @@ impl LocalService {
         self.checks.clear();
     }
 
-    /// Returns when [`expire`](Self::expire) must next be called.
+    /// Returns the time at which [`expire`](Self::expire) must next be called.
     pub(super) fn next_deadline(&self) -> Option<RunTime> {
         let leases = self.registrations.iter().filter_map(Registration::lease_deadline);
         let ttls = self.checks.values().filter_map(Check::ttl_deadline);

@@ -11,7 +11,8 @@ use super::service::{Checks, LocalService};
 use super::step::{Revision, RunTime, Step};
 use crate::api::health_check::CheckPlan;
 
-/// The local node's tags, services and health checks. Services are copy-on-write between clones.
+/// The local node's tags, services and health checks. Clones share each service until it is
+/// modified.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DesiredState {
     pub(super) tags: BTreeMap<String, String>,
@@ -91,7 +92,7 @@ impl DesiredState {
         probes
     }
 
-    /// Returns when [`expire`](Self::expire) must be called next.
+    /// Returns the time at which [`expire`](Self::expire) must next be called.
     pub(crate) fn next_deadline(&self) -> Option<RunTime> {
         if self.phase == Phase::Leaving {
             return None;
@@ -151,7 +152,8 @@ impl DesiredState {
         self.finish(step);
     }
 
-    /// Handles the leases, TTLs and deregistrations that are due.
+    /// Expires overdue leases and TTLs, and deregisters services that have been critical for too
+    /// long.
     pub(crate) fn expire(&mut self, now: RunTime) {
         if self.next_deadline().is_none_or(|deadline| deadline > now) {
             return;

@@ -32,8 +32,8 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    /// Spawns the task that owns `state` on the current runtime, and the thread that saves the
-    /// state to `path`. The node must already have been started with `state.record()`.
+    /// Spawns a task on the current runtime to manage `state`, and a thread to save the state to
+    /// `path`. The node must already have been started with `state.record()`.
     ///
     /// # Errors
     /// Fails if the thread cannot be spawned.
@@ -83,7 +83,7 @@ impl Registry {
         }
     }
 
-    /// Like [`apply`](Self::apply), but does not wait for the disk.
+    /// Like [`apply`](Self::apply), but does not wait for the change to be saved.
     pub(crate) async fn submit(&self, change: Change) -> Result<Revision, RegistryError> {
         let (answer, result) = oneshot::channel();
         self.requests.send(Request::Apply(Box::new(change), answer)).await.expect(TASK_RUNS);
@@ -110,7 +110,7 @@ impl Registry {
         self.store.keep_at(path);
     }
 
-    /// Returns operator-facing descriptions of lost checks and save failures.
+    /// Describes any lost checks, and any failure to save the state, for the operator.
     pub(crate) fn problems(&self) -> Vec<String> {
         let mut problems = self.state().lost_checks();
         if let Some(error) = self.store.error() {

@@ -37,7 +37,8 @@ impl Locations {
         Self { cluster, dialer, services: BTreeMap::new(), sender, reports }
     }
 
-    /// Starts detection for services added to the record and stops it for removed services.
+    /// Starts address detection for services that were added to the record, and stops it for
+    /// services that were removed.
     pub(super) fn follow(&mut self, record: impl FnOnce() -> Record) {
         let mut old = std::mem::take(&mut self.services);
         if translated_address(self.cluster.snapshot().local()).is_none() || !is_in_container() {

@@ -22,19 +22,20 @@ use crate::agent::clock::within;
 use crate::agent::desired::state::DesiredState;
 use crate::agent::desired::step::Revision;
 
-/// Bounds of the delay between writes, which doubles while changes keep arriving or writes fail. A
-/// single check result is saved immediately, while a burst causes only a few writes.
+/// The initial delay between writes. The delay doubles, up to [`MAX_PAUSE`], while changes keep
+/// arriving or writes keep failing. An isolated check result is thus saved immediately, while a
+/// burst of results causes only a few writes.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 
-/// After a write that several clients were waiting for, the next write is delayed by this amount
-/// per client so that more changes can be batched into it. This is group commit, as with
-/// PostgreSQL's `commit_delay`.
+/// If several clients were waiting for the last write, the next write is delayed by this amount per
+/// client so that it can batch more changes. This is a form of group commit, like PostgreSQL's
+/// `commit_delay`.
 const COMMIT_DELAY_PER_CLIENT: Duration = Duration::from_millis(10);
 const MAX_COMMIT_DELAY: Duration = Duration::from_millis(500);
 
-/// How long a client waits for a save. Short enough for `chisme run` to still renew its lease in
-/// time.
+/// How long a client waits for its change to be saved. This is short enough that `chisme run` can
+/// still renew its lease in time.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A handle to the thread that writes the state file. Dropping the last handle stops the thread.
@@ -232,7 +233,8 @@ fn update_marker(path: &Path, written: &io::Result<()>) {
     }
 }
 
-/// Writes a file that only this user can read, because checks may contain passwords.
+/// Writes a file and syncs it to disk. Only the current user can read the file, because check
+/// definitions may contain passwords.
 fn write_durably(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut file =
         File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;

@@ -105,7 +105,7 @@ impl Task {
         Ok(revision)
     }
 
-    /// Applies an infallible input, such as a probe result or a timeout.
+    /// Applies a state update that cannot be refused, such as a probe result or a timeout.
     async fn update(&mut self, input: impl FnOnce(&mut DesiredState, RunTime)) {
         let mut state = DesiredState::clone(&self.current());
         input(&mut state, self.clock.now());

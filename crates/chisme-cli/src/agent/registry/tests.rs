@@ -262,7 +262,8 @@ impl Model {
     }
 }
 
-/// The code under test, driven as the registry's task drives it, but in virtual time.
+/// The code under test. The tests drive it the same way as the registry task does, but in virtual
+/// time.
 struct Agent {
     state: DesiredState,
     now: RunTime,

@@ -36,8 +36,8 @@ pub(crate) async fn subscribe(agent: &Client, args: &SubscribeArgs) -> anyhow::R
     }
 }
 
-/// Streams messages until an error occurs. The connection can drop if the agent restarts or the
-/// `--exec` command is too slow. In that case, reconnects and resumes after the last message.
+/// Streams messages until an error occurs. If the connection drops, because the agent restarted or
+/// the `--exec` command was too slow, this reconnects and resumes after the last message.
 async fn follow(agent: &Client, args: &SubscribeArgs) -> anyhow::Result<ExitCode> {
     // With `--exec`, resume from an invalid ID to force an initial `missed` event, because the
     // command may have stale data from an earlier run.

@@ -40,12 +40,12 @@ use crate::process::supervisor::{
 /// restart behind Traefik, a 0.5 s drain lost requests and a 4 s drain did not.
 const DEFAULT_DRAIN: Duration = Duration::from_secs(5);
 
-/// The minimum drain time. A signal sent to both this process and its process group arrives twice,
-/// and this wait absorbs the duplicate.
+/// The minimum drain time. A signal that is sent to both this process and its process group arrives
+/// twice. Waiting this long lets us discard the duplicate instead of forwarding it.
 const REPEATED_SIGNAL_WINDOW: Duration = Duration::from_millis(50);
 
-/// A repeat of the same signal skips the rest of the drain only if it arrives at least this long
-/// after the first.
+/// Sending the same signal a second time skips the rest of the drain, but only if the two signals
+/// are at least this far apart.
 const SECOND_SIGNAL_DELAY: Duration = Duration::from_millis(500);
 
 /// The environment variable that passes the term number (the fencing token) to a leader's program.
@@ -173,7 +173,8 @@ impl Runner<'_> {
         }
     }
 
-    /// Runs the program for one term and kills any of its remaining processes before returning.
+    /// Runs the program for one term. Before returning, kills any processes that the program left
+    /// behind.
     async fn run_term(
         &mut self,
         candidacy: &mut Candidacy<'_>,

@@ -63,8 +63,8 @@ pub(crate) async fn instances(agent: &Client, name: &str, json: bool) -> anyhow:
     Ok(if instances.is_empty() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-/// `chisme instances --watch`: prints the instances again whenever they change. Fails when the
-/// agent stops.
+/// Runs `chisme instances --watch`, which reprints the instances whenever they change. Fails when
+/// the agent stops.
 pub(crate) async fn watch_instances(
     agent: &Client,
     name: &str,

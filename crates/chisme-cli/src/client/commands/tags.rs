@@ -22,7 +22,7 @@ pub(crate) async fn set(
     exit_status(agent.change_tags(&changes).await)
 }
 
-/// `chisme tags unset`. A key that does not exist is a usage error.
+/// Runs `chisme tags unset`. Returns a usage error if any of the keys does not exist.
 pub(crate) async fn unset(agent: &Client, keys: &[String]) -> anyhow::Result<ExitCode> {
     let tags = agent.tags().await?;
     let mut changes = TagChanges::new();

@@ -70,7 +70,7 @@ struct Keyboard {
 }
 
 impl Keyboard {
-    /// Returns `None` if stdin is not a terminal.
+    /// Disables line buffering and echo. Returns `None` if stdin is not a terminal.
     fn open() -> Option<Self> {
         let before = tcgetattr(stdin()).ok()?;
         let mut settings = before.clone();
@@ -186,7 +186,8 @@ fn lines(
     lines
 }
 
-/// Appends a table, truncated to `max_rows` lines with a count of the omitted rows.
+/// Appends a table of at most `max_rows` lines. If the table has to be truncated, its last line
+/// says how many rows were omitted.
 fn add_table(lines: &mut Vec<String>, table: &str, max_rows: usize) {
     let rows: Vec<&str> = table.lines().collect();
     if rows.len() <= max_rows {

@@ -26,8 +26,8 @@ pub(crate) fn weakness(found: &LoadedCookie) -> Option<String> {
     ))
 }
 
-/// Writes 64 random hexadecimal digits to a new file with mode 0400, and returns its path. `output`
-/// defaults to `~/.chisme.cookie`.
+/// Writes 64 random hexadecimal digits to a new file with mode 0400, and returns the file's path.
+/// `output` defaults to `~/.chisme.cookie`.
 pub(crate) fn generate(output: Option<PathBuf>) -> anyhow::Result<PathBuf> {
     let path = match (output, home()) {
         (Some(path), _) => path,

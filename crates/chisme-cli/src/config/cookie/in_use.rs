@@ -18,7 +18,7 @@ pub(crate) struct Cookies {
     pub(crate) primary: LoadedCookie,
     /// Additional cookies that are accepted but not used for sending.
     pub(crate) accepted: Vec<LoadedCookie>,
-    /// The file to which a rotated cookie is saved, shared between clones.
+    /// The file to which a rotated cookie is saved. All clones of `Cookies` share this state.
     pub(crate) file: Arc<Mutex<CookieFile>>,
 }
 
@@ -34,8 +34,8 @@ impl Cookies {
         Ok(Self { primary, accepted, file: Arc::new(Mutex::new(file)) })
     }
 
-    /// Returns a warning for each weak cookie. Accepted cookies are included because they also
-    /// allow a node to join.
+    /// Returns a warning for each weak cookie. The cookies in `accepted` are checked too, because
+    /// any of them allows a node to join.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let all = [&self.primary].into_iter().chain(&self.accepted);
         all.filter_map(weakness).collect()

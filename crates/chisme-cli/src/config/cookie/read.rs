@@ -13,7 +13,8 @@ use rustix::fs::OFlags;
 use crate::api::cookie_text::CookieText;
 use crate::process::home_dir::tilde;
 
-/// The maximum size of a cookie file in bytes: the longest cookie and a line ending.
+/// The maximum size of a cookie file in bytes, which is enough for the longest valid cookie plus a
+/// line ending.
 const MAX_COOKIE_FILE_BYTES: u64 = 1024 + 2;
 
 /// A cookie and its origin.
@@ -31,8 +32,10 @@ pub(crate) fn from_file(path: &Path) -> Result<LoadedCookie, UsageError> {
     checked(&read_file(&name, path)?.0, name)
 }
 
-/// Describes a cookie file for messages. A value that does not look like a path is hidden, because
-/// it may be the cookie itself, passed to the wrong flag.
+/// Returns the name to use for a cookie file in messages.
+///
+/// If `path` does not look like a path, it is hidden because the user may have passed the cookie
+/// itself by mistake.
 pub(super) fn name_of(path: &Path) -> String {
     if path.exists() || is_in_folder(path) {
         return format!("cookie file {}", path.display());
@@ -50,8 +53,8 @@ pub(crate) fn is_in_folder(path: &Path) -> bool {
     path.is_absolute() || folder.exists()
 }
 
-/// Reads a new cookie from a file, or from stdin if the path is `-`. Also returns the raw text, for
-/// sending to the agent.
+/// Reads a new cookie from a file, or from stdin if the path is `-`. Also returns the raw text so
+/// that the caller can send it to the agent.
 pub(crate) fn new_from(path: &Path) -> Result<(LoadedCookie, CookieText), UsageError> {
     if path != Path::new("-") {
         let name = name_of(path);
@@ -63,7 +66,7 @@ pub(crate) fn new_from(path: &Path) -> Result<(LoadedCookie, CookieText), UsageE
     Ok((checked(&text.0, name)?, text))
 }
 
-/// Reads the text of a cookie file. Errors start with `what`.
+/// Reads the text of a cookie file. `what` names the file in error messages.
 pub(super) fn read_file(what: &str, path: &Path) -> Result<CookieText, UsageError> {
     // Use `O_NONBLOCK` so that a named pipe is rejected below instead of blocking the open.
     let no_wait = OFlags::NONBLOCK.bits().cast_signed();
@@ -80,7 +83,8 @@ pub(super) fn read_file(what: &str, path: &Path) -> Result<CookieText, UsageErro
     read_text(what, file)
 }
 
-/// Reads cookie text, stopping just past the size limit. Errors start with `what`.
+/// Reads cookie text from `source`, stopping one byte past the size limit. `what` names the source
+/// in error messages.
 pub(super) fn read_text(what: &str, source: impl Read) -> Result<CookieText, UsageError> {
     let mut text = CookieText(String::with_capacity(2 * MAX_COOKIE_FILE_BYTES as usize));
     let read = source.take(MAX_COOKIE_FILE_BYTES + 1).read_to_string(&mut text.0);

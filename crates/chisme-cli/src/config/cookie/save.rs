@@ -16,14 +16,14 @@ use crate::config::flags::AgentArgs;
 use crate::process::home_dir::tilde;
 use crate::runtime_dir::directory::RuntimeDir;
 
-/// Atomically replaces a cookie file. `known` is the cookie that the agent expects the file to
-/// contain.
+/// Atomically replaces the file at `path` with one containing `cookie`. `known` is the cookie that
+/// the agent expects the old file to contain.
 fn replace(path: &Path, cookie: &Cookie, known: Option<&Cookie>) -> std::io::Result<()> {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(format!(".{}", std::process::id()));
     let new = path.with_file_name(name);
-    // Remove any leftover from a crashed process with the same PID. `create_new` then ensures that
-    // we don't write to a file created by someone else.
+    // Remove any temporary file left by a crashed process with the same PID. `create_new` then
+    // ensures that we don't write to a file created by someone else.
     _ = std::fs::remove_file(&new);
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
     let written = write_new(path, &mut file, cookie).and_then(|()| {
@@ -36,8 +36,10 @@ fn replace(path: &Path, cookie: &Cookie, known: Option<&Cookie>) -> std::io::Res
     written
 }
 
-/// Fails if the file contains a strong cookie that the agent is not using yet. The operator may be
-/// replacing a leaked cookie, and an attacker's rotation must not overwrite the replacement.
+/// Fails if the file contains a strong cookie other than `new` or `known`.
+///
+/// The operator may have just edited the file to replace a leaked cookie. An attacker who has the
+/// leaked cookie must not be able to undo that edit by starting a rotation.
 fn expect_no_other_cookie(
     path: &Path,
     new: &Cookie,

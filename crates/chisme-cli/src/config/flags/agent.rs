@@ -139,8 +139,8 @@ pub(crate) struct AgentArgs {
     /// and lists up to twice this number. [default: 65536]
     #[arg(long, value_name = "N", value_parser = values::count, help_heading = "Members")]
     pub(crate) max_members: Option<usize>,
-    /// Memory for the tags and services of other members, in MiB. At the limit, those of new
-    /// members stay unknown. [default: 64]
+    /// Memory limit for other members' tags and services, in MiB. Once it is reached, new members'
+    /// tags and services stay unknown. [default: 64]
     #[arg(long, value_name = "MIB", value_parser = values::count, help_heading = "Members")]
     pub(crate) max_record_memory: Option<usize>,
     /// How long down members stay in the member list. `chisme forget` removes a member immediately,

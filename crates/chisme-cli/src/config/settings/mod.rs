@@ -29,10 +29,12 @@ use super::seed_setting::SeedSetting;
 use crate::api::services::ServiceSpec;
 use crate::process::home_dir::tilde;
 
-/// The seed used when neither `--connect` nor `CLUSTER_DNS_NAME` is set, as in Malla's guide.
+/// The seed used when neither `--connect` nor `CLUSTER_DNS_NAME` is set. This is the same default
+/// as in Malla's guide.
 const DEFAULT_SEED: &str = "malla.local";
 
-/// The maximum number of `--accept-cookie-file` entries, which is the key ring's limit.
+/// The maximum number of `--accept-cookie-file` entries. The key ring cannot hold more accepted
+/// keys than this.
 const MAX_ACCEPTED_COOKIES: usize = chisme_proto::MAX_ACCEPTED_KEYS;
 
 /// An agent's merged and validated settings.
@@ -41,14 +43,16 @@ pub(crate) struct Settings {
     pub(crate) args: AgentArgs,
     /// Where each setting came from.
     pub(crate) sources: Sources,
-    /// The raw setting values, which `chisme check` prints and a reload compares.
+    /// The raw setting values. They are printed by `chisme check` and compared on reload to detect
+    /// changes.
     matches: ArgMatches,
 
     // The remaining fields are derived from several settings, or from the host.
     pub(crate) name: NodeName,
     pub(crate) cookie: CookieSources,
     pub(crate) bind: Vec<SocketAddr>,
-    /// The advertised addresses. Host name entries are missing until the agent resolves them.
+    /// The advertised addresses. Addresses given as host names are not included until the agent
+    /// resolves them.
     pub(crate) advertise: Vec<SocketAddr>,
     /// The seeds. Empty for `--connect none`.
     pub(crate) seeds: Vec<SeedSetting>,
@@ -131,7 +135,8 @@ impl Settings {
         files
     }
 
-    /// Returns the settings that differ in `newer` and need a restart.
+    /// Returns the keys of the settings that have changed in `newer` but only take effect after a
+    /// restart.
     pub(crate) fn restart_needed(&self, newer: &Self) -> Vec<String> {
         let mut changed = Vec::new();
         for setting in flags::settings() {

@@ -44,8 +44,9 @@ impl Sources {
         Self { argv: argv.to_vec(), file: ConfigFile::default() }
     }
 
-    /// Turns a clap error into a one-line message that starts with the value's origin. clap itself
-    /// blames the flag even if the value came from the environment or the file.
+    /// Converts a clap error into a one-line message that starts with the origin of the invalid
+    /// value. The original error always names the flag, even if the value came from the environment
+    /// or the configuration file.
     pub(crate) fn wrong_value(&self, error: &clap::Error) -> UsageError {
         let Some(key) = flags::wrong_key(error) else { return UsageError::new(error.to_string()) };
         let value = match error.get(ContextKind::InvalidValue) {

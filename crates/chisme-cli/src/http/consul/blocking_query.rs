@@ -21,15 +21,15 @@ use crate::agent::state::AgentState;
 /// handled in one pass.
 const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The number of low index bits that hold the hash. The whole index is limited to 53 bits, because
-/// JavaScript rounds larger integers.
+/// The number of low bits of an index that hold the response's hash. The remaining bits hold a
+/// timestamp. The whole index is limited to 53 bits, because JavaScript rounds larger integers.
 const HASH_BITS: u32 = 22;
 const MAX_TIME: u64 = (1 << (53 - HASH_BITS)) - 1;
 
 /// The epoch for the timestamp in an index: 1 January 2025.
 const EPOCH: Duration = Duration::from_secs(1_735_689_600);
 
-/// Hashes a response into the low bits of an index.
+/// Returns a hash of the response, truncated to fit in the low bits of an index.
 pub(super) fn index_of(answer: &impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     answer.hash(&mut hasher);
@@ -51,8 +51,8 @@ fn next_index(known: Option<u64>, hash: u64) -> u64 {
 /// Waits until the response differs from the one that the client has, or until `query.wait`
 /// elapses. Returns the current index and snapshot.
 ///
-/// `index` hashes the response for a snapshot, using [`index_of`]. `service` names the queried
-/// service, if any.
+/// The `index` callback must use [`index_of`] to hash the response that a given snapshot would
+/// produce. `service` is the name of the queried service, if any.
 pub(super) async fn wait_for_change(
     agent: &AgentState,
     query: &ConsulQuery,

@@ -29,7 +29,8 @@ pub(super) const ANY_IPV4: &str = "0.0.0.0";
 /// Consul's default check timeout.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The maximum length of a check's ID or name. `MAX_TEXT_CHARS` limits its notes and output.
+/// `MAX_ID_CHARS` is the maximum length of a check's ID or name. `MAX_TEXT_CHARS` is the maximum
+/// length of its notes or output.
 const MAX_ID_CHARS: usize = 256;
 const MAX_TEXT_CHARS: usize = 1_024;
 
@@ -107,8 +108,8 @@ pub(super) fn parse<T: DeserializeOwned>(body: Value) -> Result<T, String> {
     serde_json::from_value(normalize(body)).map_err(|error| format!("invalid request: {error}"))
 }
 
-/// Lowercases field names, strips their underscores, and drops null, false and empty fields, which
-/// Go clients send for unset values.
+/// Lowercases field names and removes their underscores. Also drops fields that are null, false or
+/// empty, because Go clients send these values for unset fields.
 fn normalize(value: Value) -> Value {
     let fields = match value {
         Value::Array(items) => return items.into_iter().map(normalize).collect(),
@@ -206,7 +207,8 @@ impl CheckDefinition {
     ];
     const SCRIPT: [&str; 3] = ["args", "scriptargs", "script"];
 
-    /// Converts the definition to a chisme check, along with the node or service it applies to.
+    /// Converts the definition to a chisme check. Also returns the check's scope, which is either
+    /// the node or a service.
     pub(super) fn translate(self) -> Result<(Scope, NewCheck), String> {
         let kind = self.kind()?;
         let id = if self.id.is_empty() { &self.name } else { &self.id };
@@ -267,7 +269,8 @@ impl CheckDefinition {
         // to the start of the next, whereas chisme measures it to the end of the next.
         plan.interval = (interval + timeout.min(interval)).min(duration::MAX);
         plan.timeout = Some(timeout);
-        // Like Consul, ignore the HTTP options in other check types. Some clients always send them.
+        // Like Consul, ignore the HTTP options unless this is an HTTP check. Some clients send them
+        // with every type of check.
         if matches!(plan.target, CheckTarget::Http(_)) {
             plan.method.clone_from(&self.method);
             plan.headers.clone_from(&self.header);

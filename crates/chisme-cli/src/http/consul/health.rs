@@ -115,8 +115,8 @@ pub(crate) async fn node(
 
 async fn answer(shared: &HandlerState, query: ConsulQuery, selection: Selection) -> Answer {
     let name = selection.service.as_deref();
-    // Hash the instances as well as the checks because Traefik blocks on this endpoint to learn of
-    // any instance change.
+    // Hash the instances as well as the checks, because Traefik uses blocking queries on this
+    // endpoint to detect changes to instances.
     let changed = wait_for_change(&shared.agent, &query, name, |snapshot| {
         let members = selection.members(snapshot, &query);
         let names: Vec<_> =
@@ -205,7 +205,8 @@ impl Selection {
         indexes
     }
 
-    /// Returns the instances whose checks are selected, given the result of [`Self::members`].
+    /// Returns the instances whose checks are selected. `members` is the result of
+    /// [`Self::members`].
     fn entries<'a>(
         &self,
         snapshot: &'a Snapshot,

@@ -16,8 +16,8 @@ use crate::http::errors::problem;
 use crate::http::extract::HandlerState;
 use crate::http::service_entries::{self, Entry};
 
-/// The maximum wait of a blocking query, which must stay below the API's 25 s response timeout.
-/// Consul clients ask for minutes, but accept an earlier response.
+/// The maximum time that a blocking query waits. It must stay below the API's 25 s response
+/// timeout. Consul clients ask to wait for minutes, but accept an earlier response.
 const MAX_WAIT: Duration = Duration::from_secs(20);
 
 /// The maximum total number of `tag` and `node-meta` parameters. This bounds CPU time, since every

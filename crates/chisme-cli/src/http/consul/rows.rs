@@ -230,8 +230,8 @@ impl ServiceRow {
     }
 }
 
-/// Returns a service's metadata plus its version. Omits internal keys, and the failure reason,
-/// which appears in the check output instead.
+/// Returns a service's metadata plus its version. Internal keys are omitted. So is the failure
+/// reason, which appears in the check output instead.
 fn metadata(service: &Service) -> BTreeMap<String, String> {
     let mut metadata = service.metadata.to_map();
     metadata.retain(|key, _| !key.starts_with(EXTRA_PREFIX));
@@ -245,8 +245,8 @@ fn metadata(service: &Service) -> BTreeMap<String, String> {
 }
 
 impl CheckRow {
-    /// Returns a member's `serfHealth` check. A down member passes only while this agent is
-    /// isolated and serving the last known state.
+    /// Returns a member's `serfHealth` check. If the member is down, the check passes only while
+    /// this agent is isolated and serving the last known state.
     pub(super) fn of_member(member: &Member) -> Self {
         let mut services = member.record.services.values();
         let is_served = services.any(|service| service.status.accepts_requests());
@@ -265,9 +265,10 @@ impl CheckRow {
         }
     }
 
-    /// Returns a synthetic check that mirrors an instance's status. An excluded instance is
-    /// critical, because proxies such as Traefik fetch all instances and filter them by check
-    /// status.
+    /// Returns a synthetic check that mirrors an instance's status.
+    ///
+    /// An excluded instance is reported as critical, because proxies such as Traefik fetch all
+    /// instances and filter them by check status.
     pub(super) fn of_instance(instance: &Instance, exclusion: Option<Exclusion>) -> Self {
         let service = &instance.service;
         let status = match service.status {

@@ -1,7 +1,8 @@
 //! Recognizes unsupported parts of the Consul API. They get status 501 because clients treat 404 as
 //! an empty result.
 
-/// Consul API groups (the path segment after `/v1/`), each with the hint for its error message.
+/// Groups of unsupported Consul endpoints, and the explanation to include in their error messages.
+/// A group is identified by the path segment after `/v1/`.
 const GROUPS: [(&[&str], &str); 5] = [
     (&["kv", "txn"], "chisme has no key-value store"),
     (&["session"], "chisme has no sessions or locks"),
@@ -27,7 +28,8 @@ const GROUPS: [(&[&str], &str); 5] = [
     ),
 ];
 
-/// Returns the error message for an unrouted path, or `None` if it is not a Consul API path.
+/// Returns the error message for a path that matches no route, or `None` if the path is not part of
+/// the Consul API.
 pub(in crate::http) fn explain(path: &str) -> Option<String> {
     let group = path.strip_prefix("/v1/")?.split('/').next()?;
     let (_, why) = GROUPS.iter().find(|(groups, _)| groups.contains(&group))?;

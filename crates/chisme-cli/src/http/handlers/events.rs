@@ -11,7 +11,8 @@ use axum::response::{IntoResponse, Response};
 use crate::api::events::EventsStart;
 use crate::http::extract::HandlerState;
 
-/// The keep-alive interval of an event stream, which lets both sides detect a broken connection.
+/// How often to send a keep-alive on an event stream so that both sides can detect a broken
+/// connection.
 pub(super) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Stream membership events.

@@ -52,8 +52,8 @@ pub(crate) async fn messages(
             let event = Event::default().id(id).event(line.event.as_str()).json_data(&line);
             event.expect("a line is valid JSON")
         } else {
-            // Send a bare ID at the start and when idle, so that the client has a position to
-            // resume from after a disconnect.
+            // Send an event containing only an ID when the stream starts and whenever it is idle.
+            // This gives the client a position to resume from after a disconnect.
             Event::default().id(reader.position())
         };
         Some((Ok::<_, Infallible>(event), (reader, KEEP_ALIVE_INTERVAL)))

@@ -73,8 +73,9 @@ use crate::api::status::Problem;
 )]
 struct Api;
 
-/// Returns the OpenAPI document without tags and operation IDs. utoipa derives them from module and
-/// function names, so a rename would break users' generated clients.
+/// Returns the OpenAPI document with its tags and operation IDs removed. utoipa derives both from
+/// module and function names, so keeping them would let an internal rename break users' generated
+/// clients.
 fn description() -> utoipa::openapi::OpenApi {
     let mut description = Api::openapi();
     for path in description.paths.paths.values_mut() {

@@ -40,7 +40,9 @@ impl DirWatch {
     }
 
     /// Waits for a change and drains the event queue. Any deletion counts as a change, but other
-    /// events count only if `is_relevant` accepts the file name. Cancel safe.
+    /// events count only if `is_relevant` accepts the file name.
+    ///
+    /// This method is cancel safe.
     pub(crate) async fn changed(&self, is_relevant: fn(&str) -> bool) {
         while let Ok(mut ready) = self.0.readable().await {
             let mut buffer = [MaybeUninit::uninit(); 4_096];
@@ -51,8 +53,8 @@ impl DirWatch {
                     ready.clear_ready();
                     break;
                 };
-                // Always count events without a name, which report a queue overflow or a change to
-                // the directory itself.
+                // An event without a file name reports a queue overflow or a change to the
+                // directory itself, so always treat it as a change.
                 let name = event.file_name().map(|name| name.to_string_lossy());
                 has_changed |= name.is_none_or(|name| is_relevant(&name));
                 has_changed |= event.events().contains(inotify::ReadFlags::DELETE);
@@ -64,13 +66,15 @@ impl DirWatch {
     }
 }
 
-/// Arranges for this process to receive `signal` when its parent exits, even after an `exec`. The
-/// caller must check whether the parent has already exited.
+/// Arranges for this process to receive `signal` when its parent exits. The setting is preserved
+/// across `exec`.
+///
+/// No signal is sent if the parent has already exited, so the caller must check for that.
 pub(crate) fn signal_on_parent_exit(signal: Signal) -> io::Result<()> {
     Ok(set_parent_process_death_signal(Some(signal))?)
 }
 
-/// Starts the supervised program in its own process group, as a shell or systemd would.
+/// Configures `program` to start in its own process group, as it would under a shell or systemd.
 pub(crate) fn set_program_group(program: &mut Command) {
     program.process_group(0);
 }
@@ -148,12 +152,14 @@ pub(crate) fn limit_unsent_bytes(listener: &SockRef<'_>, bytes: u32) {
     _ = listener.set_tcp_notsent_lowat(bytes);
 }
 
-/// Returns the kernel's table of all users' Unix sockets, one per line, with the path last.
+/// Returns the kernel's table of Unix sockets for all users. Each line describes one socket and
+/// ends with the socket's path.
 pub(crate) fn unix_socket_table() -> String {
     String::from_utf8_lossy(&fs::read("/proc/net/unix").unwrap_or_default()).into_owned()
 }
 
-/// Reads a PID from `/proc/self/stat`. Field 0 is the first field after the program name.
+/// Reads a PID from the given field of `/proc/self/stat`. Fields are numbered from 0, starting
+/// after the program name.
 fn id_in_stat(field: usize) -> Option<Pid> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
     // Split at the last `)` because the parenthesized program name can contain any character.

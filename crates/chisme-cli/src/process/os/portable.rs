@@ -18,7 +18,8 @@ use socket2::SockRef;
 /// How often to check whether the parent process is still running.
 const PARENT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Unsupported on this platform, so the agent polls its directories instead.
+/// A placeholder for the directory watcher, which is not supported on this platform. The agent
+/// polls its directories instead.
 pub(crate) enum DirWatch {}
 
 impl DirWatch {
@@ -35,8 +36,10 @@ impl DirWatch {
     }
 }
 
-/// Arranges for this process to receive `signal` when its parent exits. Does not survive an `exec`.
-/// The caller must check whether the parent has already exited.
+/// Arranges for this process to receive `signal` when its parent exits. The setting is not
+/// preserved across `exec`.
+///
+/// No signal is sent if the parent has already exited, so the caller must check for that.
 pub(crate) fn signal_on_parent_exit(signal: Signal) -> io::Result<()> {
     let parent = getppid();
     thread::Builder::new().name("parent".to_owned()).spawn(move || {
@@ -48,11 +51,12 @@ pub(crate) fn signal_on_parent_exit(signal: Signal) -> io::Result<()> {
     Ok(())
 }
 
-/// Leaves the program in its supervisor's process group, so that [`orphans`] can find it if the
-/// supervisor is killed.
+/// Does nothing. The program stays in its supervisor's process group, so that [`orphans`] can find
+/// it if the supervisor is killed.
 pub(crate) fn set_program_group(_program: &mut Command) {}
 
-/// Kills the process group of a leader's supervisor, and the program's group if it has its own.
+/// Kills the process group of a leader's supervisor. If the supervised program has its own process
+/// group, that group is killed too.
 pub(crate) fn kill_supervisor(supervisor: Pid) {
     for process in processes() {
         if process.parent == supervisor {
@@ -98,7 +102,8 @@ pub(crate) fn process_group() -> Option<Pid> {
     Some(getpgrp())
 }
 
-/// Unsupported on this platform, so the agent polls its terminal instead.
+/// Always fails, because the session leader cannot be watched on this platform. The agent polls its
+/// terminal instead.
 pub(crate) async fn session_leader_exit() -> io::Result<()> {
     Err(ErrorKind::Unsupported.into())
 }
@@ -125,7 +130,8 @@ pub(crate) fn disable_core_dumps() {
 /// Does nothing on this platform, so the kernel's default buffer size applies.
 pub(crate) fn limit_unsent_bytes(_listener: &SockRef<'_>, _bytes: u32) {}
 
-/// Returns an empty table on this platform, so errors cannot hint at another user's agent.
+/// Returns an empty table on this platform. As a result, error messages cannot point out that an
+/// agent is running as another user.
 pub(crate) fn unix_socket_table() -> String {
     String::new()
 }

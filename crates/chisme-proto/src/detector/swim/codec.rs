@@ -70,7 +70,8 @@ struct WireHeader {
     dst: ShortId,
 }
 
-/// The variant order must match [`SwimMessage`](crate::SwimMessage).
+/// The wire encoding of a SWIM message. The variant order must match
+/// [`SwimMessage`](crate::SwimMessage).
 #[derive(Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 enum WireMessage {
@@ -161,8 +162,8 @@ impl foca::Codec<ShortId> for Codec {
     }
 }
 
-/// Rejects incarnations above [`LAST_INCARNATION`]. A member starts a new session rather than
-/// exceed it.
+/// Rejects incarnations above [`LAST_INCARNATION`]. They are never valid, because a member starts a
+/// new session instead of exceeding that limit.
 const fn checked(incarnation: Incarnation) -> Result<Incarnation, Malformed> {
     if incarnation <= LAST_INCARNATION { Ok(incarnation) } else { Err(Malformed) }
 }

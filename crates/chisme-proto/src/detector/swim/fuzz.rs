@@ -16,7 +16,8 @@ const AUTHOR: [u8; 8] = [1; 8];
 const RECEIVER: [u8; 8] = [2; 8];
 const GOSSIP: u8 = 6;
 
-/// A short id's fill byte, an incarnation, and a state (0 for alive, 1 for suspect).
+/// A member status in a test packet: the byte that is repeated to form the short id, the
+/// incarnation, and the state (0 for alive, 1 for suspect).
 type WireStatus = (u8, u16, u8);
 
 /// Builds a packet from [`AUTHOR`] to [`RECEIVER`] by hand, following protocol.md.

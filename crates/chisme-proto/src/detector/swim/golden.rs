@@ -15,8 +15,8 @@ fn id(n: u64) -> ShortId {
     ShortId::new(NameHash::of(&name(&format!("n{n}@host"))), session)
 }
 
-/// Creates a foca instance for member `n` that knows member `known`. Also returns its first probe
-/// timer.
+/// Creates a foca instance for member `n` and adds member `known` to it. Returns the instance and
+/// its first probe timer.
 fn foca_of(n: u64, known: u64) -> (Instance, FocaTimer) {
     let mut instance = Instance::new(id(n), &Detector::default(), [7; 32]);
     let (timer, _) = introduce(&mut instance, known).timers.remove(0);
@@ -27,7 +27,8 @@ fn introduce(instance: &mut Instance, n: u64) -> Effects {
     instance.apply(Member::alive(id(n)), Gossip::No)
 }
 
-/// Asserts that foca sent exactly one packet, matching the fixture. Returns it raw and parsed.
+/// Asserts that foca sent exactly one packet and that the packet matches the fixture. Returns its
+/// bytes and its parsed contents.
 #[track_caller]
 fn check_packet(name: &str, message: SwimMessage, effects: &Effects) -> (Box<[u8]>, Contents) {
     let [(_, packet)] = &effects.packets[..] else { panic!("{name}: {effects:?}") };

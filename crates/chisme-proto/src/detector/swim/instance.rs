@@ -21,8 +21,8 @@ impl foca::Identity for ShortId {
     /// foca treats each process as a separate member. The member table resolves name conflicts.
     type Addr = Self;
 
-    /// Never renews. foca only renews its identity on hearing that it was declared down, and
-    /// chisme's SWIM packets never carry down updates.
+    /// Always returns `None`. foca only renews its identity on hearing that it was declared down,
+    /// and chisme's SWIM packets never carry down updates.
     fn renew(&self) -> Option<Self> {
         None
     }

@@ -36,11 +36,11 @@ use instance::{Effects, FocaTimer, Gossip, Instance};
 
 pub(crate) use codec::Contents;
 
-/// The maximum size of foca's group. Larger groups are split because foca scans all its members on
-/// every status update.
+/// The maximum size of a group, the subset of members that one foca instance tracks. Larger groups
+/// are split because foca scans all its members on every status update.
 const MAX_GROUP_SIZE: usize = 256;
 
-/// Two groups merge when their combined size drops to this many members.
+/// The combined size at which two shrinking groups are merged.
 const MERGED_GROUP_SIZE: usize = 192;
 
 /// The delay before foca first gossips a new status. Later rounds run once per probe period.
@@ -49,7 +49,8 @@ const FIRST_GOSSIP_DELAY: Duration = Duration::from_millis(100);
 /// How long foca remembers a removed member so that stale gossip cannot resurrect it.
 const DOWN_MEMORY: Duration = Duration::from_secs(60);
 
-/// foca is restarted if its deferred timers or its gossip backlog exceed this limit.
+/// The maximum number of deferred timers, and the maximum length of the gossip backlog. foca is
+/// restarted if either is exceeded.
 const MAX_BACKLOG: usize = 1_024;
 
 /// The outcome of foca's previous probe, and the Ping that starts its next probe.
@@ -149,8 +150,9 @@ impl Swim {
         self.carry_out(effects, cx);
     }
 
-    /// Passes a packet from an up member to foca. Returns the replies to that member, which the
-    /// caller sends back along the route that the packet arrived on.
+    /// Passes a packet to foca. The sender must be a member that is up. Returns foca's replies to
+    /// the sender, so that the caller can send them back along the route that the packet arrived
+    /// on.
     pub(crate) fn receive(
         &mut self,
         id: ShortId,
@@ -158,8 +160,9 @@ impl Swim {
         cx: &mut Context<'_>,
     ) -> Vec<Box<[u8]>> {
         let Some(author) = cx.members.by_short_id(id) else { return Vec::new() };
-        // Groups can be asymmetric, because each node sees joins and departures in a different
-        // order. If the sender is outside this node's group, add it just for this packet.
+        // Two nodes can disagree about whether they share a group, because each sees joins and
+        // departures in a different order. If the sender is outside this node's group, add it just
+        // for this packet.
         let is_guest = !is_in_group(id, self.group_bits, cx);
         if is_guest {
             self.apply(id, author.status, Gossip::No, cx);

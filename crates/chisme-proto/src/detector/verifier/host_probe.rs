@@ -19,8 +19,8 @@ use crate::{Detector, DownReason, Output, ProbeId, Usage};
 /// The refill interval of Linux's per-destination ICMP rate limit.
 const ICMP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The delay before probing a host again after it answers. Longer than [`ICMP_INTERVAL`], because
-/// lost replies also count against the rate limit.
+/// The delay before probing a host again after it answers. This is longer than [`ICMP_INTERVAL`]
+/// because lost replies also count against the host's ICMP rate limit.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(1_500);
 
 /// How long a recheck may go unanswered before a frozen member's host is considered silent.
@@ -74,15 +74,16 @@ impl HostProbes {
         if self.answers.len() == MAX_PROBED_HOSTS {
             self.answers.pop_first();
         }
-        // Scale the intervals by the number of local nodes, since they share one ICMP rate limit.
+        // Scale the intervals by the number of nodes on this host, since the remote host applies
+        // one ICMP rate limit to all of them.
         let nodes = u32::try_from(1 + cx.members.up_on_this_host()).unwrap_or(u32::MAX);
         let fresh_until = at + ICMP_INTERVAL * nodes;
         let recheck = at + RECHECK_INTERVAL * nodes;
         self.answers.insert(host, HostAnswer { at, fresh_until, recheck });
     }
 
-    /// Returns the cached answer from a suspect's host if it is still fresh. While it is, the
-    /// host's ICMP rate limit might suppress the reply to a new probe.
+    /// Returns the cached answer from a suspect's host, if it is still fresh. An answer stays fresh
+    /// for as long as the host's ICMP rate limit might suppress the reply to a new probe.
     pub(super) fn fresh_answer(&self, suspect: &Entry, cx: &Context<'_>) -> Option<HostAnswer> {
         let answer = self.answers.get(&host_of(suspect, cx)?)?;
         (cx.run_time() < answer.fresh_until).then_some(*answer)
@@ -102,8 +103,8 @@ impl HostProbes {
             let deadline = verification.host_answer?.recheck + SILENCE_TIMEOUT;
             return (deadline <= cx.run_time()).then_some(Evidence::HostFellSilent);
         }
-        // Reuse the host's recent answer if there is one. Probing the host each time its process
-        // pauses would exhaust its ICMP rate limit. See the test
+        // Reuse the host's recent answer if there is one. Probing the host every time the member
+        // pauses would exhaust the host's ICMP rate limit. See the test
         // `repeated_pauses_do_not_exhaust_host_probes`.
         if !needs_answer(verification, cx) {
             return None;
@@ -127,8 +128,8 @@ fn needs_answer(verification: &Verification, cx: &Context<'_>) -> bool {
     }
 }
 
-/// Returns a member's IP address, or `None` if the member is behind a NAT, which would keep
-/// answering after the host died.
+/// Returns a member's IP address. Returns `None` if the member is behind a NAT, because the NAT
+/// would keep answering probes after the host died.
 pub(super) fn host_of(member: &Entry, cx: &Context<'_>) -> Option<IpAddr> {
     address_of(member, cx).map(|address| address.ip())
 }

@@ -10,11 +10,12 @@ use crate::membership::RunTime;
 use crate::types::{Id, Index, ProbeToken};
 use crate::{Detector, Event};
 
-/// An answer counts as slow if `down_after` is less than this multiple of its round-trip time.
+/// The number of round trips that should fit within `down_after`. An answer counts as slow if its
+/// round-trip time multiplied by this value exceeds `down_after`.
 const ROUND_TRIPS_PER_DETECTION: u32 = 8;
 
-/// The number of consecutive slow answers that triggers a warning. Requiring several filters out
-/// packet loss and pauses.
+/// The number of consecutive slow answers that triggers a warning. Several are required so that a
+/// lost packet or a brief pause does not trigger it.
 const SLOW_ANSWERS: u8 = 6;
 
 #[derive(Debug, Default)]

@@ -38,7 +38,8 @@ use state::{Next, Pace, State, Verification};
 
 pub(crate) use state::{Evidence, Lifeline};
 
-/// Routine probes and recovery checks are skipped while this many verifications are active.
+/// The number of active verifications at which the verifier starts skipping routine probes and
+/// recovery checks.
 const MAX_ACTIVE: usize = 256;
 
 /// The number of active verifications that raises the `load` factor by one. Probe intervals scale
@@ -126,8 +127,8 @@ impl Verifier {
         self.set_timer(cx);
     }
 
-    /// Handles a member table change. A suspicion starts a verification, which ends when the member
-    /// refutes it, goes down or comes up.
+    /// Handles a member table change. Starts a verification when a member becomes suspect, and ends
+    /// it when the member refutes the suspicion, goes down or comes up.
     pub(crate) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
         let index = change.id.index;
         let to_exceed = self.verifications.get(&index).and_then(|known| known.to_exceed);
@@ -201,8 +202,8 @@ impl Verifier {
         let id = verification.id;
         if let State::Disconnected(_) = verification.state {
             // Use the refusal as a latency sample. The member may be alive but far away, behind a
-            // firewall that refuses probes. The deadline must then be long enough for a relayed
-            // answer to cover that distance.
+            // firewall that refuses probes. In that case, the deadline must leave enough time for
+            // an answer to arrive through a relay.
             let delay = cx.run_time() - verification.probes.first_sent;
             self.member_rtts.note_delay(&id, delay, self.round_trips.shortest);
         }
@@ -428,8 +429,8 @@ impl Verifier {
         }
     }
 
-    /// Returns how long to allow for a member's answer: the retransmission timeout, or longer if
-    /// its last answer was slow.
+    /// Returns how long to wait for a member's answer. This is the retransmission timeout, extended
+    /// if the member's last answer was slow.
     fn answer_time(&self, id: &Id, cx: &Context<'_>) -> Duration {
         let own = self.member_rtts.last_delay(id) * 2;
         self.round_trips.timeout().max(own.min(cx.config.detector.probe_timeout))

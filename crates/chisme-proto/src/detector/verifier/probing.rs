@@ -9,8 +9,9 @@ use crate::context::{Context, Transmission};
 use crate::membership::Entry;
 use crate::wire::{DetectorMessage, Probe};
 
-/// The interval between the first few probes after a lifeline closes. It is short because the
-/// kernel may close the TCP connection just before it starts refusing datagrams.
+/// The interval between the first few probes after a lifeline closes. When a process exits, the
+/// kernel may close its TCP connection slightly before its UDP port, so a probe that was not
+/// refused is repeated quickly.
 const QUICK_PROBE_INTERVAL: Duration = Duration::from_millis(5);
 const QUICK_PROBES: u32 = 3;
 
@@ -21,7 +22,7 @@ const SLOW_PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of probes sent per `answer_time` while confirming a Down report.
 const CONFIRMING_PROBES: u32 = 3;
 
-/// Every fourth probe of a suspect also goes through relays.
+/// How often a suspect is also probed through relays: once per this many probes.
 const PROBES_PER_RELAYED_PROBE: u32 = 4;
 
 /// The number of relays to try just before a suspicion expires, in case only one of them can reach
@@ -123,9 +124,9 @@ impl Verifier {
     fn is_last_call(&self, verification: &Verification, cx: &Context<'_>) -> bool {
         match verification.state {
             State::Suspecting(_) | State::Frozen => {}
-            // The first probe after a refusal is not a last call, so it uses only a few relays. If
-            // the process really exited, other nodes with a lifeline to it usually confirm the exit
-            // before a second probe is needed.
+            // The first probe after a refusal does not count as the final attempt, so it uses only
+            // a few relays. If the process really exited, other nodes with a lifeline to it usually
+            // confirm the exit before a second probe is needed.
             State::Refused(_) => return verification.since < cx.run_time(),
             _ => return false,
         }

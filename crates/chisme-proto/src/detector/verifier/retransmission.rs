@@ -72,7 +72,7 @@ impl Retransmission {
     }
 
     /// Sends the probe through the next `count` relays, walking the ring backwards from the target.
-    /// The target's lifeline holders come first, and every member is eventually tried.
+    /// Members with a lifeline to the target come first, and every member is eventually tried.
     ///
     /// Up to two more relays are added, since they may be the only members this node can reach:
     ///

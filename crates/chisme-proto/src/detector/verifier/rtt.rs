@@ -12,7 +12,7 @@ const RECENT_DELAYS: usize = 16;
 /// The smoothed round-trip time and its variation, across all probed members.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RoundTrips {
-    /// `None` until the first sample.
+    /// The smoothed round-trip time, or `None` before the first sample.
     smoothed: Option<Duration>,
     variation: Duration,
     /// The lower bound of the retransmission timeout. `longest` is the upper bound.

@@ -15,8 +15,9 @@ use crate::{DownCause, DownReason};
 /// How long to wait for a relayed answer, as a multiple of the direct answer time.
 const RELAYED_ANSWER_TIMES: u32 = 3;
 
-/// How long to verify an unexpected down report, as a multiple of the answer time. With a value of
-/// 1, a live member is declared down in a quarter of the runs of the `short-split-loss` scenario.
+/// How long to spend verifying an unexpected down report, as a multiple of the answer time. With a
+/// value of 1, a live member is declared down in a quarter of the runs of the `short-split-loss`
+/// scenario.
 const UNEXPECTED_REPORT_ANSWER_TIMES: u32 = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +39,8 @@ pub(super) enum State {
     Frozen,
     /// Another node reported the member down, and this node is checking the report.
     Confirming(DownCause),
-    /// Another node reported the member unresponsive, but its host answers this node.
+    /// Another node reported that the member is unresponsive, but the member's host still answers
+    /// this node's probes.
     Contested,
     /// The member is down, but has shown a sign of life.
     Returning,
@@ -61,7 +63,8 @@ pub(super) enum Host {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Evidence {
-    /// The member was selected for a probe, either as the ring successor or out of turn.
+    /// The member was selected for a probe, either as this node's ring successor or for an extra,
+    /// unscheduled check.
     Due,
     /// The member was marked suspect in the member table.
     Suspected,
@@ -75,14 +78,16 @@ pub(crate) enum Evidence {
     HostAnswered,
     /// The host has been silent for longer than ICMP rate limiting can explain.
     HostFellSilent,
-    /// Another process now has the member's address, so host answers no longer indicate a freeze.
+    /// Another process now has the member's address, so an answer from the host no longer means
+    /// that the member is frozen.
     AddressTaken,
     /// An anti-entropy page lists the member as down at this incarnation. The entry may be left
     /// over from a partition.
     StaleReport(Incarnation),
     /// Another node has just detected or confirmed that the member is down at this incarnation.
     Reported(Incarnation, DownCause),
-    /// A down member sent a datagram, or an anti-entropy page lists it as up.
+    /// A member that is marked as down has sent a datagram, or is listed as up in an anti-entropy
+    /// page.
     SignOfLife,
     /// The current state's deadline expired.
     Timeout,
@@ -111,8 +116,8 @@ pub(super) struct Verification {
     pub(super) started: RunTime,
     /// When the current state was entered. Not reset between `Suspecting` and `Frozen`.
     pub(super) since: RunTime,
-    /// The incarnation at which the member is suspect or down. Probes carry it, so that the member
-    /// can refute.
+    /// The incarnation at which the member is suspect or down. It is included in probes so that the
+    /// member can refute that status with a higher incarnation.
     pub(super) to_exceed: Option<Incarnation>,
     pub(super) host_answer: Option<HostAnswer>,
     pub(super) probes: Retransmission,
@@ -122,7 +127,7 @@ pub(super) struct Verification {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HostAnswer {
     pub(super) at: RunTime,
-    /// Until this time, new suspicions reuse the answer instead of probing the host.
+    /// The time until which new suspicions reuse this answer instead of probing the host.
     pub(super) fresh_until: RunTime,
     /// When to probe a frozen member's host again.
     pub(super) recheck: RunTime,
@@ -282,8 +287,9 @@ impl Verification {
     fn end_of_suspicion(&self, timeout: Duration, cx: &Context<'_>) -> RunTime {
         let health = &cx.local.health;
         let mut start = self.since;
-        // A late ack means that the refutation will be late too, so count from the ack. Otherwise,
-        // members that read their sockets 2.4 s late are declared down.
+        // If the member's ack was late, its refutation will be late too, so start the timeout from
+        // the ack. Without this, a member that takes 2.4 s to read from its socket is declared
+        // down.
         if let Some(answered) = self.probes.last_answer {
             start = start.max(answered);
         }
@@ -296,8 +302,8 @@ impl Verification {
             start = start.max(deaf);
         }
         let longest = timeout.max(cx.config.detector.longest_suspicion());
-        // Add this node's own receive lag. Otherwise, members that read their sockets 1.9 s late
-        // declare each other down.
+        // Extend the timeout by this node's own receive lag. Without this, members that take 1.9 s
+        // to read from their sockets declare each other down.
         (start + timeout + health.lateness()).min(self.since + longest)
     }
 }

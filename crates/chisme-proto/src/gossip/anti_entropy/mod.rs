@@ -28,17 +28,19 @@ const MAX_ROUND_INTERVAL: Duration = Duration::from_secs(30);
 /// pause doubles after each comparison that finds nothing.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 
-/// The interval between rounds if membership is still changing after [`MAX_QUICK_ROUNDS`]. A node
-/// whose interval is longer than this returns to quick rounds on the next membership change, unless
-/// it is backing off because of churn.
+/// The interval between rounds if membership is still changing after [`MAX_QUICK_ROUNDS`] rounds.
+///
+/// Once the interval has grown beyond this value, the next membership change resets it to the
+/// minimum, unless the node is backing off because of churn.
 const BUSY_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Under churn, the round interval doubles up to this duration times the number of members.
-/// Frequent rounds would be wasteful, because every in-flight update makes a bucket differ.
+/// The maximum round interval under churn, per member of the cluster. The interval doubles until it
+/// reaches that maximum. Frequent rounds would be wasteful, because every in-flight update causes a
+/// digest mismatch.
 const CHURN_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(4);
 
-/// The maximum number of consecutive quick rounds. If membership keeps changing for longer, rounds
-/// slow down and leave the updates to gossip.
+/// The maximum number of consecutive rounds at the minimum interval. If membership keeps changing
+/// after that, the node runs rounds less often and relies on gossip to spread the updates.
 const MAX_QUICK_ROUNDS: u32 = 5;
 
 /// The rate limit for comparisons triggered by a digest mismatch or a returning member.
@@ -71,7 +73,8 @@ pub(crate) struct AntiEntropy {
     differed: bool,
     /// When a member or record last changed.
     changed_at: Instant,
-    /// Digest mismatches on Pings are ignored until this time. `pause` is the next backoff.
+    /// The time until which digest mismatches on Pings are ignored. `pause` is the length of the
+    /// next such pause.
     pause_ends: Instant,
     pause: Duration,
     comparisons: TokenBucket,
@@ -146,8 +149,8 @@ impl AntiEntropy {
         cause.is_some_and(|cause| cause.reason == DownReason::ProcessExited)
     }
 
-    /// Schedules an early round, with jitter, after the set of up members or the local session
-    /// changes.
+    /// Schedules an early round, with jitter. Called when a member comes up or stops being up, or
+    /// when this node's session changes.
     pub(crate) fn view_changed(&mut self, cx: &mut Context<'_>) {
         self.changed = true;
         self.note_change(cx.now);
@@ -159,14 +162,16 @@ impl AntiEntropy {
         }
     }
 
-    /// Records a member or record change so that digest mismatches are ignored while it spreads.
+    /// Notes that a member or a record has changed, so that digest mismatches are ignored while the
+    /// change spreads.
     pub(crate) const fn note_change(&mut self, now: Instant) {
         self.changed_at = now;
         self.pause = SETTLE_TIME;
     }
 
     /// Resets the comparison backoff after a new message checkpoint. Unlike `note_change`, this
-    /// does not delay comparisons, or a steady stream of messages would starve them.
+    /// does not delay comparisons. If it did, a steady stream of messages would prevent them from
+    /// ever running.
     pub(crate) fn note_checkpoint(&mut self, now: Instant) {
         self.pause = SETTLE_TIME;
         self.pause_ends = self.pause_ends.min(now + SETTLE_TIME);
@@ -258,8 +263,8 @@ impl AntiEntropy {
         }
     }
 
-    /// Decides whether to rebroadcast a change learnt from `page`, which has `changes` changes in
-    /// total. Each rebroadcast counts towards [`REBROADCAST_RATE`].
+    /// Decides whether to rebroadcast a change learnt from `page`. `changes` is the total number of
+    /// changes in the page. Each rebroadcast counts towards [`REBROADCAST_RATE`].
     pub(crate) fn spread_of_row(
         &mut self,
         page: &SyncPage,

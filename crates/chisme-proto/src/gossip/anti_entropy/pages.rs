@@ -42,7 +42,8 @@ pub(super) struct Postponed {
     above: NameHash,
 }
 
-/// The maximum number of deferred page requests. Excess requesters retry in their next round.
+/// The maximum number of deferred page requests. Further requests are dropped, and their senders
+/// retry in the next round.
 pub(super) const MAX_POSTPONED: usize = 64;
 
 /// The time that the per-address rate limit takes to refill one window of pages.
@@ -164,10 +165,10 @@ impl AntiEntropy {
     }
 }
 
-/// Returns rows for the members that are up in `page` but down locally.
+/// Returns rows for the members that `page` lists as up but this node considers down.
 ///
-/// Either side may be wrong, so both probe these members: this node immediately, and the page's
-/// sender when it receives the rows.
+/// Either side may be wrong, so both probe these members. This node does so immediately, and the
+/// page's sender does so when it receives the rows.
 fn contested(page: &SyncPage, cx: &mut Context<'_>) -> Vec<SyncRow> {
     let mut downs = Vec::new();
     for SyncRow { update, .. } in &page.rows {
@@ -279,7 +280,7 @@ fn is_newer(ours: &SyncRow, theirs: &SyncRow) -> bool {
     has_left || has_newer_record || ours.progress.checkpoint > theirs.progress.checkpoint
 }
 
-/// Returns a member's row for a page, as either alive or left.
+/// Returns the row that describes a member in a page. Its state is either `Alive` or `Left`.
 ///
 /// Suspects are listed as alive, because pages do not spread suspicions. Down members are omitted,
 /// because they may still be alive on the other side of a partition.

@@ -12,8 +12,8 @@ use crate::{MemberState, SwimMessage};
 
 const NODES: u8 = 7;
 
-/// Long enough for all timers to be delivered. The slowest is `RemoveDown`, which is delivered with
-/// foca's first probe after a one-minute delay.
+/// How long to wait for all of foca's timers to be delivered. The slowest timer is `RemoveDown`,
+/// which waits for one minute and is then delivered with foca's next probe.
 const SETTLE_TIME: Duration = secs(70);
 
 /// How often foca probes: once every two probe periods, which last one second each.

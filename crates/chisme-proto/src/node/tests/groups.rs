@@ -12,8 +12,8 @@ use crate::types::Status;
 use crate::wire::{Body, Kind, Update, write_updates};
 use crate::{Command, Endpoints, Identity, MemberState, SwimMessage};
 
-/// A node that falls outside node 1's group after a split, because their name hashes differ in the
-/// first bit.
+/// A node that ends up outside node 1's group when the group splits, because the two nodes' name
+/// hashes differ in the first bit.
 const OUTSIDER: u8 = 2;
 
 /// Returns the identity of a fake member that has no running process.

@@ -23,7 +23,8 @@ impl Network {
         net
     }
 
-    /// Returns a checked network with a converged cluster of nodes 1 to `count`.
+    /// Returns a network with the foca boundary checks enabled, in which nodes 1 to `count` have
+    /// formed a cluster.
     pub(super) fn joined(count: u8) -> Self {
         let mut net = Self::checked();
         net.form_cluster(count);

@@ -17,8 +17,8 @@ fn name_conflict_survives_a_lost_round() {
     });
     let notice = Notice::Conflict { session: newer, holder: Endpoints::one(addr(50)) };
     net.forge(2, 1, &Body::Notice(notice));
-    // The twin answers for a second, then dies. After four unanswered rounds, node 1 supersedes the
-    // twin's session.
+    // The process that shares node 1's name answers for one second, then dies. After four
+    // unanswered rounds, node 1 supersedes that process's session.
     net.run_for(secs(1));
     net.kill(50);
     net.run_for(secs(30));

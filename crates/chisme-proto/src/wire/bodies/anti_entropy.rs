@@ -31,8 +31,8 @@ pub(crate) struct SyncPage {
     pub(crate) buckets: BucketSet,
     pub(crate) above: Option<NameHash>,
     pub(crate) up_to: NameHash,
-    /// Whether `rows` lists every member the sender knows in this range. If so, the sender is
-    /// missing any member not listed.
+    /// Whether `rows` lists every member the sender knows in this range. If so, any unlisted member
+    /// in the range is unknown to the sender.
     pub(crate) complete: bool,
     /// Whether the sender waits for a `Next` request before sending more pages.
     pub(crate) waits_for_request: bool,

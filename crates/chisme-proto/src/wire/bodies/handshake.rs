@@ -30,7 +30,8 @@ pub(crate) struct Hello {
     pub(crate) sent_at: u64,
 }
 
-/// The reply to a [`Hello`], which challenges the initiator to prove its address.
+/// The reply to a [`Hello`]. It challenges the initiator to prove that it can receive datagrams at
+/// its address.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct HelloAck {

@@ -8,7 +8,7 @@ use crate::{KeyId, KeyReport, RequestId, StretchedCookie};
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) enum KeysBody {
-    /// Asks a member to change its keys. The member answers with its report.
+    /// Asks a member to change its keys. The member replies with a `Report`.
     Change {
         request: RequestId,
         order: KeyOrder,

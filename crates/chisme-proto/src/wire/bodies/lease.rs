@@ -17,7 +17,8 @@ pub(crate) const CLAIMS_PER_PAGE: usize = 12;
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct LeaseBody {
     pub(crate) subject: Subject,
-    /// The lease that the sender uses. A receiver with a shorter lease adopts it.
+    /// The lease duration that the sender uses. The receiver adopts this duration if its own is
+    /// shorter.
     pub(crate) lease: LeaseTime,
     pub(crate) message: LeaseMessage,
 }
@@ -51,7 +52,8 @@ pub(crate) struct VoteRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) enum Purpose {
-    /// Asks whether the voter would grant a vote, without committing it. This is Raft's pre-vote.
+    /// Asks whether the voter would grant a vote, without requiring it to cast one. This is Raft's
+    /// pre-vote.
     Poll,
     Elect(Term),
     Renew(Term),
@@ -85,11 +87,11 @@ pub(crate) enum Work {
     Stopping,
 }
 
-/// Asks a voter for its roster: the claims to which it has currently granted a lease.
+/// Asks a voter for its roster, which lists the claims that currently hold a lease from that voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct RosterRequest {
-    /// A claim to add to the roster, or to renew for another lease.
+    /// A claim to add to the roster, or to renew for another lease period.
     pub(crate) claim: Option<Claim>,
     /// The digest of the sender's cached copy of this voter's roster.
     pub(crate) known: RosterDigest,
@@ -101,10 +103,10 @@ pub(crate) struct RosterRequest {
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct RosterPage {
     pub(crate) sent: Instant,
-    /// The requester's claim, if it has been on the roster for a full lease.
+    /// The requester's claim, if it has been on the roster for a full lease period.
     pub(crate) settled: Option<ClaimId>,
     pub(crate) digest: RosterDigest,
-    /// The number of claims on all pages.
+    /// The total number of claims across all pages.
     pub(crate) total: u16,
     /// This page's claims. Empty if the receiver's cached roster is up to date.
     pub(crate) claims: Vec<Claim>,

@@ -31,9 +31,10 @@ numbered! {
         Hello = 1 "hello",
         /// Answers a Hello with a challenge.
         HelloAck = 2 "hello_ack",
-        /// Answers a HelloAck, which proves the caller's address.
+        /// Answers a HelloAck by echoing its challenge, to prove that the initiator can receive at
+        /// its address.
         Proof = 3 "proof",
-        /// Accepts a Proof: the caller is now a member.
+        /// Accepts a Proof, making the initiator a member.
         Welcome = 4 "welcome",
         /// Refuses a Proof or a HelloAck.
         Refused = 5 "refused",
@@ -47,17 +48,18 @@ numbered! {
         Leaving = 9 "leaving",
         /// Acknowledges a Leaving.
         LeavingAck = 10 "leaving_ack",
-        /// Gives a member the address of another member that it cannot reach.
+        /// Gives the receiver an address for a member that the receiver cannot reach.
         Introduce = 11 "introduce",
-        /// Notifies a process that its name has a newer session.
+        /// Notifies a process that another process has used or claimed its name.
         Notice = 12 "notice",
-        /// Opens a lifeline. It travels over TCP.
+        /// Opens a lifeline, a TCP connection that detects when a peer's process exits. Sent over
+        /// that connection.
         Lifeline = 13 "lifeline",
-        /// Changes the keys of a member, or reports them. It is always encrypted.
+        /// Changes or reports a member's keys. This kind is always encrypted.
         Keys = 14 "keys",
         /// Carries records and messages, and requests for them.
         Transfer = 15 "transfer",
-        /// Probes a member for the verifier.
+        /// Probes a member to verify that it is alive.
         Probe = 16 "probe",
         /// Answers a Probe.
         ProbeAck = 17 "probe_ack",

@@ -18,11 +18,11 @@ numbered! {
         Ack = 1 "ack",
         /// Asks a relay to ping a member.
         PingReq = 2 "ping_req",
-        /// Pings a member for another node.
+        /// Pings a member on behalf of another node.
         IndirectPing = 3 "indirect_ping",
         /// Answers an IndirectPing.
         IndirectAck = 4 "indirect_ack",
-        /// Passes that answer on to the node that asked the relay.
+        /// Forwards an IndirectAck to the node that sent the PingReq.
         ForwardedAck = 5 "forwarded_ack",
         /// Spreads suspicions and refutations.
         Gossip = 6 "gossip",
@@ -35,7 +35,7 @@ numbered! {
 pub(crate) struct Probe {
     pub(crate) token: ProbeToken,
     /// The incarnation at which the sender considers the receiver suspect or down, if any. The
-    /// receiver refutes it before replying.
+    /// receiver refutes that status before replying.
     pub(crate) to_exceed: Option<Incarnation>,
 }
 
@@ -59,7 +59,7 @@ pub(crate) enum DetectorMessage {
     ProbeAck(ProbeAck),
 }
 
-/// A message on one of its two legs through a relay.
+/// A message on its way to or from a relay.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) enum Relay {

@@ -7,8 +7,8 @@ use bincode::{BorrowDecode, Encode};
 use crate::types::{MAX_PUBLISHED_BYTES, NameHash};
 use crate::{MAX_MESSAGE_BYTES, NodeName, Session};
 
-/// The size of every fragment but the last. A minimum-MTU datagram always holds one fragment, and
-/// two if the sender's name has a typical length.
+/// The size of every fragment but the last. A minimum-MTU datagram always has room for one
+/// fragment, and for two if the sender's name is of typical length.
 const FRAGMENT_BYTES: usize = 272;
 
 /// Content with more fragments than this can be announced with an `Offer`, so that each member
@@ -198,7 +198,7 @@ pub(crate) enum Item {
     /// A fragment sent in reply to a request.
     Requested(Fragment),
     Request(Request),
-    /// Acknowledges the receiver's message with this number.
+    /// Acknowledges the message that the receiver published with this number.
     Ack(u64),
     Checkpoint(Checkpoint),
     /// Announces large content instead of sending it. The receiver fetches the content, then offers

@@ -30,7 +30,8 @@ pub(crate) struct Update {
 pub(crate) enum UpdateState {
     Alive,
     Suspect,
-    /// If `reported_by` is `None`, the update's sender detected the failure itself.
+    /// The member was declared failed. If `reported_by` is `None`, the update's sender detected the
+    /// failure itself.
     Down(Box<DownCause>),
     Forgotten,
     /// Carries the member's last pub/sub message number, or 0 if it never published.

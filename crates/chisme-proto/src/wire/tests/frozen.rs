@@ -67,7 +67,7 @@ fn frozen_in_supported_versions() -> Vec<Frozen> {
     frozen
 }
 
-/// Returns the SHA-256 of the text of each golden vector of this crate, by name.
+/// Returns a map from the name of each golden vector in this crate to the SHA-256 of its text.
 fn golden_hashes() -> BTreeMap<String, String> {
     let mut hashes = BTreeMap::new();
     for file in read_golden_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src")) {

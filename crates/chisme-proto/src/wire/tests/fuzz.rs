@@ -200,7 +200,7 @@ impl Parts {
         ]
     }
 
-    /// One item of each kind.
+    /// Returns one item of each kind.
     fn items(&self) -> Vec<Item> {
         let name = self.sender.name.clone();
         let origin = Origin { hash: NameHash::of(&name), session: Session::from_u64(self.nonce.0) };
@@ -227,8 +227,8 @@ fn written(sender: &Sender, body: &Body<'_>) -> Vec<u8> {
     bytes.split_off(HEADER_LEN)
 }
 
-/// Tries to parse `bytes` as every kind and checks that whatever parses round-trips without
-/// growing.
+/// Tries to parse `bytes` as each kind of datagram. If parsing succeeds, checks that the result
+/// round-trips and that its encoding is no longer than `bytes`.
 pub(super) fn parse_as_each_kind(bytes: &[u8]) {
     for kind in (0..=u8::MAX).filter_map(Kind::from_u8) {
         let Ok(parsed) = parse(kind, bytes) else { continue };
@@ -365,7 +365,8 @@ proptest! {
     }
 }
 
-/// Asserts that wincode's encoding of `fields` matches our encoding of `value`, in both directions.
+/// Asserts that wincode encodes `fields` to the same bytes as our encoding of `value`, and decodes
+/// those bytes back to `fields`.
 fn same_in_wincode<C, F>(config: C, value: &impl Encode, fields: &F)
 where
     C: wincode::config::Config + Copy,

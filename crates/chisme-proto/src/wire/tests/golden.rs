@@ -266,7 +266,8 @@ fn key_derivation_is_stable() {
     check(FIXTURE, "key id and tag of nothing", &ids.join("\n"));
 }
 
-/// The password has leading and trailing whitespace, an uppercase letter and a two-byte character.
+/// Pins down how the password is turned into bytes, using one that has leading and trailing
+/// whitespace, an uppercase letter and a two-byte character.
 #[test]
 fn both_keys_derive_from_cluster_name_and_password_bytes() {
     let cookie = StretchedCookie::stretch(&Cookie::new(" Contrase\u{f1}a\n").expect("valid"));

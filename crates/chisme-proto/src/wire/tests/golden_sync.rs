@@ -146,7 +146,7 @@ fn page_with_invalid_row_is_malformed() {
     assert!(parse(Kind::Sync, &datagram).is_err(), "Left is the last state");
 }
 
-/// Returns the sections of a page with one row.
+/// Returns the encoded sections of a Sync datagram whose page contains only `row`.
 fn page_with(row: SyncRow) -> Vec<u8> {
     let page = SyncPage {
         buckets: first_and_last(),

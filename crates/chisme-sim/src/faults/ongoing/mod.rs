@@ -43,16 +43,17 @@ pub(super) struct Ongoing {
     /// Machines without a process at the start of the fault, each with its last run number. A
     /// process that starts there during the fault is affected too.
     idle: Vec<(usize, u64)>,
-    /// Extra machines that duplicate the names of `nodes` while the fault lasts.
+    /// Extra machines that run under the same names as `nodes` while the fault lasts.
     twins: Vec<usize>,
-    /// The socket or subnet drop count at the start of the fault.
+    /// The number of datagrams that the affected sockets or subnet had already dropped when the
+    /// fault began.
     pub(super) dropped_before: u64,
     /// The number of volleys that an attacker has sent.
     pub(super) volleys: u32,
 }
 
 impl Ongoing {
-    /// Resolves the groups of a fault to the existing machines.
+    /// Determines which of the existing machines belong to each of the fault's groups.
     pub(super) fn resolve(
         timed: TimedFault,
         count: usize,
@@ -270,7 +271,7 @@ impl Ongoing {
     }
 
     /// Removes the fault's network rules and updates its effect counts. A clock step is never
-    /// undone, so its count includes processes that started after the fault ended.
+    /// undone, so it is also counted for processes that started after the fault ended.
     pub(super) fn count_effects(&mut self, world: &mut World) {
         for id in std::mem::take(&mut self.rules) {
             self.end_rule(id, world);
@@ -339,8 +340,8 @@ impl Ongoing {
         vec![(fault.to_string(), self.effects)]
     }
 
-    /// Counts the name conflicts that arose during the fault: a machine that had no process at
-    /// first started one while its twin was using the same name.
+    /// Counts the name conflicts that arose after the fault began. Such a conflict occurs when an
+    /// initially idle machine starts a process while its twin is using the same name.
     fn late_duplicate_names(&self, world: &World) -> u64 {
         let mut doubles = 0;
         for (&node, &twin) in self.nodes.iter().zip(&self.twins) {

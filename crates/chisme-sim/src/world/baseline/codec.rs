@@ -9,8 +9,8 @@ use foca::{Header, Member, Message, State};
 /// The first byte of every baseline datagram. No production datagram starts with it.
 pub(crate) const FIRST_BYTE: u8 = 0xF0;
 
-/// The identity of a member in foca. `bump` increases when the member rejoins after it was declared
-/// down.
+/// The identity of a member in foca. `bump` is incremented each time the member rejoins after being
+/// declared down.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Id {
     pub(super) addr: SocketAddrV4,
@@ -38,7 +38,8 @@ impl foca::Identity for Id {
 /// Encodes and decodes foca's packets.
 pub(super) struct Codec;
 
-/// A packet is truncated, contains an invalid value or does not fit in a datagram.
+/// The error returned when a packet is truncated, contains an invalid value or does not fit in a
+/// datagram.
 #[derive(Debug, thiserror::Error)]
 #[error("the packet is malformed or too long")]
 pub(super) struct Malformed;
@@ -153,8 +154,8 @@ fn take_id(buf: &mut impl Buf) -> Result<Id, Malformed> {
     Ok(Id { addr, session, bump, name })
 }
 
-/// Writes all of `bytes` or nothing, because foca requires the buffer to stay unchanged if it is
-/// too small.
+/// Writes all of `bytes`, or nothing if they do not fit. foca requires a failed write to leave the
+/// buffer unchanged.
 fn put_whole(bytes: &[u8], mut buf: impl BufMut) -> Result<(), Malformed> {
     if buf.remaining_mut() < bytes.len() {
         return Err(Malformed);

@@ -54,8 +54,8 @@ enum Due {
 type Effects = AccumulatingRuntime<Id>;
 
 impl Baseline {
-    /// Creates a node tuned for a cluster size of about `cluster`. `local` is the view that a
-    /// production node would publish of itself.
+    /// Creates a node tuned for a cluster of about `cluster` members. `local` describes the node
+    /// itself, in the form that a production node would publish.
     pub(crate) fn new(
         cluster: NonZeroU32,
         identity: &Identity,
@@ -303,8 +303,8 @@ impl Baseline {
         }
     }
 
-    /// Handles a new identity at a known address: either the same process renewed it, or another
-    /// process took over the address.
+    /// Handles a new identity at a known address. Either the same process has renewed its identity,
+    /// or another process has taken over the address.
     fn rename(&mut self, old: &Id, new: Id, now: Instant) {
         if (&old.name, old.session) == (&new.name, new.session) {
             if let Some((known, _)) = self.shown.get_mut(&NameHash::of(&new.name)) {

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use crate::world::hash::mix;
 
-/// The odd number nearest to 2^64 divided by the golden ratio. Its multiples are evenly
-/// distributed.
+/// 2^64 divided by the golden ratio, rounded to the nearest odd number. Its multiples are spread
+/// evenly over the `u64` range.
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The source of randomness for one datagram.
@@ -44,7 +44,7 @@ impl Stream {
         mix(self.0)
     }
 
-    /// Returns `true` with probability `part`, from 0.0 to 1.0.
+    /// Returns `true` with probability `part`, which ranges from 0.0 to 1.0.
     pub(crate) const fn chance(&mut self, part: f64) -> bool {
         // Multiplication by a power of two is exact, so the result is the same on every platform.
         const ALL: f64 = 18_446_744_073_709_551_616.0;
@@ -63,7 +63,8 @@ impl Stream {
 
     /// Returns an exponentially distributed duration with the given mean.
     ///
-    /// Uses only comparisons (von Neumann, 1951), because logarithms differ between platforms.
+    /// Uses von Neumann's comparison method (1951) rather than a logarithm, because floating-point
+    /// logarithms give different results on different platforms.
     pub(crate) fn exponential(&mut self, mean: Duration) -> Duration {
         let mut whole: u64 = 0;
         loop {

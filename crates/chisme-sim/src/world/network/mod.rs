@@ -21,7 +21,8 @@ use draw::{Draw, Stream};
 use rule::Rule;
 pub(crate) use rule::{EffectCounts, NodeSet, Pulse, RuleId, Scope};
 
-/// The pseudo machine index for attackers, and for addresses that belong to no machine.
+/// A sentinel machine index that stands for an attacker or for an address that belongs to no
+/// machine.
 pub(crate) const NOBODY: usize = u32::MAX as usize;
 
 /// The size of an empty TCP segment, including headers.
@@ -74,7 +75,7 @@ pub struct Network {
     sent: Vec<FastMap<u32, u32>>,
     /// The loss burst state, keyed by rule, sender and receiver.
     bursts: BTreeMap<(RuleId, usize, usize), BurstState>,
-    /// When each bandwidth-limited link will have drained its queue.
+    /// The time at which each bandwidth-limited link finishes sending its queued datagrams.
     busy_until: BTreeMap<(RuleId, usize, usize), Instant>,
 }
 
@@ -90,9 +91,10 @@ struct BurstState {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Lost,
-    /// Held back while the link is clogged. The latency applies once the datagram is released.
+    /// The datagram is held back while the link is clogged. Its latency applies once it is
+    /// released.
     Held(Delivery),
-    /// Rejected by the receiver's firewall after the given latency.
+    /// The receiver's firewall rejects the datagram after the given latency.
     Rejected(Duration),
     Arrives(Delivery),
 }
@@ -100,17 +102,17 @@ pub(crate) enum Fate {
 /// When and how a datagram arrives.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Delivery {
-    /// The latency.
+    /// The time that the datagram spends in transit.
     pub(crate) after: Duration,
-    /// The latency of a duplicate.
+    /// The latency of the second copy, if the datagram is duplicated.
     pub(crate) again: Option<Duration>,
-    /// The latency of a late replay.
+    /// The latency of the replayed copy, if the datagram is replayed later.
     pub(crate) replayed: Option<Duration>,
     pub(crate) damage: Damage,
 }
 
-/// Payload corruption: a bit to flip and a truncation point, each a random number taken modulo the
-/// payload size.
+/// Describes how a payload is corrupted. `flip` selects a bit to invert and `cut` selects a
+/// truncation point. Both are random numbers that are reduced modulo the payload size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Damage {
     flip: Option<u64>,
@@ -186,7 +188,8 @@ impl Network {
         id
     }
 
-    /// Removes a rule and returns its effect counts, or `None` if it was already removed.
+    /// Removes a rule and returns how often each of its settings took effect. Returns `None` if the
+    /// rule was already removed.
     pub(crate) fn remove(&mut self, id: RuleId) -> Option<EffectCounts> {
         let index = self.rules.iter().position(|rule| rule.id == id)?;
         self.bursts.retain(|key, _| key.0 != id);
@@ -200,7 +203,8 @@ impl Network {
         self.rules.iter().find(|rule| rule.id == id).map(|rule| rule.effects)
     }
 
-    /// Returns whether a rule clogs the link now. Rules that drop datagrams are not considered.
+    /// Returns whether a rule is currently holding back datagrams on the link. Rules that drop
+    /// datagrams are not considered.
     pub(crate) fn is_clogged(&self, from: usize, to: usize, now: Instant) -> bool {
         self.rules.iter().any(|rule| rule.link.clog && rule.is_about(from, to, now))
     }
@@ -219,8 +223,8 @@ impl Network {
         self.fate_of(draw, (from, to), len, now)
     }
 
-    /// Like `fate`, but for a TCP segment. Uses separate random numbers, so that TCP traffic does
-    /// not change the draws for datagrams.
+    /// Like `fate`, but for a TCP segment. Uses separate random numbers so that TCP traffic does
+    /// not affect the random decisions made for datagrams.
     pub(crate) fn fate_of_segment(&mut self, from: usize, to: usize, now: Instant) -> Fate {
         self.segments = self.segments.wrapping_add(1);
         let draw = Draw::of(!self.seed, from as u32, to as u32, self.segments);
@@ -272,7 +276,7 @@ impl Network {
         if pending.is_held { Fate::Held(delivery) } else { Fate::Arrives(delivery) }
     }
 
-    /// Applies all effects of one rule to a datagram. Returns false if it is lost.
+    /// Applies all effects of one rule to a datagram. Returns `false` if the datagram is lost.
     fn apply(
         &mut self,
         index: usize,
@@ -394,7 +398,8 @@ struct RuleDice<'a> {
 }
 
 impl RuleDice<'_> {
-    /// Returns `true` with probability `part` and counts the hit for `setting`.
+    /// Returns `true` with probability `part`, in which case the effect count of `setting` is
+    /// incremented.
     fn hit(&mut self, setting: Setting, part: Option<f64>) -> bool {
         let mut stream = self.draw.stream(number_of(self.rule, setting));
         let is_affected = stream.chance(part.unwrap_or(0.0));
@@ -408,7 +413,7 @@ impl RuleDice<'_> {
     }
 }
 
-/// Returns `part`. Panics unless it is between 0.0 and 1.0.
+/// Returns `part` unchanged, panicking if it is outside `0.0..=1.0`.
 pub(crate) fn checked_fraction(what: &str, part: f64) -> f64 {
     let range = 0.0..=1.0;
     assert!(range.contains(&part), "{what} is {part}; expected a fraction from 0.0 to 1.0");

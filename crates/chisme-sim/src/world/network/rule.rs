@@ -11,8 +11,8 @@ use crate::conditions::{Link, SETTINGS, Setting};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RuleId(pub(super) u32);
 
-/// A set of machines, stored as a list or its complement. A complement also includes machines
-/// created later.
+/// A set of machines, stored as a list of either the included or the excluded machines. In the
+/// latter case, machines created later also belong to the set.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeSet {
     /// Whether each machine is listed, indexed by machine.
@@ -45,14 +45,16 @@ impl NodeSet {
 /// The directed links that a rule applies to.
 #[derive(Clone, Debug)]
 pub(crate) enum Scope {
-    /// From the first set of machines to the second.
+    /// The links from the first set of machines to the second.
     Between(NodeSet, NodeSet),
-    /// Between the given machines and all others, in both directions.
+    /// The links between the given machines and all others, in both directions.
     Across(NodeSet),
-    /// Between machines on different sides of a partition. The vector gives each machine's side.
-    /// Side 0 reaches every side, and machines beyond the end of the vector are isolated.
+    /// The links between machines on different sides of a partition. The vector gives each
+    /// machine's side. Machines on side 0 can reach every side, and machines with no entry in the
+    /// vector are isolated.
     Parts(Vec<u32>),
-    /// Between machines more than `reach` apart on a ring of `count` machines.
+    /// The links between machines that are more than `reach` positions apart on a ring of `count`
+    /// machines.
     Ring { count: usize, reach: usize },
 }
 

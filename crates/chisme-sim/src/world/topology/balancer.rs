@@ -9,7 +9,7 @@ use rand::{RngExt, SeedableRng};
 use super::flows::{Ends, Flows};
 use crate::secs;
 
-/// The RNG stream for backend selection, distinct from every machine's stream.
+/// The ID of the RNG stream used to select backends. It differs from every machine's stream ID.
 const CHOICES: u64 = u64::MAX - 3;
 
 /// Forwards each new flow to a random backend and rewrites replies to come from the virtual

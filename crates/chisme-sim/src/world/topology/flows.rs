@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use chisme_proto::Instant;
 
-/// The table's capacity, at two translations per flow. New flows are dropped while the table is
-/// full.
+/// The maximum number of entries in the translation table. Each flow takes two entries, and new
+/// flows are dropped while the table is full.
 const MAX_TRANSLATIONS: usize = 32_768;
 
-/// The port that source port allocation wraps around to after 65535.
+/// The port at which the search for a free source port restarts after reaching 65535.
 const FIRST_PORT: u16 = 1_024;
 
 /// A datagram's source and destination addresses.

@@ -75,8 +75,8 @@ pub(crate) enum Route {
 pub(crate) struct Arrival {
     pub(crate) machine: usize,
     pub(crate) from: SocketAddr,
-    /// The receiver's external address. Behind a NAT this is the NAT's address, because private
-    /// addresses are not unique.
+    /// The receiver's external address. If the receiver is behind a NAT, this is the NAT's address,
+    /// because private addresses are not unique.
     pub(crate) to: SocketAddr,
 }
 
@@ -190,8 +190,8 @@ impl Topology {
         self.barriers.get(&(machine, subnet)).map_or(0, |barriers| barriers.dropped)
     }
 
-    /// Returns a machine's external addresses. Includes NAT addresses, whether or not the port is
-    /// published.
+    /// Returns a machine's external addresses. These include the addresses of its NATs, even if a
+    /// NAT does not forward the gossip port.
     pub(crate) fn addresses(&self, machine: usize) -> Vec<SocketAddr> {
         let mut all = Vec::new();
         for interface in self.interfaces.get(machine).into_iter().flatten() {
@@ -209,8 +209,8 @@ impl Topology {
         self.balancer.as_ref().map(Balancer::address)
     }
 
-    /// Returns the address of the machine's published NAT port, if any. An operator would configure
-    /// this as the advertised address.
+    /// Returns the external address at which a NAT forwards the machine's gossip port, if any. An
+    /// operator would configure this as the advertised address.
     pub(crate) fn published(&self, machine: usize) -> Option<SocketAddr> {
         let nats =
             self.interfaces.get(machine)?.iter().filter_map(|interface| interface.nat.as_ref());
@@ -218,8 +218,9 @@ impl Topology {
         Some(SocketAddr::new(published.ip, DEFAULT_PORT))
     }
 
-    /// Returns a machine's local addresses in the order that production discovers them: within each
-    /// family, the default route's address first, then the rest in ascending order.
+    /// Returns a machine's local addresses in the order in which a production node discovers them.
+    /// Within each address family, the default route's address comes first, followed by the rest in
+    /// ascending order.
     pub(crate) fn own_addresses(&self, machine: usize) -> Vec<IpAddr> {
         let Some(mine) = self.interfaces.get(machine) else { return Vec::new() };
         let mut sorted: Vec<IpAddr> = mine.iter().map(|interface| interface.ip).collect();

@@ -72,8 +72,8 @@ impl Conversation {
         String::new()
     }
 
-    /// Runs for `time` and returns a transcript of datagrams and events. Repeated datagrams
-    /// between two events are collapsed into one line.
+    /// Runs for `time` and returns a transcript of datagrams and events. Repeated datagrams are
+    /// collapsed into one line unless an event separates them.
     fn show(&mut self, time: Duration) -> String {
         let begun = self.cluster.now();
         let mut lines: Vec<(Duration, String, usize)> = Vec::new();

@@ -48,8 +48,8 @@ pub(crate) fn merge(key: &str, value: &str) -> RecordEdit {
     RecordEdit::MergeTags([(key.to_owned(), value.to_owned())].into())
 }
 
-/// Waits until all running nodes have the current record of node `of`. Returns how long each node
-/// took.
+/// Waits until all running nodes have the current record of node `of`. Returns how long the record
+/// took to reach each node.
 pub(crate) fn known_after(cluster: &mut Simulation, of: &str, limit: Duration) -> Vec<Duration> {
     let since = cluster.now();
     let wanted = cluster.known_of(of, of);

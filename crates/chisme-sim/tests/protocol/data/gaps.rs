@@ -26,7 +26,7 @@ struct Sent {
 struct Reader {
     label: &'static str,
     received: Vec<(Instant, Received)>,
-    /// When this process first reported each peer session as up.
+    /// The time at which this process first emitted `Up` for each peer session.
     met: BTreeMap<Session, Instant>,
 }
 

@@ -39,7 +39,8 @@ fn bytes_sent(cluster: &Simulation) -> u64 {
     cluster.running().iter().map(|label| cluster.counters(label).bytes_sent).sum()
 }
 
-/// Returns the bytes that ten hosts send while each makes one change per second, for ten seconds.
+/// Returns the total number of bytes sent while ten hosts each edit their record once per second
+/// for ten seconds.
 fn bytes_for_changes(services: u16, loss: f64, edit: fn(usize, u16) -> RecordEdit) -> u64 {
     let mut cluster = hosts(10, services, 1);
     cluster.loss(loss);
@@ -103,8 +104,8 @@ fn member_that_missed_many_changes_catches_up() {
     }
 }
 
-/// Joins a new node to 20 hosts with 200 services each, at 10% loss, and asserts that it is ready
-/// within 10 s. Calls `each_100_ms` while waiting.
+/// Adds a node to a cluster of 20 hosts with 200 services each, and asserts that the node becomes
+/// ready within 10 s despite 10% packet loss. Calls `each_100_ms` while waiting.
 fn expect_newcomer_ready(seed: u64, each_100_ms: fn(&mut Simulation, u16)) {
     let mut cluster = hosts(20, 200, seed);
     cluster.loss(0.1);
@@ -143,7 +144,7 @@ fn new_node_is_ready_in_10_s_while_all_records_change() {
     }
 }
 
-/// Returns the live members whose records `n0` is missing.
+/// Returns the live members for which `n0` has no record.
 fn unknown_to_n0(cluster: &Simulation) -> Vec<String> {
     let mut members = cluster.members("n0");
     members.retain(|member| member.state.is_up() && !member.is_record_known);
@@ -179,7 +180,8 @@ fn memory_limit_refuses_new_records_but_allows_updates() {
         cluster.edit_record("n1", RecordEdit::Register(shop(1, 50)));
         known_after(&mut cluster, "n1", secs(1));
 
-        // When two members leave, `n0` can evict their records and accept the two it refused.
+        // Once two members leave, `n0` can evict their records to make room for the two records
+        // that it refused earlier.
         cluster.leave("n2");
         cluster.leave("n3");
         cluster.expect_within(secs(40), "n0 has all records", |cluster| {

@@ -218,8 +218,9 @@ fn order_is_preserved_when_the_sender_changes_session() {
     }
 }
 
-/// A short-lived job joins, publishes and leaves during a brief partition. The two cut-off
-/// subscribers must get the message or `Missed`, even if they never declare a member down.
+/// A short-lived job joins, publishes and leaves during a brief partition. The two subscribers on
+/// the other side of the partition must receive either the message or `Missed`, even if they never
+/// declare a member down.
 #[test]
 fn message_from_short_lived_sender_is_not_silently_lost_in_a_partition() {
     for (suspicion_timeout, partition) in [(millis(2_250), secs(4)), (secs(15), secs(9))] {

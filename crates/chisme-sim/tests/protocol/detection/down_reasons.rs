@@ -50,8 +50,8 @@ fn reported_causes(cluster: &mut Simulation) -> BTreeMap<String, DownCause> {
     causes
 }
 
-/// Asserts that every node gives `reason`, and that any node named in `reported_by` detected the
-/// failure first-hand.
+/// Asserts that every node reports `reason` as the cause, and that any node named in `reported_by`
+/// detected the failure itself.
 #[track_caller]
 fn assert_explained(causes: &BTreeMap<String, DownCause>, reason: DownReason) {
     let mut confirmations = 0;

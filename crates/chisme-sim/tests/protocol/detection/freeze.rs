@@ -128,8 +128,8 @@ fn frozen_process_that_is_killed_is_down_at_once() {
     }
 }
 
-// A zero `busy_timeout` disables host probes, which has the same effect as a firewall that drops
-// them.
+// Setting `busy_timeout` to zero disables host probes. A firewall that drops the probes would have
+// the same effect.
 #[test]
 fn frozen_process_is_down_sooner_without_host_probes() {
     let mut cluster = Simulation::new(1);

@@ -65,7 +65,8 @@ fn member_that_missed_a_crash_learns_of_it_soon() {
     }
 }
 
-/// Only UDP probes decide whether a member is alive, so a firewall that breaks TCP is harmless.
+/// Liveness is determined solely by UDP probes, so a firewall that breaks TCP must not cause any
+/// suspicion.
 #[test]
 fn tcp_faults_cause_no_suspicion() {
     for tcp in ["reset", "block", "forget"] {

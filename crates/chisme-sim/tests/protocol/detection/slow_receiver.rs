@@ -49,17 +49,17 @@ fn slow_readers_cause_no_down() {
     assert_no_down("first(6)", r#"{ min = "500ms", max = "2500ms" }"#, 0.05, 4);
 }
 
-// The slow node receives everything 2.4 s late, but a suspicion lasts only 2.1 s, so its refutation
-// would be 0.3 s too late. However, its ack to the last retransmitted probe arrives 0.7 s before
-// the deadline, which buys it time to refute.
+// The slow node receives every datagram 2.4 s late, but a suspicion lasts only 2.1 s, so the node's
+// refutation would arrive 0.3 s too late. However, its ack to the last retransmitted probe arrives
+// 0.7 s before the deadline, and that ack buys it enough time to refute the suspicion.
 #[test]
 fn late_ack_leaves_time_to_refute() {
     assert_no_down("first(1)", r#""2400ms""#, 0.0, 4);
 }
 
 // A round trip between two slow nodes takes 3.8 s, which exceeds the suspicion timeout. Since
-// replies from all peers arrive late, the accuser should conclude that it is slow itself and wait
-// longer.
+// replies from all peers arrive late, the accuser should conclude that the delay is on its own side
+// and wait longer.
 #[test]
 fn slow_readers_wait_longer_before_down() {
     let scenario = late_nodes("first(4)", r#""1900ms""#, 0.0, true);

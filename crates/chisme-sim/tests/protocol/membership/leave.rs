@@ -41,8 +41,8 @@ fn leaving_node_reports_no_changes() {
     }
 }
 
-/// Checks that the first eight nodes reported the other 24 as having left and reported no member as
-/// down.
+/// Checks that each of the first eight nodes emitted `Left` for the other 24 nodes, and that no
+/// node emitted `Down`.
 #[track_caller]
 fn expect_24_left(cluster: &mut Simulation, since: Instant) {
     cluster.expect_complete_within(secs(5));
@@ -167,8 +167,8 @@ fn leaving_node_dials_no_seeds() {
     }
 }
 
-/// The real check is a debug assertion in the node, which compares foca's member list with the
-/// member table after every input.
+/// This test relies on a debug assertion in the node. After every input, that assertion compares
+/// foca's member list with the member table.
 #[test]
 fn member_leaves_while_tombstones_are_full() {
     for seed in seeds(3) {

@@ -263,7 +263,8 @@ fn returning_minority_harms_no_other_member() {
     for seed in few_seeds(60, 300) {
         let mut cluster = formed(14, seed);
         let minority = labels(3..5);
-        // Heal after 15 to 18 s, to catch the minority before it has declared every member down.
+        // Heal after 15 to 18 s, before the minority has had time to declare every unreachable
+        // member down.
         cluster.partition(&borrowed(&minority));
         cluster.run_for(millis(15_000 + seed * 137 % 3_000));
         let healed = cluster.now();

@@ -67,7 +67,8 @@ fn stale_broadcast_revives_nobody() {
         let since = cluster.now();
         cluster.isolate("n3");
         cluster.run_for(secs(8));
-        // Freeze n0 so that the broadcast about n3's return stays in n0's socket buffer.
+        // Freeze n0 so that the broadcast announcing that n3 has rejoined stays in n0's socket
+        // buffer.
         cluster.freeze("n0");
         cluster.heal();
         cluster.run_for(secs(3));
@@ -95,8 +96,8 @@ fn partition_with_a_silence(nodes: usize, away: usize, seed: u64) -> Simulation 
 
 #[test]
 fn node_accepts_updates_after_a_silence() {
-    // After the partition heals, n0 still cannot reach n20. In the first case, n20 returns with six
-    // other nodes that n0 can reach. In the second case, n20 returns alone.
+    // After the partition heals, n0 still cannot reach n20. In the first case, n20 rejoins along
+    // with six other nodes that n0 can reach. In the second case, n20 rejoins alone.
     for (away, time) in [(7, secs(5)), (1, secs(12))] {
         for seed in few_seeds(2, 8) {
             let mut cluster = partition_with_a_silence(21, away, seed);

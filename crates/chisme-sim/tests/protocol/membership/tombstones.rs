@@ -26,8 +26,8 @@ fn member_that_never_returns_is_forgotten() {
     }
 }
 
-/// An operator calls `forget` on a member that is merely partitioned. The member must still return
-/// when the partition heals.
+/// An operator calls `forget` on a member that is alive but partitioned. The member must still
+/// rejoin when the partition heals.
 #[test]
 fn forgotten_member_that_was_cut_off_returns() {
     let cases: [(&[&str], &str, &str); 4] = [
@@ -86,8 +86,8 @@ fn tombstones_stay_bounded_after_merges() {
             cluster.heal();
             cluster.expect_complete_within(secs(60));
             let remembered = cluster.members("n3").len() - cluster.up_view("n3").len();
-            // The count may exceed `remembered`, because n3 also keeps tombstones for members that
-            // it never saw alive.
+            // The number of tombstones may exceed `remembered`, because n3 also keeps tombstones
+            // for members that it never saw alive.
             let tombstones = cluster.status("n3").tombstones;
             assert!(remembered <= tombstones, "round {round}: {remembered} of {tombstones}");
             assert!(tombstones <= TOMBSTONES, "round {round}: {tombstones}");

@@ -36,7 +36,7 @@ fn flood(cluster: &mut Simulation, hellos: &[Datagram], source: impl Fn(u16) -> 
     cluster.run_for(secs(30));
 }
 
-/// Returns the `i`th spoofed source address. No node runs there.
+/// Returns the `i`th spoofed source address, which belongs to no node.
 fn spoofed(i: u16) -> SocketAddr {
     let [high, low] = i.to_be_bytes();
     SocketAddr::from(([10, 99, high, low], 4747))

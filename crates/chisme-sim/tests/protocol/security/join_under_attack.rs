@@ -37,7 +37,7 @@ impl Attacker {
         Self { hellos, sent: 0 }
     }
 
-    /// Attacks until `done` holds; fails if that takes longer than `limit`.
+    /// Continues the attack until `done` returns `true`. Panics if that takes longer than `limit`.
     fn attack_until(
         &mut self,
         cluster: &mut Simulation,

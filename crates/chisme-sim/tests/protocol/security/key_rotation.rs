@@ -38,7 +38,7 @@ fn change(
     cluster.fail("the members do not confirm the change");
 }
 
-/// Makes all members accept a new key. Returns the ids as `[new, old]`.
+/// Makes all members accept a new key. Returns the key IDs as `[new, old]`.
 fn add_new_key(cluster: &mut Simulation) -> [KeyId; 2] {
     let keys = change(cluster, &KeyChange::None, |keys| keys.len() == 1);
     let old = keys[0].report.as_ref().expect("the member has answered").keys[0];
@@ -47,7 +47,7 @@ fn add_new_key(cluster: &mut Simulation) -> [KeyId; 2] {
     [keys[0].report.as_ref().expect("the member has answered").keys[1], old]
 }
 
-/// Makes all members seal with a new key. Returns the ids as `[new, old]`.
+/// Makes all members seal their datagrams with a new key. Returns the key IDs as `[new, old]`.
 fn use_new_key(cluster: &mut Simulation) -> [KeyId; 2] {
     let [new, old] = add_new_key(cluster);
     change(cluster, &KeyChange::Seal(new), |keys| keys == [new, old]);
@@ -82,8 +82,8 @@ fn large_cluster_changes_its_cookie_despite_loss() {
     }
 }
 
-/// Has n0 and n1 distribute different new keys concurrently. Returns whether every member accepted
-/// both keys.
+/// Distributes two different new keys concurrently, one from n0 and one from n1. Returns whether
+/// every member accepted both keys.
 fn accept_both(seed: u64) -> bool {
     let mut cluster = Simulation::of(6, seed);
     cluster.expect_complete_within(secs(5));
@@ -182,8 +182,8 @@ fn node_with_a_revoked_cookie_is_told_so() {
     }
 }
 
-/// The node gets the new cookie while a refusal of its old cookie is still in flight. It must not
-/// apply that refusal to the new cookie.
+/// The node is given the new cookie while a refusal of its old cookie is still in flight. When the
+/// refusal arrives, the node must not conclude that the new cookie was refused.
 #[test]
 fn late_refusal_does_not_bring_the_old_cookie_back() {
     for seed in few_seeds(6, 30) {
@@ -370,8 +370,8 @@ fn old_cookie_cannot_change_keys() {
     }
 }
 
-/// Nodes that restart with a new cookie may list the old cookie as accepted, without it ever being
-/// marked as retired. A member that uses the old cookie must still be unable to change keys.
+/// A node that restarts with a new cookie may still accept the old cookie without ever marking it
+/// as retired. Even so, a member that uses the old cookie must not be able to change keys.
 #[test]
 fn cookie_that_is_only_accepted_cannot_change_keys() {
     let mut cluster = Simulation::new(1);

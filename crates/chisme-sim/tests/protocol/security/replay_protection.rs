@@ -3,7 +3,7 @@
 use chisme_proto::Rejection;
 use chisme_sim::{Datagram, Simulation, few_seeds, millis, secs, seeds};
 
-/// Position of the receiver's session in the envelope. It is zero only in a Hello.
+/// The byte range of the receiver's session in the envelope. The session is zero only in a Hello.
 const RECEIVER: std::ops::Range<usize> = 14..22;
 
 fn is_hello(datagram: &Datagram) -> bool {

@@ -7,8 +7,8 @@ use chisme_sim::{Simulation, keys, secs};
 
 use super::fixtures::{MAX_LATENCY, cluster_of, received, rejected, replayed};
 
-/// Attacks n1 for ten seconds and returns its counters before and after. Checks that all datagrams
-/// are rejected, that none is answered and that no view changes.
+/// Attacks n1 for ten seconds and returns its counters from before and after the attack. Checks
+/// that n1 rejects all of the attacker's datagrams without replying, and that no view changes.
 fn attacked(kind: &str, rate: u32, seed: u64) -> (Counters, Counters) {
     let mut cluster = Simulation::new(seed);
     cluster.record_datagrams();

@@ -5,7 +5,7 @@ use chisme_sim::{Simulation, secs};
 use super::fixtures::{cluster_of, growth};
 
 /// Restarts a node and returns how far its wall clock is ahead of simulated time, in milliseconds.
-/// The restart exposes the clock, because a session id contains the process's start time.
+/// The clock is read from the new session ID, which contains the process's start time.
 fn clock_lead(cluster: &mut Simulation, label: &str) -> i64 {
     cluster.restart(label);
     clock_lead_at_start(cluster, label)

@@ -35,7 +35,7 @@ fn addresses(cluster: &Simulation, nodes: &[usize]) -> BTreeSet<SocketAddr> {
     nodes.iter().map(|node| cluster.address(&format!("n{node}"))).collect()
 }
 
-/// Long enough for the dials from one lookup to time out, and for the next lookup to happen.
+/// Enough time for the join attempts from one lookup to time out and for the next lookup to run.
 const LOOKUPS: Duration = secs(4);
 
 #[test]

@@ -20,7 +20,7 @@ pub(crate) fn cluster_of(nodes: usize, seed: u64) -> Simulation {
     Simulation::builder().nodes(nodes).rng_seed(seed).formed()
 }
 
-/// Runs for `time` and returns the increase of a counter.
+/// Runs for `time` and returns how much `counter` increased on the node `label`.
 pub(crate) fn growth(
     cluster: &mut Simulation,
     label: &str,

@@ -54,7 +54,7 @@ const EACH: [&[&str]; 41] = [
     &["attack = { nodes = 'half', kind = 'unreachable', rate = 20 }"],
     &["attack = { nodes = 'all', kind = 'tamper', rate = 20 }"],
     &["attack = { nodes = 'all', kind = 'foreign_cluster', rate = 20 }"],
-    // The restarted node sends a Hello, which the attack reflects.
+    // Restart a node so that it sends a Hello for the attacker to reflect.
     &["attack = { nodes = 'all', kind = 'reflect', rate = 20 }", "restart = { nodes = 'node[1]' }"],
     &["pause = 'node[6]'"],
     &["kill = 'random(2)'"],
@@ -83,7 +83,7 @@ fn each_fault_has_an_effect_and_ends() {
             cluster.begin_fault(timed)
         };
         let ids: Vec<_> = texts.iter().map(begin).collect();
-        // Long enough for each node to query DNS.
+        // Run long enough for each node to query DNS.
         cluster.run_for(secs(100));
         for id in ids {
             assert!(cluster.end_fault(id) > 0, "{texts:?} did nothing");

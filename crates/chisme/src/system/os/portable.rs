@@ -8,7 +8,7 @@ use std::time::Duration;
 use socket2::SockRef;
 use tokio::net::UdpSocket;
 
-/// Unsupported: the node falls back to tokio's timer.
+/// A stub for platforms without timerfd support. The node uses tokio's timer instead.
 #[derive(Debug)]
 pub(crate) enum KernelTimer {}
 
@@ -26,7 +26,7 @@ impl KernelTimer {
     }
 }
 
-/// Unsupported: the node polls for address changes instead.
+/// A stub for platforms without netlink support. The node polls for address changes instead.
 #[derive(Debug)]
 pub(crate) enum AddressNotifications {}
 
@@ -44,7 +44,8 @@ impl AddressNotifications {
     }
 }
 
-/// Unsupported, so the node cannot tell a frozen process from a dead host.
+/// A stub for platforms without an ICMP error queue. On these platforms, the node cannot tell a
+/// frozen process from a dead host.
 pub(crate) enum IcmpErrors {}
 
 impl IcmpErrors {
@@ -60,8 +61,8 @@ impl IcmpErrors {
 /// Does nothing. On a link with a small MTU, the node probes for a smaller datagram size instead.
 pub(crate) fn allow_fragments(_socket: &SockRef<'_>) {}
 
-/// Returns an empty list because temporary IPv6 addresses cannot be detected here. The node may
-/// therefore advertise such an address and have to replace it later.
+/// Returns an empty list because temporary IPv6 addresses cannot be detected on this platform. The
+/// node may therefore advertise such an address and have to replace it later.
 pub(crate) fn temporary_addresses() -> Vec<IpAddr> {
     Vec::new()
 }

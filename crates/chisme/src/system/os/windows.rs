@@ -75,8 +75,9 @@ pub(crate) fn resolv_conf() -> Vec<u8> {
     text.into_bytes()
 }
 
-/// Detects the placeholders `fec0:0:0:ffff::1` to `::3`, which Windows lists for an adapter without
-/// an IPv6 name server. These site-local addresses are deprecated (RFC 3879).
+/// Returns whether `server` is one of the placeholders `fec0:0:0:ffff::1` to `::3`, which Windows
+/// lists for an adapter without an IPv6 name server. These site-local addresses are deprecated (RFC
+/// 3879).
 #[cfg(feature = "dns")]
 fn is_placeholder(server: &std::net::IpAddr) -> bool {
     matches!(server, std::net::IpAddr::V6(ip) if ip.segments()[..4] == [0xfec0, 0, 0, 0xffff])

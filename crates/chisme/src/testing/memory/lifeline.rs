@@ -25,8 +25,8 @@ impl AsyncRead for Lifeline {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let result = ready!(Pin::new(&mut self.stream).poll_read(cx, buffer));
-        // Always deliver data, because TCP would retransmit it. Withhold EOF if the peer cannot
-        // reach us, which leaves the connection half-open.
+        // Always deliver data, because TCP would retransmit it. If the peer cannot reach us,
+        // withhold EOF so that the connection stays half-open.
         if buffer.filled().len() > before || self.state.lock().connects(self.peer, self.local) {
             Poll::Ready(result)
         } else {

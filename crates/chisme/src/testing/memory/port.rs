@@ -17,7 +17,8 @@ use crate::net::transport::{Connecting, Connection, Listener, Received, Transpor
 use crate::system::BoxFuture;
 use crate::testing::host::Link;
 
-/// Per-port queue limits. Excess datagrams and connections are dropped.
+/// Each port queues at most `MAX_DATAGRAMS` datagrams and [`MAX_CONNECTIONS`] incoming connections.
+/// Any excess is dropped.
 const MAX_DATAGRAMS: usize = 1_024;
 const MAX_CONNECTIONS: usize = 128;
 
@@ -70,7 +71,7 @@ struct Port {
     datagrams: mpsc::Receiver<Datagram>,
     /// In-flight datagrams taken from `datagrams`, sorted by arrival time.
     in_flight: VecDeque<Datagram>,
-    /// The queue of incoming connections, until `listen` takes it.
+    /// The queue of incoming connections. `None` once `listen` has taken it.
     connections: Option<Backlog>,
 }
 

@@ -115,7 +115,8 @@ impl State {
         host.nodes.push(node);
     }
 
-    /// Closes all ports of a host and returns its running nodes.
+    /// Sets a host's power state, closes all its ports, and takes the abort handles of its running
+    /// nodes.
     pub(super) fn take_nodes(&mut self, ip: IpAddr, power: Power) -> Vec<AbortHandle> {
         let host = self.host(ip);
         host.power = power;

@@ -32,7 +32,8 @@ async fn leader_with_successor() -> (Lab, Leader, Candidacy) {
 
 #[tokio::test(start_paused = true)]
 async fn candidacy_is_elected_as_a_branch_of_a_select_loop() {
-    // Simulate a server loop that waits `idle` for each request, and takes `busy` to handle it.
+    // Simulate a server loop. `idle` is the time spent waiting for each request, and `busy` is the
+    // time spent handling it.
     for (idle, busy) in [(millis(5), millis(0)), (millis(1), secs(1))] {
         let candidacy = single_node().await.candidacy("job", 1).await.expect("valid arguments");
         let start = Instant::now();

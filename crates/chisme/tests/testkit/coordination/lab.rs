@@ -19,7 +19,8 @@ use crate::HOSTS;
 
 const STEP: Duration = millis(10);
 
-/// A worker stops this long before its deadline because timers round up to whole milliseconds.
+/// How long before its deadline a worker stops. The margin is needed because timers round up to
+/// whole milliseconds.
 const TIMER_SLACK: Duration = millis(2);
 
 pub(super) const KEYS: u8 = 16;
@@ -83,7 +84,8 @@ pub(super) enum End {
     Crash,
 }
 
-/// Checks for overlapping leaders and owners, from the application's point of view.
+/// Checks that the application never observes two leaders, or two owners of a key, at the same
+/// time.
 #[derive(Clone, Default)]
 struct Checker(Arc<Mutex<Observed>>);
 
@@ -339,7 +341,8 @@ pub(super) fn for_seeds<T: Ord>(few: u64, test: impl AsyncFn(u64) -> T) -> Vec<(
     results
 }
 
-/// Prints the median and worst of the sorted `times`, and asserts that the worst is within `limit`.
+/// Prints the median and maximum of `times`, and asserts that the maximum does not exceed `limit`.
+/// `times` must be sorted.
 #[track_caller]
 pub(super) fn expect_at_most(what: &str, times: &[(Duration, u64)], limit: Duration) {
     let (median, _) = times[times.len() / 2];

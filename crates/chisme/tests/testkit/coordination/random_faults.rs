@@ -80,7 +80,7 @@ impl Run {
         }
     }
 
-    /// Either adds a random fault to those already active or repairs some of the active faults.
+    /// Injects another random fault, or repairs some of the active faults.
     async fn disturb(&mut self) {
         let hosts = self.shuffled_hosts();
         let (hit, rest) = hosts.split_at(self.rng.random_range(1..=hosts.len() / 2));
@@ -140,7 +140,8 @@ fn random_faults_never_cause_two_leaders_or_owners() {
     assert!(terms.len() == 1 || total >= 3 * terms.len(), "only {total} terms");
 }
 
-/// All three candidates are isolated from each other and then every link but one heals.
+/// All three candidates are isolated from each other. Then all links are restored except the one
+/// between `b` and `c`.
 #[test]
 fn partition_that_heals_into_a_bridge_gives_one_leader() {
     for_seeds(2, async |seed| {

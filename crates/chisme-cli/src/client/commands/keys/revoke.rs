@@ -62,8 +62,8 @@ pub(crate) async fn revoke_others(
     let before = client.keys().await?;
     let others = pending_members(&before, KeyStep::Seal, &key, OnUnresponsive::Skipped);
     if !others.is_empty() {
-        // Don't send the key to these members, because anyone holding their current, possibly
-        // leaked key could read it.
+        // Don't send the key to these members. Their current key may have leaked, and anyone who
+        // has it could read the new key.
         bail!(
             "the {} has key {key}, but these members still send with a different key: {} (nothing was revoked. If all their cookie files have that cookie, retry in a few seconds. Otherwise, or if that does not help, give them the cookie and restart them)",
             kept.origin,

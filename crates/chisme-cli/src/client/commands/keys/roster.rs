@@ -34,8 +34,8 @@ impl Roster {
     /// Builds the initial roster. With `without_missing`, members that are not up are skipped.
     ///
     /// # Errors
-    /// Fails if the agent has not joined its cluster, because only its own keys would change.
-    /// `without_missing` disables this check.
+    /// Fails if the agent has not joined its cluster, because the command would then change only
+    /// this agent's keys. `without_missing` disables this check.
     pub(super) async fn read(client: &Client, without_missing: bool) -> anyhow::Result<Self> {
         let status = client.status().await?;
         let mut roster = Self {

@@ -32,7 +32,7 @@ const LOCKED_OUT_ADVICE: &str = "the other members use the new cookie now, so a 
 /// A key rotation in progress.
 struct Rotation {
     client: Client,
-    /// The id of the new key.
+    /// The ID of the new key.
     key: String,
     /// How long each step may take.
     timeout: Duration,
@@ -89,9 +89,9 @@ pub(crate) async fn rotate(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Detects an interrupted rotation in which other members switched keys but this agent did not, and
-/// returns the new key. Those members have retired this agent's key, so they would refuse its key
-/// changes.
+/// Returns the new key of an interrupted rotation, if other members switched to that key but this
+/// agent did not. Those members have retired this agent's current key, so they would refuse any key
+/// change sent with it.
 fn interrupted_switch<'a>(own_keys: &'a [KeyRow], members: &[MemberKeysRow]) -> Option<&'a str> {
     for own in own_keys.iter().filter(|own| own.role == KeyRole::Next.as_str()) {
         let mut reports = members.iter().filter_map(|member| member.keys.as_ref());

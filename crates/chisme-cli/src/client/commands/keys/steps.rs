@@ -87,8 +87,9 @@ pub(super) fn pending_members(
     found
 }
 
-/// Repeats the `Seal` step until the new cookie is saved or [`SAVE_TIMEOUT`] expires. Waits only
-/// for members that had saved the old cookie, since they would revert to it after a crash.
+/// Repeats the `Seal` step until the members have saved the new cookie or [`SAVE_TIMEOUT`] expires.
+/// Waits only for members that had saved the old cookie, since they would revert to it after a
+/// crash.
 ///
 /// Returns the members that have not saved the new cookie.
 pub(super) async fn seal_until_saved(

@@ -8,7 +8,7 @@ use crate::client::connection::Client;
 /// The maximum number of names in one message.
 const MAX_NAMES: usize = 10;
 
-/// The ending of the [`report_absent_members`] message after all old keys have been revoked.
+/// The `consequence` to pass to [`report_absent_members`] once all old keys have been revoked.
 pub(super) const NEED_COOKIE: &str = "need the new cookie to rejoin";
 
 /// Warns about members that hold the new cookie only in memory and would be locked out after a

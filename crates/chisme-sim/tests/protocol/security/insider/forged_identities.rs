@@ -207,7 +207,8 @@ fn invented_members_hide_no_crash() {
             }
         }
         let (ended, crashed) = (cluster.now(), crashed.expect("half way"));
-        // Detection takes 7 to 17 s, because the invented members use up most of the probes.
+        // Detecting the real crash takes 7 to 17 s, because most probes are wasted on the fake
+        // members.
         let until_known = secs(20) - (ended - crashed);
         cluster.expect_within(until_known, "all nodes report the real crash", |cluster| {
             let mut others = cluster.running().into_iter();
@@ -219,8 +220,8 @@ fn invented_members_hide_no_crash() {
     }
 }
 
-/// A faulty member sends thousands of invented members to a node that has just joined. They all
-/// point to a victim host outside the cluster.
+/// A faulty member announces thousands of fake members to a node that has just joined. Every fake
+/// member has the IP address of a victim host outside the cluster.
 #[test]
 fn newcomer_soon_forgets_invented_members() {
     const INVENTED: u16 = 6_500;

@@ -42,10 +42,11 @@ fn report_n4_incarnation(
 fn update_about_n4(cluster: &Simulation, incarnation: u8, state: &[u8]) -> Vec<u8> {
     let mut body = vec![0, 1, 6];
     body.extend_from_slice(b"n4@sim");
-    // 10.0.0.5, port 4747, and no IPv6 address.
+    // Encode n4's endpoints: the IPv4 address 10.0.0.5, port 4747, and no IPv6 address.
     body.extend_from_slice(&[1, 10, 0, 0, 5, 251, 139, 18, 0]);
     body.extend_from_slice(&cluster.session("n4").to_u64().to_be_bytes());
-    // The flags value 3 means that n4 has a record and accepts lifelines.
+    // Append the incarnation and the flags byte. A value of 3 means that n4 has a record and
+    // accepts lifelines.
     body.extend([incarnation, 3]);
     body.extend_from_slice(state);
     section(BODY, &body)

@@ -149,8 +149,8 @@ impl Forger {
     }
 }
 
-/// Returns the first 4 bytes of the name hash, followed by the XOR of the two halves of the
-/// session.
+/// Returns a member's short ID: the first 4 bytes of its name hash, followed by the XOR of the two
+/// halves of its session.
 fn short_id(session: u64, label: &str) -> Vec<u8> {
     let folded = (session ^ session >> 32).to_be_bytes();
     [&Sha256::digest(format!("{label}@sim"))[..4], &folded[4..]].concat()

@@ -75,8 +75,8 @@ fn views_recover_from_forged_datagrams() {
         cluster.run_for(millis(100));
         let alive = cluster.running();
         cluster.expect_complete_within(secs(300));
-        // A forged datagram may have changed a member's path. Wait until nodes retry the preferred
-        // address, which they do every 200 s.
+        // A forged datagram may have changed the address used to reach a member. Wait until nodes
+        // retry the preferred address, which they do every 200 s.
         cluster.run_for(secs(210));
         let since = cluster.now();
         cluster.run_for(secs(60));

@@ -32,7 +32,7 @@ fn record_requests_are_rate_limited() {
     let (mut cluster, mut forger, _) = cluster_with_forger(1);
     cluster.freeze("mad");
     let receiver = cluster.session("n0").to_u64().to_be_bytes();
-    // Request fragments of n4's large record: first once, then in a burst of 100 requests.
+    // Request fragments of n4's large record. Send a single request first, then a burst of 100.
     let ask = ask_for_n4(&cluster);
     let mut flood = |cluster: &mut Simulation, times: usize| {
         let from = cluster.recorded().len();
