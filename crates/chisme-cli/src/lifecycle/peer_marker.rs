@@ -28,11 +28,12 @@ impl PeerMarker {
     pub(super) async fn follow(mut self, cluster: Cluster) {
         let mut events = cluster.events();
         loop {
+            let state = cluster.health().state;
             let snapshot = cluster.snapshot();
-            let is_joining = cluster.health().state == NodeState::Joining;
-            if !is_joining {
+            if knows_its_peers(state, &snapshot) {
                 self.set(has_peers(&snapshot)).await;
             }
+            let is_joining = state == NodeState::Joining;
             tokio::select! {
                 event = events.next() => if event.is_none() {
                     return;
@@ -64,6 +65,17 @@ impl PeerMarker {
     }
 }
 
+/// Returns whether `snapshot` tells if the node has peers. Otherwise, the marker from the previous
+/// process still applies.
+fn knows_its_peers(state: NodeState, snapshot: &Snapshot) -> bool {
+    match state {
+        NodeState::Joining => false,
+        // A node that stops without having met another member may still have been joining.
+        NodeState::Stopped => snapshot.members().len() + snapshot.departed().len() > 1,
+        _ => true,
+    }
+}
+
 /// Returns whether there is another member that has not left. Members that are down are included,
 /// because they may only be unreachable and will try to reconnect.
 fn has_peers(snapshot: &Snapshot) -> bool {
@@ -76,6 +88,15 @@ mod tests {
     use chisme::Member;
 
     use super::*;
+
+    #[test]
+    fn stopping_before_joining_keeps_the_marker() {
+        let [mut local, mut peer] = ["a@h", "b@h"].map(|name| Member::started(name, 1));
+        local.state = MemberState::Left;
+        peer.state = MemberState::Left;
+        assert!(!knows_its_peers(NodeState::Stopped, &Snapshot::new(local.clone(), [])));
+        assert!(knows_its_peers(NodeState::Stopped, &Snapshot::new(local, [peer])));
+    }
 
     #[test]
     fn node_that_has_left_still_had_peers() {
