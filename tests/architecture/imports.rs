@@ -111,7 +111,9 @@ impl Tree {
     }
 
     fn add_child(&mut self, parent: &[String], child: &ItemMod, folder: &Path) {
-        if self.coverage.skips(&child.attrs) {
+        // A `#[path]` module is a test helper from outside the crate, so it uses only public API.
+        let is_external = child.attrs.iter().any(|attribute| attribute.path().is_ident("path"));
+        if is_external || self.coverage.skips(&child.attrs) {
             return;
         }
         let name = child.ident.to_string();

@@ -175,7 +175,10 @@ fn new_cookie_file_is_private_and_works() {
     let one = agent("n1@chisme.test", 1).no_seeds().start_ready();
     let two = agent("n2@chisme.test", 2).seeds(&[&loopback.at(1)]).start_ready();
     one.expect_view(&[&two.name]);
-    assert!(!one.log().contains("WARN"), "nothing to warn of: {}", one.log());
+    // A busy machine can pause the agent, which causes an unrelated warning.
+    let log = one.log();
+    let mut warnings = log.lines().filter(|line| line.contains("WARN"));
+    assert!(warnings.all(|line| line.contains("the process was paused")), "{log}");
 }
 
 #[test]

@@ -34,10 +34,10 @@ fn targets(program: &Api) -> BTreeMap<String, Value> {
 /// Runs a scraper and asserts that it discovers five agents and notices a crash. Returns the second
 /// agent's labels.
 ///
-/// The scraper is configured with a snippet from the book, found by searching for `way`. In
+/// The config is the first YAML snippet in the Prometheus guide that contains `sd_key`. In
 /// `arguments`, `DIR` expands to a temporary directory and `ADDR` to the listen address.
 #[track_caller]
-fn follow_agents(program: &Path, way: &str, arguments: &[&str]) -> Value {
+fn follow_agents(program: &Path, sd_key: &str, arguments: &[&str]) -> Value {
     let loopback = Loopback::new();
     let mut agents = agents(&loopback, 5);
     put(&agents[1], "/v1/tags", &json!({ "zone": "eu-1" }));
@@ -45,7 +45,7 @@ fn follow_agents(program: &Path, way: &str, arguments: &[&str]) -> Value {
     let guide = concat!(env!("CARGO_MANIFEST_DIR"), "/../chisme-book/src/how-to/prometheus.md");
     let guide = std::fs::read_to_string(guide).expect("the guide");
     let mut recipes = guide.split("```yaml\n").skip(1).filter_map(|text| text.split("```").next());
-    let recipe = recipes.find(|text| text.contains(way)).expect("a recipe");
+    let recipe = recipes.find(|text| text.contains(sd_key)).expect("a recipe");
     let recipe =
         recipe.replace("127.0.0.1:4780", &loopback.http(1).to_string()).replace("5s", "1s");
     let dir = TempDir::new().expect("create a temp dir");

@@ -78,7 +78,7 @@ pub(crate) fn raise_open_files() {
     }
 }
 
-/// Returns the path of a browser, if one is installed.
+/// Returns the path to Chromium or Chrome. Calls `cannot_run` if neither is installed.
 pub(crate) fn chromium() -> Option<PathBuf> {
     let found = ["chromium", "chromium-browser", "google-chrome"].into_iter().find_map(find);
     if found.is_none() {

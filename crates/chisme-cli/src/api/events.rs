@@ -16,10 +16,10 @@ pub(crate) struct EventLine {
     pub(crate) t: u64,
     /// The name of the agent's node.
     pub(crate) node: String,
-    /// `snapshot`, `ready`, `up`, `suspect`, `busy`, `recovered`, `down`, `left`, `updated`,
-    /// `unreachable`, `reachable`, `cut_off`, `reconnected`, `name_conflict`, `refused`,
-    /// `unreached`, `high_latency`, `rejected`, `lagged` or `stopped`. Later versions may add
-    /// others.
+    /// The event type. One of `snapshot`, `ready`, `up`, `suspect`, `busy`, `recovered`, `down`,
+    /// `left`, `updated`, `unreachable`, `reachable`, `cut_off`, `reconnected`, `name_conflict`,
+    /// `refused`, `unreached`, `high_latency`, `rejected`, `lagged` or `stopped`. Future versions
+    /// may add more.
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) event: EventKind,
     /// The member that the event concerns, if any.

@@ -16,8 +16,8 @@ pub(crate) struct NewKey {
     pub(crate) cookie: Option<CookieText>,
 }
 
-/// How members should use a key from now on: `accept` to accept it, `seal` to send with it, or
-/// `only` to send with it and reject all other keys.
+/// A key rotation step: `accept` (allow the key for incoming traffic), `seal` (also use it for
+/// outgoing traffic), or `only` (also reject all other keys).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "step", rename_all = "lowercase")]
 #[cfg_attr(test, derive(utoipa::ToSchema))]

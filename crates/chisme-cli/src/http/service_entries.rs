@@ -59,7 +59,7 @@ pub(super) fn all<'a>(instances: &[&'a Instance]) -> Vec<Entry<'a>> {
     entries
 }
 
-/// Returns the nearest of the instances that the Consul API reports as passing.
+/// Returns the nearest passing instances, as reported by the Consul API.
 pub(super) fn passing<'a>(instances: &[&'a Instance], preference: &Preference) -> Vec<Entry<'a>> {
     // The first call to `best` drops suspect and unreachable instances, unless they make up too
     // large a fraction of the service. `Warning` instances must count toward the total, so remove

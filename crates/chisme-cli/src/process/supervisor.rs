@@ -40,8 +40,8 @@ pub(crate) const FORWARDED_SIGNALS: [Signal; 6] =
 /// The signals that ask the program to exit.
 pub(crate) const TERMINATING_SIGNALS: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
 
-/// The grace period before SIGKILL is sent. It applies to a service's program if `chisme run` is
-/// killed, and to any processes that the program leaves behind.
+/// How long to wait before sending SIGKILL. Used when cleaning up orphaned processes, and when
+/// stopping a service after `chisme run` has been killed.
 pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An exit status above this value means that the program was killed by a signal.

@@ -103,8 +103,8 @@ impl Candidacy {
             self.role.forget_votes();
         }
         if is_answer(&body.message) {
-            // Ignore an answer based on a shorter lease, because its promise would expire too
-            // early.
+            // Ignore replies that assume a shorter lease than ours, since the voter's promise would
+            // expire too early.
             if body.lease < self.lease {
                 return;
             }

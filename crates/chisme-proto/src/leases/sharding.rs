@@ -117,8 +117,8 @@ impl Sharding {
         self.renew_until = round.command_expiry();
     }
 
-    /// Creates a claim when the instance starts accepting requests. Releases the claim when the
-    /// instance stops accepting them.
+    /// Holds a claim while the instance is registered, accepts requests and has a nonzero weight.
+    /// Otherwise, releases the claim.
     pub(super) fn update_claim(&mut self, record: &Record, round: &mut Round<'_>) {
         let Some(service) = record.services.get(&self.instance) else {
             return self.release_claim(round);

@@ -165,7 +165,7 @@ impl World {
         }
     }
 
-    /// Notifies the observers of a datagram that was sent but reaches no machine.
+    /// Notifies observers that a datagram was sent but will not be delivered.
     fn lose(&mut self, index: usize, datagram: &Datagram) {
         self.notify(|observer, world| {
             let bytes = datagram.bytes.as_slice();

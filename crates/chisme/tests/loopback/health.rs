@@ -19,9 +19,9 @@ async fn with_default_timeouts(name: &str) -> Cluster {
 #[tokio::test]
 async fn refused_or_stopped_node_is_never_ready() {
     let (a, b) = (started("a@h").await, started("b@h").await);
-    // Sleep to ensure that the impostor's session is newer than `a`'s, since sessions created in
-    // the same millisecond are ordered randomly. If its session were older, the impostor would not
-    // be refused but told that a newer session exists.
+    // Sleep so that the impostor's session is newer than `a`'s; sessions created in the same
+    // millisecond are ordered randomly. With an older session, the impostor would be told about the
+    // newer one instead of being refused.
     tokio::time::sleep(Duration::from_millis(2)).await;
     let impostor = started("a@h").await;
     assert!(a.is_ready(), "a node without seeds is the first one");
