@@ -25,10 +25,6 @@ use super::desired::record::FAILURE_KEY;
 /// from a peer.
 const RECONNECT_GRACE: Duration = Duration::from_secs(10);
 
-/// How long to cache a listing that includes down members. Such a listing must be rebuilt regularly
-/// to drop members whose retention period has ended.
-const LISTING_LIFETIME: Duration = Duration::from_secs(1);
-
 /// How long the services of down members stay in the catalog.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Retention {
@@ -64,6 +60,8 @@ pub(crate) struct Listing {
     /// False if the agent has restarted and is still waiting to meet its former peers. The listed
     /// instances are valid, but there may be more.
     pub(crate) is_complete: bool,
+    /// The time until a retention period ends, which changes the listing without any event.
+    pub(crate) expires_in: Option<Duration>,
 }
 
 impl Listing {
@@ -124,7 +122,7 @@ struct Cached {
     /// The snapshot with the retained down members added. `None` if there are none, in which case
     /// the source snapshot is served unchanged.
     listing: Option<Arc<Snapshot>>,
-    made: SystemTime,
+    expiry: Option<SystemTime>,
 }
 
 /// A member's record, paired with a copy in which every service is marked as failing.
@@ -185,7 +183,8 @@ impl Catalog {
         let has_met_nobody = snapshot.live() == 1 && snapshot.departed().is_empty();
         let misses_peers = self.retention.had_peers && is_recent && has_met_nobody;
         let snapshot = history.listing(snapshot, self.retention, now);
-        Ok(Listing { snapshot, is_complete: !misses_peers })
+        let expires_in = history.expiry().map(|expiry| elapsed(now, expiry));
+        Ok(Listing { snapshot, is_complete: !misses_peers, expires_in })
     }
 }
 
@@ -215,20 +214,44 @@ impl History {
     ) -> Arc<Snapshot> {
         if let Some(cached) = &self.cached
             && cached.source.ptr_eq(&Arc::downgrade(&snapshot))
-            && elapsed(cached.made, now) < LISTING_LIFETIME
+            && cached.expiry.is_none_or(|expiry| now < expiry)
         {
             return cached.listing.clone().unwrap_or(snapshot);
         }
         let previous = self.cached.take().and_then(|cached| cached.listing);
         let down = self.retained_members(&snapshot, retention, now);
+        let expiry = self.next_expiry(&down, retention, now);
         let mut listing = None;
         if !down.is_empty() {
             let previous = previous.as_ref().unwrap_or(&snapshot);
             listing = Some(Arc::new(snapshot.with_listed(down, previous)));
         }
         let source = Arc::downgrade(&snapshot);
-        self.cached = Some(Cached { source, listing: listing.clone(), made: now });
+        self.cached = Some(Cached { source, listing: listing.clone(), expiry });
         listing.unwrap_or(snapshot)
+    }
+
+    /// Returns the time at which the latest listing becomes outdated.
+    fn expiry(&self) -> Option<SystemTime> {
+        self.cached.as_ref()?.expiry
+    }
+
+    /// Returns the next time at which the visibility of a retained member may change.
+    fn next_expiry(
+        &self,
+        retained: &[Member],
+        retention: Retention,
+        now: SystemTime,
+    ) -> Option<SystemTime> {
+        let mut deadlines = Vec::new();
+        for member in retained {
+            deadlines.extend(member.since.checked_add(retention.down_retention));
+        }
+        if let Some(isolation) = self.isolation {
+            deadlines.extend(isolation.start.checked_add(retention.stale_timeout));
+            deadlines.extend(isolation.end.map(|end| end + RECONNECT_GRACE));
+        }
+        deadlines.into_iter().filter(|deadline| *deadline > now).min()
     }
 
     /// Returns the down members that stay in the catalog, with the records to list for them.
@@ -334,7 +357,7 @@ mod tests {
         known.record = Record::default().with_service(draining).into();
         unknown.is_record_known = false;
         let snapshot = Arc::new(Snapshot::new(me, [known, unknown]));
-        let listing = Listing { snapshot, is_complete: true };
+        let listing = Listing { snapshot, is_complete: true, expires_in: None };
         assert_eq!(listing.clone().with_service("db").err(), Some(Unavailable::LacksRecords));
         assert!(listing.clone().with_service("web").is_ok() && listing.complete().is_ok());
     }
@@ -368,6 +391,19 @@ mod tests {
         let changed = Arc::new(Snapshot::new(snapshot.local().clone(), [down]));
         let third = history.listing(changed, RETENTION, start);
         assert_eq!(third.all_instances("web")[0].service.port, 81);
+    }
+
+    #[test]
+    fn listing_expires_at_the_end_of_each_retention_period() {
+        let (mut history, snapshot) = history();
+        let start = SystemTime::UNIX_EPOCH;
+        history.follow_state(NodeState::CutOff, start);
+        let mut now = start;
+        for period in [Some(RETENTION.stale_timeout), Some(RETENTION.down_retention), None] {
+            history.listing(Arc::clone(&snapshot), RETENTION, now);
+            assert_eq!(history.expiry(), period.map(|period| start + period));
+            now = history.expiry().unwrap_or(now);
+        }
     }
 
     fn status(

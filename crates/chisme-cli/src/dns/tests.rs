@@ -44,7 +44,7 @@ fn responder_of(ttl: u64, snapshot: Snapshot) -> Responder {
     let snapshot = Arc::new(snapshot);
     let ttl = Duration::from_secs(ttl);
     Responder::new(&Domain::default(), "dc1", ttl, Arc::new(Refusals::new()), move || {
-        Some(Listing { snapshot: Arc::clone(&snapshot), is_complete: true })
+        Some(Listing { snapshot: Arc::clone(&snapshot), is_complete: true, expires_in: None })
     })
 }
 
@@ -303,7 +303,7 @@ fn negative_response_for_a_name_of_many_labels_stays_within_512_bytes() {
     let snapshot = Arc::new(Snapshot::new(crowd(1).remove(0), []));
     let responder =
         Responder::new(&domain, "dc1", Duration::ZERO, Arc::new(Refusals::new()), move || {
-            Some(Listing { snapshot: Arc::clone(&snapshot), is_complete: true })
+            Some(Listing { snapshot: Arc::clone(&snapshot), is_complete: true, expires_in: None })
         });
     // Use 70 labels to defeat name compression, since hickory only remembers the first 64.
     let queried = format!("{}service.{domain}.", "a.".repeat(70));

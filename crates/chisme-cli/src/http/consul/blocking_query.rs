@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::response::{IntoResponse, Response};
 use chisme::{Change, Event, Events, Snapshot};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::parameters::ConsulQuery;
 use crate::agent::catalog::Unavailable;
@@ -69,6 +69,7 @@ pub(super) async fn wait_for_change(
         if let Some(name) = service {
             listing.check_known(name)?;
         }
+        let expires_in = listing.expires_in.unwrap_or(Duration::MAX);
         let snapshot = match service {
             // Fast path: a complete listing can answer any query.
             _ if listing.is_complete => listing.snapshot,
@@ -83,7 +84,8 @@ pub(super) async fn wait_for_change(
         }
         // Release the snapshot so that waiting requests do not keep old snapshots in memory.
         drop(snapshot);
-        match timeout_at(deadline, next_relevant(&mut events, service)).await {
+        let wait = expires_in.min(deadline.duration_since(Instant::now()));
+        match timeout(wait, next_relevant(&mut events, service)).await {
             Ok(None | Some(Event::Stopped(_))) => deadline = Instant::now(),
             Ok(Some(_)) => sleep(DEBOUNCE_INTERVAL).await,
             Err(_) => {}
