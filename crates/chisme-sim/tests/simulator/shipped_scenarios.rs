@@ -45,8 +45,8 @@ const HASHES: [(&str, u64, u64); 6] = [
     ("clock-step-back", 2, 0x674f_d22b_041e_1bac),
     ("dns-faults", 1, 0xf905_f665_d7a7_f32f),
     ("replay-after-restart", 1, 0x6a4f_4cb8_4670_882f),
-    ("split-half-heal", 2, 0x77f6_4a7d_1890_1565),
-    ("swizzle-clog", 1, 0x437f_3025_d4aa_39ca),
+    ("split-half-heal", 2, 0xfc8d_0850_e563_ba60),
+    ("swizzle-clog", 1, 0x41c6_ef6f_298f_2ed9),
 ];
 
 /// Returns the paths of the scenario files in the subdirectories of `simulations`, keyed by

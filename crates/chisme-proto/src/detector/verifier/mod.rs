@@ -317,9 +317,8 @@ impl Verifier {
         }
         let cause = match verification.state.next(evidence, cx) {
             Next::Stay => return,
-            Next::ProbeNow => {
-                verification.probes.due = cx.run_time();
-                return;
+            Next::CancelBackoff => {
+                return verification.probes.cancel_backoff(self.round_trips.timeout());
             }
             Next::Enter(state) => return self.enter(verification, member, state, cx),
             Next::Detected(reason) => {

@@ -1,5 +1,7 @@
 //! Retransmits a probe, both directly and through a rotating set of relays.
 
+use std::time::Duration;
+
 use rand::RngExt;
 
 use crate::ProbeId;
@@ -17,6 +19,7 @@ const COPIES_PER_PATH_SEARCH: u32 = 4;
 pub(super) struct Retransmission {
     pub(super) token: ProbeToken,
     pub(super) first_sent: RunTime,
+    last_sent: RunTime,
     pub(super) sent: u32,
     /// When the next transmission is due.
     pub(super) due: RunTime,
@@ -29,7 +32,24 @@ impl Retransmission {
     pub(super) fn new(cx: &mut Context<'_>) -> Self {
         let now = cx.run_time();
         let token = ProbeToken(cx.rng.random());
-        Self { token, first_sent: now, sent: 0, due: now, last_answer: None, last_relay: None }
+        Self {
+            token,
+            first_sent: now,
+            last_sent: now,
+            sent: 0,
+            due: now,
+            last_answer: None,
+            last_relay: None,
+        }
+    }
+
+    /// Cancels the backoff, so that the next transmission is due `timeout` after the last one.
+    ///
+    /// Retransmitting any sooner would involve relays while the answer is still on its way. When a
+    /// partition heals, every node would then pick the first member that it hears from as its
+    /// relay, and flood it (see the `split-sizes` scenario).
+    pub(super) fn cancel_backoff(&mut self, timeout: Duration) {
+        self.due = self.due.min(self.last_sent + timeout);
     }
 
     /// Returns a transmission mode that watches for an ICMP refusal, if a refusal can be trusted.
@@ -53,6 +73,7 @@ impl Retransmission {
         if self.sent == 0 {
             self.first_sent = cx.run_time();
         }
+        self.last_sent = cx.run_time();
         self.sent += 1;
         match transmission {
             Transmission::WithDigest => cx.counters.probes_sent += 1,

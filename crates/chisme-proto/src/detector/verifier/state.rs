@@ -97,8 +97,8 @@ pub(crate) enum Evidence {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Next {
     Stay,
-    /// Stay in the current state, but probe immediately.
-    ProbeNow,
+    /// Stay in the current state, but probe again as soon as the last probe has timed out.
+    CancelBackoff,
     Enter(State),
     /// The member is down, and this node detected the failure itself.
     Detected(DownReason),
@@ -208,7 +208,7 @@ impl State {
 
             // Transitions for a down member that may have recovered.
             (Idle, SignOfLife) => Returning,
-            (Returning, SignOfLife) => return Next::ProbeNow,
+            (Returning, SignOfLife) => return Next::CancelBackoff,
             (Returning, Timeout) => Idle,
 
             _ => return Next::Stay,

@@ -102,6 +102,25 @@ fn member_refutes_a_false_down() {
 }
 
 #[test]
+fn burst_from_a_down_member_causes_one_probe_and_no_relays() {
+    let mut net = Network::joined(4);
+    net.kill(2);
+    net.run_for(secs(20));
+    assert_eq!(net.state(1, 2), MemberState::Down);
+
+    let since = net.sent.len();
+    for _ in 0..10 {
+        net.report((2, 1), 3, Status::new(MemberState::Alive, 0));
+        net.run_for(millis(1));
+    }
+
+    let sent = &net.sent[since..];
+    let probes = sent.iter().filter(|datagram| datagram.is(Kind::Probe) && datagram.to == addr(2));
+    assert_eq!(probes.count(), 1);
+    assert!(!sent.iter().any(|datagram| datagram.is(Kind::Relay)));
+}
+
+#[test]
 fn member_falsely_reported_left_starts_a_new_session() {
     let mut net = Network::joined(4);
     net.report((3, 1), 2, Status::new(MemberState::Left, 0));
