@@ -10,7 +10,10 @@ use crate::wire::{ContentId, Origin};
 use crate::{Instant, Usage};
 
 /// How long entries are kept. Older entries are evicted on the next insertion.
-const RETENTION: Duration = Duration::from_secs(60);
+///
+/// Readers must get their messages after a partition of up to 60 s, and the merge that follows may
+/// take another 60 s.
+const RETENTION: Duration = Duration::from_secs(120);
 
 /// The estimated memory overhead per entry, in bytes.
 const ENTRY_OVERHEAD: usize = 64;
@@ -100,9 +103,9 @@ mod tests {
     }
 
     #[test]
-    fn insertion_evicts_entries_older_than_a_minute() {
+    fn insertion_evicts_entries_older_than_two_minutes() {
         let mut log = Log::default();
-        for (number, millis) in [(2, 0), (3, 1), (6, 60_000)] {
+        for (number, millis) in [(2, 0), (3, 1), (6, 120_000)] {
             add(&mut log, number, 10, millis);
         }
         assert_eq!(log.first_message_of(origin(), 1..=8), Some(3));

@@ -20,6 +20,9 @@ HOUR = 3600
 MONTH = 30 * 24 * HOUR
 # How long to wait for the effects of an instantaneous fault, in seconds.
 AFTERMATH = 3
+# Readers receive every message after a partition "shorter than 60 s". This leaves a second to
+# change the firewall rules.
+LONGEST_SINGLE_PARTITION = 59
 
 
 @dataclass(frozen=True)
@@ -114,7 +117,9 @@ async def partition(context: Context) -> None:
     minority, majority = context.split_nodes()
     if context.is_single:
         # Make the first partition long enough to exercise `partition_causes_missed`.
-        seconds = context.rng.uniform(20 if context.is_first else 3, 45)
+        seconds = context.rng.uniform(20 if context.is_first else 3, 70)
+        # Cap the duration, so that many partitions end just before the limit of `catch_up`.
+        seconds = min(seconds, LONGEST_SINGLE_PARTITION)
     else:
         seconds = context.rng.choice([3, 8, 20, 40, 75])
     links = _both_directions(itertools.product(minority, majority))

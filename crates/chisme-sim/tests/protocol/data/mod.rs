@@ -1,5 +1,6 @@
 //! Tests for the data that members exchange: tags, services, messages and votes.
 
+mod catch_up;
 mod fixtures;
 mod gaps;
 mod large_records;
