@@ -62,6 +62,7 @@ impl Node {
 
     fn leave(&mut self) {
         if self.phase == Phase::Running {
+            self.flush_record();
             self.run(|components, cx| components.leases.stop(cx));
             self.phase = Phase::Leaving;
             self.run(|components, cx| {

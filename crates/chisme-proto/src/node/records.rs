@@ -27,6 +27,14 @@ impl Node {
         self.components.anti_entropy.note_change(self.now);
     }
 
+    /// Immediately publishes any changes that are being debounced.
+    pub(super) fn flush_record(&mut self) {
+        if self.timers.at(Timer::Record).is_some() {
+            self.timers.clear(Timer::Record);
+            self.publish_record();
+        }
+    }
+
     /// Emits an `Updated` event for this node.
     pub(super) fn emit_own_changes(&mut self, changes: Vec<Change>) {
         self.emit_events([Event::Updated(self.local(), changes)]);

@@ -10,6 +10,10 @@ use chisme_sim::{FaultId, Simulation, few_seeds, millis, secs, seeds};
 
 use super::fixtures::{known_after, merge, read_since, texts};
 
+/// An upper bound for the time that a new node needs to meet the members. The wait for a record
+/// starts only then.
+const JOIN_TIME: Duration = millis(50);
+
 fn tagged(value: &str) -> Record {
     Record::default().with_tags([("zone", value)].into())
 }
@@ -96,9 +100,9 @@ fn member_appears_after_record_fetch_times_out() {
     let mut cluster = cluster_with_records(3, 1);
     let since = cluster.now();
     let fault = start_member_with_blocked_record(&mut cluster);
-    cluster.run_for(secs(9));
+    cluster.run_for(secs(10) - millis(1));
     assert_eq!(cluster.member("n0", "far"), None);
-    cluster.run_for(secs(2));
+    cluster.run_for(JOIN_TIME);
     let member = cluster.member("n0", "far").expect("the member is listed");
     assert!(!member.is_record_known && member.record.is_empty());
     assert_eq!(cluster.counters("n0").records_timed_out, 1);
@@ -114,17 +118,37 @@ fn member_appears_after_record_fetch_times_out() {
 }
 
 #[test]
+fn wait_for_a_record_ends_after_60_s_while_other_records_arrive() {
+    let mut cluster = cluster_with_records(3, 1);
+    // The fault covers only the machines that are set up before it begins.
+    let newcomers = ["a", "b", "c", "d", "e", "f"];
+    for label in newcomers {
+        cluster.setup(label).config.record = tagged("small");
+    }
+    start_member_with_blocked_record(&mut cluster);
+    // Each newcomer's record restarts the 10 s timeout. The last record arrives after 54 s.
+    for label in newcomers {
+        cluster.run_for(secs(9));
+        cluster.start(label);
+    }
+    cluster.run_for(secs(6) - millis(1));
+    assert_eq!(cluster.member("n0", "far"), None);
+    cluster.run_for(JOIN_TIME);
+    assert!(!cluster.member("n0", "far").expect("the member is listed").is_record_known);
+}
+
+#[test]
 fn node_becomes_ready_after_record_fetch_times_out() {
     let mut cluster = cluster_with_records(3, 1);
     cluster.setup("late");
     start_member_with_blocked_record(&mut cluster);
     cluster.run_for(secs(15));
     cluster.start("late");
-    cluster.run_for(secs(9));
+    cluster.run_for(secs(10) - millis(1));
     let connectivity = cluster.connectivity("late");
     assert_eq!(connectivity.state, NodeState::Joining);
     assert_eq!(connectivity.not_ready, Some(NotReady::Syncing));
-    cluster.expect_within(secs(2), "it is ready", |cluster| is_ready(cluster, "late"));
+    cluster.expect_within(JOIN_TIME, "it is ready", |cluster| is_ready(cluster, "late"));
     assert!(!cluster.member("late", "far").expect("the member is listed").is_record_known);
 }
 
@@ -213,22 +237,45 @@ fn missed_accompanies_an_up_event_delayed_by_the_record() {
 
 #[test]
 fn departed_member_keeps_its_record_for_the_retention_time() {
-    const RETENTION: Duration = secs(300);
+    const DEFAULT_RETENTION: Duration = secs(3_600);
     let builder = Simulation::builder().nodes(4).rng_seed(1).service(Service::new("web", 80));
-    let mut cluster =
-        builder.configure(|_, setup| setup.config.record_retention = RETENTION).formed();
+    let mut cluster = builder.formed();
     cluster.run_for(secs(10));
     cluster.kill("n2");
     cluster.leave("n3");
-    cluster.run_for(RETENTION - secs(1));
+    cluster.run_for(DEFAULT_RETENTION - millis(1));
     for (label, state) in [("n2", MemberState::Down), ("n3", MemberState::Left)] {
         let member = cluster.member("n0", label).expect("the member is remembered");
         assert_eq!((member.state, member.record.services.len()), (state, 1));
     }
-    cluster.run_for(secs(2));
+    // The retention time starts when `n0` detects the crash.
+    cluster.run_for(secs(1));
     for label in ["n2", "n3"] {
         let member = cluster.member("n0", label).expect("the member is remembered");
         assert!(member.record.is_empty() && !member.is_record_known, "{member:?}");
+    }
+}
+
+#[test]
+fn left_member_has_a_change_made_just_before_the_leave() {
+    // A node limits the rate of its updates, so a change that follows another change waits longest.
+    for changes in [1, 2] {
+        // With a constant latency, the leave cannot overtake an update that was sent before it.
+        let builder = Simulation::builder().nodes(3).rng_seed(1).latency(millis(1), millis(1));
+        let mut cluster = builder.formed();
+        cluster.run_for(secs(10));
+        for number in 1..=changes {
+            cluster.run_for(millis(51));
+            cluster.edit_record("n2", merge("change", &number.to_string()));
+        }
+        cluster.leave("n2");
+        cluster.run_for(secs(2));
+        for label in ["n0", "n1"] {
+            let mut events = cluster.events_of(label).iter();
+            let left = events.find(|(_, event)| matches!(event, Event::Left(_)));
+            let member = left.and_then(|(_, event)| event.member()).expect("n2 has left");
+            assert_eq!(member.record.tags.get("change"), Some(&*changes.to_string()), "{label}");
+        }
     }
 }
 
