@@ -7,6 +7,7 @@ mod members;
 mod memory;
 #[cfg(feature = "turmoil")]
 mod quota;
+mod readiness;
 #[cfg(feature = "turmoil")]
 mod turmoil_hosts;
 

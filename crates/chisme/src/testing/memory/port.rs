@@ -160,8 +160,14 @@ impl Transport for Port {
         Box::pin(async move {
             sleep(round_trip).await;
             let mut state = shared.lock();
-            let Destination::Port(inbox) = state.route(from.ip(), to) else {
-                return Err(io::ErrorKind::ConnectionRefused.into());
+            let inbox = match state.route(from.ip(), to) {
+                Destination::Port(inbox) => inbox,
+                Destination::ClosedPort if state.delivers(to.ip(), from.ip()) => {
+                    return Err(io::ErrorKind::ConnectionRefused.into());
+                }
+                Destination::ClosedPort | Destination::Lost => {
+                    return Err(io::ErrorKind::TimedOut.into());
+                }
             };
             // Size the buffer for what a lifeline carries: one length-prefixed datagram.
             let (ours, theirs) = tokio::io::duplex(2 * MAX_DATAGRAM);
