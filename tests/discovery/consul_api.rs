@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::fixtures::{agents, put};
-use crate::harness::http::{Api, Response};
+use crate::harness::http::{Api, Response, agent};
 use crate::harness::{Loopback, until};
 
 fn api(loopback: &Loopback) -> Api {
@@ -107,6 +107,35 @@ fn consul_client_waits_for_changes() {
     let [before, after] =
         [&first, &changed].map(|response| index(response).parse::<u64>().expect("a number"));
     assert!(after > before, "the index must grow");
+}
+
+#[test]
+fn blocking_query_returns_when_only_a_check_changes() {
+    let loopback = Loopback::new();
+    let (agent, _) = agent(&loopback, 1, &[]);
+    let api = Api::of(agent.dir());
+    let write = |path: &str, body: &str| assert_eq!(api.send("PUT", path, "", body).status, 200);
+    let web = json!({ "Name": "web", "Port": 80, "Check": { "TTL": "10m", "Status": "passing" } });
+    write("/v1/agent/service/register", &web.to_string());
+
+    for (number, path) in ["service/web", "checks/web", "state/any"].into_iter().enumerate() {
+        let path = format!("/v1/health/{path}");
+        let first = api.get(&path);
+        let started = Instant::now();
+        let changed = thread::spawn({
+            let (api, path) = (api.clone(), format!("{path}?index={}&wait=20s", index(&first)));
+            move || api.get(&path)
+        });
+        // Give the query time to block. The test also passes if the query arrives later.
+        thread::sleep(Duration::from_millis(300));
+        let note = format!("heartbeat-{number}");
+        write(&format!("/v1/agent/check/pass/service:web?note={note}"), "");
+
+        let changed = changed.join().expect("no panic");
+        assert!(started.elapsed() < Duration::from_secs(20), "{path} waited for its timeout");
+        assert!(changed.body.contains(&note), "{changed:?}");
+        assert_ne!(index(&changed), index(&first), "{path}");
+    }
 }
 
 /// This test needs a separate loopback address for each agent.

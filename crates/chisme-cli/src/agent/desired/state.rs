@@ -75,6 +75,11 @@ impl DesiredState {
         checks
     }
 
+    /// Returns the health and output of each of [`Self::checks`].
+    pub(crate) fn check_results(&self) -> Vec<(Health, &str)> {
+        self.checks().into_iter().map(|(_, check)| (check.result.health, check.output())).collect()
+    }
+
     /// Returns the checks that the agent has to run.
     pub(crate) fn probes(&self) -> Vec<Probe<'_>> {
         let mut probes = Vec::new();

@@ -41,6 +41,7 @@ pub(super) struct Task {
     pub(super) cluster: Cluster,
     /// Publishes the current state to the `Registry` handles.
     pub(super) state: watch::Sender<Arc<DesiredState>>,
+    pub(super) check_changes: watch::Sender<()>,
     pub(super) requests: mpsc::Receiver<Request>,
     pub(super) probes: Probes,
     pub(super) locations: Locations,
@@ -130,7 +131,11 @@ impl Task {
 
     fn commit(&mut self, state: DesiredState) {
         let state = Arc::new(state);
-        if state.revision() != self.current().revision() {
+        let previous = self.current();
+        let is_new_revision = state.revision() != previous.revision();
+        let have_checks_changed =
+            is_new_revision || state.check_results() != previous.check_results();
+        if is_new_revision {
             self.probes.run(state.probes());
             self.locations.follow(|| state.record());
             self.store.save(Arc::clone(&state));
@@ -138,5 +143,8 @@ impl Task {
         // Expose the state only after handing it to the store, because a reader may immediately
         // wait for this revision to be saved.
         self.state.send_replace(state);
+        if have_checks_changed {
+            self.check_changes.send_replace(());
+        }
     }
 }

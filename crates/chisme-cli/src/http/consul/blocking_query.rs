@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::response::{IntoResponse, Response};
 use chisme::{Change, Event, Events, Snapshot};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::parameters::ConsulQuery;
 use crate::agent::catalog::Unavailable;
@@ -28,6 +28,14 @@ const MAX_TIME: u64 = (1 << (53 - HASH_BITS)) - 1;
 
 /// The epoch for the timestamp in an index: 1 January 2025.
 const EPOCH: Duration = Duration::from_secs(1_735_689_600);
+
+/// The part of Consul's API that a query belongs to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Api {
+    Catalog,
+    /// The responses also list the checks that are registered on this agent.
+    Health,
+}
 
 /// Returns a hash of the response, truncated to fit in the low bits of an index.
 pub(super) fn index_of(answer: &impl Hash) -> u64 {
@@ -55,6 +63,7 @@ fn next_index(known: Option<u64>, hash: u64) -> u64 {
 /// produce. `service` is the name of the queried service, if any.
 pub(super) async fn wait_for_change(
     agent: &AgentState,
+    api: Api,
     query: &ConsulQuery,
     service: Option<&str>,
     index: impl Fn(&Snapshot) -> u64,
@@ -65,6 +74,7 @@ pub(super) async fn wait_for_change(
         // which is only the initial snapshot.
         let mut events = agent.cluster.events();
         events.next().await;
+        let mut check_changes = agent.registry.check_changes();
         let listing = agent.catalog.listing()?;
         if let Some(name) = service {
             listing.check_known(name)?;
@@ -85,10 +95,16 @@ pub(super) async fn wait_for_change(
         // Release the snapshot so that waiting requests do not keep old snapshots in memory.
         drop(snapshot);
         let wait = expires_in.min(deadline.duration_since(Instant::now()));
-        match timeout(wait, next_relevant(&mut events, service)).await {
-            Ok(None | Some(Event::Stopped(_))) => deadline = Instant::now(),
-            Ok(Some(_)) => sleep(DEBOUNCE_INTERVAL).await,
-            Err(_) => {}
+        tokio::select! {
+            event = next_relevant(&mut events, service) => match event {
+                None | Some(Event::Stopped(_)) => deadline = Instant::now(),
+                Some(_) => sleep(DEBOUNCE_INTERVAL).await,
+            },
+            // There is no cluster event if a check changes without affecting its service's status.
+            Ok(()) = check_changes.changed(), if api == Api::Health => {
+                sleep(DEBOUNCE_INTERVAL).await;
+            }
+            () = sleep(wait) => {}
         }
     }
 }
@@ -104,9 +120,8 @@ async fn next_relevant(events: &mut Events, service: Option<&str>) -> Option<Eve
 }
 
 fn is_relevant(event: &Event, service: &str) -> bool {
-    let Event::Updated(member, changes) = event else { return true };
-    // Local updates are always relevant because they may reflect a change to a registered check.
-    member.is_local || changes.iter().any(|change| may_affect(change, service))
+    let Event::Updated(_, changes) = event else { return true };
+    changes.iter().any(|change| may_affect(change, service))
 }
 
 fn may_affect(change: &Change, service: &str) -> bool {

@@ -8,7 +8,7 @@ use axum::response::Response;
 use chisme::{Instance, Snapshot};
 use serde_json::json;
 
-use super::blocking_query::{index_of, wait_for_change, with_index};
+use super::blocking_query::{Api, index_of, wait_for_change, with_index};
 use super::parameters::ConsulQuery;
 use super::rows::{CatalogRow, NodeRow, ServiceRow};
 use crate::agent::catalog;
@@ -31,7 +31,7 @@ pub(crate) async fn service_names(
     State(shared): State<HandlerState>,
     query: ConsulQuery,
 ) -> Answer {
-    let changed = wait_for_change(&shared.agent, &query, None, |snapshot| {
+    let changed = wait_for_change(&shared.agent, Api::Catalog, &query, None, |snapshot| {
         index_of(&tags_by_service(snapshot, &query))
     });
     let (index, snapshot) = changed.await?;
@@ -49,7 +49,7 @@ pub(crate) async fn service_instances(
     Path(name): Path<String>,
     query: ConsulQuery,
 ) -> Answer {
-    let changed = wait_for_change(&shared.agent, &query, Some(&name), |snapshot| {
+    let changed = wait_for_change(&shared.agent, Api::Catalog, &query, Some(&name), |snapshot| {
         index_of(&query.select(snapshot, Some(&name)))
     });
     let (index, snapshot) = changed.await?;
@@ -67,7 +67,7 @@ pub(crate) async fn datacenters(State(shared): State<HandlerState>) -> Json<[Str
 }
 
 pub(crate) async fn nodes(State(shared): State<HandlerState>, query: ConsulQuery) -> Answer {
-    let changed = wait_for_change(&shared.agent, &query, None, |snapshot| {
+    let changed = wait_for_change(&shared.agent, Api::Catalog, &query, None, |snapshot| {
         let mut indexes = Vec::new();
         for member in snapshot.members().iter().filter(|member| query.includes_member(member)) {
             let ips: Vec<_> = member.service_ips().collect();
@@ -95,7 +95,7 @@ pub(crate) async fn node(
     query: ConsulQuery,
 ) -> Answer {
     let cluster_name = &shared.agent.cluster_name;
-    let changed = wait_for_change(&shared.agent, &query, None, |snapshot| {
+    let changed = wait_for_change(&shared.agent, Api::Catalog, &query, None, |snapshot| {
         index_of(&node_with_services(snapshot, &name, cluster_name))
     });
     let (index, snapshot) = changed.await?;

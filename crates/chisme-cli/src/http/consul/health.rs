@@ -11,7 +11,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use chisme::{Instance, Member, Snapshot};
 
-use super::blocking_query::{index_of, wait_for_change, with_index};
+use super::blocking_query::{Api, index_of, wait_for_change, with_index};
 use super::check_status::CheckStatus;
 use super::parameters::ConsulQuery;
 use super::rows::{CheckRow, HealthRow};
@@ -56,8 +56,14 @@ pub(crate) async fn service(
     Path(name): Path<String>,
     query: ConsulQuery,
 ) -> Answer {
-    let changed = wait_for_change(&shared.agent, &query, Some(&name), |snapshot| {
-        index_of(&query.select(snapshot, Some(&name)))
+    let changed = wait_for_change(&shared.agent, Api::Health, &query, Some(&name), |snapshot| {
+        let entries = query.select(snapshot, Some(&name));
+        let registered = CheckRow::registered(&shared.agent);
+        let mut local_checks = Vec::new();
+        for entry in entries.iter().filter(|entry| entry.instance.member.is_local) {
+            local_checks.extend(checks_of(entry.instance, entry.exclusion, &registered));
+        }
+        index_of(&(entries, local_checks))
     });
     let (index, snapshot) = changed.await?;
     let entries = query.select(&snapshot, Some(&name));
@@ -117,12 +123,18 @@ async fn answer(shared: &HandlerState, query: ConsulQuery, selection: Selection)
     let name = selection.service.as_deref();
     // Hash the instances as well as the checks, because Traefik uses blocking queries on this
     // endpoint to detect changes to instances.
-    let changed = wait_for_change(&shared.agent, &query, name, |snapshot| {
+    let changed = wait_for_change(&shared.agent, Api::Health, &query, name, |snapshot| {
         let members = selection.members(snapshot, &query);
         let names: Vec<_> =
             members.iter().map(|&at| snapshot.members()[at].name.as_str()).collect();
         let entries = selection.entries(snapshot, &query, &members);
-        index_of(&(entries, names, CheckRow::registered(&shared.agent)))
+        let registered = CheckRow::registered(&shared.agent);
+        let mut local_checks = Vec::new();
+        for row in registered.iter().filter(|row| selection.includes_subject(row)) {
+            // A check with another status is not listed, but still hides its instance's check.
+            local_checks.push((&row.service_id, selection.includes(row).then_some(row)));
+        }
+        index_of(&(entries, names, local_checks))
     });
     let (index, snapshot) = changed.await?;
     let registered = CheckRow::registered(&shared.agent);
@@ -233,10 +245,18 @@ impl Selection {
     }
 
     fn includes(&self, row: &CheckRow) -> bool {
-        self.status.is_none_or(|status| row.status == status)
-            && self.node.as_ref().is_none_or(|node| row.node.eq_ignore_ascii_case(node))
-            && self.service.as_ref().is_none_or(|name| row.service_name.eq_ignore_ascii_case(name))
+        self.includes_subject(row) && self.status.is_none_or(|status| row.status == status)
     }
+
+    /// Returns whether the check's node and service are selected, whatever its status.
+    fn includes_subject(&self, row: &CheckRow) -> bool {
+        matches_filter(self.node.as_deref(), &row.node)
+            && matches_filter(self.service.as_deref(), &row.service_name)
+    }
+}
+
+fn matches_filter(filter: Option<&str>, name: &str) -> bool {
+    filter.is_none_or(|wanted| wanted.eq_ignore_ascii_case(name))
 }
 
 #[cfg(test)]
