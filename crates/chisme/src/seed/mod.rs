@@ -48,8 +48,8 @@ pub enum SeedError {
     /// The lookup timed out.
     #[error("no answer in time")]
     Timeout,
-    /// Only some entries of a list resolved. The node dials their addresses, but treats the list as
-    /// incomplete.
+    /// Only some entries of a list resolved. The node dials their addresses, and keeps the
+    /// addresses from earlier lookups until the whole list resolves.
     #[error("{cause}")]
     Partial {
         /// The addresses of the entries that resolved.

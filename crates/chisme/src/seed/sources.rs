@@ -312,6 +312,7 @@ impl Seeds {
         let result = result.and_then(|contacts| self.restrict(contacts));
         let mut states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
         let state = &mut states[n];
+        let is_partial = partial_failure.is_some();
         let last = match &result {
             Ok(contacts) => {
                 partial_failure.map_or(SeedOutcome::Found(contacts.len()), SeedOutcome::Failed)
@@ -324,10 +325,15 @@ impl Seeds {
         state.full_names = full_names;
         state.last = last;
         state.at = Some(now);
-        if let Ok(mut contacts) = result
-            && !contacts.is_empty()
-        {
+        let Ok(mut contacts) = result else { return };
+        contacts.truncate(MAX_SEEDS);
+        if is_partial {
+            // Any of the earlier contacts may belong to an entry that failed, so keep them all.
+            state.last_good.retain(|earlier| !contacts.contains(earlier));
+            contacts.append(&mut state.last_good);
             contacts.truncate(MAX_SEEDS);
+        }
+        if !contacts.is_empty() {
             state.last_good = contacts;
         }
     }

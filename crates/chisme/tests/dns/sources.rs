@@ -113,6 +113,27 @@ async fn file_is_reread_and_skips_bad_lines() {
 }
 
 #[tokio::test]
+async fn failing_entry_of_a_file_keeps_its_addresses() {
+    let server = NameServer::start().await;
+    server.set("x.test.", [ip("10.0.0.2")]).await;
+    let resolver = Resolver::new(ResolverSettings::with_nameservers(vec![server.addr()]));
+    let file = std::env::temp_dir().join(format!("chisme-partial-{}", std::process::id()));
+    let seeds = Seeds::new(vec![Box::new(FileSeeds::new(file.clone(), resolver))]);
+    let resolve = async |text: &str| {
+        std::fs::write(&file, text).expect("write the file");
+        seeds.resolve_all(SystemTime::now).await;
+        seeds.status().remove(0).contacts
+    };
+    let [fixed, named, added] = ["10.0.0.1:1", "10.0.0.2:2", "10.0.0.3:3"].map(addr);
+
+    assert_eq!(resolve("10.0.0.1:1 x.test:2").await, [fixed, named]);
+    assert_eq!(resolve("10.0.0.1:1 missing.test:2").await, [fixed, named]);
+    assert_eq!(resolve("10.0.0.1:1 missing.test:2 10.0.0.3:3").await, [fixed, added, named]);
+    assert_eq!(resolve("10.0.0.3:3").await, [added], "a complete answer replaces the list");
+    std::fs::remove_file(&file).expect("remove the file");
+}
+
+#[tokio::test]
 async fn seed_file_error_includes_the_path() {
     let dir = std::env::temp_dir();
     let resolver = Resolver::new(ResolverSettings::default());
