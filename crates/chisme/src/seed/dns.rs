@@ -87,7 +87,7 @@ impl Dns {
         records.truncate(MAX_TARGETS);
         let mut targets = Vec::new();
         for srv in records {
-            targets.push(Target { host: srv.target.to_utf8(), port: srv.port });
+            targets.push(Target { host: srv.target.to_ascii(), port: srv.port });
         }
         Ok(targets)
     }

@@ -73,6 +73,16 @@ async fn srv_targets_keep_order_and_ports() {
 }
 
 #[tokio::test]
+async fn srv_target_may_be_punycode() {
+    let _stopped = stop_clock();
+    let server = NameServer::start().await;
+    server.set("xn--bcher-kva.test.", [ip("10.0.0.1")]).await;
+    server.set("_x._udp.test.", [srv(0, 0, 7000, "xn--bcher-kva.test.")]).await;
+    let found = look_up(&asking(server.addr()), "_x._udp.test").await;
+    assert_eq!(found.expect("the lookup succeeds"), ["10.0.0.1:7000"]);
+}
+
+#[tokio::test]
 async fn unresolved_srv_target_is_skipped() {
     let server = NameServer::start().await;
     let resolver = asking(server.addr());
