@@ -24,14 +24,20 @@ fn full_member_table_is_reported_by_status() {
 #[test]
 fn member_above_its_limit_warns() {
     let loopback = Loopback::new();
-    let one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
+    let mut one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
     let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2));
     let two = two.args(&["--max-members", "1"]).start_ready();
     two.expect_view(&[&one.name]);
-    let three = Spec::named("n3").seeds(&[&loopback.at(1)]).bind(&loopback.at(3)).start_ready();
+    let mut three = Spec::named("n3").seeds(&[&loopback.at(1)]).bind(&loopback.at(3)).start_ready();
     two.expect_view(&[&one.name, &three.name]);
     two.expect_log(&["max_members"]);
     until("the member is counted", || two.counter("members_over_limit") == 1);
     let status = two.run(&["status"]).expect_success();
     assert!(status.contains("--max-members"), "{status}");
+
+    one.leave();
+    three.leave();
+    two.expect_view(&[]);
+    let problems = two.status()["problems"].to_string();
+    assert!(!problems.contains("--max-members"), "{problems}");
 }

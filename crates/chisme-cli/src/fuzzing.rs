@@ -147,6 +147,7 @@ async fn start_node(dir: &Path) -> Arc<AgentState> {
     let registry = Registry::start(cluster.clone(), DesiredState::default(), path, dialer);
     Arc::new(AgentState {
         dns_ttl: Duration::ZERO,
+        max_members: chisme_proto::DEFAULT_MAX_MEMBERS,
         catalog: Catalog::follow(&cluster, Retention::default()),
         metrics: Metrics::default(),
         registry: registry.expect("a thread"),

@@ -20,6 +20,9 @@ const MISMATCH_WINDOW: Duration = Duration::from_secs(60);
 const CUT_OFF_TEXT: &str =
     "members are missing, and no member answers this node: it may be cut off";
 
+const MEMBER_LIMIT_TEXT: &str =
+    "the cluster has reached --max-members: raise it to the same value on all nodes";
+
 /// Returns operator-facing descriptions of the agent's current problems.
 pub(super) fn problems(report: &StatusReport) -> Vec<String> {
     let mut problems = Vec::new();
@@ -39,13 +42,21 @@ pub(super) fn problems(report: &StatusReport) -> Vec<String> {
         }
         problems.push(text);
     }
-    if has_counted(report, "members_turned_away") || has_counted(report, "members_over_limit") {
-        problems.push(
-            "the cluster has more members than --max-members allows: raise it to the same value on all nodes"
-                .to_owned(),
-        );
-    }
     problems
+}
+
+/// Returns a problem description if the cluster has outgrown `max_members` and is still full.
+pub(super) fn member_limit(
+    snapshot: &Snapshot,
+    report: &StatusReport,
+    max_members: usize,
+) -> Option<String> {
+    let was_exceeded =
+        has_counted(report, "members_turned_away") || has_counted(report, "members_over_limit");
+    if !was_exceeded || snapshot.others().count() < max_members {
+        return None;
+    }
+    Some(MEMBER_LIMIT_TEXT.to_owned())
 }
 
 /// Returns a problem description if the tags and services of any live member are unknown.

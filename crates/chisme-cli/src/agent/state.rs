@@ -29,6 +29,8 @@ pub(crate) struct AgentState {
     pub(crate) started: Instant,
     /// The `--dns-ttl` setting.
     pub(crate) dns_ttl: Duration,
+    /// The `--max-members` setting.
+    pub(crate) max_members: usize,
     /// The cluster's services, as served by DNS and the API.
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) metrics: Metrics,
@@ -191,6 +193,7 @@ impl AgentState {
             counters,
         };
         report.problems = notices::problems(&report);
+        report.problems.extend(notices::member_limit(&snapshot, &report, self.max_members));
         report.problems.extend(notices::unknown_records(&snapshot, &report));
         report.problems.extend(self.registry.problems());
         report.problems.extend(self.cookie_problems.lock().clone());

@@ -147,6 +147,7 @@ async fn run_node(
     let origins = Origins::of(&settings, &cookie_state, &cluster, &BTreeMap::new()).await;
     let state = Arc::new(AgentState {
         dns_ttl: settings.args.dns_ttl,
+        max_members: settings.args.max_members.unwrap_or(chisme_proto::DEFAULT_MAX_MEMBERS),
         catalog: Catalog::follow(&cluster, retention),
         metrics,
         registry: registry.clone(),
