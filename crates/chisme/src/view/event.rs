@@ -100,6 +100,6 @@ mod tests {
         assert_eq!(first_after(1_024, 0), Event::CutOff);
         assert_eq!(first_after(1_025, 0), Event::Lagged(1_025));
         assert_eq!(first_after(32, 1 << 20), Event::CutOff);
-        assert_eq!(first_after(40, 1 << 20), Event::Lagged(40));
+        assert_eq!(first_after(33, 1 << 20), Event::Lagged(33));
     }
 }

@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use chisme::seed::SeedCadence;
 use chisme::seed::{ResolverSettings, SeedError, SeedOutcome};
-use chisme::{Cluster, Cookie};
+use chisme::{Cluster, Cookie, NotReady};
+use hickory_server::proto::op::ResponseCode;
+use hickory_server::proto::rr::RecordType;
 
 use crate::DEADLINE;
-use crate::name_server::{NameServer, ip, srv};
+use crate::name_server::{Fault, NameServer, ip, srv};
 
 async fn node(name: &str, bind: &str, seed: &str, server: &NameServer) -> Cluster {
     Cluster::builder(name)
@@ -158,11 +160,65 @@ async fn require_seeds_delays_bootstrap_until_dns_lists_the_node() {
         tokio::task::yield_now().await;
     }
     assert_eq!(strict.status().await.expect("runs").seeds[0].full_names, [format!("{seed}.")]);
-    assert_eq!(strict.readiness(), Err(chisme::NotReady::SeedsUnresolved));
+    assert_eq!(strict.readiness(), Err(NotReady::SeedsUnresolved));
 
     server.set("a.pods.test.", [ip("127.0.0.1")]).await;
     server.set("_chisme._udp.pods.test.", [srv(0, 0, port(&strict), "a.pods.test.")]).await;
     tokio::time::timeout(DEADLINE, until(&|| strict.is_ready()))
         .await
         .expect("the node becomes ready");
+}
+
+/// Waits until the latest lookup of each node has failed with an error that `is_expected` accepts.
+async fn all_lookups_fail(nodes: &[Cluster], is_expected: fn(&SeedError) -> bool) {
+    let mut polls = tokio::time::interval(Duration::from_millis(20));
+    let failed = async {
+        for node in nodes {
+            loop {
+                let status = node.status().await.expect("the node is running");
+                match &status.seeds[0].last {
+                    SeedOutcome::Failed(error) if is_expected(error) => break,
+                    _ => polls.tick().await,
+                };
+            }
+        }
+    };
+    tokio::time::timeout(DEADLINE, failed).await.expect("the lookups fail");
+}
+
+#[tokio::test]
+async fn dns_timeout_or_server_failure_keeps_a_node_unready() {
+    let server = NameServer::start().await;
+    let seed = "_chisme._udp.pods.test.";
+    let server_failure = Some(Fault::Code(ResponseCode::ServFail));
+    server.fail(seed, RecordType::SRV, server_failure);
+    let mut cadence = SeedCadence::default();
+    cadence.alone_min = Duration::from_millis(100);
+    cadence.alone_max = cadence.alone_min;
+    let mut nodes = Vec::new();
+    for (name, require_seeds) in [("lenient@h", false), ("strict@h", true)] {
+        let builder = Cluster::builder(name)
+            .cookie(Cookie::new("a cookie for these tests").expect("long enough"))
+            .bind(([127, 0, 0, 1], 0).into())
+            .seed(seed)
+            .seed_cadence(cadence.clone())
+            .require_seeds(require_seeds)
+            .resolver(ResolverSettings::with_nameservers(vec![server.addr()]));
+        nodes.push(builder.start().await.expect("start the node"));
+    }
+    all_lookups_fail(&nodes, |error| matches!(error, SeedError::ServerFailure(_))).await;
+    server.fail(seed, RecordType::SRV, Some(Fault::Silence));
+    all_lookups_fail(&nodes, |error| *error == SeedError::Timeout).await;
+    // Lookups do not overlap, so one more result proves that the nodes have handled both errors.
+    server.fail(seed, RecordType::SRV, server_failure);
+    all_lookups_fail(&nodes, |error| matches!(error, SeedError::ServerFailure(_))).await;
+    for node in &nodes {
+        assert_eq!(node.readiness(), Err(NotReady::SeedsUnresolved));
+    }
+
+    server.set("here.pods.test.", [ip("127.0.0.1")]).await;
+    server.set(seed, nodes.iter().map(|node| srv(0, 0, port(node), "here.pods.test."))).await;
+    server.fail(seed, RecordType::SRV, None);
+    all_see(&[&nodes[0], &nodes[1]]).await;
+    assert!(nodes.iter().all(Cluster::is_ready));
 }

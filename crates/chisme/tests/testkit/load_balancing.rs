@@ -1,7 +1,7 @@
 //! Tests instance selection under network faults.
 
 use chisme::testing::Network;
-use chisme::{Cluster, Service, select};
+use chisme::{Cluster, Service, ServiceStatus, select};
 use chisme_sim::{millis, secs, seeds};
 use tokio::time::sleep;
 
@@ -61,9 +61,16 @@ async fn unreachable_instance_gets_no_requests_and_keeps_its_keys() {
     assert_eq!(hosts(&nodes[1]), "abcde");
     assert_eq!(owners(&nodes[0]), before);
 
+    // While `b` drains, exactly half of the running instances are unreachable.
+    network.partition(&["a"], &["d"]);
+    nodes[1].set_status("web", ServiceStatus::Draining).await.expect("set the status");
+    sleep(secs(20)).await;
+    assert_eq!(hosts(&nodes[0]), "ac");
+    nodes[1].set_status("web", ServiceStatus::Running).await.expect("set the status");
+
     // When three of the five instances are unreachable, the problem is probably on the caller's
     // side, so `instances` returns all five again.
-    network.partition(&["a"], &["c", "d"]);
+    network.partition(&["a"], &["c"]);
     sleep(secs(20)).await;
     assert_eq!(hosts(&nodes[0]), "abcde");
 }

@@ -199,6 +199,23 @@ fn growing_record_evicts_the_newest_record() {
 }
 
 #[test]
+fn records_may_grow_to_a_quarter_over_the_memory_limit() {
+    let size = |services| {
+        let record = host_record(1, services);
+        record.memory_size() + record.encoded_len()
+    };
+    let room = 3 * size(50) * 5 / 4 - 2 * size(50);
+    let too_many = (50..100).find(|services| size(*services) > room).expect("100 are too many");
+    let mut cluster = cluster_at_memory_limit(1);
+    cluster.edit_record("n1", RecordEdit::Replace(host_record(1, too_many - 1)));
+    known_after(&mut cluster, "n1", secs(1));
+    assert_eq!(unknown_to_n0(&cluster), ["n4@sim", "n5@sim"]);
+    cluster.edit_record("n1", RecordEdit::Replace(host_record(1, too_many)));
+    known_after(&mut cluster, "n1", secs(1));
+    assert_eq!(unknown_to_n0(&cluster), ["n3@sim", "n4@sim", "n5@sim"]);
+}
+
+#[test]
 fn refused_records_cause_little_traffic() {
     let mut cluster = cluster_at_memory_limit(1);
     cluster.run_for(secs(60));

@@ -5,7 +5,7 @@ use chisme_proto::{
     CandidacyCommand, CandidacyId, ClaimId, Command, Goal, Grant, Instant, LeaseTime, OwnClaim,
     Right, Service, Term,
 };
-use chisme_sim::{Simulation, few_seeds, millis};
+use chisme_sim::{Simulation, few_seeds, millis, secs};
 
 const ID: CandidacyId = CandidacyId(1);
 const NODES: [&str; 3] = ["n0", "n1", "n2"];
@@ -88,6 +88,52 @@ fn term_increases_despite_clock_skew() {
         setup.clock_offset = [0, 3_600, -3_600][number];
     });
     builder.check(few_seeds(3, 50), replace_frozen_leaders);
+}
+
+/// Enters all nodes in the election, and returns the first term as soon as it begins.
+fn elect(cluster: &mut Simulation, lease: LeaseTime) -> Term {
+    for label in NODES {
+        let begin = CandidacyCommand::Begin { goal: Goal::Lead("job".to_owned()), bound: 3, lease };
+        cluster.command(label, Command::Candidacy(ID, begin));
+    }
+    let since = cluster.now();
+    while cluster.now() - since < 2 * lease.length() {
+        for label in NODES {
+            cluster.command(label, Command::Candidacy(ID, CandidacyCommand::Campaign));
+        }
+        cluster.run_until(lease.command_interval(), |cluster| leading_term(cluster).is_some());
+        if let Some(term) = leading_term(cluster) {
+            return term;
+        }
+    }
+    cluster.fail("a leader")
+}
+
+fn leading_term(cluster: &Simulation) -> Option<Term> {
+    NODES.iter().find_map(|label| term_of(cluster, label))
+}
+
+/// All voters restart just as a term begins, so no voter remembers the term and only the wall clock
+/// orders the two leaders.
+#[test]
+fn term_increases_without_a_common_voter_if_clocks_differ_by_a_third_of_the_lease() {
+    for skew in [1, 20] {
+        let lease = LeaseTime::new(3 * secs(skew)).expect("a valid lease");
+        Simulation::builder().check(few_seeds(3, 20), |cluster| {
+            let old = elect(cluster, lease);
+            for label in NODES {
+                cluster.kill(label);
+            }
+            for label in NODES {
+                cluster.setup(label).clock_offset = -skew.cast_signed();
+                cluster.start(label);
+            }
+            let new = elect(cluster, lease);
+            if new <= old {
+                cluster.fail(&format!("that term {new} is higher than term {old}"));
+            }
+        });
+    }
 }
 
 /// Returns all the claims that a node knows about, along with the node's own claim. Returns `None`

@@ -1,6 +1,7 @@
 //! Tests that subscribers get `Missed` exactly when their node cannot prove that it has every
 //! message.
 
+use chisme_proto::{Instant, NodeState};
 use chisme_sim::{Simulation, few_seeds, millis, secs};
 
 use super::fixtures::{read_since, settled, stream, texts};
@@ -28,6 +29,25 @@ fn graceful_restarts_cause_no_missed() {
             assert_eq!(texts(&cluster, "n0").len(), 200, "{nodes} nodes, seed {seed}");
             assert_eq!(cluster.missed(), 0, "{nodes} nodes, seed {seed}");
         }
+    }
+}
+
+#[test]
+fn graceful_restart_5_s_after_the_reader_joins_causes_no_missed() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = settled(4, seed);
+        cluster.publish("n2", "cache", "before the join");
+        cluster.run_for(secs(1));
+        cluster.start("new");
+        cluster.expect_within(secs(5), "it has joined", |cluster| {
+            cluster.connectivity("new").state == NodeState::Joined
+        });
+        cluster.run_for(secs(5));
+        let since = cluster.now();
+        restart_gracefully(&mut cluster, "n2");
+        cluster.publish("n2", "cache", "after the restart");
+        cluster.run_for(secs(20));
+        assert_eq!(read_since(&cluster, "new", since), ["after the restart"], "seed {seed}");
     }
 }
 
@@ -64,6 +84,35 @@ fn isolated_reader_gets_missed_promptly() {
         cluster.isolate("n2");
         cluster.run_for(secs(4));
         assert_eq!(read_since(&cluster, "n2", since), ["missed"], "seed {seed}");
+    }
+}
+
+#[test]
+fn partition_of_15_s_causes_missed_on_both_sides_and_again_when_it_heals() {
+    for (nodes, inside) in [(2, 1), (9, 1), (9, 4), (32, 16)] {
+        for seed in few_seeds(1, 5) {
+            let mut cluster = settled(nodes, seed);
+            let all = cluster.running();
+            let side: Vec<&str> = all[..inside].iter().map(String::as_str).collect();
+            let began = cluster.now();
+            cluster.partition(&side);
+            cluster.run_for(secs(15));
+            assert_all_got_missed(&cluster, began, "during the partition");
+            let healed = cluster.now();
+            cluster.heal();
+            cluster.expect_complete_within(secs(60));
+            // A node may hold `Missed` back for 500 ms to coalesce it with the previous one.
+            cluster.run_for(millis(500));
+            assert_all_got_missed(&cluster, healed, "after the partition");
+        }
+    }
+}
+
+fn assert_all_got_missed(cluster: &Simulation, since: Instant, when: &str) {
+    for label in cluster.running() {
+        if !read_since(cluster, &label, since).iter().any(|text| text == "missed") {
+            cluster.fail(&format!("{label} got no `Missed` {when}"));
+        }
     }
 }
 

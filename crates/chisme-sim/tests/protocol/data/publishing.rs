@@ -95,10 +95,11 @@ fn restarted_node_without_seeds_waits_for_its_former_peers() {
     cluster.setup("n0").seeds = Some(Vec::new());
     cluster.isolate("n0");
     cluster.restart("n0");
+    let since = cluster.now();
     assert_eq!(publish(&mut cluster, "n0"), Err(PublishError::NotJoined));
-    cluster.run_for(secs(80));
+    cluster.run_for(secs(90) - millis(1) - (cluster.now() - since));
     assert_eq!(state(&cluster, "n0"), NodeState::Joining);
-    cluster.run_for(secs(6));
+    cluster.run_for(millis(2));
     assert_eq!(state(&cluster, "n0"), NodeState::First);
 }
 

@@ -30,33 +30,35 @@ fn tag_change_reaches_all_nodes() {
     }
 }
 
-/// Returns the p99 propagation delay of tag changes in a 128-node cluster.
-fn tag_p99(seed: u64, loss: f64) -> Duration {
+/// Changes eight tags in a 128-node cluster. Returns each change's propagation delay to each node.
+fn tag_delays(seed: u64, loss: f64) -> Vec<Vec<Duration>> {
     let mut cluster = Simulation::builder().nodes(128).rng_seed(seed).formed();
     cluster.loss(loss);
     let mut times = Vec::new();
     for n in 0..8 {
         let of = format!("n{}", 16 * n);
         cluster.edit_record(&of, merge("zone", &format!("eu-{n}")));
-        times.extend(known_after(&mut cluster, &of, secs(20)));
+        times.push(known_after(&mut cluster, &of, secs(20)));
         cluster.run_for(secs(2));
     }
-    percentile(&mut times, 99)
+    times
 }
 
 #[test]
 fn tag_change_reaches_128_nodes_in_1s() {
     for seed in few_seeds(1, 3) {
-        let p99 = tag_p99(seed, 0.0);
-        println!("128 nodes, no loss, seed {seed}: a tag change is seen after {p99:?} (p99)");
-        assert!(p99 <= secs(1), "seed {seed}: {p99:?}");
+        for mut times in tag_delays(seed, 0.0) {
+            let p99 = percentile(&mut times, 99);
+            println!("128 nodes, no loss, seed {seed}: a tag change is seen after {p99:?} (p99)");
+            assert!(p99 <= secs(1), "seed {seed}: {p99:?}");
+        }
     }
 }
 
 #[test]
 fn tag_change_reaches_128_nodes_despite_loss() {
     for seed in few_seeds(1, 3) {
-        let p99 = tag_p99(seed, 0.1);
+        let p99 = percentile(&mut tag_delays(seed, 0.1).concat(), 99);
         println!("128 nodes, 10 % loss, seed {seed}: a tag change is seen after {p99:?} (p99)");
         assert!(p99 <= secs(1), "seed {seed}: {p99:?}");
     }

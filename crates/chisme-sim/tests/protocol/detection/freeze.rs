@@ -65,7 +65,7 @@ fn hung_process_is_down_everywhere_within_a_second() {
             }
             times.sort_unstable();
             let first = times[0];
-            assert!((millis(10_990)..=millis(13_010)).contains(&first), "{nodes} nodes: {times:?}");
+            assert!((secs(11)..=secs(13)).contains(&first), "{nodes} nodes: {times:?}");
             assert!(times.iter().all(|time| *time <= first + secs(1)), "{nodes} nodes: {times:?}");
         }
     }

@@ -68,6 +68,47 @@ fn host_that_dies_during_a_freeze_is_down_for_no_response() {
     }
 }
 
+/// The host dies before the first suspicion, during the host probes, or just before `max_freeze`
+/// ends.
+#[test]
+fn host_that_dies_at_any_time_of_a_freeze_is_down_within_5_s() {
+    for nodes in [2, 8] {
+        for frozen_for in [10, 500, 1_000, 2_000, 3_000, 6_000, 9_990].map(millis) {
+            for seed in few_seeds(2, 10) {
+                let mut cluster = formed(nodes, &Detector::default(), seed);
+                cluster.run_for(millis(seed * 370 % 1_000));
+                cluster.freeze("n1");
+                cluster.run_for(frozen_for);
+                cluster.crash("n1");
+                let what = format!("{nodes} nodes detect a crash {frozen_for:?} into the freeze");
+                cluster.expect_within(secs(5), &what, Simulation::is_complete);
+            }
+        }
+    }
+}
+
+#[test]
+fn process_that_resumes_after_max_freeze_is_never_down() {
+    for (down_after, max_freeze) in [
+        (millis(500), millis(500)),
+        (millis(500), secs(10)),
+        (secs(4), secs(4)),
+        (secs(4), secs(3_600)),
+        (secs(300), secs(300)),
+    ] {
+        let detector = Detector::new(down_after, Some(max_freeze)).expect("in range");
+        for seed in few_seeds(1, 5) {
+            let mut cluster = formed(3, &detector, seed);
+            cluster.run_for(millis(seed * 370 % 1_000));
+            cluster.freeze("n1");
+            cluster.run_for(max_freeze);
+            cluster.thaw("n1");
+            cluster.run_for(down_after * 2);
+            cluster.assert_never_down(&["n0", "n1", "n2"]);
+        }
+    }
+}
+
 #[test]
 fn freeze_is_tolerated_for_max_freeze_and_little_longer() {
     for (down_after, max_freeze) in

@@ -2,6 +2,7 @@
 //! that were unreachable.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use chisme_proto::{Event, Instant, NodeState};
 use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
@@ -93,6 +94,56 @@ fn sides_of_12_and_20_merge() {
     few_seeds(2, 10).for_each(|seed| cut_and_heal(32, 12, seed));
 }
 
+/// The reconnect backoff reaches its maximum after 2,000 s. The only seed has crashed, so the sides
+/// have to find each other through the members that they remember.
+#[test]
+fn sides_merge_within_60_s_after_partitions_of_any_length() {
+    for (nodes, inside) in [(3, 2), (7, 4)] {
+        for length in [3, 5, 15, 59, 61, 300, 2_100, 3 * 3_600] {
+            for seed in few_seeds(1, 3) {
+                let mut cluster = formed(nodes, seed);
+                cluster.crash("n0");
+                cluster.expect_complete_within(secs(12));
+                let since = cluster.now();
+                let sides = [labels(1..inside), labels(inside..nodes)];
+                cluster.partition(&borrowed(&sides[0]));
+                cluster.run_for(secs(length) + millis(seed * 370));
+                cluster.heal();
+                cluster.expect_complete_within(secs(60));
+                for side in &sides {
+                    assert_side_stayed_together(&cluster, side, since);
+                }
+            }
+        }
+    }
+}
+
+fn assert_side_stayed_together(cluster: &Simulation, side: &[String], since: Instant) {
+    for label in side {
+        for peer in side {
+            if cluster.when(label, &format!("down {peer}"), since).is_some() {
+                cluster.fail(&format!("{label} reports {peer} of its own side down"));
+            }
+        }
+    }
+}
+
+/// Each survivor remembers 256 down members, of which only one can answer.
+#[test]
+fn two_survivors_merge_within_60_s_among_256_down_members() {
+    for seed in few_seeds(1, 2) {
+        let mut cluster = Simulation::builder().nodes(257).rng_seed(seed).acquainted();
+        cluster.set_seed_nodes(&["n0"]);
+        labels(0..255).iter().for_each(|label| cluster.crash(label));
+        cluster.isolate("n255");
+        cluster.run_for(secs(2_400 + seed * 23));
+        assert!(cluster.up_view("n255").is_empty());
+        assert_eq!(cluster.status("n255").tombstones, 256);
+        cluster.heal();
+        cluster.expect_complete_within(secs(60));
+    }
+}
+
 #[test]
 fn isolated_node_merges_without_side_effects() {
     for seed in few_seeds(4, 20) {
@@ -137,27 +188,36 @@ fn three_way_partition_heals() {
     }
 }
 
+/// Forms two clusters of `size` nodes, and lets their seeds name each other after `apart`.
+fn merge_through_seeds(size: usize, apart: Duration, seed: u64) {
+    let mut cluster = Simulation::new(seed);
+    for island in ["a", "b"] {
+        for i in 0..size {
+            let label = format!("{island}{i}");
+            cluster.setup(&label).seeds = Some(vec![format!("{island}0")]);
+            cluster.start(&label);
+        }
+    }
+    cluster.run_for(apart);
+    assert_eq!(cluster.up_view("a0").len(), size - 1);
+    assert_eq!(cluster.up_view("b0").len(), size - 1);
+    let since = cluster.now();
+    for label in cluster.running() {
+        cluster.setup(&label).seeds = Some(vec!["a0".to_owned(), "b0".to_owned()]);
+    }
+    cluster.expect_complete_within(secs(90));
+    assert_eq!(cluster.count_kind("down", since), 0);
+    assert_eq!(cluster.count_kind("up", since), 2 * size * size);
+}
+
+/// The slowest case is a small cluster whose nodes have all just resolved their seeds, as they have
+/// shortly after the start. After ten minutes, the lookup interval is at its maximum.
 #[test]
 fn separately_formed_clusters_merge_through_seeds() {
-    for seed in few_seeds(4, 20) {
-        let mut cluster = Simulation::new(seed);
-        for island in ["a", "b"] {
-            for i in 0..5 {
-                let label = format!("{island}{i}");
-                cluster.setup(&label).seeds = Some(vec![format!("{island}0")]);
-                cluster.start(&label);
-            }
+    for size in [1, 2, 5] {
+        for apart in [secs(2), secs(30), secs(600)] {
+            few_seeds(2, 10).for_each(|seed| merge_through_seeds(size, apart, seed));
         }
-        cluster.run_for(secs(30));
-        assert_eq!(cluster.up_view("a1").len(), 4);
-        assert_eq!(cluster.up_view("b1").len(), 4);
-        let since = cluster.now();
-        for label in cluster.running() {
-            cluster.setup(&label).seeds = Some(vec!["a0".to_owned(), "b0".to_owned()]);
-        }
-        cluster.expect_complete_within(secs(90));
-        assert_eq!(cluster.count_kind("down", since), 0);
-        assert_eq!(cluster.count_kind("up", since), 50);
     }
 }
 

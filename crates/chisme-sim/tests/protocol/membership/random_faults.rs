@@ -98,12 +98,11 @@ fn views_converge_after_random_faults() {
             chaos.inject_random_fault();
         }
         chaos.end_all_faults();
-        chaos.cluster.expect_complete_within(secs(120));
-        // Wait for open suspicions to clear, because a later refutation would fail `assert_quiet`.
-        chaos.cluster.expect_within(secs(10), "nobody is suspected", |cluster| {
+        chaos.cluster.expect_within(secs(60), "all nodes list each other as alive", |cluster| {
             let mut members =
                 cluster.running().into_iter().flat_map(|label| cluster.members(&label));
-            members.all(|member| member.state != chisme_sim::proto::MemberState::Suspect)
+            cluster.is_complete()
+                && members.all(|member| member.state != chisme_sim::proto::MemberState::Suspect)
         });
         let since = chaos.cluster.now();
         chaos.cluster.run_for(secs(120));

@@ -76,7 +76,7 @@ fn strangers_never_become_ready_under_random_faults() {
 
 #[test]
 fn stuck_strangers_do_not_block_a_restart_of_all_good_nodes() {
-    for seed in seeds(10) {
+    for (seed, downtime) in seeds(10).flat_map(|seed| [(seed, secs(5)), (seed, secs(30))]) {
         let mut cluster = with_good_nodes(seed);
         start_all(&mut cluster, &BAD);
         cluster.run_for(secs(30 + seed));
@@ -84,11 +84,28 @@ fn stuck_strangers_do_not_block_a_restart_of_all_good_nodes() {
         for label in GOOD {
             cluster.kill(label);
         }
-        cluster.run_for(secs(5));
+        cluster.run_for(downtime);
         start_all(&mut cluster, &GOOD);
-        assert!(!cluster.run_until(secs(180), |c| is_any_ready(c, &BAD)), "seed {seed}");
-        assert!(are_ready(&cluster, &GOOD), "seed {seed}");
+        let case = format!("seed {seed}, down for {downtime:?}");
+        assert!(!cluster.run_until(secs(180), |c| is_any_ready(c, &BAD)), "{case}");
+        assert!(are_ready(&cluster, &GOOD), "{case}");
     }
+}
+
+#[test]
+fn rejection_counts_for_60_s() {
+    let mut cluster = with_good_nodes(1);
+    cluster.set_seed_nodes(&["g0", "b0"]);
+    cluster.start("b0");
+    cluster.expect_within(secs(10), "g0 rejects b0", |c| {
+        matches!(c.connectivity("b0").not_ready, Some(NotReady::SeedIgnoresNode(_)))
+    });
+    // From now on, only the memory of the rejection keeps `b0` from starting its own cluster.
+    cluster.set_seed_nodes(&["b0"]);
+    // The rejection may be up to 10 ms old, because that is how often conditions are checked.
+    assert!(!cluster.run_until(secs(60) - millis(11), |c| is_ready(c, "b0")));
+    // The node notices the expiry no later than at its next seed lookup.
+    cluster.expect_within(secs(19), "b0 is ready", |c| is_ready(c, "b0"));
 }
 
 #[test]

@@ -310,6 +310,12 @@ impl Worker {
     }
 }
 
+/// Returns an offset into the 400 ms renewal cycle of the default lease. Even a few consecutive
+/// random seeds cover the whole cycle, including the worst case of a crash just after a renewal.
+pub(super) fn renewal_phase(seed: u64) -> Duration {
+    millis(seed % 400 * 157 % 400)
+}
+
 /// A guard that holds a random seed. If the test panics, it prints the command to replay that seed.
 struct Replay(u64);
 

@@ -6,7 +6,7 @@ use chisme::{Cluster, Quorum, QuorumConflict};
 use chisme_sim::{millis, secs};
 use tokio::time::{Instant, sleep};
 
-use super::lab::{End, JobApi, Lab, Spec, expect_at_most, for_seeds};
+use super::lab::{End, JobApi, Lab, Spec, expect_at_most, for_seeds, renewal_phase};
 use crate::node;
 
 #[test]
@@ -28,7 +28,7 @@ fn successor_is_elected_in_time() {
     for (how, limit) in limits {
         let gaps = for_seeds(3, async |seed| {
             let mut lab = Lab::with_leader(seed, 3, 3).await;
-            sleep(millis(2_000 + seed % 100 * 10)).await;
+            sleep(secs(2) + renewal_phase(seed)).await;
             let old = lab.leader().expect("a leader");
             let start = Instant::now();
             lab.end(old, how).await;

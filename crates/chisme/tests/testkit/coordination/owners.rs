@@ -5,13 +5,13 @@ use chisme::{Quorum, Service, ServiceStatus, select};
 use chisme_sim::{millis, secs};
 use tokio::time::{Instant, sleep};
 
-use super::lab::{End, KEYS, Lab, Spec, expect_at_most, for_seeds};
+use super::lab::{End, KEYS, Lab, Spec, expect_at_most, for_seeds, renewal_phase};
 use crate::node;
 
 async fn settled(seed: u64, count: usize, quorum: impl Into<Quorum>) -> Lab {
     let lab = Lab::of(seed, count, &Spec::instance(quorum)).await;
     lab.wait_for_owners().await;
-    sleep(millis(2_000 + seed % 100 * 10)).await;
+    sleep(secs(2) + renewal_phase(seed)).await;
     lab
 }
 
