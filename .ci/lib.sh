@@ -26,6 +26,8 @@ is_installed() {
         python3-pip) python3 -m pip --version >/dev/null 2>&1 ;;
         systemd) has systemd-analyze ;;
         dpkg) has dpkg-deb ;;
+        erlang-base) has erlc ;;
+        gnuplot-nox) has gnuplot ;;
         prometheus) has promtool ;;
         wine64) [ -x /usr/lib/wine/wine64 ] || has wine64 ;;
         gcc-mingw-w64-x86-64-win32) has x86_64-w64-mingw32-gcc ;;

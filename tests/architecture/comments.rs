@@ -29,6 +29,7 @@ const C: Syntax = Syntax { line: "//", blocks: &[("/*", "*/")] };
 const HTML: Syntax = Syntax { line: "//", blocks: &[("/*", "*/"), ("<!--", "-->")] };
 const HANDLEBARS: Syntax = Syntax { line: "{{!", blocks: &[("{{!", "}}")] };
 const SHELL: Syntax = Syntax { line: "#", blocks: &[] };
+const ERLANG: Syntax = Syntax { line: "%", blocks: &[] };
 const ZONE: Syntax = Syntax { line: ";", blocks: &[] };
 const PYTHON: Syntax =
     Syntax { line: "#", blocks: &[(TRIPLE_QUOTE, TRIPLE_QUOTE), ("r\"\"\"", TRIPLE_QUOTE)] };
@@ -113,7 +114,8 @@ fn syntax_of(file: &Path, text: &str) -> Option<Syntax> {
         "zone" => Some(ZONE),
         "py" => Some(PYTHON),
         "" if text.starts_with("#!/usr/bin/env python") => Some(PYTHON),
-        "" | "sh" | "yml" | "yaml" | "conf" | "service" => Some(SHELL),
+        "erl" => Some(ERLANG),
+        "" | "gnuplot" | "sh" | "yml" | "yaml" | "conf" | "service" => Some(SHELL),
         _ if file.ends_with("requirements.txt") => Some(SHELL),
         _ => None,
     }

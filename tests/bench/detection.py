@@ -23,6 +23,11 @@ def crash(system, fault, nodes, victims):
     `kill` is a process crash (SIGKILL), and `stop` stands in for a host crash (SIGSTOP). Each
     victim is restarted before the next one crashes.
     """
+    times = crash_times(system, fault, nodes, victims)
+    return Results({f"{fault} {nodes} p{p}": show_seconds(percentile(times, p)) for p in (50, 99)})
+
+
+def crash_times(system, fault, nodes, victims):
     # Drop host probes, or the kernel's replies would reveal that a stopped node's host is alive.
     LOCAL.set_rules([f"udp dport {HOST_PROBE_PORT} drop"])
     cluster = Cluster.form(system, nodes)
@@ -38,7 +43,7 @@ def crash(system, fault, nodes, victims):
         cluster.kill(number)
         cluster.start(number)
         cluster.wait_until_complete()
-    return Results({f"{fault} {nodes} p{p}": show_seconds(percentile(times, p)) for p in (50, 99)})
+    return times
 
 
 def time_detection(cluster, victim, signal):
@@ -82,9 +87,9 @@ def time_healing(system, nodes, seconds):
     partition = [
         f"ip saddr {first} ip daddr {second} drop",
         f"ip saddr {second} ip daddr {first} drop",
-        # Drop all TCP. Serf does not bind its outgoing connections to the node's address, so the
-        # rules above would miss them.
-        "meta l4proto tcp drop",
+        # Serf does not bind its outgoing connections to the node's address, so the rules above
+        # would miss them.
+        "ip saddr 127.0.0.1 meta l4proto tcp drop",
     ]
     LOCAL.set_rules(partition)
     time.sleep(seconds)

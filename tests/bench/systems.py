@@ -21,7 +21,7 @@ from pathlib import Path
 from lab.testbed.agent import Agent, EventFile
 from lab.testbed.network import LOCAL
 from lab.testbed.process import Child
-from lab.testbed.sandbox import wait_until
+from lab.testbed.sandbox import WORK_DIR, wait_until
 
 RELEASE = Path(__file__).parents[2] / os.environ.get("CARGO_TARGET_DIR", "target") / "release"
 CHISME = Path(os.environ.get("CHISME", RELEASE / "chisme")).resolve()
@@ -31,14 +31,14 @@ CROWD = Path(os.environ.get("CROWD", RELEASE / "examples/crowd")).resolve()
 def parse_system(text):
     """Parses a system name followed by optional flags.
 
-    The name is `chisme`, `serf`, or the path of a program that behaves like the agent.
+    The name is `chisme`, `serf`, `erl`, or the path of a program that behaves like the agent.
     """
     name, *flags = shlex.split(text)
     program = CHISME if name == "chisme" else name
     path = shutil.which(program)
     if path is None:
         raise argparse.ArgumentTypeError(f"{program} is missing: see tests/bench/README.md")
-    system = Serf if name == "serf" else AgentLike
+    system = {"serf": Serf, "erl": Erlang}.get(name, AgentLike)
     return system(Path(path).resolve(), flags)
 
 
@@ -95,6 +95,38 @@ class SerfNode:
                 event = {"t": time.time_ns(), "event": states[peer], "peer": peer, "n": count}
                 with self.events.path.open("a") as file:
                     print(json.dumps(event), file=file)
+
+
+@dataclass
+class Erlang:
+    """An Erlang node with the default distribution settings, which runs `erlang_node.erl`."""
+
+    program: Path
+    flags: list[str]
+
+    def start(self, name, address, seed, host):
+        beam = WORK_DIR / "erlang_node.beam"
+        if not beam.exists():
+            source = Path(__file__).with_name("erlang_node.erl")
+            subprocess.run([self.program.with_name("erlc"), "-o", WORK_DIR, source], check=True)
+        ip = "{" + address.replace(".", ",") + "}"
+        command = [self.program, "-noinput", "-name", f"node@{address}", "-setcookie", "measure"]
+        # Give all nodes the same port instead of running epmd, as container deployments do.
+        command += ["-start_epmd", "false", "-erl_epmd_port", "4370"]
+        command += ["-kernel", "inet_dist_use_interface", ip]
+        command += ["-kernel", "inet_dist_connect_options", f"[{{ip,{ip}}}]"]
+        command += [*self.flags, "-pa", WORK_DIR, "-s", "erlang_node", "main", f"node@{seed}"]
+        events = EventFile(WORK_DIR / f"{name}.jsonl")
+        with events.path.open("a") as output:
+            process = Child(command, f"{name}.log", host, stdout=output)
+        return ErlangNode(f"node@{address}", process, events)
+
+
+@dataclass(eq=False)
+class ErlangNode:
+    name: str
+    process: Child
+    events: EventFile
 
 
 def loopback_address(number):

@@ -1,19 +1,25 @@
 //! A service that embeds chisme with its default features, and only follows the membership.
 
+use std::time::Duration;
+
 use chisme::{Cluster, Cookie};
-use libraries::{flag, print_members};
+use libraries::{EventPrinter, flag};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
-    let cluster = Cluster::builder(&flag("--name")?)
+    let mut builder = Cluster::builder(&flag("--name")?)
         .cookie(Cookie::new(&std::env::var("CHISME_COOKIE")?)?)
         .bind(flag("--bind")?.parse()?)
-        .seed(&flag("--connect")?)
-        .start()
-        .await?;
+        .seed(&flag("--connect")?);
+    if let Ok(millis) = flag("--down-after-ms") {
+        builder = builder.down_after(Duration::from_millis(millis.parse()?));
+    }
+    let cluster = builder.start().await?;
     let mut events = cluster.events();
+    let mut printer = EventPrinter::default();
     while events.next().await.is_some() {
-        print_members(cluster.snapshot().live());
+        let snapshot = cluster.snapshot();
+        printer.update(snapshot.members().iter().map(|member| member.name.to_string()).collect());
     }
     Ok(())
 }

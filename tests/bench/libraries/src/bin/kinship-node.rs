@@ -1,7 +1,7 @@
 //! A service that embeds kinship with its LAN profile, and only follows the membership.
 
 use kinship::{Cluster, Config, Key};
-use libraries::{flag, print_members};
+use libraries::{EventPrinter, flag};
 
 /// A benchmark-only key. Encryption is enabled because kinship relies on it for authentication.
 const KEY: &str = "a2tra2tra2tra2tra2tra2tra2tra2tra2tra2tra2s=";
@@ -15,9 +15,11 @@ async fn main() -> anyhow::Result<()> {
         .with_seeds([flag("--connect")?.parse()?]);
     let cluster = Cluster::start(config).await?;
     let mut events = cluster.events();
-    print_members(cluster.members().len());
-    while events.recv().await.is_some() {
-        print_members(cluster.members().len());
+    let mut printer = EventPrinter::default();
+    loop {
+        printer.update(cluster.members().iter().map(|member| member.name.clone()).collect());
+        if events.recv().await.is_none() {
+            return Ok(());
+        }
     }
-    Ok(())
 }
