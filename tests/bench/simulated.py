@@ -2,11 +2,10 @@
 """Runs the simulator and records the results in tests/figures/figures.toml.
 
     simulated.py scenarios JOB NAME...  runs each scenario with its own seeds and targets
-    simulated.py baseline               compares chisme with plain foca under the same faults
     simulated.py capacity MEMBERS...    measures the cost per member in clusters of these sizes
 
 For 1,000 members or more, `capacity` also runs the `crowd` benchmark, which needs root. Measuring
-5,000 and 10,000 members takes 1.5 hours and 15 GB.
+10,000 members takes about an hour and 15 GB.
 
 CHISME_SIM=FILE  use this simulator instead of building one
 KEEP=FOLDER      cache the raw results in this folder; empty it after changing code or scenarios
@@ -26,22 +25,6 @@ ROOT = Path(__file__).resolve().parents[2]
 
 # Clusters of this size or more take minutes to simulate, so their figures come from a single run.
 LARGE = 1000
-
-# The scenarios for which benchmarks.md compares chisme only with foca.
-COMPARED = """
-    address-reuse auth-hostile clock-step-back crash-one flipflop-ingress lifeguard-detection loss80 majorities-ring
-    pause-one-wakes port-unreachable restart-new-address rolling-restart scale-down split-half-heal split-three-ways
-    steady-loss suspected-load swizzle-clog zone-loss
-""".split()
-
-PARTITIONS = {
-    "complete": '{ off = "half" }',
-    "partial": '{ bridge = "node[0]" }',
-    "one-way": '{ from = "half", to = "rest" }',
-}
-
-# The time at which the partition ends in the `partition-kinds` scenario, in seconds.
-PARTITION_END = 65
 
 
 class Simulator:
@@ -79,9 +62,6 @@ class Simulator:
         if os.waitstatus_to_exitcode(status) not in (0, 1):
             sys.exit(f"chisme-sim run {' '.join(args)} did not finish")
         return {**json.loads(output), "seconds": time.monotonic() - start, "kilobytes": usage.ru_maxrss}
-
-    def history(self, *args):
-        return subprocess.run([self.program, "replay", *args, "-v"], stdout=subprocess.PIPE, text=True).stdout
 
 
 def record(section, command, figures):
@@ -220,75 +200,6 @@ TABLES = {
 }
 
 
-def baseline(simulator):
-    figures = {}
-    for kind in PARTITIONS:
-        for nodes in [3, 5, 32]:
-            for detector, title in [("chisme", "chisme"), ("baseline", "foca alone")]:
-                for what, value in partition(simulator, kind, nodes, detector).items():
-                    figures[f"{kind} {nodes} {title} {what}"] = value
-    record("partitions", ".ci/nightly baseline", figures)
-
-    figures = {}
-    for name in COMPARED:
-        for point in simulator.run(f"baseline-{name}", name, "--seeds", "1..3", "--baseline")["points"]:
-            for detector, summary in [("chisme", point["chisme"]), ("foca", point["baseline"])]:
-                row = f"{name} {show_point(point['point'])} {detector}"
-                figures[f"{row} converged.max"] = show(summary["converged"], 2, "s")
-                figures[f"{row} known_to_all.p50"] = show(summary["last_detection"]["p50"], 2, "s")
-                figures[f"{row} false_downs"] = show(summary["false_downs"], 0)
-                figures[f"{row} datagrams_in_faults"] = show(summary["datagrams_in_faults"], 1)
-    record("baseline", ".ci/nightly baseline", figures)
-
-
-def partition(simulator, kind, nodes, detector):
-    """Returns the nodes' views at the end of a partition, and how long healing takes."""
-    changes = settings(f"nodes.count={nodes}", f"fault.0.cut={PARTITIONS[kind]}", f'detector="{detector}"', "grid={}")
-    result = simulator.run(f"partition-{kind}-{nodes}-{detector}", "partition-kinds", "--seeds", "1..20", *changes)
-    times = sorted(run["converged"] for run in result["runs"] if run["converged"] is not None)
-    heals = [show(seconds, 1, "s") for seconds in times] + ["never"] * (len(result["runs"]) - len(times))
-
-    states = final_states(simulator.history("partition-kinds", "--seed", "1", *changes))
-    bridge = [0] if kind == "partial" else []
-    others = range(len(bridge), nodes)
-    a, b = others[: len(others) // 2], others[len(others) // 2 :]
-    return {
-        "a_sees_b": beliefs(states, (a, b)),
-        "b_sees_a": beliefs(states, (b, a)),
-        "own_side": beliefs(states, (a, a), (b, b)),
-        "bridge_sees_all": beliefs(states, (bridge, others)) if bridge else "-",
-        "heals.p50": heals[len(heals) // 2],
-        "heals.max": heals[-1],
-    }
-
-
-def final_states(history):
-    """Returns the member states at the end of the partition, keyed by (observer, subject)."""
-    states = {}
-    for at, observer, state, subject in re.findall(r"^ *([0-9.]+) s  n(\d+): (\w+) n(\d+)$", history, re.MULTILINE):
-        if float(at) < PARTITION_END:
-            states[int(observer), int(subject)] = state
-    if not states:
-        sys.exit("chisme-sim replay printed no changes of views")
-    return states
-
-
-def beliefs(states, *groups):
-    """Summarizes how observers see subjects, for example `88.3 % down, 2 % suspected`.
-
-    Each group is a pair of (observers, subjects).
-    """
-    views = []
-    for observers, subjects in groups:
-        views += [states.get((observer, subject)) for observer in observers for subject in subjects if observer != subject]
-    parts = []
-    for state, word in [("down", "down"), ("suspect", "suspected")]:
-        count = views.count(state)
-        if count > 0:
-            parts.append(word if count == len(views) else f"{round(100 * count / len(views), 1):g} % {word}")
-    return ", ".join(parts) or "up"
-
-
 def host_crash(simulator, nodes):
     changes = settings(f"nodes.count={nodes}", "nodes.acquainted=true")
     return simulator.run(f"crash-{nodes}", "crash-one", "--seeds", "1..5" if nodes < LARGE else "1", *changes)
@@ -355,7 +266,7 @@ def crowd(folder, nodes):
 
 
 def main():
-    commands = {command.__name__: command for command in [scenarios, baseline, capacity]}
+    commands = {command.__name__: command for command in [scenarios, capacity]}
     if len(sys.argv) < 2 or sys.argv[1] not in commands:
         sys.exit(__doc__)
     os.chdir(ROOT)

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the book's PostgreSQL seed recipe with three agents. `.ci/nightly postgres` runs this script
+# Tests the book's PostgreSQL seed recipe with three agents. `.ci/nightly recipes` runs this script
 # in temporary namespaces.
 set -euo pipefail
 guide=$(realpath "$(dirname "$0")/../../crates/chisme-book/src/how-to/seeds-without-dns.md")
