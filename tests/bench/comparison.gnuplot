@@ -3,7 +3,7 @@
 #   gnuplot -c comparison.gnuplot FIGURES     FIGURES has the output of `run compare`
 
 # Returns the number of a figure, without its unit.
-figure(name) = real(system("sed -n 's/,//g; s/^" . name . " = \\([^ ]*\\).*/\\1/p' '" . ARG1 . "'"))
+figure(name) = real(system(sprintf("sed -n 's/^%s = //p' '%s' | tr -cd '0-9.'", name, ARG1)))
 
 array system_label = ["chisme agent", "chisme agent, down-after 1 s", "Serf", "chitchat", "kinship", "Erlang"]
 array colour = ["#0072b2", "#0072b2", "#d55e00", "#009e73", "#cc79a7", "#555555"]
@@ -14,7 +14,7 @@ set title sprintf("%d nodes: lower left is better", figure("nodes"))
 set xlabel "Idle traffic per node (B/s)"
 set ylabel "Dead host known to all (s)"
 set logscale xy
-set xrange [100:10000]
+set xrange [90:11000]
 set yrange [0.5:100]
 set xtics (100, 300, "1,000" 1000, "3,000" 3000, "10,000" 10000)
 set ytics (0.5, 1, 2, 5, 10, 20, 50, 100)
@@ -22,5 +22,5 @@ set grid
 set key outside right center Left reverse spacing 1.5
 
 plot for [i = 1:|system_label|] \
-    [0:0:1] "+" using (figure(system_label[i] . " sent")):(figure(system_label[i] . " stop")) \
+    "< echo 0" using (figure(system_label[i] . " sent")):(figure(system_label[i] . " stop")) \
     with points pointtype shape[i] pointsize 1.2 linewidth 2 linecolor rgb colour[i] title system_label[i]

@@ -37,8 +37,8 @@ def compare(systems, nodes, victims, partitions):
         with ThreadPoolExecutor(len(systems)) as pool:
             runs = [pool.submit(sandbox.run, measure, system, *arguments) for _, system in systems]
         for (label, _), run in zip(systems, runs):
-            print(f"{label}: {run.result()}")
             for name, values in run.result().items():
+                print(f"{label} {name}: {FORMATS[name](percentile(values, 50))}")
                 samples.setdefault((label, name), []).extend(values)
 
     figures = {"nodes": nodes}
