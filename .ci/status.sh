@@ -19,9 +19,9 @@ is_unchanged_since() {
 
 # tested_commit JOB: prints the commit that the job is about to test. Prints nothing if there are
 # uncommitted changes, or if an environment variable makes the job reuse existing binaries or
-# results.
+# results, or replay a single seed.
 tested_commit() {
-    if [ -z "${CHISME:-}${CHISME_SIM:-}${BINARY:-}${KEEP:-}" ] && is_unchanged_since HEAD "$1"; then
+    if [ -z "${CHISME:-}${CHISME_SIM:-}${CHISME_SIM_SEED:-}${BINARY:-}${KEEP:-}" ] && is_unchanged_since HEAD "$1"; then
         git rev-parse HEAD
     fi
 }
@@ -30,7 +30,7 @@ tested_commit() {
 record_result() {
     local file=.ci/results/$1 lines=()
     if [ -z "$3" ] || ! is_unchanged_since "$3" "$1"; then
-        echo "the result of $1 is not recorded: commit your changes first, and unset CHISME, CHISME_SIM, BINARY and KEEP"
+        echo "the result of $1 is not recorded: commit your changes first, and unset CHISME, CHISME_SIM, CHISME_SIM_SEED, BINARY and KEEP"
         return
     fi
     if [ "$2" = failed ] && [ -f "$file" ]; then
