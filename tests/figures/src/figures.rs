@@ -8,10 +8,8 @@ use serde::{Deserialize, Serialize};
 const HEADER: &str = "\
 # Measured figures, written by the jobs of .ci/nightly and quoted by the documents in quotes.toml.
 #
-#   command       what measures the figures of the section
-#   date          when a figure of the section last changed
-#   carried_over  where the figures were copied from, if `command` has not written them here
-#   tolerance     for each unit, the relative change that counts as noise and keeps the old value
+#   command  what measures the figures of the section
+#   date     when they were measured
 
 ";
 
@@ -29,9 +27,6 @@ pub(crate) struct Figures(BTreeMap<String, Section>);
 struct Section {
     command: String,
     date: String,
-    carried_over: Option<String>,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    tolerance: BTreeMap<String, f64>,
     figures: Values,
 }
 
@@ -54,18 +49,14 @@ impl Figures {
         section: &str,
         command: &str,
         today: &str,
-        mut measured: Values,
+        measured: Values,
     ) -> Vec<String> {
         let section = self.0.entry(section.to_owned()).or_default();
         let mut changes = Vec::new();
-        for (name, new) in &mut measured {
+        for (name, new) in &measured {
             match section.figures.get(name) {
                 None => changes.push(format!("{name}: new -> {new}")),
                 Some(old) if old == new => {}
-                Some(old) if section.is_noise(old, new) => {
-                    changes.push(format!("{name}: stays {old} ({new} is within the tolerance)"));
-                    new.clone_from(old);
-                }
                 Some(old) => changes.push(format!("{name}: {old} -> {new}")),
             }
         }
@@ -75,29 +66,11 @@ impl Figures {
             }
         }
 
-        let was_carried_over = section.carried_over.take().is_some();
-        if was_carried_over || section.figures != measured {
-            today.clone_into(&mut section.date);
-        }
+        today.clone_into(&mut section.date);
         command.clone_into(&mut section.command);
         section.figures = measured;
         changes
     }
-}
-
-impl Section {
-    fn is_noise(&self, old: &str, new: &str) -> bool {
-        let Some((old, old_unit)) = quantity(old) else { return false };
-        let Some((new, new_unit)) = quantity(new) else { return false };
-        let Some(tolerance) = self.tolerance.get(old_unit) else { return false };
-        old_unit == new_unit && (new - old).abs() <= tolerance * old.abs()
-    }
-}
-
-/// Splits a value into its number and its unit, which is empty for a count.
-fn quantity(value: &str) -> Option<(f64, &str)> {
-    let (number, unit) = value.split_once(' ').unwrap_or((value, ""));
-    Some((number.replace(',', "").parse().ok()?, unit))
 }
 
 /// Parses lines of the form `NAME = VALUE`.
@@ -124,13 +97,11 @@ mod tests {
         [real]
         command = "measure"
         date = "2026-01-01"
-        tolerance = { s = 0.25 }
         figures = { crash = "4 s", memory = "8 MB" }
 
-        [copied]
+        [simulated]
         command = "measure"
         date = "2026-01-01"
-        carried_over = "from the guide"
         figures = { crash = "4 s" }
     "#;
 
@@ -143,15 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn noise_leaves_the_file_unchanged() -> Result<()> {
-        let (changes, figures) = record("real", "crash = 4.9 s\nmemory = 8 MB")?;
-        assert_eq!(changes, ["crash: stays 4 s (4.9 s is within the tolerance)"]);
-        assert_eq!(figures.to_toml()?, Figures::parse(FILE)?.to_toml()?);
-        Ok(())
-    }
-
-    #[test]
-    fn changes_beyond_the_tolerance_of_the_unit_are_recorded() -> Result<()> {
+    fn changed_figures_are_recorded_and_listed() -> Result<()> {
         let (changes, figures) = record("real", "crash = 2.9 s\nmemory = 8.1 MB")?;
         assert_eq!(changes, ["crash: 4 s -> 2.9 s", "memory: 8 MB -> 8.1 MB"]);
         assert_eq!(figures.value("real", "crash"), Some("2.9 s"));
@@ -164,15 +127,7 @@ mod tests {
         let (changes, figures) = record("real", "memory = 8 MB\nheal = never")?;
         assert_eq!(changes, ["heal: new -> never", "crash: 4 s -> removed"]);
         assert_eq!(figures.value("real", "crash"), None);
-        assert_eq!(figures.value("copied", "crash"), Some("4 s"));
-        Ok(())
-    }
-
-    #[test]
-    fn measured_figures_are_no_longer_carried_over() -> Result<()> {
-        let (_, figures) = record("copied", "crash = 4 s")?;
-        assert_eq!(figures.0["copied"].carried_over, None);
-        assert_eq!(figures.0["copied"].date, "2026-02-02");
+        assert_eq!(figures.value("simulated", "crash"), Some("4 s"));
         Ok(())
     }
 
