@@ -5,11 +5,13 @@
 # Returns the number of a figure, without its unit.
 figure(name) = real(system(sprintf("sed -n 's/^%s = //p' '%s' | tr -cd '0-9.'", name, ARG1)))
 
-array system_label = ["chisme agent", "chisme agent, down-after 1 s", "Serf", "chitchat", "kinship", "Erlang"]
-array colour = ["#0072b2", "#0072b2", "#d55e00", "#009e73", "#cc79a7", "#555555"]
-array shape = [7, 6, 5, 9, 13, 11]
+array system_label = ["chisme", "chisme, down-after 1 s", "chitchat", "kinship", \
+    "chisme agent", "chisme agent, down-after 1 s", "Serf", "Erlang"]
+array kind = [" (library)", " (library)", " (library)", " (library)", "", "", " (agent)", " (runtime)"]
+array colour = ["#0072b2", "#0072b2", "#009e73", "#cc79a7", "#56b4e9", "#56b4e9", "#d55e00", "#555555"]
+array shape = [7, 6, 9, 13, 5, 4, 15, 11]
 
-set terminal svg size 720,380 font "sans-serif,13" background "white" noenhanced
+set terminal svg size 780,380 font "sans-serif,13" background "white" noenhanced
 set title sprintf("%d nodes: lower left is better", figure("nodes"))
 set xlabel "Idle traffic per node (B/s)"
 set ylabel "Dead host known to all (s)"
@@ -23,4 +25,5 @@ set key outside right center Left reverse spacing 1.5
 
 plot for [i = 1:|system_label|] \
     "< echo 0" using (figure(system_label[i] . " sent")):(figure(system_label[i] . " stop")) \
-    with points pointtype shape[i] pointsize 1.2 linewidth 2 linecolor rgb colour[i] title system_label[i]
+    with points pointtype shape[i] pointsize 1.2 linewidth 2 linecolor rgb colour[i] \
+    title system_label[i] . kind[i]
