@@ -153,6 +153,20 @@ fn node_becomes_ready_after_record_fetch_times_out() {
 }
 
 #[test]
+fn node_waits_10_s_for_a_member_list() {
+    let mut cluster = Simulation::builder().nodes(40).rng_seed(1).formed();
+    cluster.run_for(secs(10));
+    cluster.setup("late");
+    // The handshake and the probes fit this MTU, but a page of the member list does not.
+    cluster.begin_fault("link = { from = 'all', to = 'all', is = { mtu = 500 } }");
+    cluster.start("late");
+    cluster.run_for(secs(10) - millis(1));
+    assert_eq!(cluster.connectivity("late").not_ready, Some(NotReady::Syncing));
+    cluster.expect_within(JOIN_TIME, "it is ready", |cluster| is_ready(cluster, "late"));
+    assert!(cluster.up_view("late").len() < 40);
+}
+
+#[test]
 fn node_that_is_cut_off_while_syncing_is_not_ready() {
     let mut cluster = cluster_with_records(3, 1);
     cluster.setup("late").config.require_seeds = true;
@@ -264,9 +278,11 @@ fn left_member_has_a_change_made_just_before_the_leave() {
         let builder = Simulation::builder().nodes(3).rng_seed(1).latency(millis(1), millis(1));
         let mut cluster = builder.formed();
         cluster.run_for(secs(10));
+        // Peers would have to request a larger change, and a leaving node answers no requests.
+        let value = |number: usize| number.to_string().repeat(750);
         for number in 1..=changes {
             cluster.run_for(millis(51));
-            cluster.edit_record("n2", merge("change", &number.to_string()));
+            cluster.edit_record("n2", merge("change", &value(number)));
         }
         cluster.leave("n2");
         cluster.run_for(secs(2));
@@ -274,7 +290,7 @@ fn left_member_has_a_change_made_just_before_the_leave() {
             let mut events = cluster.events_of(label).iter();
             let left = events.find(|(_, event)| matches!(event, Event::Left(_)));
             let member = left.and_then(|(_, event)| event.member()).expect("n2 has left");
-            assert_eq!(member.record.tags.get("change"), Some(&*changes.to_string()), "{label}");
+            assert_eq!(member.record.tags.get("change"), Some(&*value(changes)), "{label}");
         }
     }
 }
