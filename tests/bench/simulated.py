@@ -5,7 +5,7 @@
     simulated.py capacity MEMBERS...    measures the cost per member in clusters of these sizes
 
 For 1,000 members or more, `capacity` also runs the `crowd` benchmark, which needs root. Measuring
-10,000 members takes about an hour and 15 GB.
+10,000 members takes up to an hour and 15 GB.
 
 CHISME_SIM=FILE  use this simulator instead of building one
 KEEP=FOLDER      cache the raw results in this folder; empty it after changing code or scenarios
@@ -220,12 +220,15 @@ def capacity(simulator, *sizes):
     for nodes in map(int, sizes):
         count = f"nodes.count={nodes}"
         start = settings("grid={}", count, 'nodes.spread="60s"', 'nodes.formed_within="60s"')
-        # Space the restarts so that the rolling restart takes ten minutes.
+        # Space the restarts so that the rolling restart takes ten minutes. A large cluster stops
+        # after the first minute, because simulating all ten would take over an hour.
+        restarted = nodes if nodes < LARGE else nodes // 10
         restart = settings(
             count,
             'nodes.seeds="first(2)"',
             "nodes.acquainted=true",
             'quiet="0s"',
+            f'fault.0.rolling_restart.nodes="first({restarted})"',
             f'fault.0.rolling_restart.every="{600_000 // nodes}ms"',
             "expect={ false_downs = 0 }",
         )
