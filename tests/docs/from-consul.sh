@@ -46,6 +46,14 @@ eventually resolves billing ""
 echo "chisme runs next to Consul, and has the copied service with its check"
 kill "$consul"
 
+cat >disk.json <<'END'
+{ "service": { "name": "disk", "port": 9002, "check": { "args": ["false"], "interval": "1s" } } }
+END
+if quietly consul services register -http-addr=127.0.0.1:4780 disk.json; then
+    echo "a service was registered without its script check"
+    exit 1
+fi
+
 cat >vault.hcl <<'END'
 disable_mlock = true
 api_addr = "http://127.0.0.1:8200"

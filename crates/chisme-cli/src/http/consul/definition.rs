@@ -232,11 +232,15 @@ impl CheckDefinition {
         Ok((scope, NewCheck { definition, health: self.status.unwrap_or_default().into() }))
     }
 
+    /// Returns whether the client has defined no check. A check with only a name or an interval is
+    /// not blank: Consul's CLI sends script checks that way, without their command.
     fn is_blank(&self) -> bool {
+        let times = [&self.ttl, &self.interval, &self.timeout];
+        let has_time = times.iter().any(|value| time("time", value.as_ref()) != Ok(None));
+        let has_name = !self.id.is_empty() || !self.name.is_empty();
         let mut fields = Self::UNSUPPORTED.iter().chain(&Self::SCRIPT);
-        !self.has_target()
-            && self.ttl.is_none()
-            && !fields.any(|field| self.others.contains_key(*field))
+        let is_unsupported = fields.any(|field| self.others.contains_key(*field));
+        !(self.has_target() || has_time || has_name || is_unsupported)
     }
 
     fn has_target(&self) -> bool {
@@ -327,7 +331,7 @@ mod tests {
         let (service, checks) = translate(json!({
             "ID": "web-1", "name": "web", "PORT": 80, "Tags": null, "Meta": {"Zone_A": "x"}, "Kind": "",
             "Check": {"TTL": "", "HTTP": "http://a/", "interval": "1s", "Header": {}, "Method": "GET"},
-            "checks": [{"ttl": 5_000_000_000_u64, "CheckID": "beat"}, {"Notes": "blank"}],
+            "checks": [{"ttl": 5_000_000_000_u64, "CheckID": "beat"}, {"Interval": "0s", "TTL": 0}],
         }))
         .expect("valid");
         assert_eq!(
@@ -345,6 +349,8 @@ mod tests {
     fn invalid_or_unsupported_definitions_are_rejected() {
         for (check, why) in [
             (json!({"Args": ["/bin/true"], "Interval": "1s"}), "script checks"),
+            (json!({"Interval": "1s"}), "a check needs TTL"),
+            (json!({"Name": "disk"}), "a check needs TTL"),
             (json!({"HTTP": "exec:true", "Interval": "1s"}), "http or https URL"),
             (json!({"HTTP": "http://a/", "Interval": "1s", "Method": "P T"}), "check method"),
             (json!({"HTTP": "http://a/", "Interval": "1s", "Header": {"a": ["\n"]}}), "header a"),

@@ -129,12 +129,11 @@ async fn answer(shared: &HandlerState, query: ConsulQuery, selection: Selection)
             members.iter().map(|&at| snapshot.members()[at].name.as_str()).collect();
         let entries = selection.entries(snapshot, &query, &members);
         let registered = CheckRow::registered(&shared.agent);
-        let mut local_checks = Vec::new();
-        for row in registered.iter().filter(|row| selection.includes_subject(row)) {
-            // A check with another status is not listed, but still hides its instance's check.
-            local_checks.push((&row.service_id, selection.includes(row).then_some(row)));
-        }
-        index_of(&(entries, names, local_checks))
+        let listed: Vec<_> = registered.iter().filter(|row| selection.includes(row)).collect();
+        // A check with another status is not listed, but still hides its instance's check.
+        let of_any_status = registered.iter().filter(|row| selection.includes_subject(row));
+        let checked_services: Vec<_> = of_any_status.map(|row| &row.service_id).collect();
+        index_of(&(entries, names, listed, checked_services))
     });
     let (index, snapshot) = changed.await?;
     let registered = CheckRow::registered(&shared.agent);
