@@ -5,7 +5,7 @@
 
 # The product's code, as git pathspecs. Documents, tests and recorded figures are not part of it.
 product=(
-    Cargo.toml Cargo.lock .cargo crates simulations
+    Cargo.toml Cargo.lock .cargo 'rust-toolchain*' crates simulations
     ':!crates/chisme-book' ':!*.md' ':!*.webp' ':(exclude,glob)crates/*/tests/**'
 )
 
