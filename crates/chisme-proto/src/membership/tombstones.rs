@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use rand::rngs::ChaCha8Rng;
+use rand::seq::IndexedRandom;
+
 use super::{Entry, Members};
 use crate::MemberState;
 use crate::types::Id;
@@ -22,6 +25,13 @@ impl Members {
     /// Iterates over the members that are down or have left, without scanning the whole table.
     pub(crate) fn gone(&self) -> impl Iterator<Item = &Entry> {
         self.tombstones.keys().filter_map(|index| self.at(*index))
+    }
+
+    /// Picks a random member that is down.
+    pub(crate) fn random_down(&self, rng: &mut ChaCha8Rng) -> Option<&Entry> {
+        let down: Vec<&Entry> =
+            self.gone().filter(|entry| entry.state() == MemberState::Down).collect();
+        down.choose(rng).copied()
     }
 
     /// Returns the maximum number of tombstones, which is at least the cluster's peak size.

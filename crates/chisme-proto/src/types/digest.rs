@@ -170,6 +170,14 @@ pub(crate) struct BucketSet {
 }
 
 impl BucketSet {
+    /// Returns the set with only the bucket of `hash`, among the largest number of buckets.
+    pub(crate) fn smallest_with(hash: NameHash) -> Self {
+        let mut set = Self { bucket_bits: BucketBits(MAX_BUCKET_BITS), ..Self::default() };
+        let n = set.bucket_bits.bucket(hash.high());
+        set.words[n / 64] = 1 << (n % 64);
+        set
+    }
+
     #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {
         self.words == [0; MAX_BUCKETS / 64]

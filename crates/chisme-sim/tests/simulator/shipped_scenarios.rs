@@ -45,8 +45,8 @@ const HASHES: [(&str, u64, u64); 6] = [
     ("clock-step-back", 2, 0x674f_d22b_041e_1bac),
     ("dns-faults", 1, 0xf905_f665_d7a7_f32f),
     ("replay-after-restart", 1, 0x6a4f_4cb8_4670_882f),
-    ("split-half-heal", 2, 0xfc8d_0850_e563_ba60),
-    ("swizzle-clog", 1, 0x41c6_ef6f_298f_2ed9),
+    ("split-half-heal", 2, 0x25e0_28be_fbc6_5090),
+    ("swizzle-clog", 1, 0x3d49_5331_22ec_0b64),
 ];
 
 /// Returns the paths of the scenario files in the subdirectories of `simulations`, keyed by

@@ -209,6 +209,9 @@ impl AntiEntropy {
         } else {
             let digest = cx.cluster_digest().to_u64();
             cx.send_to(to, Body::Sync(SyncBody::Digest(digest)));
+            if self.wait > BUSY_ROUND_INTERVAL {
+                self.ask_about_a_down_member(to, cx);
+            }
         }
         let at = cx.now + cx.jittered(self.wait);
         cx.timers.set(Timer::AntiEntropy, at);

@@ -112,6 +112,21 @@ impl AntiEntropy {
         }
     }
 
+    /// Requests the page that would list a random down member if `to` knows that it has left.
+    ///
+    /// Digests cover only members that are up, so no comparison reveals a leave that this node has
+    /// missed once it considers the member down, as after a partition.
+    pub(super) fn ask_about_a_down_member(&mut self, to: Id, cx: &mut Context<'_>) {
+        let Some(member) = cx.members.random_down(cx.rng) else { return };
+        let buckets = BucketSet::smallest_with(member.hash());
+        let above = NameHash::default();
+        // Expect that page next, but don't mistake it for the end of a whole member list.
+        self.last_page = Some((to.index, above));
+        self.is_gap_free = false;
+        let longest = u16::try_from(cx.local.mtu).unwrap_or(u16::MAX);
+        cx.send_to(to, Body::Sync(SyncBody::Next { buckets, above, longest }));
+    }
+
     /// Answers a page after its rows have been applied.
     pub(super) fn answer_page(
         &mut self,

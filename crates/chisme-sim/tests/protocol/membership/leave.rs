@@ -134,6 +134,24 @@ fn left_member_stays_left_after_partition_heals() {
     }
 }
 
+#[test]
+fn leave_during_a_partition_reaches_the_other_side_after_it_heals() {
+    // The short partitions end while the members are being declared down.
+    let lengths = [millis(3_500), secs(4), secs(5), secs(30), secs(600)];
+    for (seed, length) in few_seeds(5, 100).zip(lengths.into_iter().cycle()) {
+        let mut cluster = formed(6, seed);
+        cluster.partition(&["n0", "n1", "n2"]);
+        cluster.leave("n5");
+        cluster.run_for(length);
+        cluster.heal();
+        cluster.expect_complete_within(secs(60));
+        cluster.expect_within(secs(120), "all know that n5 has left", |cluster| {
+            let state_at = |label: &String| cluster.member(label, "n5").map(|member| member.state);
+            cluster.running().iter().all(|label| state_at(label) == Some(MemberState::Left))
+        });
+    }
+}
+
 /// A leaving node retransmits its announcement until the peer acknowledges it.
 #[test]
 fn lost_datagrams_do_not_hide_leave() {
