@@ -46,7 +46,7 @@ const HASHES: [(&str, u64, u64); 6] = [
     ("dns-faults", 1, 0xf905_f665_d7a7_f32f),
     ("replay-after-restart", 1, 0x6a4f_4cb8_4670_882f),
     ("split-half-heal", 2, 0x25e0_28be_fbc6_5090),
-    ("swizzle-clog", 1, 0x3d49_5331_22ec_0b64),
+    ("swizzle-clog", 1, 0x3088_a89c_0c4f_74b3),
 ];
 
 /// Returns the paths of the scenario files in the subdirectories of `simulations`, keyed by

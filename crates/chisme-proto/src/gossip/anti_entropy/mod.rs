@@ -18,7 +18,7 @@ use crate::types::{BucketBits, Id, Index, NameHash};
 use crate::wire::envelope::MIN_DATAGRAM;
 use crate::wire::{Body, SyncBody, SyncPage};
 use crate::{DownReason, Instant, Usage};
-use pages::{MAX_POSTPONED, PageRequest, Postponed};
+use pages::{MAX_POSTPONED, PageRequest, Postponed, ask_about_a_down_member};
 
 /// The interval between rounds while membership is changing. It doubles after each quiet round.
 const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(200);
@@ -210,7 +210,7 @@ impl AntiEntropy {
             let digest = cx.cluster_digest().to_u64();
             cx.send_to(to, Body::Sync(SyncBody::Digest(digest)));
             if self.wait > BUSY_ROUND_INTERVAL {
-                self.ask_about_a_down_member(to, cx);
+                ask_about_a_down_member(to, cx);
             }
         }
         let at = cx.now + cx.jittered(self.wait);

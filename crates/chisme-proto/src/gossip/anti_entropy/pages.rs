@@ -112,21 +112,6 @@ impl AntiEntropy {
         }
     }
 
-    /// Requests the page that would list a random down member if `to` knows that it has left.
-    ///
-    /// Digests cover only members that are up, so no comparison reveals a leave that this node has
-    /// missed once it considers the member down, as after a partition.
-    pub(super) fn ask_about_a_down_member(&mut self, to: Id, cx: &mut Context<'_>) {
-        let Some(member) = cx.members.random_down(cx.rng) else { return };
-        let buckets = BucketSet::smallest_with(member.hash());
-        let above = NameHash::default();
-        // Expect that page next, but don't mistake it for the end of a whole member list.
-        self.last_page = Some((to.index, above));
-        self.is_gap_free = false;
-        let longest = u16::try_from(cx.local.mtu).unwrap_or(u16::MAX);
-        cx.send_to(to, Body::Sync(SyncBody::Next { buckets, above, longest }));
-    }
-
     /// Answers a page after its rows have been applied.
     pub(super) fn answer_page(
         &mut self,
@@ -137,17 +122,10 @@ impl AntiEntropy {
         cx: &mut Context<'_>,
     ) {
         self.differed |= differed;
-        self.unanswered_since = None;
-        cx.act(Action::Mtu(MtuSignal::PageReceived));
-        if page.complete {
-            self.check_order(page, from, cx);
-        }
         let downs = contested(page, cx);
-        // The member list may still be incomplete if the table had no room for some rows, or if
-        // contested members have yet to answer a probe.
-        self.is_gap_free &= cx.members.has_room_for_unverified() && downs.is_empty();
-        if self.is_gap_free && page.complete && page.up_to == NameHash::MAX {
-            cx.act(Action::MemberListComplete);
+        // A page about a down member is short, and must not hide the loss of long pages.
+        if !is_about_a_down_member(page) {
+            self.track_comparison(page, from, &downs, cx);
         }
         if !downs.is_empty() && self.pages.allow(addr, cx.now) {
             send_rows(from, &downs, cx);
@@ -165,6 +143,27 @@ impl AntiEntropy {
         }
     }
 
+    /// Notes that a comparison was answered, and whether `page` completes the member list.
+    fn track_comparison(
+        &mut self,
+        page: &SyncPage,
+        from: Id,
+        contested: &[SyncRow],
+        cx: &mut Context<'_>,
+    ) {
+        self.unanswered_since = None;
+        cx.act(Action::Mtu(MtuSignal::PageReceived));
+        if page.complete {
+            self.check_order(page, from, cx);
+        }
+        // The member list may still be incomplete if the table had no room for some rows, or if
+        // contested members have yet to answer a probe.
+        self.is_gap_free &= cx.members.has_room_for_unverified() && contested.is_empty();
+        if self.is_gap_free && page.complete && page.up_to == NameHash::MAX {
+            cx.act(Action::MemberListComplete);
+        }
+    }
+
     /// Detects lost pages by checking that each page starts where the previous one ended. After a
     /// gap-free sequence, this node knows every member that the sender knows.
     fn check_order(&mut self, page: &SyncPage, from: Id, cx: &mut Context<'_>) {
@@ -178,6 +177,23 @@ impl AntiEntropy {
             }
         }
     }
+}
+
+/// Requests the page that would list a random down member if `to` knows that it has left.
+///
+/// Digests cover only members that are up, so no comparison reveals a leave that this node has
+/// missed once it considers the member down, as after a partition.
+pub(super) fn ask_about_a_down_member(to: Id, cx: &mut Context<'_>) {
+    let Some(member) = cx.members.random_down(cx.rng) else { return };
+    let buckets = BucketSet::smallest_with(member.hash());
+    let above = NameHash::default();
+    let longest = u16::try_from(cx.local.mtu).unwrap_or(u16::MAX);
+    cx.send_to(to, Body::Sync(SyncBody::Next { buckets, above, longest }));
+}
+
+/// Returns whether `page` answers [`ask_about_a_down_member`]. No other request starts above zero.
+fn is_about_a_down_member(page: &SyncPage) -> bool {
+    page.above == Some(NameHash::default())
 }
 
 /// Returns rows for the members that `page` lists as up but this node considers down.
