@@ -166,7 +166,10 @@ fn duplicate_name_resolves_when_partition_heals() {
         cluster.leave("second");
         cluster.run_for(secs(1));
         cluster.expect_complete_within(secs(30));
-        assert_eq!(cluster.connectivity("n1").state, NodeState::Joined);
+        // The views may be complete a round trip before n1 knows that it has the whole list.
+        cluster.expect_within(millis(20), "n1 has joined", |cluster| {
+            cluster.connectivity("n1").state == NodeState::Joined
+        });
         cluster.run_for(secs(60));
         cluster.assert_complete();
     }
