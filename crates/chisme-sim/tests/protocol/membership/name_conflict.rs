@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chisme_proto::{ContactResult, Event, NodeState, Refusal};
 use chisme_sim::outcome::Verdict;
 use chisme_sim::scenario::Scenario;
-use chisme_sim::{Simulation, few_seeds, run, secs};
+use chisme_sim::{Simulation, few_seeds, millis, run, secs};
 
 fn names(event: &Event) -> Option<&str> {
     match event {
