@@ -2,7 +2,8 @@
 //!
 //! The supervisor enforces the deadline, so the program stops on time even if `chisme run` hangs.
 //! The channel is a socket pair, one end of which is the supervisor's standard input. The first
-//! message carries the real standard input, which the supervisor passes on to the program.
+//! message carries the real standard input, which the supervisor passes on to the program. In the
+//! other direction, the supervisor reports the program's PID, and whether it has stopped it.
 
 use std::io::{self, ErrorKind, IoSlice, IoSliceMut, Read, Write, stdin};
 use std::mem::MaybeUninit;
@@ -16,8 +17,9 @@ use parking_lot::Mutex;
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
-    SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
+    SendAncillaryMessage, SendFlags, recv, recvmsg, sendmsg,
 };
+use rustix::process::Pid;
 
 /// The maximum time that the supervisor waits before rechecking the clock.
 ///
@@ -27,6 +29,12 @@ const CLOCK_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A [`Deadline`] with each of its two fields encoded as a little-endian number of nanoseconds.
 type Message = [[u8; 8]; 2];
+
+/// A message from the supervisor: the program's PID in little-endian byte order, or [`STOPPED`].
+type Report = [u8; 4];
+
+/// The report that the supervisor has stopped the program.
+const STOPPED: Report = [0; 4];
 
 /// When a leader's program has to stop.
 #[derive(Clone, Copy, Debug)]
@@ -92,7 +100,20 @@ impl DeadlineSender {
 
     /// Returns whether the supervisor stopped the program because its term ended.
     pub(crate) fn has_stopped_program(&self) -> bool {
-        matches!((&self.0).read(&mut [0]), Ok(1))
+        self.reports().contains(&STOPPED)
+    }
+
+    /// Returns the program's PID, if the supervisor has started the program. This is also the ID of
+    /// the program's own process group, which can outlive both the program and the supervisor.
+    pub(crate) fn program(&self) -> Option<Pid> {
+        Pid::from_raw(i32::from_le_bytes(*self.reports().first()?))
+    }
+
+    /// Returns the reports so far, of which there are at most two. They stay in the socket.
+    fn reports(&self) -> Vec<Report> {
+        let mut bytes = [0; 2 * size_of::<Report>()];
+        let Ok((length, _)) = recv(&self.0, &mut bytes, RecvFlags::PEEK) else { return Vec::new() };
+        bytes[..length].as_chunks().0.to_vec()
     }
 }
 
@@ -156,10 +177,15 @@ impl DeadlineReceiver {
         }
     }
 
+    /// Tells `chisme run` the PID of the program that has just started.
+    pub(crate) fn report_start(&self, program: Pid) {
+        _ = (&self.socket).write(&program.as_raw_pid().to_le_bytes());
+    }
+
     /// Tells `chisme run` that the program was stopped by the supervisor and did not exit on its
     /// own.
     pub(crate) fn report_stop(&self) {
-        _ = (&self.socket).write(&[0]);
+        _ = (&self.socket).write(&STOPPED);
     }
 
     fn receive(&self, timeout: Duration) -> io::Result<Deadline> {

@@ -146,6 +146,7 @@ pub(crate) fn supervise(
     let program = Pid::from_raw(child.id().cast_signed()).context("the program has no id")?;
     spawn(move || forward(received, program, parent));
     if let Some(term) = term.clone() {
+        term.report_start(program);
         spawn(move || stop_after_term(&term, program));
     }
     let status = wait_for(program);
