@@ -235,12 +235,15 @@ impl CheckDefinition {
     /// Returns whether the client has defined no check. A check with only a name or an interval is
     /// not blank: Consul's CLI sends script checks that way, without their command.
     fn is_blank(&self) -> bool {
+        if self.has_target() || !self.id.is_empty() || !self.name.is_empty() {
+            return false;
+        }
+        let mut unsupported = Self::UNSUPPORTED.iter().chain(&Self::SCRIPT);
+        if unsupported.any(|field| self.others.contains_key(*field)) {
+            return false;
+        }
         let times = [&self.ttl, &self.interval, &self.timeout];
-        let has_time = times.iter().any(|value| time("time", value.as_ref()) != Ok(None));
-        let has_name = !self.id.is_empty() || !self.name.is_empty();
-        let mut fields = Self::UNSUPPORTED.iter().chain(&Self::SCRIPT);
-        let is_unsupported = fields.any(|field| self.others.contains_key(*field));
-        !(self.has_target() || has_time || has_name || is_unsupported)
+        times.iter().all(|value| time("time", value.as_ref()) == Ok(None))
     }
 
     fn has_target(&self) -> bool {

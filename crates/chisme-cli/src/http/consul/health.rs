@@ -58,12 +58,7 @@ pub(crate) async fn service(
 ) -> Answer {
     let changed = wait_for_change(&shared.agent, Api::Health, &query, Some(&name), |snapshot| {
         let entries = query.select(snapshot, Some(&name));
-        let registered = CheckRow::registered(&shared.agent);
-        let mut local_checks = Vec::new();
-        for entry in entries.iter().filter(|entry| entry.instance.member.is_local) {
-            local_checks.extend(checks_of(entry.instance, entry.exclusion, &registered));
-        }
-        index_of(&(entries, local_checks))
+        service_index(&entries, &CheckRow::registered(&shared.agent))
     });
     let (index, snapshot) = changed.await?;
     let entries = query.select(&snapshot, Some(&name));
@@ -76,6 +71,17 @@ pub(crate) async fn service(
         Some(HealthRow::new(&instance, checks, &cluster_name))
     });
     Ok(with_index(index, rows))
+}
+
+/// Hashes the instances of a service, and the checks of those that run on this agent.
+fn service_index(entries: &[Entry<'_>], registered: &[CheckRow]) -> u64 {
+    let mut local_checks = Vec::new();
+    for entry in entries {
+        if entry.instance.member.is_local {
+            local_checks.extend(checks_of(entry.instance, entry.exclusion, registered));
+        }
+    }
+    index_of(&(entries, local_checks))
 }
 
 /// Consul-compatible: the checks of all members and services.
@@ -121,19 +127,8 @@ pub(crate) async fn node(
 
 async fn answer(shared: &HandlerState, query: ConsulQuery, selection: Selection) -> Answer {
     let name = selection.service.as_deref();
-    // Hash the instances as well as the checks, because Traefik uses blocking queries on this
-    // endpoint to detect changes to instances.
     let changed = wait_for_change(&shared.agent, Api::Health, &query, name, |snapshot| {
-        let members = selection.members(snapshot, &query);
-        let names: Vec<_> =
-            members.iter().map(|&at| snapshot.members()[at].name.as_str()).collect();
-        let entries = selection.entries(snapshot, &query, &members);
-        let registered = CheckRow::registered(&shared.agent);
-        let listed: Vec<_> = registered.iter().filter(|row| selection.includes(row)).collect();
-        // A check with another status is not listed, but still hides its instance's check.
-        let of_any_status = registered.iter().filter(|row| selection.includes_subject(row));
-        let checked_services: Vec<_> = of_any_status.map(|row| &row.service_id).collect();
-        index_of(&(entries, names, listed, checked_services))
+        checks_index(snapshot, &query, &selection, &CheckRow::registered(&shared.agent))
     });
     let (index, snapshot) = changed.await?;
     let registered = CheckRow::registered(&shared.agent);
@@ -147,6 +142,34 @@ async fn answer(shared: &HandlerState, query: ConsulQuery, selection: Selection)
         selection.includes(&row).then_some(row)
     });
     Ok(with_index(index, rows))
+}
+
+/// Hashes the selected checks. Also hashes their instances, because Traefik uses blocking queries
+/// for checks to detect changes to instances.
+fn checks_index(
+    snapshot: &Snapshot,
+    query: &ConsulQuery,
+    selection: &Selection,
+    registered: &[CheckRow],
+) -> u64 {
+    let members = selection.members(snapshot, query);
+    let entries = selection.entries(snapshot, query, &members);
+    let mut names = Vec::new();
+    for index in members {
+        names.push(snapshot.members()[index].name.as_str());
+    }
+    let mut listed = Vec::new();
+    let mut checked_services = Vec::new();
+    for row in registered {
+        if selection.includes(row) {
+            listed.push(row);
+        }
+        // A check with another status is not listed, but still hides its instance's check.
+        if selection.includes_subject(row) {
+            checked_services.push(&row.service_id);
+        }
+    }
+    index_of(&(entries, names, listed, checked_services))
 }
 
 fn check_keys(

@@ -143,7 +143,8 @@ impl AntiEntropy {
         }
     }
 
-    /// Notes that a comparison was answered, and whether `page` completes the member list.
+    /// Records that a peer has answered this node's digest with `page`. Reports that the member
+    /// list is complete if this is the last page and no earlier page was lost.
     fn track_comparison(
         &mut self,
         page: &SyncPage,
@@ -179,10 +180,11 @@ impl AntiEntropy {
     }
 }
 
-/// Requests the page that would list a random down member if `to` knows that it has left.
+/// Picks a random down member and asks the peer `to` for the page that covers it. If the peer knows
+/// that the member has left, the page says so.
 ///
-/// Digests cover only members that are up, so no comparison reveals a leave that this node has
-/// missed once it considers the member down, as after a partition.
+/// A member may leave on the other side of a partition while this node considers it down. Comparing
+/// digests cannot reveal that leave, because digests cover only members that are up.
 pub(super) fn ask_about_a_down_member(to: Id, cx: &mut Context<'_>) {
     let Some(member) = cx.members.random_down(cx.rng) else { return };
     let buckets = BucketSet::smallest_with(member.hash());

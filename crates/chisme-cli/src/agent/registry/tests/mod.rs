@@ -1,19 +1,22 @@
 //! A property test that compares the desired state, backed by a real state file, with a model. It
 //! applies random changes, check results, timeouts, reloads, restarts and write failures.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod model;
+mod strategies;
+
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chisme::{Service, ServiceStatus};
-use proptest::collection::{btree_map, vec};
-use proptest::prelude::{Just, Strategy, any};
-use proptest::sample::select;
-use proptest::{option, prop_oneof, proptest};
+use proptest::collection::vec;
+use proptest::proptest;
 use tempfile::TempDir;
 
+use self::model::Model;
+use self::strategies::an_action;
 use super::restore::restore;
 use super::store::{SaveError, Store, outdated_marker};
 use crate::agent::desired::change::{Change, NewCheck, OtherChecks, Scope, StatusLifetime};
@@ -73,193 +76,6 @@ enum Action {
     Restart(Option<File>),
     FillDisk,
     RepairDisk,
-}
-
-#[derive(Clone, Debug, Default)]
-struct Model {
-    file: File,
-    zone: Option<u8>,
-    services: BTreeMap<Id, ModelService>,
-    /// The health of each TTL check, and the seconds until it expires.
-    ttls: BTreeMap<Id, (Health, u64)>,
-    maintenance: BTreeSet<Id>,
-    is_leaving: bool,
-}
-
-#[derive(Clone, Debug)]
-struct ModelService {
-    definition: Definition,
-    source: Source,
-    wanted: ServiceStatus,
-    probe: Option<Health>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Source {
-    File,
-    Request,
-    /// A lease, with its remaining time in seconds.
-    Lease(u64),
-}
-
-impl Model {
-    fn status(&self, id: Id) -> ServiceStatus {
-        let service = &self.services[id];
-        let ttls = [id, NODE].map(|id| self.ttls.get(id).map(|(health, _)| *health));
-        let has = |health| service.probe == Some(health) || ttls.contains(&Some(health));
-        match service.wanted {
-            ServiceStatus::Running => {}
-            other => return other,
-        }
-        if self.maintenance.contains(id) || self.maintenance.contains(NODE) {
-            ServiceStatus::Paused
-        } else if has(Health::Critical) {
-            ServiceStatus::Failing
-        } else if has(Health::Starting) {
-            ServiceStatus::Starting
-        } else if has(Health::Warning) {
-            ServiceStatus::Warning
-        } else {
-            ServiceStatus::Running
-        }
-    }
-
-    /// Applies a request to the model. Returns `None` if the request should be refused.
-    fn request(&mut self, request: &Request) -> Option<()> {
-        if self.is_leaving {
-            return None;
-        }
-        match *request {
-            Request::SetZone(zone) => self.zone = zone,
-            Request::Register(id, definition) => self.register(id, definition, Source::Request),
-            Request::Lease(id, definition) => match self.services.get_mut(id) {
-                Some(old) if !matches!(old.source, Source::Lease(_)) => return None,
-                Some(old) if old.definition == definition => old.source = Source::Lease(TTL),
-                _ => self.register(id, definition, Source::Lease(TTL)),
-            },
-            Request::SetStatus(id, status) => self.services.get_mut(id)?.wanted = status,
-            Request::Deregister(id) => self.deregister(id)?,
-            Request::RegisterWithTtl(id, version) => {
-                let status = ServiceStatus::Running;
-                let has_probe = self.services.get(id).is_some_and(|old| old.probe.is_some());
-                self.register(id, Definition { version, status, has_probe }, Source::Request);
-                self.request(&Request::AddTtlCheck(id));
-            }
-            Request::AddTtlCheck(id)
-            | Request::StartMaintenance(id)
-            | Request::EndMaintenance(id)
-                if id != NODE && !self.services.contains_key(id) =>
-            {
-                return None;
-            }
-            Request::AddTtlCheck(id) => {
-                self.ttls.entry(id).or_insert((Health::Critical, 0)).1 = TTL
-            }
-            Request::Heartbeat(id, health) => *self.ttls.get_mut(id)? = (health, TTL),
-            Request::StartMaintenance(id) => _ = self.maintenance.insert(id),
-            Request::EndMaintenance(id) => _ = self.maintenance.remove(id),
-            Request::Reload(ref file) => self.reload(file),
-        }
-        Some(())
-    }
-
-    fn register(&mut self, id: Id, definition: Definition, source: Source) {
-        let probe = match self.services.get(id) {
-            Some(old) => old.probe.unwrap_or(Health::Presumed),
-            None => Health::Starting,
-        };
-        let probe = definition.has_probe.then_some(probe);
-        let wanted = definition.status;
-        self.services.insert(id, ModelService { definition, source, wanted, probe });
-    }
-
-    fn deregister(&mut self, id: Id) -> Option<()> {
-        self.ttls.remove(id);
-        self.maintenance.remove(id);
-        self.services.remove(id).map(drop)
-    }
-
-    fn reload(&mut self, new: &File) {
-        let old = std::mem::replace(&mut self.file, new.clone());
-        if old.zone != new.zone {
-            self.zone = new.zone;
-        }
-        for (id, service) in self.services.clone() {
-            if service.source == Source::File && !new.services.contains_key(id) {
-                self.deregister(id);
-            }
-        }
-        for (&id, &definition) in &new.services {
-            if old.services.get(id) == Some(&definition) {
-                continue;
-            }
-            let before = self.services.get(id).cloned();
-            self.register(id, definition, Source::File);
-            if let Some(before) = before
-                && old.services.get(id).unwrap_or(&before.definition).status == definition.status
-            {
-                self.services.get_mut(id).expect("registered").wanted = before.wanted;
-            }
-        }
-    }
-
-    fn probe_result(&mut self, id: Id, health: Health) {
-        let Some(ModelService { probe: Some(probe), .. }) = self.services.get_mut(id) else {
-            return;
-        };
-        if (*probe, health) != (Health::Starting, Health::Critical) {
-            *probe = health;
-        }
-    }
-
-    fn wait(&mut self, seconds: u64) {
-        if self.is_leaving {
-            return;
-        }
-        for (health, left) in self.ttls.values_mut() {
-            *left = left.saturating_sub(seconds);
-            if *left == 0 {
-                *health = Health::Critical;
-            }
-        }
-        for (id, service) in self.services.clone() {
-            match service.source {
-                Source::Lease(left) if left <= seconds => _ = self.deregister(id),
-                Source::Lease(left) => {
-                    self.services.get_mut(id).expect("present").source =
-                        Source::Lease(left - seconds);
-                }
-                Source::File | Source::Request => {}
-            }
-        }
-    }
-
-    /// Models loading an outdated state file, which makes all passing checks critical.
-    fn forget_results(&mut self) {
-        let probes = self.services.values_mut().filter_map(|service| service.probe.as_mut());
-        for health in probes.chain(self.ttls.values_mut().map(|(health, _)| health)) {
-            if matches!(health, Health::Passing | Health::Warning) {
-                *health = Health::Critical;
-            }
-        }
-    }
-
-    fn restart(&mut self, file: &File) {
-        self.is_leaving = false;
-        self.reload(file);
-        for (_, left) in self.ttls.values_mut() {
-            *left = TTL;
-        }
-        for service in self.services.values_mut() {
-            if let Source::Lease(left) = &mut service.source {
-                *left = TTL;
-            }
-            // Presumed health does not survive a restart, so the probe has to pass again.
-            if service.probe == Some(Health::Presumed) {
-                service.probe = Some(Health::Starting);
-            }
-        }
-    }
 }
 
 /// The code under test. The tests drive it the same way as the registry task does, but in virtual
@@ -521,61 +337,6 @@ fn ttl_check(id: Id) -> NewCheck {
         deregister_after: None,
     };
     NewCheck { definition, health: Health::Critical }
-}
-
-fn a_service() -> impl Strategy<Value = Id> {
-    select(&["db", "web"][..])
-}
-
-fn a_scope() -> impl Strategy<Value = Id> {
-    prop_oneof![3 => a_service(), 1 => Just(NODE)]
-}
-
-fn a_status() -> impl Strategy<Value = ServiceStatus> {
-    prop_oneof![3 => Just(ServiceStatus::Running), 1 => Just(ServiceStatus::Draining)]
-}
-
-fn a_health() -> impl Strategy<Value = Health> {
-    select(&[Health::Passing, Health::Passing, Health::Warning, Health::Critical][..])
-}
-
-fn a_definition() -> impl Strategy<Value = Definition> {
-    let parts = (0..2_u8, a_status(), any::<bool>());
-    parts.prop_map(|(version, status, has_probe)| Definition { version, status, has_probe })
-}
-
-fn a_file() -> impl Strategy<Value = File> {
-    let parts = (option::of(0..2_u8), btree_map(a_service(), a_definition(), 0..=2));
-    parts.prop_map(|(zone, services)| File { zone, services })
-}
-
-fn a_request() -> impl Strategy<Value = Request> {
-    prop_oneof![
-        1 => option::of(0..3_u8).prop_map(Request::SetZone),
-        1 => (a_service(), a_definition()).prop_map(|(id, new)| Request::Register(id, new)),
-        3 => (a_service(), a_definition()).prop_map(|(id, new)| Request::Lease(id, new)),
-        2 => (a_service(), a_status()).prop_map(|(id, new)| Request::SetStatus(id, new)),
-        2 => a_service().prop_map(Request::Deregister),
-        1 => (a_service(), 0..2_u8).prop_map(|(id, new)| Request::RegisterWithTtl(id, new)),
-        1 => a_scope().prop_map(Request::AddTtlCheck),
-        4 => (a_scope(), a_health()).prop_map(|(id, health)| Request::Heartbeat(id, health)),
-        1 => a_scope().prop_map(Request::StartMaintenance),
-        2 => a_scope().prop_map(Request::EndMaintenance),
-        2 => a_file().prop_map(Request::Reload),
-    ]
-}
-
-fn an_action() -> impl Strategy<Value = Action> {
-    prop_oneof![
-        20 => a_request().prop_map(Action::Request),
-        4 => Just(Action::Repeat),
-        6 => (a_service(), a_health()).prop_map(|(id, health)| Action::ProbeResult(id, health)),
-        4 => select(&[1, TTL - 1, TTL][..]).prop_map(Action::Wait),
-        1 => Just(Action::Leave),
-        5 => option::of(a_file()).prop_map(Action::Restart),
-        1 => Just(Action::FillDisk),
-        2 => Just(Action::RepairDisk),
-    ]
 }
 
 proptest! {
