@@ -3,7 +3,8 @@
 //! The supervisor enforces the deadline, so the program stops on time even if `chisme run` hangs.
 //! The channel is a socket pair, one end of which is the supervisor's standard input. The first
 //! message carries the real standard input, which the supervisor passes on to the program. In the
-//! other direction, the supervisor reports the program's PID, and whether it has stopped it.
+//! other direction, the supervisor reports the program's PID, that the term has ended before the
+//! program did, and that all of the program's processes are gone.
 
 use std::io::{self, ErrorKind, IoSlice, IoSliceMut, Read, Write, stdin};
 use std::mem::MaybeUninit;
@@ -30,11 +31,18 @@ const CLOCK_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// A [`Deadline`] with each of its two fields encoded as a little-endian number of nanoseconds.
 type Message = [[u8; 8]; 2];
 
-/// A message from the supervisor: the program's PID in little-endian byte order, or [`STOPPED`].
+/// A message from the supervisor: the program's PID in little-endian byte order, or one of the
+/// following constants, which are not valid PIDs.
 type Report = [u8; 4];
 
-/// The report that the supervisor has stopped the program.
-const STOPPED: Report = [0; 4];
+/// Reports that the term ended before the program exited, or before it could start.
+const STOPPED: Report = 0_i32.to_le_bytes();
+
+/// Reports that the program and all of its processes are gone.
+const CLEANED_UP: Report = (-1_i32).to_le_bytes();
+
+/// The supervisor sends each kind of report at most once.
+const MAX_REPORTS: usize = 3;
 
 /// When a leader's program has to stop.
 #[derive(Clone, Copy, Debug)]
@@ -103,15 +111,22 @@ impl DeadlineSender {
         self.reports().contains(&STOPPED)
     }
 
-    /// Returns the program's PID, if the supervisor has started the program. This is also the ID of
-    /// the program's own process group, which can outlive both the program and the supervisor.
-    pub(crate) fn program(&self) -> Option<Pid> {
-        Pid::from_raw(i32::from_le_bytes(*self.reports().first()?))
+    /// Returns the program's PID, which is also the ID of its own process group if it has one.
+    ///
+    /// Returns `None` before the program has started, and after the supervisor has cleaned up,
+    /// because the PID may then belong to an unrelated process.
+    pub(crate) fn group_to_clean_up(&self) -> Option<Pid> {
+        let reports = self.reports();
+        if reports.contains(&CLEANED_UP) {
+            return None;
+        }
+        Pid::from_raw(i32::from_le_bytes(*reports.first()?))
     }
 
-    /// Returns the reports so far, of which there are at most two. They stay in the socket.
+    /// Returns the reports received so far, without blocking. Only peeks at them, so that later
+    /// calls see the same reports.
     fn reports(&self) -> Vec<Report> {
-        let mut bytes = [0; 2 * size_of::<Report>()];
+        let mut bytes = [0; MAX_REPORTS * size_of::<Report>()];
         let Ok((length, _)) = recv(&self.0, &mut bytes, RecvFlags::PEEK) else { return Vec::new() };
         bytes[..length].as_chunks().0.to_vec()
     }
@@ -182,10 +197,15 @@ impl DeadlineReceiver {
         _ = (&self.socket).write(&program.as_raw_pid().to_le_bytes());
     }
 
-    /// Tells `chisme run` that the program was stopped by the supervisor and did not exit on its
-    /// own.
+    /// Tells `chisme run` that the term has ended, so the program is being stopped or will not
+    /// start.
     pub(crate) fn report_stop(&self) {
         _ = (&self.socket).write(&STOPPED);
+    }
+
+    /// Tells `chisme run` that the program and all of its processes are gone.
+    pub(crate) fn report_cleanup(&self) {
+        _ = (&self.socket).write(&CLEANED_UP);
     }
 
     fn receive(&self, timeout: Duration) -> io::Result<Deadline> {
@@ -193,5 +213,29 @@ impl DeadlineReceiver {
         self.socket.set_read_timeout(Some(timeout))?;
         (&self.socket).read_exact(message.as_flattened_mut())?;
         Ok(Deadline::from_message(message))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn program_is_cleaned_up_only_until_the_supervisor_has_done_so() {
+        let (ours, socket) = UnixStream::pair().expect("a socket pair");
+        ours.set_nonblocking(true).expect("a valid socket");
+        let run = DeadlineSender(ours);
+        let deadline = Deadline { term_ends: Duration::ZERO, stop_time: Duration::ZERO };
+        let supervisor = DeadlineReceiver { socket, deadline: Mutex::new(deadline) };
+        let program = Pid::from_raw(4711).expect("not zero");
+        assert_eq!(run.group_to_clean_up(), None);
+
+        supervisor.report_start(program);
+        supervisor.report_stop();
+        assert_eq!(run.group_to_clean_up(), Some(program));
+
+        supervisor.report_cleanup();
+        assert_eq!(run.group_to_clean_up(), None);
+        assert!(run.has_stopped_program());
     }
 }

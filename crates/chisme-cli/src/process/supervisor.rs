@@ -12,6 +12,9 @@
 //! |---|---|---|---|
 //! | the supervisor | that of `chisme run` | its own | its own |
 //! | the program | that of `chisme run` | its own | that of the supervisor |
+//!
+//! A program may also create its own group, so a leader's supervisor reports the program's PID to
+//! `chisme run`.
 
 use std::io::stdin;
 use std::os::unix::process::CommandExt;
@@ -158,6 +161,7 @@ pub(crate) fn supervise(
     let is_in_background = !was_ended && !orphans.running(&groups).is_empty();
     if let Some(term) = term {
         orphans.terminate(&groups, term.deadline().time_to_stop());
+        term.report_cleanup();
     } else if was_ended {
         orphans.terminate(&groups, KILL_TIMEOUT);
     }

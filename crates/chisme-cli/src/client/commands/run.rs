@@ -194,7 +194,7 @@ impl Runner<'_> {
                 }
             }
             () = self.manage_program(supervisor, self.args.stop_timeout) => {
-                os::kill_supervisor(supervisor, deadlines.program());
+                os::kill_supervisor(supervisor);
                 Outcome::Finished(exit.await)
             }
             why = candidacy.renew_until_lost(&mut term, |deadline| deadlines.extend(deadline)) => {
@@ -202,14 +202,15 @@ impl Runner<'_> {
                 // The supervisor should stop the program by the deadline. If the supervisor hangs,
                 // kill it.
                 if timeout(term.deadline.time_to_stop(), &mut exit).await.is_err() {
-                    os::kill_supervisor(supervisor, deadlines.program());
+                    os::kill_supervisor(supervisor);
                     exit.await;
                 }
                 Outcome::Deposed(why)
             }
         };
+        // The supervisor may have been killed before it cleaned up the program's own process group.
         let mut groups = vec![group];
-        groups.extend(deadlines.program());
+        groups.extend(deadlines.group_to_clean_up());
         self.orphans.terminate(&groups, Duration::ZERO);
         Ok(outcome)
     }

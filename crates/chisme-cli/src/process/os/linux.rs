@@ -80,7 +80,7 @@ pub(crate) fn set_program_group(program: &mut Command) {
 }
 
 /// Kills a leader's supervisor. The parent-death signal then kills the supervised program.
-pub(crate) fn kill_supervisor(supervisor: Pid, _program: Option<Pid>) {
+pub(crate) fn kill_supervisor(supervisor: Pid) {
     _ = kill_process(supervisor, Signal::KILL);
 }
 

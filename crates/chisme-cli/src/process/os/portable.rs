@@ -57,9 +57,11 @@ pub(crate) fn set_program_group(_program: &mut Command) {}
 
 /// Kills the process group of a leader's supervisor. If the supervised program has its own process
 /// group, that group is killed too.
-pub(crate) fn kill_supervisor(supervisor: Pid, program: Option<Pid>) {
-    if let Some(program) = program {
-        _ = kill_process_group(program, Signal::KILL);
+pub(crate) fn kill_supervisor(supervisor: Pid) {
+    for process in processes() {
+        if process.parent == supervisor {
+            _ = kill_process_group(process.id, Signal::KILL);
+        }
     }
     _ = kill_process_group(supervisor, Signal::KILL);
 }
