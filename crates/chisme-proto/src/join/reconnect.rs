@@ -99,7 +99,7 @@ pub(crate) fn on_change(change: &StatusChange, cx: &mut Context<'_>) {
 
 /// Dials a random missing member, with a probability that falls as the cluster grows.
 ///
-/// `vacant_seeds` are the seed addresses at which no member is up.
+/// `vacant_seeds` are the seed addresses at which a member has left and no other member is up.
 pub(crate) fn due(vacant_seeds: &BTreeSet<SocketAddr>, cx: &mut Context<'_>) {
     let now = cx.now;
     let members = cx.members;
