@@ -3,7 +3,7 @@
 //! Admission checks each update before it changes the member table.
 
 use super::Node;
-use crate::context::Spread;
+use crate::context::{Action, Spread};
 use crate::detector::verifier::Evidence;
 use crate::membership::admission::Verdict;
 use crate::membership::{Entry, Peer};
@@ -40,10 +40,7 @@ impl Node {
             {
                 self.adopt_endpoints(entry.id(), update);
             }
-            // Right after an outage, updates may be stale from waiting in a buffer. If an update
-            // says that a down member is up, probe the member instead of trusting the update. See
-            // the test `stale_broadcast_revives_nobody`.
-            if self.local.health.is_catching_up(self.now) && self.verify_return(update) {
+            if self.verify_if_stale(update) {
                 continue;
             }
             self.handle_update(update, peer, Source::Broadcast, Spread::Yes);
@@ -93,6 +90,31 @@ impl Node {
         if spread == Spread::Yes {
             self.run(|components, cx| components.broadcast.spread_member(&id, cx));
         }
+    }
+
+    /// Contacts a departed member instead of trusting a possibly stale `update` that says it is up.
+    /// Returns `true` in that case, and the caller must not apply the update.
+    ///
+    /// Right after an outage, a datagram may have waited in a buffer for so long that the process
+    /// has exited since. See the tests in `stale_datagrams`.
+    pub(super) fn verify_if_stale(&mut self, update: &Update) -> bool {
+        if !self.local.health.is_catching_up(self.now) {
+            return false;
+        }
+        self.verify_return(update) || self.verify_restart(update)
+    }
+
+    /// Starts a handshake with a departed member if `update` claims that it has restarted. Returns
+    /// whether it did.
+    fn verify_restart(&mut self, update: &Update) -> bool {
+        let Some(entry) = self.members.find(update.hash()) else { return false };
+        if entry.is_up() || !update.status().is_up() || update.session <= entry.id().session {
+            return false;
+        }
+        let member = Some(entry.id());
+        let endpoints = self.run(|_, cx| cx.restrict(update.endpoints));
+        self.execute(Action::Dial { addrs: endpoints.iter().collect(), member });
+        true
     }
 
     /// Asks the verifier to probe a down member if `update` claims that it is up. Returns `true` in

@@ -1,7 +1,7 @@
 //! Datagrams that are still queued on a link or in a buffer when their sender crashes must not
 //! revive the sender.
 
-use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
+use chisme_sim::{FaultId, Simulation, few_seeds, millis, secs, seeds};
 
 fn formed(seed: u64) -> Simulation {
     let mut cluster = Simulation::of(8, seed);
@@ -76,6 +76,46 @@ fn stale_broadcast_revives_nobody() {
         cluster.run_for(secs(40));
         cluster.thaw("n0");
         assert_stays_down(&mut cluster, since);
+    }
+}
+
+/// Crashes n3, then restarts it while `fault` keeps n0 from reading its socket.
+fn restart_unnoticed(fault: &str, seed: u64) -> (Simulation, FaultId) {
+    let mut cluster = formed(seed);
+    cluster.crash("n3");
+    cluster.expect_complete_within(secs(15));
+    let fault = cluster.begin_fault(fault);
+    cluster.start("n3");
+    cluster.run_for(secs(15));
+    (cluster, fault)
+}
+
+const NOT_READING: [&str; 2] = ["freeze = 'node[0]'", "stall = 'node[0]'"];
+
+#[test]
+fn stale_restart_revives_nobody() {
+    for fault in NOT_READING {
+        for seed in few_seeds(4, 20) {
+            let (mut cluster, fault) = restart_unnoticed(fault, seed);
+            let since = cluster.now();
+            cluster.crash("n3");
+            cluster.run_for(secs(40));
+            cluster.end_fault(fault);
+            cluster.expect_complete_within(secs(10));
+            cluster.run_for(secs(10));
+            assert!(!cluster.changes("n0", since).contains(&"alive n3".to_owned()));
+        }
+    }
+}
+
+#[test]
+fn restart_during_a_silence_is_noticed_afterwards() {
+    for fault in NOT_READING {
+        for seed in few_seeds(4, 20) {
+            let (mut cluster, fault) = restart_unnoticed(fault, seed);
+            cluster.end_fault(fault);
+            cluster.expect_within(secs(3), "n0 sees n3", |c| c.up_view("n0").contains("n3"));
+        }
     }
 }
 
