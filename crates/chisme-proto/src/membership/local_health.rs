@@ -5,7 +5,8 @@
 //!
 //! - *Stopped*: a timer fired far too late. The pause does not count towards any timeout.
 //! - *Deaf*: no datagram arrived for 2.5 probe periods. Suspicion timeouts restart when traffic
-//!   resumes, and datagrams that were buffered in the meantime do not bring members back.
+//!   resumes. For one probe period, datagrams do not bring members back, since they may have been
+//!   buffered.
 //! - *Late*: two of the last three answers were slow. Suspicions are extended by that delay, and a
 //!   failed probe triggers no extra probes.
 

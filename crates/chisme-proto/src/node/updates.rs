@@ -92,11 +92,11 @@ impl Node {
         }
     }
 
-    /// Contacts a departed member instead of trusting a possibly stale `update` that says it is up.
-    /// Returns `true` in that case, and the caller must not apply the update.
+    /// Returns whether `update` must be withheld because it may be stale and would bring back a
+    /// member that is down or has left. If so, tries to reach that member instead.
     ///
-    /// Right after an outage, a datagram may have waited in a buffer for so long that the process
-    /// has exited since. See the tests in `stale_datagrams`.
+    /// Right after this node was deaf, a datagram may have waited in a buffer for so long that the
+    /// member's process has exited since. See the tests in `stale_datagrams`.
     pub(super) fn verify_if_stale(&mut self, update: &Update) -> bool {
         if !self.local.health.is_catching_up(self.now) {
             return false;
@@ -104,8 +104,8 @@ impl Node {
         self.verify_return(update) || self.verify_restart(update)
     }
 
-    /// Starts a handshake with a departed member if `update` claims that it has restarted. Returns
-    /// whether it did.
+    /// Dials a member that is down or has left if `update` claims that it has restarted. Returns
+    /// `true` in that case, and the caller must not apply the update.
     fn verify_restart(&mut self, update: &Update) -> bool {
         let Some(entry) = self.members.find(update.hash()) else { return false };
         if entry.is_up() || !update.status().is_up() || update.session <= entry.id().session {
@@ -239,7 +239,8 @@ impl Node {
         new_updates.retain(|update| update.hash() != self.local.hash);
         for update in &new_updates {
             // Probe before reviving a member, since the page's sender may not know about the
-            // failure yet.
+            // failure yet. A restart is accepted, so that this node also learns of a new process
+            // that it cannot dial.
             if self.verify_return(update) {
                 continue;
             }
