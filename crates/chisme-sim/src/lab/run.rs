@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use chisme_proto::Instant;
+use chisme_proto::{Event, Instant};
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
@@ -415,7 +415,8 @@ impl<'a> Run<'a> {
         let mut outsiders = self.cluster.running();
         outsiders.retain(|label| self.cluster.process(label).node.reach().is_refused);
         let outsiders: Vec<&str> = outsiders.iter().map(String::as_str).collect();
-        let change = self.cluster.noise(quiet_since, &outsiders, &self.scenario.quiet_allows);
+        let change =
+            self.cluster.noise(quiet_since, &outsiders, |event| self.is_allowed_when_quiet(event));
         let change = change.or_else(|| views::wrong(&self.cluster.world));
         self.quiet = Some(change.is_none());
         match change {
@@ -424,6 +425,15 @@ impl<'a> Run<'a> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Returns whether `event` may occur during the quiet phase.
+    ///
+    /// A node may learn at any time that a down member has in fact left. The views have converged,
+    /// so any other `Left` event would be about a running member, which violates an invariant.
+    fn is_allowed_when_quiet(&self, event: &Event) -> bool {
+        matches!(event, Event::Left(_))
+            || self.scenario.quiet_allows.iter().any(|kind| kind.matches(event))
     }
 
     /// Collects the final metrics from the observers. Fails the run if one undisturbed node wrongly

@@ -305,6 +305,22 @@ fn suspicions_in_quiet_phase_are_not_live() {
 }
 
 #[test]
+fn down_member_may_turn_out_to_have_left_in_the_quiet_phase() {
+    let faults = r#"
+[[fault]]
+at = "5s"
+for = "30s"
+cut = { islands = ["first(1)", "rest"] }
+
+[[fault]]
+at = "15s"
+leave = { nodes = "node[1]+node[2]+node[3]+node[4]+node[5]+node[6]+node[7]+node[8]" }
+"#;
+    let text = format!("quiet = '120s'\n{}{faults}", CALM.replace("count = 6", "count = 12"));
+    assert_eq!(run(&text, &|_| ()).verdict, Verdict::Passed);
+}
+
+#[test]
 fn formation_timeout_is_unexpected() {
     let outcome = run(&CALM.replace("count = 6", "count = 6\nformed_within = '2ms'"), &|_| ());
     assert_verdict(&outcome, Verdict::Unexpected, "formed: there was nothing to measure");

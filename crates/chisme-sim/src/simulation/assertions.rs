@@ -8,7 +8,6 @@ use chisme_proto::{Event, Instant, NodeName};
 use super::Simulation;
 use super::state::{changes_of, some_of};
 use crate::observers::{Deliveries, views};
-use crate::scenario::AllowedEvent;
 use crate::world::{Host, describe, describe_cause, label};
 
 /// The maximum number of changes listed in a failure message.
@@ -130,23 +129,23 @@ impl Simulation {
         for label in except {
             self.index(label); // panics if there is no such machine
         }
-        if let Some(noise) = self.noise(since, except, &[]) {
+        if let Some(noise) = self.noise(since, except, |_| false) {
             self.fail(&noise);
         }
     }
 
     /// Finds the first running node outside `except` that reported changes after `since`, and
-    /// describes those changes. Ignores the `allowed` kinds of event.
+    /// describes those changes. Ignores the events for which `is_allowed` returns true.
     pub(crate) fn noise(
         &self,
         since: Instant,
         except: &[&str],
-        allowed: &[AllowedEvent],
+        is_allowed: impl Fn(&Event) -> bool,
     ) -> Option<String> {
         for label in self.running() {
             let mut changes = Vec::new();
             for (at, event) in &self.log(&label).events {
-                if *at > since && !allowed.iter().any(|kind| kind.matches(event)) {
+                if *at > since && !is_allowed(event) {
                     changes.extend(describe(event));
                 }
             }
