@@ -162,16 +162,19 @@ impl Paths {
         let now = cx.now;
         let Some(entry) = cx.members.at(to.index) else { return };
         let mut datagrams = Vec::new();
-        if let Some(known) = self.searches.remove(&to.index) {
+        if let Some(known) = self.searches.remove(&to.index)
+            && known.session == to.session
+        {
             let age = now.saturating_since(known.probed_at);
-            if known.session == to.session && age < SEARCH_RETRY_INTERVAL {
+            if age < SEARCH_RETRY_INTERVAL {
                 self.searches.insert(to.index, known);
                 return;
             }
-            if known.session == to.session && age < SEARCH_TIMEOUT {
+            if age < SEARCH_TIMEOUT {
                 datagrams = known.datagrams;
-                candidates = Candidates::All;
             }
+            // However long ago the last round was, its addresses have not answered.
+            candidates = Candidates::All;
         }
         if self.searches.len() >= MAX_SEARCHES {
             self.searches

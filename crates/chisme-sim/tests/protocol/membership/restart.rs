@@ -1,8 +1,12 @@
 //! A restarted node keeps its name. Its new session replaces the old one immediately, even at a new
 //! address.
 
+use std::collections::BTreeMap;
+
 use chisme_proto::Instant;
-use chisme_sim::{Simulation, few_seeds, millis, secs};
+use chisme_sim::outcome::Verdict;
+use chisme_sim::scenario::Scenario;
+use chisme_sim::{Simulation, few_seeds, millis, run, secs};
 
 fn formed(nodes: usize, seed: u64) -> Simulation {
     let mut cluster = Simulation::of(nodes, seed);
@@ -205,5 +209,30 @@ fn cluster_recovers_when_all_nodes_restart() {
         cluster.expect_complete_within(secs(20));
         cluster.run_for(secs(60));
         cluster.assert_complete();
+    }
+}
+
+const RESTART_BEHIND_A_NAT: &str = r#"
+why = "A member behind a NAT restarts, and freezes before it has contacted most other members."
+expected = "Once they resume, the frozen members find a path to it and refute its suspicions."
+source = "swarm seed 900006868"
+quiet_allows = ["address_change"]
+nodes = { count = 15, seeds = "first(2)" }
+subnet = [
+    { name = "lan", nodes = "node[0..14]" },
+    { name = "container", nodes = "node[14]", nat = { outside = "lan" } },
+]
+fault = [
+    { at = "23s", restart = { nodes = "node[14]", new_address = true } },
+    { at = "24s 263ms", for = "22s", freeze = "node[4]+node[10]+node[14]" },
+]
+"#;
+
+/// The member's probes are seconds apart, and each one restarts the search for a path to it.
+#[test]
+fn member_behind_a_nat_is_answered_although_it_rarely_asks() {
+    let scenario = Scenario::parse("test", RESTART_BEHIND_A_NAT).expect("valid");
+    for seed in few_seeds(10, 50) {
+        assert_eq!(run(&scenario, &BTreeMap::new(), seed).verdict, Verdict::Passed, "seed {seed}");
     }
 }
