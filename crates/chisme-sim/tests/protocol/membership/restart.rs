@@ -228,7 +228,7 @@ fault = [
 ]
 "#;
 
-/// The member's probes are seconds apart, and each one restarts the search for a path to it.
+/// A repeated path search must try the member's NAT address, even if the last try was seconds ago.
 #[test]
 fn member_behind_a_nat_is_answered_although_it_rarely_asks() {
     let scenario = Scenario::parse("test", RESTART_BEHIND_A_NAT).expect("valid");
