@@ -103,7 +103,7 @@ impl Node {
                 match winner {
                     None => {}
                     Some(NameWinner::Newcomer(newcomer)) => self.handle_proof(newcomer),
-                    Some(NameWinner::Reported(update)) => self.accept_reported_session(&update),
+                    Some(NameWinner::Reported(report)) => self.accept_reported_session(&report),
                     Some(NameWinner::ThisNode { above }) => self.supersede_session(above),
                 }
             }

@@ -5,6 +5,7 @@
 use super::Node;
 use crate::context::{Action, Spread};
 use crate::detector::verifier::Evidence;
+use crate::join::Report;
 use crate::membership::admission::Verdict;
 use crate::membership::{Entry, Peer};
 use crate::types::Id;
@@ -207,8 +208,12 @@ impl Node {
     }
 
     /// Applies an update for a newer session, after the name's previous holder has failed to
-    /// answer.
-    pub(super) fn accept_reported_session(&mut self, update: &Update) {
+    /// answer. If the update may be stale, dials the newer process instead.
+    pub(super) fn accept_reported_session(&mut self, report: &Report) {
+        let update = &report.update;
+        if self.local.health.is_catching_up(report.received_at) && self.verify_restart(update) {
+            return;
+        }
         let verdict = self.admission().check_unverified(update);
         if self.admit_or_verify(update, verdict) {
             self.accept_update(update, None, Spread::Yes);

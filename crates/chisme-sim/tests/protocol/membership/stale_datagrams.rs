@@ -79,42 +79,66 @@ fn stale_broadcast_revives_nobody() {
     }
 }
 
-/// Crashes n3, then restarts it while `fault` keeps n0 from reading its socket.
-fn restart_unnoticed(fault: &str, seed: u64) -> (Simulation, FaultId) {
+/// When n3 crashes, relative to the fault that keeps n1 from reading its socket.
+#[derive(Clone, Copy)]
+enum Crash {
+    /// n1 knows that n3 is down.
+    BeforeTheFault,
+    /// n1 still lists n3's first process as up.
+    DuringTheFault,
+}
+
+const UNNOTICED_RESTARTS: [(&str, Crash); 4] = [
+    ("freeze = 'node[1]'", Crash::BeforeTheFault),
+    ("freeze = 'node[1]'", Crash::DuringTheFault),
+    ("stall = 'node[1]'", Crash::BeforeTheFault),
+    ("stall = 'node[1]'", Crash::DuringTheFault),
+];
+
+/// Crashes n3, then restarts it while `fault` keeps n1 from reading its socket.
+fn restart_unnoticed(fault: &str, crash: Crash, seed: u64) -> (Simulation, FaultId) {
     let mut cluster = formed(seed);
-    cluster.crash("n3");
-    cluster.expect_complete_within(secs(15));
+    if let Crash::BeforeTheFault = crash {
+        cluster.crash("n3");
+        cluster.expect_complete_within(secs(15));
+    }
     let fault = cluster.begin_fault(fault);
+    if let Crash::DuringTheFault = crash {
+        cluster.run_for(secs(1));
+        cluster.crash("n3");
+    }
     cluster.start("n3");
     cluster.run_for(secs(15));
     (cluster, fault)
 }
 
-const NOT_READING: [&str; 2] = ["freeze = 'node[0]'", "stall = 'node[0]'"];
-
 #[test]
 fn stale_restart_revives_nobody() {
-    for fault in NOT_READING {
+    for (fault, crash) in UNNOTICED_RESTARTS {
         for seed in few_seeds(4, 20) {
-            let (mut cluster, fault) = restart_unnoticed(fault, seed);
+            let (mut cluster, fault) = restart_unnoticed(fault, crash, seed);
             let since = cluster.now();
             cluster.crash("n3");
             cluster.run_for(secs(40));
             cluster.end_fault(fault);
             cluster.expect_complete_within(secs(10));
             cluster.run_for(secs(10));
-            assert!(!cluster.changes("n0", since).contains(&"alive n3".to_owned()));
+            assert!(!cluster.changes("n1", since).contains(&"up n3".to_owned()));
         }
     }
 }
 
 #[test]
 fn restart_during_a_silence_is_noticed_afterwards() {
-    for fault in NOT_READING {
+    for (fault, crash) in UNNOTICED_RESTARTS {
         for seed in few_seeds(4, 20) {
-            let (mut cluster, fault) = restart_unnoticed(fault, seed);
+            let (mut cluster, fault) = restart_unnoticed(fault, crash, seed);
+            let session = cluster.member("n0", "n3").expect("n3 has rejoined").session;
             cluster.end_fault(fault);
-            cluster.expect_within(secs(3), "n0 sees n3", |c| c.up_view("n0").contains("n3"));
+            cluster.expect_within(secs(3), "n1 sees the new process of n3", |cluster| {
+                let n3 = cluster.member("n1", "n3");
+                n3.is_some_and(|n3| n3.session == session && n3.state.is_up())
+            });
         }
     }
 }
