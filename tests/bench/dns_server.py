@@ -91,7 +91,7 @@ def measure_memory():
             samples.append(process.resident_kib() / 1024)
             process.kill()
             process.wait()
-        figures[f"dns memory.{label}"] = f"{statistics.median(samples):.2f} MB"
+        figures[f"dns memory.{label}"] = f"{statistics.median(samples):.2f} MiB"
     return figures
 
 

@@ -71,7 +71,7 @@ def crowd(nodes, seconds):
         members.process.expect_running()
         figures[f"agent {phase}.sent"] = f"{sent:.0f} B/s"
         figures[f"agent {phase}.cpu"] = f"{cpu * 1000:.2f} ms/s"
-        figures[f"agent {phase}.memory"] = f"{agent.process.resident_kib() / 1024:.1f} MB"
+        figures[f"agent {phase}.memory"] = f"{agent.process.resident_kib() / 1024:.1f} MiB"
     return Results(figures)
 
 

@@ -24,8 +24,8 @@ def idle(system, nodes, seconds):
     LOCAL.set_rules([])
     resident = [node.process.resident_kib() / 1024 for node in cluster]
     figures = {
-        f"idle {nodes} memory.p50": f"{percentile(resident, 50):.1f} MB",
-        f"idle {nodes} memory.max": f"{max(resident):.1f} MB",
+        f"idle {nodes} memory.p50": f"{percentile(resident, 50):.1f} MiB",
+        f"idle {nodes} memory.max": f"{max(resident):.1f} MiB",
         f"idle {nodes} cpu": f"{cpu * 1000 / nodes:.2f} ms/s",
         f"idle {nodes} wakeups": f"{wakeups / nodes:.1f} /s",
         f"idle {nodes} sent": f"{sent / nodes:.0f} B/s",
