@@ -1,7 +1,7 @@
 //! The local member: the identity and state of this node, which all components may read. Only
 //! `Node` changes it.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use super::local_health::LocalHealth;
 use super::{AddressTable, Entry};
@@ -35,6 +35,8 @@ pub(crate) struct LocalMember {
     pub(crate) witnessed: Endpoints,
     /// The last address at which a peer has seen this node.
     pub(crate) observed: Option<SocketAddr>,
+    /// The last source address that a peer reported and that was not this node's own.
+    nat_address: Option<IpAddr>,
     /// The advertised addresses at which peers have reached this node.
     pub(crate) address_table: AddressTable,
     pub(crate) started: Instant,
@@ -62,6 +64,7 @@ impl LocalMember {
             endpoints,
             witnessed: Endpoints::default(),
             observed: None,
+            nat_address: None,
             address_table: AddressTable::default(),
             started: now,
             progress: Progress::default(),
@@ -155,6 +158,30 @@ impl LocalMember {
     /// none.
     pub(crate) fn address_for(&self, addr: SocketAddr) -> SocketAddr {
         self.endpoints.of_family(addr).unwrap_or(addr)
+    }
+
+    /// Records the source address at which a peer received this node's Hello.
+    ///
+    /// A NAT address is kept when another peer sees the real address, since that peer may be behind
+    /// the same NAT.
+    pub(crate) fn note_own_source(&mut self, source: SocketAddr, config: &Config) {
+        let ip = source.ip().to_canonical();
+        if self.is_foreign(ip, config) {
+            self.nat_address = Some(ip);
+        }
+    }
+
+    /// Returns whether a NAT rewrites the source address of this node's datagrams to some peer.
+    pub(crate) fn is_behind_nat(&self, config: &Config) -> bool {
+        // Check the address again, since a peer can see a new address before this node detects it.
+        self.nat_address.is_some_and(|ip| self.is_foreign(ip, config))
+    }
+
+    /// Returns whether this node neither has nor advertises `ip`.
+    fn is_foreign(&self, ip: IpAddr, config: &Config) -> bool {
+        let is_on_host = ip.is_loopback() || config.addresses.contains(&ip);
+        let is_advertised = self.endpoints.all().any(|addr| addr.ip() == ip);
+        !is_on_host && !is_advertised
     }
 
     /// Returns whether an address observed by a peer should replace this node's guessed endpoint.

@@ -241,6 +241,11 @@ impl Components {
         if self.join.is_name_disputed(cx) {
             return None;
         }
+        if cx.local.is_behind_nat(cx.config) {
+            // The predecessor probes this node, and is the first relay for all other members. A NAT
+            // lets its datagrams in only after this node has sent to it.
+            self.verifier.probe_predecessor(cx);
+        }
         if turn == Turn::Ring {
             self.verifier.probe_successor(cx);
             // It is the verifier's turn to probe, so skip foca unless one of foca's `Ping`s is

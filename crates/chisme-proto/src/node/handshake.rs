@@ -30,6 +30,7 @@ impl Node {
             Some(NextStep::Prove) => {
                 // Correct the advertised endpoint first because the Proof carries it.
                 self.observed(ack.observed);
+                self.local.note_own_source(ack.observed, &self.config);
                 self.run(|components, cx| components.join.prove(peer, ack, cx));
             }
         }

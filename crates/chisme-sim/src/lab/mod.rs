@@ -12,6 +12,8 @@
 mod error_log;
 mod expect;
 mod live;
+#[cfg(test)]
+mod nat_tests;
 pub mod outcome;
 mod run;
 #[cfg(test)]

@@ -236,9 +236,24 @@ impl Verifier {
     /// ensures that some node resolves every suspicion, even if the accuser dies.
     pub(crate) fn probe_successor(&mut self, cx: &mut Context<'_>) {
         let members = cx.members;
-        for next in members.up_after(cx.local.hash) {
-            self.handle(next.id(), Evidence::Due, cx);
-            if next.is_alive() {
+        self.probe_until_alive(members.up_after(cx.local.hash), cx);
+    }
+
+    /// Like `probe_successor`, in the other direction.
+    pub(crate) fn probe_predecessor(&mut self, cx: &mut Context<'_>) {
+        let members = cx.members;
+        self.probe_until_alive(members.up_after(cx.local.hash).rev(), cx);
+    }
+
+    /// Probes `members` in order, up to and including the first one that is not a suspect.
+    fn probe_until_alive<'a>(
+        &mut self,
+        members: impl Iterator<Item = &'a Entry>,
+        cx: &mut Context<'_>,
+    ) {
+        for member in members {
+            self.handle(member.id(), Evidence::Due, cx);
+            if member.is_alive() {
                 return;
             }
         }
