@@ -73,7 +73,8 @@ impl LocalHealth {
 
     /// Records the arrival of a valid datagram.
     pub(crate) fn note_datagram(&mut self, from: NameHash, now: Instant) {
-        if self.is_deaf(now) {
+        // The wait for the very first datagram is no outage, since nobody has been sending.
+        if self.last_sender.is_some() && self.is_deaf(now) {
             self.hears_since = Some(self.run_time(now));
         }
         self.last_heard = now;
@@ -183,9 +184,17 @@ mod tests {
     #[test]
     fn deafness_ends_with_the_next_datagram() {
         let mut health = healthy();
+        health.note_datagram(NameHash::default(), at(0));
         assert!(!health.is_deaf(at(2_499)) && health.is_deaf(at(2_500)));
         health.note_datagram(NameHash::default(), at(4_000));
         assert_eq!(health.last_deaf(at(4_999)), Some(health.run_time(at(4_000))));
         assert!(health.is_catching_up(at(4_999)) && !health.is_catching_up(at(5_000)));
+    }
+
+    #[test]
+    fn first_datagram_is_never_stale() {
+        let mut health = healthy();
+        health.note_datagram(NameHash::default(), at(60_000));
+        assert!(!health.is_catching_up(at(60_000)));
     }
 }

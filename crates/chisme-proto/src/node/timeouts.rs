@@ -21,6 +21,7 @@ impl Node {
             // avoid adding lookups to an already overloaded host.
             self.timers.set_earlier(Timer::Seeds, self.now);
             self.run(|components, cx| components.pubsub.resumed(cx));
+            self.run(|components, cx| components.join.resumed(cx));
         }
         // Use the default probe timeout as the warning threshold. With a short `down_after`, even
         // brief delays count as pauses, and a busy host would flood the log.

@@ -93,8 +93,8 @@ impl Node {
         }
     }
 
-    /// Returns whether `update` must be withheld because it may be stale and would bring back a
-    /// member that is down or has left. If so, tries to reach that member instead.
+    /// Returns whether `update` must be withheld because it may be stale and would add a member
+    /// or bring one back. If so, tries to reach that member instead.
     ///
     /// Right after this node was deaf, a datagram may have waited in a buffer for so long that the
     /// member's process has exited since. See the tests in `stale_datagrams`.
@@ -102,17 +102,21 @@ impl Node {
         if !self.local.health.is_catching_up(self.now) {
             return false;
         }
-        self.verify_return(update) || self.verify_restart(update)
+        self.verify_return(update) || self.verify_new_process(update)
     }
 
-    /// Dials a member that is down or has left if `update` claims that it has restarted. Returns
-    /// `true` in that case, and the caller must not apply the update.
-    fn verify_restart(&mut self, update: &Update) -> bool {
-        let Some(entry) = self.members.find(update.hash()) else { return false };
-        if entry.is_up() || !update.status().is_up() || update.session <= entry.id().session {
+    /// Dials the process that `update` would add to the members, whether its name is unknown or
+    /// that of a departed member. Returns `true` in that case, and the caller must not apply the
+    /// update.
+    fn verify_new_process(&mut self, update: &Update) -> bool {
+        if !update.status().is_up() || update.hash() == self.local.hash {
             return false;
         }
-        let member = Some(entry.id());
+        let known = self.members.find(update.hash());
+        if known.is_some_and(|entry| entry.is_up() || entry.id().session >= update.session) {
+            return false;
+        }
+        let member = known.map(Entry::id);
         let endpoints = self.run(|_, cx| cx.restrict(update.endpoints));
         self.execute(Action::Dial { addrs: endpoints.iter().collect(), member });
         true
@@ -211,7 +215,7 @@ impl Node {
     /// answer. If the update may be stale, dials the newer process instead.
     pub(super) fn accept_reported_session(&mut self, report: &Report) {
         let update = &report.update;
-        if self.local.health.is_catching_up(report.received_at) && self.verify_restart(update) {
+        if self.local.health.is_catching_up(report.received_at) && self.verify_new_process(update) {
             return;
         }
         let verdict = self.admission().check_unverified(update);
@@ -244,8 +248,8 @@ impl Node {
         new_updates.retain(|update| update.hash() != self.local.hash);
         for update in &new_updates {
             // Probe before reviving a member, since the page's sender may not know about the
-            // failure yet. A restart is accepted, so that this node also learns of a new process
-            // that it cannot dial.
+            // failure yet. A new process is not dialled first, so that this node also learns of one
+            // that it cannot reach.
             if self.verify_return(update) {
                 continue;
             }

@@ -28,6 +28,24 @@ fn nodes_without_seeds_send_nothing() {
 }
 
 #[test]
+fn connect_completes_after_a_freeze_during_the_handshake() {
+    let mut cluster = unseeded(2, 1);
+    // n0 answers the Proof only after it has probed n1's previous process for half a second.
+    connect(&mut cluster, "n1", &["n0"]);
+    cluster.restart("n1");
+    let request = cluster.connect("n1", &["n0"]);
+    cluster.run_for(secs(1) / 4);
+    assert!(cluster.report("n1", request).is_none());
+
+    cluster.freeze("n1");
+    cluster.run_for(secs(30));
+    cluster.thaw("n1");
+    cluster.expect_within(secs(1), "an answer", |c| c.report("n1", request).is_some());
+    let report = cluster.report("n1", request).expect("the report has arrived");
+    assert!(matches!(report[0].result, ContactResult::Joined(_) | ContactResult::AlreadyKnown(_)));
+}
+
+#[test]
 fn second_connect_reports_already_known() {
     for seed in few_seeds(4, 20) {
         let mut cluster = unseeded(3, seed);

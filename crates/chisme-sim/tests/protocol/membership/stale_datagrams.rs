@@ -143,6 +143,48 @@ fn restart_during_a_silence_is_noticed_afterwards() {
     }
 }
 
+#[test]
+fn stale_join_introduces_nobody() {
+    for fault in ["freeze = 'node[1]'", "stall = 'node[1]'"] {
+        for seed in few_seeds(4, 20) {
+            let mut cluster = formed(seed);
+            let since = cluster.now();
+            let fault = cluster.begin_fault(fault);
+            cluster.run_for(secs(1));
+            cluster.start("n8");
+            cluster.run_for(secs(15));
+            cluster.crash("n8");
+            cluster.run_for(secs(40));
+            cluster.end_fault(fault);
+            cluster.expect_complete_within(secs(10));
+            cluster.run_for(secs(10));
+            assert!(!cluster.changes("n1", since).contains(&"up n8".to_owned()));
+        }
+    }
+}
+
+/// The seed, n0, answers a restarted node only after probing its previous process for half a
+/// second. So its Welcome arrives during the freeze.
+#[test]
+fn node_that_freezes_while_joining_reports_no_dead_process() {
+    for dead in ["n0", "n3"] {
+        for seed in few_seeds(4, 20) {
+            let mut cluster = formed(seed);
+            cluster.crash("n1");
+            cluster.start("n1");
+            cluster.run_for(millis(400));
+            let since = cluster.now();
+            cluster.freeze("n1");
+            cluster.run_for(secs(8));
+            cluster.crash(dead);
+            cluster.run_for(secs(40));
+            cluster.thaw("n1");
+            cluster.expect_complete_within(secs(60));
+            assert!(!cluster.changes("n1", since).contains(&format!("up {dead}")));
+        }
+    }
+}
+
 /// Partitions off the last `away` nodes for 40 s. Near the end, n0 receives nothing for 4 s.
 fn partition_with_a_silence(nodes: usize, away: usize, seed: u64) -> Simulation {
     let mut cluster = Simulation::of(nodes, seed);
