@@ -87,6 +87,28 @@ fn one_broken_link_does_not_cut_a_freeze_short_for_others() {
     }
 }
 
+/// A probe that only a relay can deliver starts its timeout before it reaches the member, so the
+/// limit is lower than the usual 3 s. The freezes begin at different points of the probe period.
+#[test]
+fn member_reached_through_relays_may_freeze_for_2300_ms() {
+    for nodes in [3, 8] {
+        for seed in few_seeds(4, 20) {
+            let mut cluster = formed(nodes, seed);
+            let since = cluster.now();
+            cluster.partition_oneway(&["n1"], &["n2"]);
+            cluster.partition_oneway(&["n2"], &["n1"]);
+            for round in 0..20 {
+                cluster.run_for(secs(5) + millis(50) * round);
+                cluster.freeze("n1");
+                cluster.run_for(millis(2_300));
+                cluster.thaw("n1");
+            }
+            cluster.run_for(secs(5));
+            assert_eq!(cluster.count_kind("down", since), 0, "{nodes} nodes");
+        }
+    }
+}
+
 /// When the partition heals, the minority spreads stale `Down` updates about the majority,
 /// including the paused n11. Host probes are disabled, so n11 stays up only if its peers wait long
 /// enough when they verify those updates.
