@@ -15,7 +15,7 @@ CHISME_SIM = os.environ.get("CHISME_SIM", ROOT / "target/release/chisme-sim")
 SIZE = {"width": 1280, "height": 900}
 # The scene to show. The playground restores its state from the URL fragment.
 STATE = {
-    "scenario": "", "nodes": 12, "seed": 7, "detectors": ["chisme", "foca"], "now": 5_750_000, "playing": False, "speed": 1,
+    "scenario": "", "nodes": 12, "seed": 7, "detectors": ["chisme", "down-1s"], "now": 5_750_000, "playing": False, "speed": 1,
     "faults": [{"at": 1_000_000, "kind": "kill", "nodes": [7]}, {"at": 2_000_000, "kind": "cut", "nodes": [1, 2, 3]}],
 }
 

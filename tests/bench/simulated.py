@@ -104,7 +104,7 @@ def scenarios(simulator, job, *names):
 
 def overview(name, result):
     """Returns a scenario's headline figures, taking the worst grid point for each."""
-    points = [point["chisme"] for point in result["points"]]
+    points = [point["summary"] for point in result["points"]]
     columns = [
         ("converged.max", [point["converged"] for point in points], 2, "s"),
         ("known_to_all.p50", [point["last_detection"]["p50"] for point in points], 2, "s"),
@@ -160,7 +160,7 @@ def detection_times(result):
     for point in result["points"]:
         setting = point["point"]["config.down_after"]
         for quantile in ["p50", "p99"]:
-            figures[f"{setting} host_crash.{quantile}"] = show(point["chisme"]["last_detection"][quantile], 2, "s")
+            figures[f"{setting} host_crash.{quantile}"] = show(point["summary"]["last_detection"][quantile], 2, "s")
     return figures
 
 
@@ -170,7 +170,7 @@ def tolerated_pauses(result):
     for point in result["points"]:
         number, unit = re.fullmatch(r"(\d+)(ms|s)", point["point"]["fault.0.for"]).groups()
         seconds = int(number) / 1000 if unit == "ms" else int(number)
-        if point["chisme"]["downs"] == 0:
+        if point["summary"]["downs"] == 0:
             figures[f"{point['point']['config.down_after']} tolerated_pause"] = f"{seconds:g} s"
     return figures
 
@@ -178,7 +178,7 @@ def tolerated_pauses(result):
 def idle_traffic(result):
     figures = {}
     for point in result["points"]:
-        figures[f"{point['point']['config.down_after']} sent_at_rest"] = show(point["chisme"]["bytes_at_rest"], 0, "B/s")
+        figures[f"{point['point']['config.down_after']} sent_at_rest"] = show(point["summary"]["bytes_at_rest"], 0, "B/s")
     return figures
 
 
@@ -206,7 +206,7 @@ def host_crash(simulator, nodes):
 
 
 def crash_figures(result):
-    summary = result["points"][0]["chisme"]
+    summary = result["points"][0]["summary"]
     return {
         "sent_at_rest": show(summary["bytes_at_rest"], 0, "B/s"),
         "datagrams_at_rest": show(summary["datagrams_at_rest"], 1),

@@ -16,32 +16,8 @@ fn run_prints_table_or_json() {
     assert_eq!(words[..3], ["split", "3", "0"], "three runs, none failed: {row}");
     let json = dir.sim(&["run", "split", "--seeds", "1..2", "--json"]).expect_success();
     let json: Value = serde_json::from_str(&json).expect("the output is JSON");
-    assert_eq!(json["version"], 2);
+    assert_eq!(json["version"], 3);
     assert_eq!(json["runs"].as_array().map(Vec::len), Some(2));
-}
-
-#[test]
-fn baseline_is_compared_but_never_fails() {
-    // The baseline (plain foca) accepts any report that a node is down, so it misses the
-    // `false_downs` expectation. Its results appear in the same table row as chisme's.
-    let dir = ScenarioDir::with(&format!("{SPLIT}\n[expect]\nfalse_downs = 0\n"));
-    let both = ["run", "split", "--seeds", "1..2", "--baseline"];
-    let table = dir.sim(&both).expect_success();
-    let rows: Vec<&str> = table.lines().filter(|line| line.starts_with("split  ")).collect();
-    assert!(rows.len() == 1 && rows[0].contains(" s ("), "{table}");
-    assert!(table.contains("In brackets: foca alone"), "{table}");
-    let json = dir.sim(&[&both[..], &["--json"]].concat()).expect_success();
-    let json: Value = serde_json::from_str(&json).expect("the output is JSON");
-    let beside = &json["points"][0];
-    assert_eq!((&beside["chisme"]["runs"], &beside["baseline"]["runs"]), (&2.into(), &2.into()));
-    assert_ne!(beside["chisme"]["events"], beside["baseline"]["events"]);
-    assert_eq!(json["failed"], 0);
-    // A scenario's grid can also select the baseline.
-    let grid = ScenarioDir::with(&format!("{SPLIT}\n[grid]\ndetector = ['chisme', 'baseline']\n"));
-    let table = grid.sim(&["run", "split", "--seeds", "1..2"]).expect_success();
-    assert!(table.contains("In brackets: foca alone"), "{table}");
-    let alone = dir.sim(&["replay", "split", "--seed", "1", "--set", "detector=baseline"]);
-    assert!(alone.expect_success().contains("seed 1: "));
 }
 
 #[test]

@@ -19,32 +19,21 @@ pub(crate) const COUNTER_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Detector {
     pub(crate) name: &'static str,
     pub(crate) title: &'static str,
-    difference: Difference,
-}
-
-/// How a detector differs from the scenario's detector.
-enum Difference {
-    None,
-    DownAfter(Duration),
-    Baseline,
+    /// Overrides the scenario's setting.
+    down_after: Option<Duration>,
 }
 
 impl Detector {
     /// Returns the scenario overrides that select this detector.
     pub(crate) fn settings(&self, scenario: &Scenario) -> Point {
-        match self.difference {
-            Difference::None => Point::new(),
-            Difference::Baseline => Point::from([("detector".to_owned(), "baseline".into())]),
-            Difference::DownAfter(time) => {
-                let value = toml::Value::from(format!("{}ms", time.as_millis()));
-                let mut settings = Point::from([("config.down_after".to_owned(), value.clone())]);
-                // Raise `max_freeze` if needed because it must be at least `down_after`.
-                if scenario.config.max_freeze.is_some_and(|max_freeze| max_freeze < time) {
-                    settings.insert("config.max_freeze".to_owned(), value);
-                }
-                settings
-            }
+        let Some(down_after) = self.down_after else { return Point::new() };
+        let value = toml::Value::from(format!("{}ms", down_after.as_millis()));
+        let mut settings = Point::from([("config.down_after".to_owned(), value.clone())]);
+        // Raise `max_freeze` if needed because it must be at least `down_after`.
+        if scenario.config.max_freeze.is_some_and(|max_freeze| max_freeze < down_after) {
+            settings.insert("config.max_freeze".to_owned(), value);
         }
+        settings
     }
 
     pub(crate) fn find(name: &str) -> Result<&'static Self, RequestError> {
@@ -54,24 +43,11 @@ impl Detector {
 }
 
 /// The available detectors. The page always runs the first and offers the rest for comparison.
-pub(crate) static DETECTORS: [Detector; 5] = [
-    Detector { name: "chisme", title: "chisme", difference: Difference::None },
-    Detector {
-        name: "down-500ms",
-        title: "down after 500 ms",
-        difference: Difference::DownAfter(millis(500)),
-    },
-    Detector {
-        name: "down-1s",
-        title: "down after 1 s",
-        difference: Difference::DownAfter(secs(1)),
-    },
-    Detector {
-        name: "down-30s",
-        title: "down after 30 s",
-        difference: Difference::DownAfter(secs(30)),
-    },
-    Detector { name: "foca", title: "foca alone", difference: Difference::Baseline },
+pub(crate) static DETECTORS: [Detector; 4] = [
+    Detector { name: "chisme", title: "chisme", down_after: None },
+    Detector { name: "down-500ms", title: "down after 500 ms", down_after: Some(millis(500)) },
+    Detector { name: "down-1s", title: "down after 1 s", down_after: Some(secs(1)) },
+    Detector { name: "down-30s", title: "down after 30 s", down_after: Some(secs(30)) },
 ];
 
 /// A simulated cluster, and the faults to inject into it.

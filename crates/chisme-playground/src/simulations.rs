@@ -241,7 +241,7 @@ mod tests {
             set: Point::new(),
             nodes: 6,
             seed: 3,
-            detectors: vec!["chisme".to_owned(), "foca".to_owned()],
+            detectors: vec!["chisme".to_owned(), "down-1s".to_owned()],
             faults: faults.unwrap_or_default(),
         }
     }
@@ -299,7 +299,7 @@ mod tests {
         let session = simulations.history(request).expect("valid").runs.remove(0);
         assert_eq!(again.flights, session.flights);
         let request = Request { experiment: experiment(CUT), from: -1, to: 9_000_000 };
-        assert!(simulations.report(request).expect("valid").contains("foca alone"));
+        assert!(simulations.report(request).expect("valid").contains("down after 1 s"));
     }
 
     #[test]
@@ -314,7 +314,7 @@ mod tests {
         assert!(refused(|one| one.nodes = 1_000).contains("3 to 64"));
         assert!(refused(|one| one.scenario = "../x".to_owned()).contains("unknown scenario"));
         assert!(refused(|one| one.detectors.clear()).contains("no detector"));
-        assert!(refused(|one| one.detectors = vec!["foca".to_owned(); 9]).contains("too many"));
+        assert!(refused(|one| one.detectors = vec!["down-1s".to_owned(); 9]).contains("too many"));
         let everybody = |one: &mut Experiment| {
             one.faults = vec!["cut = { off = 'all' }".parse().expect("TOML")];
         };

@@ -39,7 +39,7 @@ pub(crate) enum Command {
     /// Run scenarios in parallel, with many random seeds at each grid point.
     #[command(after_help = "Examples:\n  chisme-sim run split-half-heal\n  \
         chisme-sim run partitions crashes --seeds 1..50 --report all.html\n  \
-        chisme-sim run steady-loss --set network.loss=0.15 --baseline\n\n\
+        chisme-sim run steady-loss --set network.loss=0.15\n\n\
         Exit status: 0 if all runs passed, 1 on failure, 2 on a usage error, 130 on Ctrl-C.")]
     Run(Box<RunArgs>),
     /// List the scenarios and their purpose, by folder.
@@ -146,9 +146,6 @@ pub(crate) struct RunArgs {
     pub(crate) jobs: Option<NonZero<usize>>,
     #[command(flatten)]
     pub(crate) overrides: Overrides,
-    /// Repeat each run with plain foca as a baseline, on the same simulated network.
-    #[arg(long)]
-    pub(crate) baseline: bool,
     /// Minimize the first failing scenario: fewer faults, fewer nodes, less time.
     #[arg(long)]
     pub(crate) shrink: bool,

@@ -269,27 +269,27 @@ fn playground_compares_detectors_and_saves_what_happened() {
     let files = TempDir::new().expect("create a temp dir");
     all.page.save_files_in(files.path());
     all.set("seed", "7");
-    for detector in ["down-500ms", "down-1s", "down-30s", "foca"] {
+    for detector in ["down-500ms", "down-1s", "down-30s"] {
         all.page.eval(&format!("document.querySelector('#detectors [value={detector}]').click()"));
     }
     let titles = "[...document.querySelectorAll('#runs h2')].map(title => title.innerText)";
-    let expected =
-        ["chisme", "down after 500 ms", "down after 1 s", "down after 30 s", "foca alone"];
+    let expected = ["chisme", "down after 500 ms", "down after 1 s", "down after 30 s"];
     until("each detector has a card", || all.page.eval(titles) == json!(expected));
     all.press("Pause");
     all.press("n3");
-    all.press("Kill");
+    all.press("Pause host");
     all.step();
+    all.press("down after 500 ms");
     all.page.expect("All others know that n3 is down");
-    // The baseline detector, "foca alone", has not detected the crash yet.
-    all.press("foca alone");
-    all.page.expect("What happens: foca alone");
+    all.press("down after 30 s");
+    all.page.expect("What happens: down after 30 s");
     let story = all.page.eval(STORY);
     assert!(!story.as_str().expect("a string").contains("All others know"), "{story}");
     all.press("Save as scenario");
     let scenario = saved(&files.path().join("playground.toml"));
-    let with_foca = "# foca alone: chisme-sim run playground.toml --set 'detector=\"baseline\"'\n";
-    assert!(scenario.contains("seeds = \"7\"") && scenario.contains(with_foca), "{scenario}");
+    let variant =
+        "# down after 1 s: chisme-sim run playground.toml --set 'config.down_after=\"1000ms\"'\n";
+    assert!(scenario.contains("seeds = \"7\"") && scenario.contains(variant), "{scenario}");
     let path = files.path().join("playground.toml");
     let again = Run::of(clean(&mut Command::new(chisme_sim())).arg("run").arg(&path));
     assert!(again.succeeded(), "{again}");

@@ -388,10 +388,7 @@ export class History {
     }[kind] + this.reason(line)]);
   }
 
-  /**
-   * Returns a sentence with the cause of an entry's first down report. Empty for other entries and
-   * for the baseline detector.
-   */
+  /** Returns a sentence with the cause of an entry's first down report, if it has one. */
   reason({ who, whom, first: { observer, subject, cause } }) {
     if (!cause) return "";
     const about = whom.size > 1 ? ` for ${name(subject)}` : "";

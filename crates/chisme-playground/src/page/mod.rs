@@ -10,7 +10,7 @@ use std::time::Duration;
 use chisme_sim::Live;
 use chisme_sim::Point;
 use chisme_sim::outcome::Outcome;
-use chisme_sim::scenario::{DetectorMode, Scenario, ScenarioError};
+use chisme_sim::scenario::{Scenario, ScenarioError};
 use serde_json::{Value, json};
 
 use crate::experiment::{COUNTER_INTERVAL, DETECTORS, Experiment};
@@ -61,10 +61,7 @@ pub fn report(text: &str, scenario: &Scenario, run: &Outcome) -> Result<String, 
     let mut live = Live::new(&scenario, run.seed)?;
     let length = Duration::from_secs_f64(run.virtual_seconds).saturating_sub(live.start());
     let shown = ShownNodes::of(&live, scenario.nodes.count);
-    let detector = match run.detector {
-        DetectorMode::Chisme => "chisme",
-        DetectorMode::Baseline => "foca",
-    };
+    let detector = DETECTORS[0].name;
     let interval = COUNTER_INTERVAL.max(length / MAX_COUNTS);
     let part = Part::of(detector, &mut live, length, interval, &shown);
     let mut text = format!(

@@ -24,11 +24,8 @@ use crate::scenarios::replay_command::ReplayCommand;
 pub(crate) fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
     // Load all scenarios up front, so that an invalid file fails before anything runs.
     let dir = args.scenario_dir.dir.as_deref();
-    let mut loaded = load::many(&args.scenarios, dir, &args.overrides)?;
+    let loaded = load::many(&args.scenarios, dir, &args.overrides)?;
     reject_duplicate_names(&loaded)?;
-    if args.baseline {
-        loaded = with_baseline(loaded)?;
-    }
     report::check_writable(&args.report)?;
     let stop = stop_on_interrupt()?;
     let mut batches = Vec::new();
@@ -70,19 +67,6 @@ fn reject_duplicate_names(loaded: &[Loaded]) -> Result<(), UsageError> {
     Ok(())
 }
 
-/// Adds a baseline copy of each scenario. The copy runs plain foca.
-fn with_baseline(loaded: Vec<Loaded>) -> anyhow::Result<Vec<Loaded>> {
-    let baseline: Point =
-        [("detector".to_owned(), toml::Value::String("baseline".to_owned()))].into();
-    let mut both = Vec::new();
-    for one in loaded {
-        let other = one.scenario.with(&baseline)?;
-        let replay = one.replay.clone();
-        both.extend([one, Loaded { replay, scenario: other }]);
-    }
-    Ok(both)
-}
-
 fn sweep(args: &RunArgs, scenario: &Scenario, stop: &Arc<AtomicBool>) -> Vec<Results> {
     let seeds = match args.seeds {
         Some((from, to)) => from..=to,
@@ -94,7 +78,7 @@ fn sweep(args: &RunArgs, scenario: &Scenario, stop: &Arc<AtomicBool>) -> Vec<Res
         sweep.jobs = jobs;
     }
     let total = sweep.seeds.len() * scenario.points().len();
-    let bar = Bar::new(&results::title(scenario), total, args.json);
+    let bar = Bar::new(&scenario.name, total, args.json);
     let results = sweep.run(scenario, |progress| bar.step(progress.done, progress.failed));
     bar.done();
     results

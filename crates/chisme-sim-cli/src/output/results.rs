@@ -8,8 +8,8 @@ use chisme_sim::outcome::{
     Change, Expectation, FaultDowns, Outcome, ProcessChange, ProcessState, Seen, Verdict,
 };
 use chisme_sim::report::{PointResults, by_point};
-use chisme_sim::scenario::{DetectorMode, Scenario};
-use chisme_sim::{Judged, Live, Results, Summary};
+use chisme_sim::scenario::Scenario;
+use chisme_sim::{Judged, Live, Point, Results, Summary};
 use chisme_terminal::{Cell, Colour, Table};
 
 use crate::scenarios::replay_command::ReplayCommand;
@@ -20,7 +20,7 @@ const MAX_PRINTED_FAILURES: usize = 10;
 /// The maximum number of rows in the table of Down events. `--json` output isn't truncated.
 const MAX_DOWNS_ROWS: usize = 20;
 
-/// All results for one scenario and detector.
+/// All results for one scenario.
 pub(crate) struct Batch {
     pub(crate) scenario: Scenario,
     /// Builds the command that replays one of this batch's runs.
@@ -69,9 +69,6 @@ pub(crate) fn table(outcomes: &[Outcome], colours: bool) -> String {
     }
     let mut text = table.render() + "\n";
     text += "FALSE DOWNS excludes Down events that a fault explains, up to 20 s after the fault ends.\n";
-    if points.iter().any(|point| point.second().is_some()) {
-        text += "In brackets: foca alone, with its own settings, on the same network.\n";
-    }
     text
 }
 
@@ -83,7 +80,7 @@ pub(crate) fn downs_by_fault(batches: &[Batch]) -> String {
         for results in &batch.results {
             let summary = results.summary();
             if !summary.downs_by_fault.is_empty() {
-                let place = format!("{} {}", title(&batch.scenario), settings(&results.point));
+                let place = format!("{} {}", batch.scenario.name, settings(&results.point));
                 _ = writeln!(text, "\n{}, in all {} runs:", place.trim_end(), summary.runs);
                 text += &downs_table(&summary.downs_by_fault);
             }
@@ -93,24 +90,15 @@ pub(crate) fn downs_by_fault(batches: &[Batch]) -> String {
 }
 
 fn row(point: &PointResults<'_>) -> Vec<Cell> {
-    let first = point.first();
-    let alone = if point.chisme.is_none() { " (foca alone)" } else { "" };
-    let failed = if first.failed > 0 { Some(Colour::Red) } else { None };
+    let summary = &point.summary;
+    let failed = if summary.failed > 0 { Some(Colour::Red) } else { None };
     let mut cells = vec![
-        Cell::from(format!("{}{alone}", point.scenario)),
-        Cell::from(settings(&point.point)),
-        Cell::from(first.runs.to_string()),
-        Cell::new(first.failed.to_string(), failed),
+        Cell::from(point.scenario.to_owned()),
+        Cell::from(settings(point.point)),
+        Cell::from(summary.runs.to_string()),
+        Cell::new(summary.failed.to_string(), failed),
     ];
-    let figures = figures(first);
-    match point.second() {
-        None => cells.extend(figures.map(Cell::from)),
-        Some(second) => {
-            for (ours, theirs) in figures.iter().zip(self::figures(second)) {
-                cells.push(Cell::from(format!("{ours} ({theirs})")));
-            }
-        }
-    }
+    cells.extend(figures(summary).map(Cell::from));
     cells
 }
 
@@ -133,19 +121,9 @@ fn figures(all: &Summary) -> [String; 12] {
 }
 
 /// Formats a grid point as space-separated `key=value` pairs.
-pub(crate) fn settings<K: std::fmt::Display, V: std::fmt::Display>(
-    point: impl IntoIterator<Item = (K, V)>,
-) -> String {
-    let settings = point.into_iter().map(|(key, value)| format!("{key}={value}"));
+pub(crate) fn settings(point: &Point) -> String {
+    let settings = point.iter().map(|(key, value)| format!("{key}={value}"));
     settings.collect::<Vec<_>>().join(" ")
-}
-
-/// Returns the name of a scenario, with a suffix if the scenario runs the baseline detector.
-pub(crate) fn title(scenario: &Scenario) -> String {
-    match scenario.detector {
-        DetectorMode::Chisme => scenario.name.clone(),
-        DetectorMode::Baseline => format!("{} (foca alone)", scenario.name),
-    }
 }
 
 /// Formats the failed runs, each with its cause and replay command.
@@ -162,7 +140,7 @@ pub(crate) fn failures(batches: &[Batch]) -> String {
                 continue;
             }
             let cause = run.verdict.cause().unwrap_or_default();
-            let name = title(&batch.scenario);
+            let name = &batch.scenario.name;
             _ = writeln!(text, "{name}, seed {}: {}: {cause}", run.seed, verdict(&run.verdict));
             _ = writeln!(text, "    again: {}", batch.replay.for_run(&run.point, run));
         }
@@ -190,9 +168,6 @@ pub(crate) fn targets(judged: &[Judged]) -> String {
 pub(crate) fn known_misses(batches: &[Batch]) -> String {
     let mut text = String::new();
     for batch in batches {
-        if batch.scenario.detector == DetectorMode::Baseline {
-            continue;
-        }
         let scenario = &batch.scenario.name;
         for name in &batch.scenario.known_misses {
             if let Some(line) = worst_miss(batch, name) {
@@ -398,8 +373,6 @@ fn downs_table(all: &[FaultDowns]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use chisme_sim::Point;
-
     use super::*;
 
     #[test]

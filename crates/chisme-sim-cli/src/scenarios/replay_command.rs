@@ -5,7 +5,6 @@ use std::path::Path;
 
 use chisme_sim::Point;
 use chisme_sim::outcome::Outcome;
-use chisme_sim::scenario::DetectorMode;
 
 use crate::args::Overrides;
 
@@ -43,10 +42,6 @@ impl ReplayCommand {
         set.retain(|(key, _)| !point.contains_key(key));
         for (key, value) in point {
             set.push((key.clone(), value.to_string()));
-        }
-        if run.detector == DetectorMode::Baseline && !point.contains_key("detector") {
-            set.retain(|(key, _)| key != "detector");
-            set.push(("detector".to_owned(), "baseline".to_owned()));
         }
         let mut words = vec![self.selector.clone(), "--seed".to_owned(), run.seed.to_string()];
         if let Some(dir) = &self.dir {

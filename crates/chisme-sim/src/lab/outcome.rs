@@ -11,7 +11,6 @@ pub use crate::faults::FaultSpan;
 pub use crate::observers::{
     Change, Detection, FaultDowns, Figures, Flight, ProcessChange, Receipt, Seen, Traffic,
 };
-pub use crate::scenario::DetectorMode;
 pub use crate::world::ProcessState;
 
 /// The values of grid parameters, by path.
@@ -26,8 +25,6 @@ pub struct Outcome {
     pub seed: u64,
     /// The values of the grid parameters.
     pub point: Point,
-    /// The detector that ran.
-    pub detector: DetectorMode,
     /// The verdict.
     pub verdict: Verdict,
     /// Each expectation of the scenario with the measured value.
@@ -46,16 +43,9 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// Returns whether the production node or the simulator failed. The baseline only serves as a
-    /// comparison, so its missed expectations are not failures.
+    /// Returns whether the verdict is anything but [`Verdict::Passed`].
     pub const fn is_failure(&self) -> bool {
-        match self.verdict {
-            Verdict::Passed => false,
-            Verdict::Unexpected(_) | Verdict::NotLive(_) | Verdict::Unsafe(_) => {
-                matches!(self.detector, DetectorMode::Chisme)
-            }
-            Verdict::Crashed(_) | Verdict::Harness(_) => true,
-        }
+        !matches!(self.verdict, Verdict::Passed)
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -20,7 +19,7 @@ use crate::faults::{FaultSpan, needs_recordings};
 use crate::observers::{
     DownsByFault, Effect, Invariants, TrafficMeter, UsageLimits, Window, check_all_queues, views,
 };
-use crate::scenario::{CONVERGED, DetectorMode, Fault, Group, QUIET, Scenario, ScenarioError};
+use crate::scenario::{CONVERGED, Fault, Group, QUIET, Scenario, ScenarioError};
 use crate::secs;
 use crate::simulation::Simulation;
 use crate::world::panics::{self, Cause};
@@ -198,7 +197,6 @@ pub(super) fn form(cluster: &mut Simulation, scenario: &Scenario) -> Option<Rule
 /// Creates the machines and configures their nodes.
 fn configure(cluster: &mut Simulation, scenario: &Scenario, rng: &mut ChaCha8Rng) {
     let nodes = &scenario.nodes;
-    let size = u32::try_from(nodes.count).ok().and_then(NonZeroU32::new);
     let mut tunings = vec![scenario.config.clone(); nodes.count];
     let trial = cluster.setup("n0").config.clone();
     for one in &scenario.overrides {
@@ -215,9 +213,6 @@ fn configure(cluster: &mut Simulation, scenario: &Scenario, rng: &mut ChaCha8Rng
         let setup = cluster.setup(&format!("n{n}"));
         tuning.apply(&mut setup.config).expect("the scenario was validated");
         setup.max_candidates = tuning.max_candidates;
-        if scenario.detector == DetectorMode::Baseline {
-            setup.baseline = size;
-        }
     }
 }
 
@@ -444,10 +439,7 @@ impl<'a> Run<'a> {
             world.observer_mut().expect("every run has this observer");
         let invariants = std::mem::take(invariants);
         let is_limited = self.scenario.expect.false_downs.is_some();
-        if self.scenario.detector == DetectorMode::Chisme
-            && !is_limited
-            && let Some(cause) = invariants.false_down
-        {
+        if !is_limited && let Some(cause) = invariants.false_down {
             self.found(Verdict::NotLive(cause));
         }
         let mut figures = invariants.figures;
@@ -486,10 +478,6 @@ impl<'a> Run<'a> {
 
     /// Checks that every fault and network setting took effect.
     fn judge_effects(&mut self) {
-        if self.scenario.detector == DetectorMode::Baseline {
-            // Ignore TCP settings, because the baseline (plain foca) opens no TCP connections.
-            self.effect_counts.retain(|effect, _| !effect.contains(": tcp "));
-        }
         if !self.faults_are_over || !self.scenario.all_faults_happen {
             return;
         }
@@ -524,7 +512,6 @@ impl<'a> Run<'a> {
             scenario: scenario.name.clone(),
             seed: world.seed,
             point: point.clone(),
-            detector: scenario.detector,
             verdict: self.verdict,
             expectations,
             figures,

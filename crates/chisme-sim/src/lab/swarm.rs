@@ -21,8 +21,8 @@ const EARLIEST_FAULT_MILLIS: u64 = 500;
 const MIN_FAULT_MILLIS: u64 = 200;
 
 /// The keys that a generated scenario inherits from the scenario file.
-const INHERITED_KEYS: [&str; 7] =
-    ["why", "expected", "source", "liveness", "known_misses", "config", "detector"];
+const INHERITED_KEYS: [&str; 6] =
+    ["why", "expected", "source", "liveness", "known_misses", "config"];
 
 /// The convergence timeout after the faults. It is twice the longest seed lookup interval, because
 /// split clusters rely on seed lookups to merge.

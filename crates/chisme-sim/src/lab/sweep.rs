@@ -11,7 +11,7 @@ use std::thread;
 use super::outcome::{Outcome, Point, Verdict};
 use super::run::run_with;
 use super::summary::Summary;
-use crate::scenario::{DetectorMode, Scenario};
+use crate::scenario::Scenario;
 
 /// The settings of a parallel run over many seeds.
 #[derive(Clone, Debug)]
@@ -143,9 +143,7 @@ impl Results {
 pub fn worst(results: &[Results]) -> Verdict {
     let mut worst = Verdict::Passed;
     for run in results.iter().flat_map(|results| &results.runs) {
-        if run.is_failure() {
-            worst = worst.worse(run.verdict.clone());
-        }
+        worst = worst.worse(run.verdict.clone());
     }
     worst
 }
@@ -156,10 +154,8 @@ pub fn no_longer_missed(scenario: &Scenario, results: &[Results]) -> Vec<String>
     let mut met = scenario.known_misses.clone();
     let mut has_run = false;
     for run in results.iter().flat_map(|results| &results.runs) {
-        if run.detector == DetectorMode::Chisme {
-            has_run = true;
-            met.retain(|name| run.expectations.iter().any(|line| line.what == *name && line.met));
-        }
+        has_run = true;
+        met.retain(|name| run.expectations.iter().any(|line| line.what == *name && line.met));
     }
     if has_run { met } else { Vec::new() }
 }

@@ -5,7 +5,7 @@ use serde::Serialize;
 use super::expect;
 use super::outcome::{Expectation, Point, Verdict};
 use super::sweep::Results;
-use crate::scenario::{DetectorMode, Scenario, Target, entry};
+use crate::scenario::{Scenario, Target, entry};
 
 /// The targets of a scenario at one point of its grid.
 #[derive(Clone, Debug, Serialize)]
@@ -21,13 +21,12 @@ pub struct Judged {
 }
 
 /// Compares the results of a sweep with the targets of its scenario. Points are skipped if fewer
-/// seeds have run than the scenario lists, or if the baseline has run.
+/// seeds have run than the scenario lists.
 pub fn judge_targets(scenario: &Scenario, results: &[Results]) -> Vec<Judged> {
     let mut judged = Vec::new();
     let enough = scenario.seeds.clone().count();
     for results in results {
-        let is_ours = results.runs.iter().all(|run| run.detector == DetectorMode::Chisme);
-        if !is_ours || results.runs.len() < enough {
+        if results.runs.len() < enough {
             continue;
         }
         let summary = results.summary();

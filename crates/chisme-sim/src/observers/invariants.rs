@@ -105,10 +105,7 @@ impl Observer for Invariants {
             self.revived(machine, host.run, &member.name);
         }
         let held = self.reports(machine, event, world.now, &world.disturbances);
-        // The baseline only serves as a comparison, so its violations do not fail the run.
-        if let Err(violation) = held
-            && host.setup.baseline.is_none()
-        {
+        if let Err(violation) = held {
             world.report_violation(&format!("{}: {violation}", host.label));
         }
     }

@@ -20,8 +20,7 @@ pub struct Change {
     pub subject: u32,
     /// The new status.
     pub to: Seen,
-    /// Why the member is down. `None` for other statuses, and for the baseline, which gives no
-    /// reasons.
+    /// Why the member is down. `None` for other statuses.
     pub down_cause: Option<Box<DownCause>>,
 }
 

@@ -24,5 +24,5 @@ pub use group::{Group, GroupError};
 pub use key_path::ScenarioError;
 pub(crate) use key_path::{entry, replace};
 pub(crate) use model::other_tags;
-pub use model::{DetectorMode, Nodes, Override, Ranges, Scenario, Tuning};
+pub use model::{Nodes, Override, Ranges, Scenario, Tuning};
 pub use subnet::{NatTable, Subnet, SubnetChange};

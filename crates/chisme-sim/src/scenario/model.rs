@@ -79,9 +79,6 @@ pub struct Scenario {
     /// setting.
     #[serde(default)]
     pub grid: BTreeMap<String, Vec<toml::Value>>,
-    /// The failure detector.
-    #[serde(default)]
-    pub detector: DetectorMode,
     /// The ranges of random scenarios. If set, nodes, network and faults are generated from the
     /// seed of each run.
     pub swarm: Option<Ranges>,
@@ -161,18 +158,6 @@ impl Default for Ranges {
             last_at_most: Duration::from_secs(45),
         }
     }
-}
-
-/// The failure detector of a run.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum DetectorMode {
-    /// The production node.
-    #[default]
-    Chisme,
-    /// An unmodified `foca` node that uses foca's LAN preset. It runs on the same simulated network
-    /// for comparison.
-    Baseline,
 }
 
 /// The nodes and how they start.

@@ -14,9 +14,6 @@ impl World {
     pub(super) fn begin_candidacy(&mut self, index: usize) {
         let host = &self.hosts[index];
         let Some(bound) = host.setup.max_candidates else { return };
-        if host.setup.baseline.is_some() {
-            return;
-        }
         let run = host.run;
         let goal = Goal::Lead("scenario".to_owned());
         let begin = CandidacyCommand::Begin { goal, bound, lease: LeaseTime::DEFAULT };

@@ -5,13 +5,11 @@
 
 use chisme_proto::{Kind, SwimMessage};
 
-use super::baseline::FIRST_BYTE;
-
 const HEADER_LEN: usize = 30;
 const TAG_LEN: usize = 16;
 const SECTION_BODY: u8 = 2;
 
-/// Returns every name that [`kind`] can return for a production node's datagrams.
+/// Returns every name that [`kind`] can return for a node's datagrams.
 pub fn kinds() -> impl Iterator<Item = &'static str> {
     let mut names = Vec::new();
     for kind in Kind::ALL {
@@ -25,23 +23,11 @@ pub fn kinds() -> impl Iterator<Item = &'static str> {
 
 /// Returns the name of the datagram's kind, or of the SWIM message inside.
 pub fn kind(datagram: &[u8]) -> &'static str {
-    let [first, kind, ..] = *datagram else { return "garbage" };
-    if first == FIRST_BYTE {
-        return of_baseline(kind);
-    }
+    let [_, kind, ..] = *datagram else { return "garbage" };
     match Kind::from_u8(kind) {
         None => "unknown",
         Some(Kind::Swim) => swim_message(datagram).map_or(Kind::Swim.as_str(), SwimMessage::as_str),
         Some(kind) => kind.as_str(),
-    }
-}
-
-/// Returns the name for a message type tag of the baseline codec.
-fn of_baseline(message: u8) -> &'static str {
-    const OTHERS: [&str; 6] = ["announce", "feed", "gossip", "unknown", "turn_undead", "broadcast"];
-    match message.checked_sub(6) {
-        None => SwimMessage::from_u8(message).map_or("unknown", SwimMessage::as_str),
-        Some(other) => OTHERS.get(usize::from(other)).unwrap_or(&"unknown"),
     }
 }
 

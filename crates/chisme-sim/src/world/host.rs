@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::num::NonZeroU32;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chisme_proto::{
@@ -13,7 +12,6 @@ use chisme_proto::{
 use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
 
-use super::baseline::Baseline;
 use super::clock::Clock;
 use super::event::PendingProbe;
 use super::icmp_limit::IcmpLimit;
@@ -51,9 +49,6 @@ pub struct Setup {
     /// Enters the node in a leader election with at most this many candidates. The run fails if
     /// there are two leaders at once.
     pub max_candidates: Option<usize>,
-    /// If set, the machine runs an unmodified foca instead of the production node. The value is the
-    /// cluster size for which foca is configured.
-    pub(crate) baseline: Option<NonZeroU32>,
 }
 
 impl Setup {
@@ -67,7 +62,6 @@ impl Setup {
             clock_offset: 0,
             seeds: None,
             max_candidates: None,
-            baseline: None,
         }
     }
 
@@ -244,15 +238,9 @@ impl Host {
         let mut config = self.setup.config.clone();
         config.had_peers = self.had_peers;
         let seed = self.rng.random();
-        let node = panics::node(|| Node::new(config, identity.clone(), seed, local))
+        let node = panics::node(|| Node::new(config, identity, seed, local))
             .unwrap_or_else(|error| panic!("{}: {error}", self.label));
-        let node = match self.setup.baseline {
-            None => Member::Chisme(Box::new(node)),
-            Some(cluster) => {
-                let baseline = Baseline::new(cluster, &identity, node.local(), seed, local);
-                Member::Baseline(Box::new(baseline))
-            }
-        };
+        let node = Member::Chisme(Box::new(node));
         self.bound = self.setup.addresses.clone();
         self.ran = self.running_time(now);
         self.process = Some(Process {

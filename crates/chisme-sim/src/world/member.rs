@@ -1,6 +1,4 @@
-//! The node that runs in a process: the production node or the baseline.
-//!
-//! Both have the same inputs and outputs.
+//! Wraps the node that runs in a process, to attribute its panics and to let tests inject bugs.
 
 use std::net::SocketAddr;
 
@@ -8,13 +6,11 @@ use chisme_proto::{
     Connectivity, Input, Instant, MemberView, Node, NodeName, NodeStatus, Output, Session, Usage,
 };
 
-use super::baseline::Baseline;
 use super::panics;
 
 /// The node implementation that a process runs.
 pub(crate) enum Member {
     Chisme(Box<Node>),
-    Baseline(Box<Baseline>),
     /// A wrapped node with bugs injected by a test.
     #[cfg(test)]
     Faulty(Box<super::tests::FaultyNode>),
@@ -25,7 +21,6 @@ macro_rules! either {
     ($member:expr, $node:ident => $call:expr) => {
         panics::node(|| match $member {
             Member::Chisme($node) => $call,
-            Member::Baseline($node) => $call,
             #[cfg(test)]
             Member::Faulty($node) => $call,
         })
@@ -40,14 +35,16 @@ impl Member {
     pub(crate) fn accept_lifeline(&mut self, from: SocketAddr, bytes: &[u8], now: Instant) -> bool {
         match self {
             Member::Chisme(node) => panics::node(|| node.accept_lifeline(from, bytes, now)),
-            _ => false,
+            #[cfg(test)]
+            Member::Faulty(_) => false,
         }
     }
 
     pub(crate) fn greeting(&self) -> Option<chisme_proto::Greeting> {
         match self {
             Member::Chisme(node) => Some(node.greeting()),
-            _ => None,
+            #[cfg(test)]
+            Member::Faulty(_) => None,
         }
     }
 
@@ -75,12 +72,11 @@ impl Member {
         either!(self, node => node.member(name))
     }
 
-    /// Returns the node's connectivity. Only the production node reports this, so the other
-    /// variants return the default value.
     pub(crate) fn reach(&self) -> Connectivity {
         match self {
             Member::Chisme(node) => node.reach(),
-            _ => Connectivity::default(),
+            #[cfg(test)]
+            Member::Faulty(_) => Connectivity::default(),
         }
     }
 
@@ -92,8 +88,6 @@ impl Member {
     pub(crate) fn overfull(&self) -> Option<Usage> {
         match self {
             Member::Chisme(node) => node.usage().find(Usage::is_over),
-            // The baseline has no size limits to check.
-            Member::Baseline(_) => None,
             #[cfg(test)]
             Member::Faulty(node) => node.overfull(),
         }

@@ -10,13 +10,11 @@
 //! - `topology` models optional subnets and NATs, and `routing` sends datagrams through them.
 //! - `event` defines the entries of the `queue`. `network` decides whether and when a datagram
 //!   arrives. `disturbance` records which machines are impaired.
-//! - `host` is a machine with its `clock` and its process. The process runs a `member`: a
-//!   production node or the `baseline`. `process_log` stores its outputs, and `view` rebuilds its
-//!   member list from its events.
+//! - `host` is a machine with its `clock` and its process. The process runs a `member`.
+//!   `process_log` stores its outputs, and `view` rebuilds its member list from its events.
 //! - `dissect` classifies datagrams, `hash` contains fast hashes, and `panics` attributes panics to
 //!   nodes.
 
-mod baseline;
 mod candidates;
 mod clock;
 pub mod dissect;

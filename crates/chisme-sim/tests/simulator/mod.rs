@@ -5,7 +5,6 @@ mod fault_attribution;
 mod fault_coverage;
 mod faults;
 mod fixtures;
-mod foca_baseline;
 mod scenario_reference;
 mod scenario_runs;
 mod scenario_validation;

@@ -37,21 +37,17 @@ fn fault_ends_with_its_last_node() {
 #[test]
 fn acquainted_nodes_start_with_full_views() {
     let text = SPLIT.replace("count = 8", "count = 8\nacquainted = true");
-    for detector in ["chisme", "baseline"] {
-        let scenario = scenario(&format!("detector = '{detector}'\n{text}"));
-        let outcome = run(&scenario, &BTreeMap::new(), 3);
-        if detector == "chisme" {
-            assert_eq!(outcome.verdict, Verdict::Passed);
-        }
-        assert_eq!(outcome.figures.formed, None, "nothing was to be formed");
-        let mut live = Live::new(&scenario, 3).expect("valid");
-        let changes = live.advance_to(secs(0)).changes;
-        let seen = changes.iter().filter(|change| change.to == Seen::Alive).count();
-        assert_eq!(seen, 8 * 7, "{detector}: all views are complete at the start");
-        let changes = live.advance_to(secs(24)).changes;
-        let downs = changes.iter().filter(|change| change.to == Seen::Down).count();
-        assert_eq!(downs, 2 * 4 * 4, "{detector}: each half sees only itself");
-    }
+    let scenario = scenario(&text);
+    let outcome = run(&scenario, &BTreeMap::new(), 3);
+    assert_eq!(outcome.verdict, Verdict::Passed);
+    assert_eq!(outcome.figures.formed, None, "nothing was to be formed");
+    let mut live = Live::new(&scenario, 3).expect("valid");
+    let changes = live.advance_to(secs(0)).changes;
+    let seen = changes.iter().filter(|change| change.to == Seen::Alive).count();
+    assert_eq!(seen, 8 * 7, "all views are complete at the start");
+    let changes = live.advance_to(secs(24)).changes;
+    let downs = changes.iter().filter(|change| change.to == Seen::Down).count();
+    assert_eq!(downs, 2 * 4 * 4, "each half sees only itself");
     let said = "acquainted = true\nspread = '1s'";
     refused(&text.replace("acquainted = true", said), ["line 9, nodes.spread", "acquainted"]);
     let said = "acquainted = true\nformed_within = '1s'";
@@ -156,4 +152,42 @@ fn quiet_phase_allows_only_the_listed_events() {
             (verdict, _) => panic!("{allowed}: {verdict:?}"),
         }
     }
+}
+
+/// Comparing two settings is only fair if both runs see the same packet loss and latencies.
+#[test]
+fn different_settings_get_the_same_network() {
+    let scenario = scenario(
+        "why = ''\nexpected = ''\nsource = ''\nnodes = { count = 6 }\nnetwork = { loss = 0.2 }\n\
+         grid = { 'config.down_after' = ['4s', '1s'] }",
+    );
+    // Collect each link's datagram latencies in nanoseconds, in send order. `None` marks a lost
+    // datagram.
+    let [default, faster] = [0, 1].map(|point: usize| {
+        let scenario = scenario.at(&scenario.points()[point]).expect("a point of its own grid");
+        let mut live = Live::new(&scenario, 1).expect("valid");
+        let mut links: BTreeMap<(u32, u32), Vec<Option<i64>>> = BTreeMap::new();
+        for flight in live.advance_to(secs(30)).flights {
+            let took = flight.arrived.map(|at| ((at - flight.sent) * 1e9).round() as i64);
+            links.entry((flight.from, flight.to)).or_default().push(took);
+        }
+        links
+    });
+    let mut arrived = 0;
+    let mut lost = 0;
+    for (link, default) in &default {
+        let faster = faster.get(link).map_or(&[][..], Vec::as_slice);
+        for (one, other) in default.iter().zip(faster) {
+            match (one, other) {
+                // Allow for rounding errors, because the timestamps are floating-point seconds.
+                (Some(one), Some(other)) => {
+                    assert!(one.abs_diff(*other) <= 10, "{link:?}: {one} and {other}");
+                    arrived += 1;
+                }
+                (None, None) => lost += 1,
+                _ => panic!("{link:?}: {one:?} and {other:?}"),
+            }
+        }
+    }
+    assert!(arrived > 200 && lost > 50, "{arrived}, {lost}");
 }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use chisme_sim::outcome::Verdict;
-use chisme_sim::scenario::{DetectorMode, Scenario};
+use chisme_sim::scenario::Scenario;
 use chisme_sim::{Results, Sweep, dissect, judge_targets, runs_all};
 
 use super::scenario_reference::quoted;
@@ -154,8 +154,6 @@ fn small_scenarios_meet_their_targets() {
 fn shipped_scenarios_cover_every_message() {
     let runs =
         all_results().iter().flat_map(|(_, all)| all.iter().flat_map(|results| &results.runs));
-    // Exclude baseline runs, which use the same message names for a different wire format.
-    let runs = runs.filter(|run| run.detector == DetectorMode::Chisme);
     let seen: BTreeSet<&str> = runs.flat_map(|run| run.figures.sent.keys().copied()).collect();
     // Exempt `keys` messages, because no scenario rotates the cookie. `key_rotation.rs` covers
     // them.
