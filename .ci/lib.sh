@@ -50,11 +50,6 @@ install_missing() {
         apt-get -qq install --yes --no-install-recommends "${missing[@]}" >/dev/null
 }
 
-# Installs the Python module that `build.sh wheel` needs.
-install_wheel_module() {
-    python3 -m wheel version >/dev/null 2>&1 || PIP_BREAK_SYSTEM_PACKAGES=1 python3 -m pip install --quiet wheel
-}
-
 install_cargo_deny() {
     cargo deny --version 2>/dev/null || install_requirements
 }

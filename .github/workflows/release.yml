@@ -95,8 +95,6 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - if: runner.os == 'Linux'
-        run: python3 -m wheel version || python3 -m pip install --break-system-packages wheel
       - run: .ci/release files target/files
         env:
           DEB_MAINTAINER: ${{ vars.DEB_MAINTAINER }}

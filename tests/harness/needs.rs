@@ -33,16 +33,6 @@ pub(crate) fn tool(name: &str) -> Option<PathBuf> {
     found
 }
 
-/// Returns whether `python3 -m NAME` works.
-pub(crate) fn python_module(name: &str) -> bool {
-    let run = Command::new("python3").args(["-m", name, "--help"]).output();
-    let works = run.is_ok_and(|run| run.status.success());
-    if !works {
-        cannot_run(&format!("`python3 -m {name}` does not work"));
-    }
-    works
-}
-
 /// Returns the path of `python3`, if it is version 3.`minor` or later.
 pub(crate) fn python(minor: u8) -> Option<PathBuf> {
     let python = tool("python3")?;

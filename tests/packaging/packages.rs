@@ -1,11 +1,11 @@
-//! The Debian package, the systemd unit and the Python wheel.
+//! The Debian package and the systemd unit.
 
 use std::process::Command;
 
 use crate::harness::cli::CHISME;
 use crate::harness::files::{build_script, read};
 use crate::harness::run::clean;
-use crate::harness::{Loopback, Program, Run, chisme, cpu_lock, needs};
+use crate::harness::{Loopback, Program, Run, chisme, needs};
 
 #[test]
 fn systemd_accepts_unit() {
@@ -71,28 +71,6 @@ fn debian_package_runs_with_its_own_settings() {
     agent.expect("is listening on");
     let members = chisme(&dir.path().join("run"), &["members"]).expect_success();
     assert!(members.contains("node@"), "{members}");
-}
-
-#[test]
-fn python_wheel_installs_the_program() {
-    if !needs::python_module("wheel") || !needs::python_module("pip") {
-        return;
-    }
-    cpu_lock::acquire();
-    let dir = tempfile::tempdir().expect("create a temp dir");
-    Run::of(build_script().arg("wheel").arg(dir.path())).expect_success();
-    let mut files = std::fs::read_dir(dir.path()).expect("list the directory");
-    let wheel = files.next().expect("a wheel").expect("readable").path();
-    let target = dir.path().join("installed");
-    let mut pip = Command::new("python3");
-    pip.args(["-m", "pip", "install", "--quiet", "--no-index", "--target"]);
-    Run::of(pip.arg(&target).arg(wheel)).expect_success();
-    let version = Run::of(Command::new(target.join("bin/chisme")).arg("--version"));
-    assert!(version.expect_success().starts_with("chisme "));
-    let licences =
-        target.join(concat!("chisme-", env!("CARGO_PKG_VERSION"), ".dist-info/licenses"));
-    let notices = std::fs::read_to_string(licences.join("THIRD-PARTY-NOTICES"));
-    assert_eq!(notices.expect("the wheel has notices"), read("notices.hbs"));
 }
 
 fn clean_command(program: &str) -> Command {

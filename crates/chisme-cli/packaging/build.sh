@@ -2,7 +2,6 @@
 # Builds the `chisme` packages from one static binary:
 #   build.sh image          the container image `chisme`, for Docker
 #   build.sh deb [FOLDER]   a Debian package, into FOLDER or the current directory
-#   build.sh wheel [FOLDER] a Python wheel, for `pipx run chisme`; needs `pip install wheel`
 #   build.sh binary         only the binary; prints its path
 #   build.sh notices        only the third-party notices; prints their path
 # The first run compiles cargo-auditable and cargo-about into target/tools.
@@ -150,33 +149,6 @@ END
     dpkg-deb --root-owner-group --build "$package" "${1:-.}"
 }
 
-# Builds a wheel with the binary in its `scripts` directory, which pip installs on the user's PATH.
-# The binary needs neither Python nor system libraries.
-wheel() {
-    local version machine package
-    version=$("$binary" --version | cut -d' ' -f2)
-    machine=$(uname -m)
-    package=$work/chisme-$version
-    install -D "$binary" "$package/chisme-$version.data/scripts/chisme"
-    install_licences "$package/chisme-$version.dist-info/licenses"
-    cat >"$package/chisme-$version.dist-info/METADATA" <<END
-Metadata-Version: 2.1
-Name: chisme
-Version: $version
-Summary: Gossip-based cluster membership and service discovery agent
-License: MIT OR Apache-2.0
-END
-    cat >"$package/chisme-$version.dist-info/WHEEL" <<END
-Wheel-Version: 1.0
-Generator: build.sh
-Root-Is-Purelib: false
-Tag: py3-none-manylinux_2_17_$machine
-Tag: py3-none-manylinux2014_$machine
-Tag: py3-none-musllinux_1_1_$machine
-END
-    python3 -m wheel pack --dest-dir "${1:-.}" "$package"
-}
-
 case ${1:-} in
     binary)
         build_binary
@@ -186,7 +158,7 @@ case ${1:-} in
         generate_notices
         echo "$notices"
         ;;
-    image | deb | wheel)
+    image | deb)
         binary=${BINARY:-}
         notices=${NOTICES:-}
         [ -n "$binary" ] || build_binary
