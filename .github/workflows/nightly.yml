@@ -3,6 +3,8 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
+  # The release workflow calls this one.
+  workflow_call:
 permissions:
   contents: read
 jobs:
@@ -33,12 +35,12 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-          # Fetch the full history, because the `upgrade` job builds an earlier commit.
+          # Fetch the history and its tags, because the `upgrade` job builds the last release.
           fetch-depth: 0
       - run: .ci/nightly "$JOB"
         env:
           JOB: ${{ matrix.job }}
-      - name: Show the figures that moved
+      - name: Show the simulated figures that moved
         if: ${{ !cancelled() }}
         run: |
           # shellcheck disable=SC2016 # The backticks are Markdown.

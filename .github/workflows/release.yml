@@ -27,13 +27,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-          # `.ci/nightly status` compares this commit with earlier ones.
-          fetch-depth: 0
       - run: .ci/release check "$GITHUB_REF_NAME"
-      - name: Require that every nightly job has passed on this code
-        env:
-          OVERRIDDEN_JOBS: ${{ vars.OVERRIDDEN_JOBS }}
-        run: xargs .ci/nightly status --override <<<"$OVERRIDDEN_JOBS"
       - name: Require private vulnerability reporting, which SECURITY.md relies on
         env:
           GH_TOKEN: ${{ github.token }}
@@ -81,6 +75,10 @@ jobs:
         with:
           persist-credentials: false
       - run: .ci/run
+  nightly:
+    needs: check
+    # zizmor prefers `$/`, which actionlint rejects. For a workflow, both mean this commit.
+    uses: ./.github/workflows/nightly.yml # zizmor: ignore[self-repository]
   build:
     needs: check
     strategy:
@@ -131,7 +129,7 @@ jobs:
       - run: .ci/release crates --dry-run
   # Publish the crates before anything else, because crates.io may still reject one.
   crates:
-    needs: [advisories, test, build, dry-run]
+    needs: [advisories, test, nightly, build, dry-run]
     runs-on: ubuntu-latest
     timeout-minutes: 30
     environment: release

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 @dataclass
 class Results:
-    # Maps each figure's name to its value and unit, as recorded in figures.toml.
+    # Maps each figure's name to its value and unit.
     figures: dict[str, object] = field(default_factory=dict)
     # The targets that the benchmark missed. Only some benchmarks check their own targets; CI jobs
     # check the rest.

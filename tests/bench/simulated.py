@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Runs the simulator and records the results in tests/figures/figures.toml.
+"""Runs the simulator and writes its figures as `NAME = VALUE` lines.
 
-    simulated.py scenarios JOB NAME...  runs each scenario with its own seeds and targets
-    simulated.py capacity MEMBERS...    measures the cost per member in clusters of these sizes
+    simulated.py scenarios JOB NAME...     checks the scenarios, and updates snapshots/JOB.txt
+    simulated.py capacity FILE MEMBERS...  writes the cost per member at these sizes to FILE
 
 For 1,000 members or more, `capacity` also runs the `crowd` benchmark, which needs root. Measuring
 10,000 members takes up to an hour and 15 GB.
@@ -11,6 +11,7 @@ CHISME_SIM=FILE  use this simulator instead of building one
 KEEP=FOLDER      cache the raw results in this folder; empty it after changing code or scenarios
 """
 
+import difflib
 import json
 import os
 import re
@@ -40,7 +41,7 @@ class Simulator:
             self.program = Path(os.environ.get("CARGO_TARGET_DIR", "target"), "release/chisme-sim")
 
     def run(self, label, *args):
-        """Returns the JSON report of `chisme-sim run ARGS`, plus its run time and peak memory."""
+        """Returns the JSON report of `chisme-sim run ARGS`, plus its run time."""
         file = self.folder / f"{label}.json"
         if not file.exists():
             file.write_text(json.dumps(self.simulate(args)))
@@ -55,19 +56,26 @@ class Simulator:
         # Stop mimalloc from returning memory to the kernel. Returning it splits huge pages, which
         # slows down memory access.
         environment = {**os.environ, "MIMALLOC_PURGE_DELAY": "-1"}
-        process = subprocess.Popen([self.program, "run", *args, "--json"], stdout=subprocess.PIPE, env=environment)
-        output = process.stdout.read()
-        _, status, usage = os.wait4(process.pid, 0)
+        process = subprocess.run([self.program, "run", *args, "--json"], stdout=subprocess.PIPE, env=environment)
         # Accept exit status 1, which means that a run failed but the report is complete.
-        if os.waitstatus_to_exitcode(status) not in (0, 1):
+        if process.returncode not in (0, 1):
             sys.exit(f"chisme-sim run {' '.join(args)} did not finish")
-        return {**json.loads(output), "seconds": time.monotonic() - start, "kilobytes": usage.ru_maxrss}
+        return {**json.loads(process.stdout), "seconds": time.monotonic() - start}
 
 
-def record(section, command, figures):
-    lines = "".join(f"{' '.join(name.split())} = {value}\n" for name, value in figures.items())
-    program = ["cargo", "run", "--quiet", "-p", "chisme-figures", "record", section, command]
-    subprocess.run(program, input=lines, text=True, check=True)
+def as_lines(figures):
+    named = {" ".join(name.split()): value for name, value in figures.items()}
+    return [f"{name} = {value}\n" for name, value in sorted(named.items())]
+
+
+def update_snapshot(job, figures):
+    """Rewrites a job's snapshot, and prints the figures that have changed."""
+    file = Path(f"tests/bench/snapshots/{job}.txt")
+    before = file.read_text().splitlines(keepends=True) if file.exists() else []
+    after = as_lines(figures)
+    file.write_text("".join(after))
+    changes = difflib.unified_diff(before, after, str(file), str(file), n=0)
+    print("".join(changes) or f"{file} is unchanged")
 
 
 def settings(*assignments):
@@ -99,7 +107,7 @@ def scenarios(simulator, job, *names):
             figures |= TABLES[name](result)
         for miss in no_longer_missed(name, result):
             simulator.problems.append(f"{name}: {miss} is no longer missed: remove it from known_misses")
-    record(job, f".ci/nightly {job}", figures)
+    update_snapshot(job, figures)
 
 
 def overview(name, result):
@@ -209,14 +217,14 @@ def crash_figures(result):
     summary = result["points"][0]["summary"]
     return {
         "sent_at_rest": show(summary["bytes_at_rest"], 0, "B/s"),
-        "datagrams_at_rest": show(summary["datagrams_at_rest"], 1),
         "datagrams_peak": show(summary["peak_per_second"], 0),
         "host_crash.p50": show(summary["last_detection"]["p50"], 1, "s"),
         "host_crash.max": show(summary["last_detection"]["max"], 1, "s"),
     }
 
 
-def capacity(simulator, *sizes):
+def capacity(simulator, file, *sizes):
+    lines = []
     for nodes in map(int, sizes):
         count = f"nodes.count={nodes}"
         start = settings("grid={}", count, 'nodes.spread="60s"', 'nodes.formed_within="60s"')
@@ -246,12 +254,10 @@ def capacity(simulator, *sizes):
             "restart.false_downs": show(first["restart"]["false_downs"], 0),
             "restart.sent": show(first["restart"]["bytes_per_second"], 0, "B/s"),
         }
+        lines += as_lines({f"{nodes} {name}": value for name, value in figures.items()})
         if nodes >= LARGE:
-            for name, result in results.items():
-                figures[f"simulation {name}.time"] = show(result["seconds"] / 60, 0, "minutes")
-                figures[f"simulation {name}.memory"] = show(result["kilobytes"] * 1024 / 1e9, 1, "GB")
-            figures |= crowd(simulator.folder, nodes)
-        record(f"capacity-{nodes}", f"tests/bench/simulated.py capacity {nodes}", figures)
+            lines += as_lines(crowd(simulator.folder, nodes))
+    Path(file).write_text("".join(lines))
 
 
 def crowd(folder, nodes):

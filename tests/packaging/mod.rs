@@ -8,5 +8,4 @@ mod kubernetes;
 mod linux {
     mod containers;
     mod packages;
-    mod release_gate;
 }

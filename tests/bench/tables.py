@@ -1,0 +1,111 @@
+#!/usr/bin/env python3
+"""Writes benchmark results into the README and the book, as whole tables with today's date.
+
+    tables.py FIGURES TABLE...    FIGURES is a file of `NAME = VALUE` lines
+
+Each table replaces the text between `<!-- table: TABLE -->` and `<!-- end of table -->`.
+"""
+
+import re
+import sys
+from datetime import date
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+PAGES = [ROOT / "README.md", ROOT / "crates/chisme-book/src/explanation/benchmarks.md"]
+
+SYSTEMS = {
+    "chisme": "library",
+    "chisme, down-after 1 s": "library",
+    "chitchat": "library",
+    "kinship": "library",
+    "chisme agent": "agent",
+    "chisme agent, down-after 1 s": "agent",
+    "Serf": "agent",
+    "Erlang": "runtime",
+}
+
+
+def row(label, cells):
+    """Returns a row that starts with `label`, and whose figures have the label as their prefix."""
+    return f"| {label} | " + cells.replace("{", f"{{{label} ") + " |"
+
+
+def capacity(*sizes):
+    cells = (
+        "{sent_at_rest} | {datagrams_peak} | {host_crash.p50}, {host_crash.max} | {process_crash}"
+        " | {tag_change} | {start} | {restart.sent} | {restart.false_downs}"
+    )
+    return [
+        "| Members | Idle traffic | Peak datagrams/s | Host crash: p50, max | Process crash"
+        " | Tag change | Cold start | Rolling restart traffic | False downs |",
+        "|---:|---|---|---|---|---|---|---|---|",
+        *[row(size, cells) for size in sizes],
+    ]
+
+
+# The lines of each table. `{NAME}` stands for the value of a figure.
+TABLES = {
+    "comparison": [
+        "| System | Kind | Process crash | Dead host | Partition healed | Idle traffic | Idle CPU"
+        " | Memory: private, resident |",
+        "|---|---|--:|--:|--:|--:|--:|--:|",
+        *[
+            row(system, kind + " | {kill} | {stop} | {heal} | {sent} | {cpu} | {private}, {resident}")
+            for system, kind in SYSTEMS.items()
+        ],
+    ],
+    "node-cost": [
+        "| Measurement | Result | Target |",
+        "|---|---|---|",
+        "| Idle CPU of the library | {library cpu_ratio} | 1.05, plus 0.05 for noise |",
+        "| Private memory of the library | {library private} | 1.0 MiB |",
+        "| Idle traffic | {idle 128 sent} | 300 B/s |",
+        "| Process crash known to all: p50, p99 | {kill 128 p50}, {kill 128 p99} | |",
+        "| Datagrams for one crash, in the whole cluster | {kill 128 datagrams} | |",
+        "| Finding a key's owner among 1,000 instances | {lookup owner} | |",
+        "| Listing 1,000 instances | {lookup instances} | |",
+    ],
+    "catalog": [
+        "| Service names | Share of a core | Resident memory | Longest time from a change to DNS |",
+        "|---|---|---|---|",
+        "| 100 | {catalog 100 cpu} | {catalog 100 resident} | {catalog 100 change_in_dns.max} |",
+        "| 10 | {catalog 10 cpu} | {catalog 10 resident} | {catalog 10 change_in_dns.max} |",
+    ],
+    "capacity": capacity(3, 32, 128, 512),
+    "capacity-10000": capacity(10000),
+    "crowd": [
+        "| Join time | Memory | Idle CPU | Idle traffic | One join or leave every | CPU under churn"
+        " | Traffic under churn |",
+        "|---|---|---|---|---|---|---|",
+        "| {agent join} | {agent churn.memory} | {agent rest.cpu} | {agent rest.sent}"
+        " | {agent churn.every} | {agent churn.cpu} | {agent churn.sent} |",
+    ],
+}
+
+
+def write_table(name, figures):
+    table = re.sub(r"\{(.+?)\}", lambda found: figures[found[1]], "\n".join(TABLES[name]))
+    start = f"<!-- table: {name} -->"
+    end = "<!-- end of table -->"
+    pages = [page for page in PAGES if start in page.read_text()]
+    if not pages:
+        sys.exit(f"no page contains {start}")
+    for page in pages:
+        before, rest = page.read_text().split(start)
+        _, after = rest.split(end, 1)
+        page.write_text(f"{before}{start}\n\n{table}\n\nMeasured on {date.today()}.\n\n{end}{after}")
+    print(table)
+
+
+def main():
+    if len(sys.argv) < 3:
+        sys.exit(__doc__)
+    lines = Path(sys.argv[1]).read_text().splitlines()
+    figures = dict(line.split(" = ") for line in lines)
+    for name in sys.argv[2:]:
+        write_table(name, figures)
+
+
+if __name__ == "__main__":
+    main()
