@@ -5,7 +5,7 @@
 
 /// Helpers shared with the `chisme` end-to-end tests. Only some of them are used here.
 #[allow(dead_code)]
-#[path = "../harness"]
+#[path = "../e2e/harness"]
 mod harness {
     #[cfg(unix)]
     pub(crate) mod browser;

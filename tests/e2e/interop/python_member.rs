@@ -12,7 +12,7 @@ use crate::harness::{Agent, Loopback, Program, Spec, needs, until};
 const NAME: &str = "py@chisme.test";
 
 fn start_member(bind: &str, seed: &str, more: &[&str]) -> Program {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/interop/member.py");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/e2e/interop/member.py");
     let mut python = Command::new("python3");
     python.args([script, "--name", NAME, "--cookie", "a cookie that only the tests know"]);
     Program::start(python.args(["--bind", bind, "--connect", seed]).args(more))

@@ -9,6 +9,7 @@
 mod harness;
 
 mod agent;
+mod chaos_checkers;
 mod cli;
 mod cluster;
 mod discovery;
@@ -22,9 +23,4 @@ mod security;
 #[path = "."]
 mod linux {
     mod networks;
-}
-
-/// Runs the unit tests of the chaos suite, which is otherwise a standalone Python program.
-mod chaos {
-    mod checkers;
 }

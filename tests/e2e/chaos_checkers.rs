@@ -1,6 +1,6 @@
 //! Runs the chaos suite's unit tests, which verify that each checker can fail and that each promise
 //! is still on the guarantees page. The chaos test itself takes minutes and needs root: see
-//! `chaos/README.md`.
+//! `tests/chaos/README.md`.
 
 use std::process::Command;
 

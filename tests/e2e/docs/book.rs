@@ -24,7 +24,7 @@ fn first_tutorial_works() {
     let path = format!("{programs}:{}", std::env::var("PATH").expect("the variable is set"));
     let mut command = Command::new(python);
     clean(&mut command)
-        .args(["-c", include_str!("tutorial.py"), FIRST_TUTORIAL])
+        .args(["-c", include_str!("../../docs/tutorial.py"), FIRST_TUTORIAL])
         .current_dir(dir.path());
     command.env("PATH", path).env("CHISME_RUNTIME_DIR", dir.path().join("run"));
     let output = Run::of(&mut command).expect_success();
