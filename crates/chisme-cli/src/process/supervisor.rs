@@ -37,7 +37,7 @@ use super::os::{self, ignores_hangup, process_group};
 use super::pid1::wait_for;
 
 /// The signals that `chisme run` forwards to the program.
-pub(crate) const FORWARDED_SIGNALS: [Signal; 6] =
+const FORWARDED_SIGNALS: [Signal; 6] =
     [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2];
 
 /// The signals that ask the program to exit.

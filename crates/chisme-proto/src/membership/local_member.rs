@@ -33,10 +33,11 @@ pub(crate) struct LocalMember {
     pub(crate) endpoints: Endpoints,
     /// The first address of each family at which a peer has seen this node.
     pub(crate) witnessed: Endpoints,
-    /// The last address at which a peer has seen this node.
+    /// The last address at which a peer has seen or dialled this node. A dialled address may be a
+    /// load balancer's, so this is no evidence of a NAT.
     pub(crate) observed: Option<SocketAddr>,
-    /// The last source address that a peer reported and that was not this node's own.
-    nat_address: Option<IpAddr>,
+    /// The last source address that a NAT has put on this node's Hello.
+    translated_source: Option<IpAddr>,
     /// The advertised addresses at which peers have reached this node.
     pub(crate) address_table: AddressTable,
     pub(crate) started: Instant,
@@ -64,7 +65,7 @@ impl LocalMember {
             endpoints,
             witnessed: Endpoints::default(),
             observed: None,
-            nat_address: None,
+            translated_source: None,
             address_table: AddressTable::default(),
             started: now,
             progress: Progress::default(),
@@ -160,21 +161,21 @@ impl LocalMember {
         self.endpoints.of_family(addr).unwrap_or(addr)
     }
 
-    /// Records the source address at which a peer received this node's Hello.
+    /// Checks whether a NAT has rewritten the `source` from which a peer got this node's Hello.
     ///
     /// A NAT address is kept when another peer sees the real address, since that peer may be behind
     /// the same NAT.
-    pub(crate) fn note_own_source(&mut self, source: SocketAddr, config: &Config) {
+    pub(crate) fn detect_nat(&mut self, source: SocketAddr, config: &Config) {
         let ip = source.ip().to_canonical();
         if self.is_foreign(ip, config) {
-            self.nat_address = Some(ip);
+            self.translated_source = Some(ip);
         }
     }
 
     /// Returns whether a NAT rewrites the source address of this node's datagrams to some peer.
     pub(crate) fn is_behind_nat(&self, config: &Config) -> bool {
         // Check the address again, since a peer can see a new address before this node detects it.
-        self.nat_address.is_some_and(|ip| self.is_foreign(ip, config))
+        self.translated_source.is_some_and(|ip| self.is_foreign(ip, config))
     }
 
     /// Returns whether this node neither has nor advertises `ip`.

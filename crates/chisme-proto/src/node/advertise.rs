@@ -12,7 +12,7 @@ impl Node {
     /// If the endpoints were guessed, the first observed address becomes the preferred endpoint.
     /// Addresses that this host does not own are not adopted, since they may belong to a NAT or
     /// load balancer.
-    pub(super) fn observed(&mut self, addr: SocketAddr) {
+    pub(super) fn note_observed(&mut self, addr: SocketAddr) {
         let addr = canonical(addr);
         self.local.observed = Some(addr);
         if !self.config.endpoint_is_guess {

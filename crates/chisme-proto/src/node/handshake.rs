@@ -29,8 +29,8 @@ impl Node {
             Some(NextStep::Supersede(session)) => self.supersede_session(session),
             Some(NextStep::Prove) => {
                 // Correct the advertised endpoint first because the Proof carries it.
-                self.observed(ack.observed);
-                self.local.note_own_source(ack.observed, &self.config);
+                self.note_observed(ack.observed);
+                self.local.detect_nat(ack.observed, &self.config);
                 self.run(|components, cx| components.join.prove(peer, ack, cx));
             }
         }
@@ -40,7 +40,7 @@ impl Node {
     pub(super) fn handle_proof(&mut self, newcomer: Newcomer) {
         let admitted = self.run(|components, cx| components.join.handle_proof(newcomer, cx));
         let Some(Newcomer { peer, proof }) = admitted else { return };
-        self.observed(proof.to);
+        self.note_observed(proof.to);
         let is_ready = self.not_ready().is_none();
         let rejection = self.components.join.rejection(&self.config, self.now);
         let welcome = Body::Welcome(Welcome { nonce: proof.nonce, is_ready, rejection });

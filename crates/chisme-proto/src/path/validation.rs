@@ -265,11 +265,12 @@ impl Paths {
 
     /// Returns the age of the latest unanswered probe to `member` at `addr`.
     fn age_of_probe(&self, member: &Id, addr: SocketAddr, now: Instant) -> Option<Duration> {
-        let mut probes = self.probes.iter().rev();
-        let probe = probes.find(|probe| {
-            probe.member == member.index && probe.addr == addr && !probe.is_outranked
-        })?;
-        Some(now.saturating_since(probe.at))
+        for probe in self.probes.iter().rev() {
+            if probe.member == member.index && probe.addr == addr && !probe.is_outranked {
+                return Some(now.saturating_since(probe.at));
+            }
+        }
+        None
     }
 
     /// Occasionally probes the addresses that rank above a member's current path, in case they have

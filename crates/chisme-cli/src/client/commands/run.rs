@@ -31,8 +31,7 @@ use crate::process::orphans::Orphans;
 use crate::process::os;
 use crate::process::pid1::wait_for;
 use crate::process::supervisor::{
-    FORWARDED_SIGNALS, KILL_TIMEOUT, Program, SIGNAL_EXIT_BASE, TERMINATING_SIGNALS, forwarded,
-    this_program,
+    KILL_TIMEOUT, Program, SIGNAL_EXIT_BASE, TERMINATING_SIGNALS, forwarded, this_program,
 };
 
 /// How long the program keeps serving after a drain starts, on top of the DNS TTL. Proxies need
@@ -319,9 +318,7 @@ fn listen(kind: Program) -> anyhow::Result<mpsc::Receiver<Signal>> {
             if has_terminal && os::is_from_terminal(&origin) {
                 continue;
             }
-            if let Some(signal) =
-                FORWARDED_SIGNALS.into_iter().find(|one| one.as_raw() == origin.signal)
-            {
+            if let Some(signal) = Signal::from_named_raw(origin.signal) {
                 _ = sender.blocking_send(signal);
             }
         }
