@@ -24,7 +24,9 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - run: cargo test --workspace --no-fail-fast
+      - run: brew install dnsmasq prometheus victoriametrics
+      # The skipped tests need Chromium.
+      - run: cargo test --workspace --no-fail-fast -- --include-ignored --skip unix::playground --skip unix::detection
   windows:
     runs-on: windows-latest
     timeout-minutes: 60
@@ -35,4 +37,4 @@ jobs:
         with:
           persist-credentials: false
       # Exclude the agent, which only runs on Unix, and the fuzz targets.
-      - run: cargo test --workspace --exclude chisme-cli --exclude chisme-fuzz --all-features --no-fail-fast
+      - run: cargo test --workspace --exclude chisme-cli --exclude chisme-fuzz --all-features --no-fail-fast -- --include-ignored

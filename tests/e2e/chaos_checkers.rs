@@ -4,12 +4,10 @@
 
 use std::process::Command;
 
-use crate::harness::needs;
-
 #[test]
+#[ignore = "needs python3"]
 fn checkers_detect_broken_promises_and_quote_the_guarantees() {
-    let Some(python) = needs::python(10) else { return };
-    let output = Command::new(python)
+    let output = Command::new("python3")
         .args(["-B", "-m", "unittest"])
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/chaos"))
         .output()

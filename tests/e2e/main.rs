@@ -1,14 +1,14 @@
 //! End-to-end tests of the built binary, with real processes, sockets, networks and name servers.
 //!
-//! Tests that need Linux are in modules named `linux`. All others also run on macOS. Tests with
-//! network namespaces need root, `ip`, `nft` and `dnsmasq`. Where these are missing, the tests
-//! print that they are skipped. With `CHISME_REQUIRE_NETNS=1` they fail instead.
+//! Tests that need Linux are in modules named `linux`. All others also run on macOS. A test that
+//! needs root or another program, or is slow, has `#[ignore]` with the reason.
 
 // Some helpers are only used by Linux-only tests.
 #[cfg_attr(not(target_os = "linux"), allow(dead_code, unused_imports))]
 mod harness;
 
 mod agent;
+mod basics;
 mod chaos_checkers;
 mod cli;
 mod cluster;

@@ -1,7 +1,4 @@
 //! End-to-end tests of `chisme-sim`, on the command line and in a real browser.
-//!
-//! Playground tests need Chromium. Without it they are skipped, or fail if `CHISME_REQUIRE_NETNS=1`
-//! is set.
 
 /// Helpers shared with the `chisme` end-to-end tests. Only some of them are used here.
 #[allow(dead_code)]
@@ -11,10 +8,10 @@ mod harness {
     pub(crate) mod browser;
     pub(crate) mod cpu_lock;
     #[cfg(unix)]
-    pub(crate) mod needs;
-    #[cfg(unix)]
     pub(crate) mod program;
     pub(crate) mod run;
+    #[cfg(unix)]
+    pub(crate) mod system;
     pub(crate) mod wait;
 }
 

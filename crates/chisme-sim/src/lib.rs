@@ -99,7 +99,7 @@ pub use lab::{
     Counts, HistoryPart, Judged, Live, Patience, Point, Progress, Results, Shrunk, Spread, Summary,
     Sweep, judge_targets, no_longer_missed, outcome, run, shrink, swarm, worst,
 };
-pub use simulation::{Simulation, SimulationBuilder, check, few_seeds, runs_all, seeds};
+pub use simulation::{Simulation, SimulationBuilder, check, few_seeds, seeds};
 pub use world::{Datagram, Network, ProcessLog, Setup, describe, describe_cause, dissect, keys};
 
 use std::time::Duration;

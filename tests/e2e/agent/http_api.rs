@@ -104,6 +104,7 @@ fn responses_match_the_openapi_schema() {
 }
 
 #[test]
+#[ignore = "needs python3 and curl"]
 fn tcp_listener_is_read_only_by_default() {
     let loopback = Loopback::new();
     let (mut n1, read) = agent(&loopback, 1, &[]);
@@ -140,6 +141,7 @@ fn head_and_options_probes_succeed() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn event_stream_resumes_from_last_event_id() {
     let loopback = Loopback::new();
     let (n1, api) = agent(&loopback, 1, &[]);

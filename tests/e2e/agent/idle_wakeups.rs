@@ -11,7 +11,7 @@ use rustix::process::Pid;
 use tempfile::TempDir;
 
 use crate::harness::cli::chisme_json;
-use crate::harness::{Agent, Loopback, Net, Spec, chisme, needs, secs, until};
+use crate::harness::{Agent, Loopback, Net, Spec, chisme, secs, until};
 
 /// The duration of one measurement, which spans several probe periods.
 const OBSERVATION: Duration = secs(6);
@@ -85,6 +85,7 @@ fn protocol_events(agent: &Agent) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: waits for real timeouts"]
 fn idle_agent_wakes_only_for_datagrams_and_probes() {
     let (loopback, dir) = (Loopback::new(), TempDir::new().expect("a directory"));
     let agents = [1, 2].map(|host| {
@@ -107,13 +108,11 @@ fn idle_agent_wakes_only_for_datagrams_and_probes() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn idle_agent_polls_neither_files_nor_addresses() {
-    if !rustix::process::getuid().is_root() {
-        return needs::say_skipped("only root can count the reads of an agent");
-    }
     // Use a separate network namespace, because containers starting and stopping on the real host
     // would legitimately wake the agents.
-    let Some(net) = Net::build(1) else { return };
+    let net = Net::build(1);
     let host = net.host(1);
     // Both configurations make the agent watch for address changes. Neither has seeds, so the
     // agents send nothing.
@@ -134,6 +133,7 @@ fn idle_agent_polls_neither_files_nor_addresses() {
 }
 
 #[test]
+#[ignore = "slow: waits for real timeouts"]
 fn idle_agent_detects_runtime_directory_changes() {
     let (loopback, dir) = (Loopback::with_own_addresses(), TempDir::new().expect("a directory"));
     let run = dir.path().join("run");

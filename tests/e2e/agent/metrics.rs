@@ -9,14 +9,11 @@ use tempfile::NamedTempFile;
 
 use crate::harness::files::read;
 use crate::harness::http::Api;
-use crate::harness::{Loopback, Run, Spec, needs, until};
+use crate::harness::pair::Pair;
+use crate::harness::{Run, system, until};
 
-#[test]
-fn metrics_pass_promtool_and_cover_the_dashboard() {
-    let loopback = Loopback::new();
-    let n1 = Spec::named("n1").bind(&loopback.at(1)).no_seeds().start_ready();
-    let n2 = Spec::named("n2").bind(&loopback.at(2)).seeds(&[&loopback.at(1)]).start_ready();
-    n1.expect("up", "n2@chisme.test");
+/// Waits until an agent exports every metric that the dashboard queries, and returns its API.
+fn wait_for_dashboard_metrics(pair: &Pair) -> Api {
     let dashboard: Value = serde_json::from_str(&read("grafana.json")).expect("JSON");
     let mut asked = BTreeSet::new();
     for panel in dashboard["panels"].as_array().expect("panels") {
@@ -27,7 +24,7 @@ fn metrics_pass_promtool_and_cover_the_dashboard() {
         }
     }
     assert!(asked.len() >= 7, "{asked:?}");
-    let api = Api::of(n2.dir());
+    let api = Api::of(pair.dir(1));
     until(&format!("/metrics has {asked:?}"), || {
         let metrics = api.get("/metrics").body;
         let has = |name| {
@@ -35,6 +32,13 @@ fn metrics_pass_promtool_and_cover_the_dashboard() {
         };
         asked.iter().all(has)
     });
+    api
+}
+
+#[test]
+fn metrics_cover_the_dashboard() {
+    let pair = Pair::new(&[]);
+    let api = wait_for_dashboard_metrics(&pair);
     // Every down counter must start at 0, or Prometheus would miss its first increment.
     let text = api.get("/metrics").body;
     for reason in ["no_response", "process_exited", "frozen", "restarted"] {
@@ -46,7 +50,14 @@ fn metrics_pass_promtool_and_cover_the_dashboard() {
             );
         }
     }
-    let Some(promtool) = needs::tool("promtool") else { return };
+}
+
+#[test]
+#[ignore = "needs promtool"]
+fn metrics_pass_promtool() {
+    let pair = Pair::new(&[]);
+    let api = wait_for_dashboard_metrics(&pair);
+    let promtool = system::find_program(&["promtool"]);
     let metrics = NamedTempFile::new().expect("create a temp file");
     std::fs::write(metrics.path(), api.get("/metrics").body).expect("write the file");
     let mut check = Command::new("sh");

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::idle_wakeups::main_thread_sleeps;
 use crate::harness::cli::CHISME;
 use crate::harness::run::clean;
-use crate::harness::{Agent, Program, Run, Spec, needs, until};
+use crate::harness::{Agent, Program, Run, Spec, until};
 
 const NOBODY: u32 = 65_534;
 
@@ -19,17 +19,14 @@ const NOBODY: u32 = 65_534;
 struct Directories(TempDir);
 
 impl Directories {
-    fn new() -> Option<Self> {
-        if !needs::namespaces() {
-            return None;
-        }
+    fn new() -> Self {
         let host = Self(TempDir::new().expect("a directory"));
         for (dir, mode) in [("tmp", 0o1777), ("run", 0o755)] {
             fs::create_dir(host.path(dir)).expect("create the directory");
             fs::set_permissions(host.path(dir), Permissions::from_mode(mode))
                 .expect("set permissions");
         }
-        Some(host)
+        host
     }
 
     fn path(&self, path: &str) -> PathBuf {
@@ -66,8 +63,9 @@ fn agent_of_another_user(name: &str, dir: &Path) -> Agent {
 }
 
 #[test]
+#[ignore = "needs root and unshare"]
 fn foreign_directory_blocks_neither_agent_nor_commands() {
-    let Some(host) = Directories::new() else { return };
+    let host = Directories::new();
     let traps = ["tmp/chisme-0", "tmp/chisme-0-00"]
         .map(|dir| agent_of_another_user("trap", &host.path(dir)));
     let nobody = host.status();
@@ -83,8 +81,9 @@ fn foreign_directory_blocks_neither_agent_nor_commands() {
 }
 
 #[test]
+#[ignore = "needs root and unshare"]
 fn foreign_link_or_file_blocks_nothing() {
-    let Some(host) = Directories::new() else { return };
+    let host = Directories::new();
     fs::create_dir(host.path("victim")).expect("create the directory");
     symlink(host.path("victim"), host.path("tmp/chisme-0")).expect("create the symlink");
     fs::write(host.path("tmp/chisme-0-00"), "").expect("write the file");
@@ -93,8 +92,9 @@ fn foreign_link_or_file_blocks_nothing() {
 }
 
 #[test]
+#[ignore = "needs root and unshare"]
 fn root_finds_the_system_agent_despite_other_directories() {
-    let Some(host) = Directories::new() else { return };
+    let host = Directories::new();
     let _system = agent_of_another_user("system", &host.path("run/chisme"));
     let _trap = agent_of_another_user("trap", &host.path("tmp/chisme-0"));
     assert!(host.status().expect_success().contains("system@"));
@@ -106,8 +106,9 @@ fn root_finds_the_system_agent_despite_other_directories() {
 }
 
 #[test]
+#[ignore = "needs root and unshare"]
 fn agent_moves_to_the_directory_of_a_new_login() {
-    let Some(host) = Directories::new() else { return };
+    let host = Directories::new();
     fs::create_dir(host.path("run/user")).expect("create the directory");
     let agent = host.start_agent();
     until("the agent sleeps", || main_thread_sleeps(agent.pid()));

@@ -5,8 +5,9 @@ use serde_json::Value;
 use crate::harness::{Browser, Net, Spec, until};
 
 #[test]
+#[ignore = "needs root, ip, nft and Chromium"]
 fn page_shows_a_partition_while_it_lasts() {
-    let Some(net) = Net::build(4) else { return };
+    let net = Net::build(4);
     let spec = |number: u8| {
         let host = net.host(number);
         let spec = Spec::named(&format!("n{number}")).on(host).bind(&format!("{}:4747", host.ip()));
@@ -15,7 +16,7 @@ fn page_shows_a_partition_while_it_lasts() {
     let agents = [1, 2, 3].map(|number| spec(number).start_ready());
     agents[0].expect_view(&["n2@chisme.test", "n3@chisme.test"]);
     let shell = net.host(1).command("sh");
-    let Some(mut browser) = Browser::open(shell, "http://127.0.0.1:4780/") else { return };
+    let mut browser = Browser::open(shell, "http://127.0.0.1:4780/");
     browser.expect("n2@chisme.test");
     browser.expect("n1@chisme.test (this node)");
     let has_alert = |browser: &mut Browser, text: &str| {

@@ -43,6 +43,7 @@ fn signals_in_quick_succession_count_as_one() {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn agent_leaves_when_its_terminal_closes() {
     let loopback = Loopback::new();
     let n1 = Spec::named("n1").bind(&loopback.at(1)).no_seeds().start_ready();
@@ -64,6 +65,7 @@ const WITH_TIME_LIMIT: &str =
     "import os, signal, sys; signal.alarm(120); os.execv(sys.argv[1], sys.argv[1:])";
 
 #[test]
+#[ignore = "needs python3"]
 fn background_agent_outlives_its_shell_and_reloads() {
     let n1 = Spec::named("n1").bind("127.0.0.1:0").no_seeds().start_ready();
     let log = n1.dir().join("log");

@@ -100,6 +100,7 @@ fn is_alive(pid: u32) -> bool {
 }
 
 #[test]
+#[ignore = "needs ps"]
 fn interrupted_demo_stops_its_agents() {
     for (signal, status) in [(Signal::INT, 130), (Signal::TERM, 143)] {
         let demo = Running::start();
@@ -109,6 +110,7 @@ fn interrupted_demo_stops_its_agents() {
 }
 
 #[test]
+#[ignore = "needs ps"]
 fn killed_demo_leaves_no_agent() {
     let demo = Running::start();
     demo.signal(Signal::KILL);
@@ -116,6 +118,7 @@ fn killed_demo_leaves_no_agent() {
 }
 
 #[test]
+#[ignore = "needs ps"]
 fn demo_fails_if_agent_ends_unexpectedly() {
     let demo = Running::start();
     let victim = Pid::from_raw(demo.agents[0].cast_signed()).expect("a process");

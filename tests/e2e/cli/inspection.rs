@@ -83,6 +83,7 @@ fn huge_wait_timeout_does_not_overflow() {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn terminal_shows_members_services_and_events() {
     let loopback = Loopback::new();
     let n1 = Spec::named("n1").bind(&loopback.at(1)).no_seeds().start_ready();

@@ -87,6 +87,7 @@ impl Election {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn program_exits_before_its_successor_starts() {
     expect_no_overlap_after_faults(STAY_IN_GROUP);
 }
@@ -118,6 +119,7 @@ fn expect_no_overlap_after_faults(in_child: &str) {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn leader_is_shown_and_stops_without_a_majority() {
     expect_stop_without_a_majority(STAY_IN_GROUP);
 }
@@ -259,11 +261,13 @@ mod linux {
     const LEAVE_GROUP: &str = "os.setsid()";
 
     #[test]
+    #[ignore = "needs python3"]
     fn detached_child_exits_before_its_successor_starts() {
         expect_no_overlap_after_faults(LEAVE_GROUP);
     }
 
     #[test]
+    #[ignore = "needs python3"]
     fn detached_child_stops_without_a_majority() {
         expect_stop_without_a_majority(LEAVE_GROUP);
     }

@@ -6,8 +6,9 @@ use crate::harness::cluster::NAME;
 use crate::harness::{Cluster, Dns, Net, Spec, cpu_lock, holds_for, secs, until};
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn three_nodes_join_through_a_records() {
-    let Some(net) = Net::build(3) else { return };
+    let net = Net::build(3);
     let dns = Dns::start(&net);
     let mut cluster = Cluster::from_dns(&net, &dns, 3);
     cluster.expect_complete();
@@ -20,8 +21,9 @@ fn three_nodes_join_through_a_records() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn seven_nodes_join_through_aaaa_records() {
-    let Some(net) = Net::build(7) else { return };
+    let net = Net::build(7);
     let dns = Dns::start(&net);
     let addresses: Vec<_> = (1..=7).map(|number| net.host(number).ip6()).collect();
     dns.publish(&[(NAME, &addresses)]);
@@ -31,8 +33,9 @@ fn seven_nodes_join_through_aaaa_records() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn nodes_with_one_address_family_join() {
-    let Some(net) = Net::build(4) else { return };
+    let net = Net::build(4);
     let dns = Dns::start(&net);
     let six: Vec<_> = (1..=4).map(|number| net.host(number).ip6()).collect();
     dns.publish(&[(NAME, &six)]);
@@ -48,8 +51,9 @@ fn nodes_with_one_address_family_join() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn srv_records_set_ports() {
-    let Some(net) = Net::build(3) else { return };
+    let net = Net::build(3);
     let mut dns = Dns::start(&net);
     let hosts: Vec<_> = (1..=3).map(|number| [net.host(number).ip()]).collect();
     dns.publish(&[("a.test", &hosts[0]), ("b.test", &hosts[1]), ("c.test", &hosts[2])]);
@@ -68,8 +72,9 @@ fn srv_records_set_ports() {
 
 /// 32 records do not fit into a DNS answer over UDP, so this also tests DNS over TCP.
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn large_cluster_forms_and_detects_crash() {
-    let Some(net) = Net::build(8) else { return };
+    let net = Net::build(8);
     cpu_lock::acquire();
     let dns = Dns::start(&net);
     let homes: Vec<_> = (0..32_u8).map(|i| (net.host(i % 8 + 1), i / 8)).collect();
@@ -104,8 +109,9 @@ fn large_cluster_forms_and_detects_crash() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn clusters_on_same_network_stay_separate() {
-    let Some(net) = Net::build(4) else { return };
+    let net = Net::build(4);
     let dns = Dns::start(&net);
     Cluster::publish(&net, &dns, &[1, 2, 3, 4]);
     let start = |number: u8, cluster| {

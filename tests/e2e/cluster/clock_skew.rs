@@ -1,20 +1,33 @@
 //! Membership tolerates wall-clock skew.
 
-use crate::harness::{Agent, Loopback, Spec, holds_for, needs, secs};
+use std::path::Path;
 
-/// Shifts the agent's wall clock by the offset `by`. Returns `None` if libfaketime is missing.
-fn with_clock_offset(spec: Spec, by: &str) -> Option<Spec> {
-    let library = needs::faketime()?;
-    let spec = spec.env("LD_PRELOAD", library.to_str().expect("valid UTF-8"));
-    Some(spec.env("FAKETIME", by).env("FAKETIME_DONT_FAKE_MONOTONIC", "1"))
+use crate::harness::{Agent, Loopback, Spec, holds_for, secs};
+
+/// Shifts the agent's wall clock by the offset `by`.
+fn with_clock_offset(spec: Spec, by: &str) -> Spec {
+    let spec = spec.env("LD_PRELOAD", &find_libfaketime());
+    spec.env("FAKETIME", by).env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
+}
+
+fn find_libfaketime() -> String {
+    let multiarch = format!("/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
+    for folder in [&multiarch, "/usr/lib", "/usr/lib64", "/usr/local/lib"] {
+        let library = format!("{folder}/faketime/libfaketime.so.1");
+        if Path::new(&library).exists() {
+            return library;
+        }
+    }
+    panic!("this test needs libfaketime, which is not installed");
 }
 
 #[test]
+#[ignore = "needs libfaketime"]
 fn node_rejoins_after_clock_was_set_back() {
     let loopback = Loopback::new();
     let one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
     let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2));
-    let Some(back) = with_clock_offset(two.clone(), "-1d") else { return };
+    let back = with_clock_offset(two.clone(), "-1d");
 
     let mut before = two.start_ready();
     one.expect_view(&[&before.name]);
@@ -29,12 +42,13 @@ fn node_rejoins_after_clock_was_set_back() {
 }
 
 #[test]
+#[ignore = "needs libfaketime"]
 fn clock_off_by_year_has_no_effect() {
     let loopback = Loopback::new();
     let now = Spec::named("now").no_seeds().bind(&loopback.at(1)).start_ready();
     let spec = |name, host| Spec::named(name).seeds(&[&loopback.at(1)]).bind(&loopback.at(host));
-    let Some(past) = with_clock_offset(spec("past", 2), "-365d") else { return };
-    let Some(future) = with_clock_offset(spec("future", 3), "+365d") else { return };
+    let past = with_clock_offset(spec("past", 2), "-365d");
+    let future = with_clock_offset(spec("future", 3), "+365d");
     let (past, future) = (past.start_ready(), future.start_ready());
     now.expect_view(&[&past.name, &future.name]);
     past.expect_view(&[&now.name, &future.name]);
@@ -51,10 +65,11 @@ fn clock_off_by_year_has_no_effect() {
 
 /// The agent's clock is a day behind the CLI's, as if it had been stepped after the agent started.
 #[test]
+#[ignore = "needs libfaketime"]
 fn key_change_expects_restarting_member_after_clock_step() {
     let loopback = Loopback::new();
     let one = Spec::named("n1").no_seeds().bind(&loopback.at(1));
-    let Some(one) = with_clock_offset(one, "-1d") else { return };
+    let one = with_clock_offset(one, "-1d");
     let one = one.start_ready();
     expect_clock_in(&one, "yesterday");
     let mut two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start_ready();

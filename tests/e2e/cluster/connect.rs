@@ -8,6 +8,7 @@ use crate::harness::{Agent, Dns, Loopback, Spec, chisme, until};
 
 /// Follows Malla's guide: two terminals, default ports, and a cookie on the command line.
 #[test]
+#[ignore = "needs port 4747"]
 fn two_agents_on_one_host_connect() {
     let _port = default_port();
     let terminals = TempDir::new().expect("a runtime directory for both");
@@ -140,10 +141,11 @@ fn node_logs_likely_reason_for_silent_seeds() {
 }
 
 #[test]
+#[ignore = "needs dnsmasq, IPv6 and port 4747"]
 fn cluster_dns_name_joins_through_aaaa_records() {
     let _port = default_port();
     let loopback = Loopback::new();
-    let Some(dns) = Dns::on_loopback(&loopback) else { return };
+    let dns = Dns::on_loopback(&loopback);
     dns.publish(&[("six.test", &[std::net::Ipv6Addr::LOCALHOST])]);
     // Bind explicit addresses because a wildcard bind could collide with concurrent tests.
     let start = |name: &str, bind: &str| {
@@ -156,10 +158,11 @@ fn cluster_dns_name_joins_through_aaaa_records() {
 }
 
 #[test]
+#[ignore = "needs dnsmasq and port 4747"]
 fn connect_resolves_a_and_srv_records() {
     let _port = default_port();
     let loopback = Loopback::new();
-    let Some(mut dns) = Dns::on_loopback(&loopback) else { return };
+    let mut dns = Dns::on_loopback(&loopback);
     dns.publish(&[("svc.default.test", &[loopback.ip(1)]), ("host2.test", &[loopback.ip(2)])]);
     dns.publish_srv("_malla._tcp.default.test", "host2.test", loopback.service(2).port());
     let start = |host: u8, at: &str| {
@@ -209,10 +212,11 @@ mod linux {
     use crate::harness::{Dns, Loopback, Spec};
 
     #[test]
+    #[ignore = "needs dnsmasq and port 4747"]
     fn cluster_dns_name_joins_through_a_records() {
         let _port = default_port();
         let loopback = Loopback::with_own_addresses();
-        let Some(dns) = Dns::on_loopback(&loopback) else { return };
+        let dns = Dns::on_loopback(&loopback);
         let start = |host: u8| {
             let spec = Spec::named(&format!("n{host}"))
                 .dns(&dns)

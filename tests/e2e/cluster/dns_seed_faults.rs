@@ -7,8 +7,9 @@ use crate::harness::cluster::NAME;
 use crate::harness::{Cluster, Dns, Net, holds_for, secs, until};
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn missing_name_server_only_delays_start() {
-    let Some(net) = Net::build(3) else { return };
+    let net = Net::build(3);
     let mut dns = Dns::start(&net);
     dns.stop();
     let mut cluster = Cluster::from_dns(&net, &dns, 3);
@@ -23,8 +24,9 @@ fn missing_name_server_only_delays_start() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn nodes_join_when_dns_name_appears() {
-    let Some(net) = Net::build(2) else { return };
+    let net = Net::build(2);
     let dns = Dns::start(&net);
     let mut agents: Vec<_> =
         (1..=2).map(|number| Cluster::spec(&net, &dns, number).start()).collect();
@@ -43,8 +45,9 @@ fn nodes_join_when_dns_name_appears() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn wrong_dns_addresses_do_no_harm() {
-    let Some(net) = Net::build(4) else { return };
+    let net = Net::build(4);
     let dns = Dns::start(&net);
     // Mix one valid seed (host 1) with useless addresses: another cluster's node, an unused
     // address, the name server, and special-purpose addresses.
@@ -72,8 +75,9 @@ fn wrong_dns_addresses_do_no_harm() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn empty_dns_answer_removes_no_member() {
-    let Some(net) = Net::build(3) else { return };
+    let net = Net::build(3);
     let mut dns = Dns::start(&net);
     let cluster = Cluster::complete_from_dns(&net, &dns, 3);
     let marks = cluster.marks();
@@ -89,8 +93,9 @@ fn empty_dns_answer_removes_no_member() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn unstable_name_server_does_no_harm() {
-    let Some(net) = Net::build(3) else { return };
+    let net = Net::build(3);
     let mut dns = Dns::start(&net);
     let mut cluster = Cluster::from_dns(&net, &dns, 3);
     for _ in 0..5 {

@@ -28,6 +28,7 @@ fn cause_of(members: &Value, name: &str) -> Value {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn down_reason_appears_in_log_cli_api_and_metrics() {
     let loopback = Loopback::new();
     let [survivor, mut victim] = agents(&loopback);

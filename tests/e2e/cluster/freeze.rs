@@ -6,8 +6,9 @@ use crate::harness::{Cluster, Dns, Net, holds_for, secs};
 
 /// The frozen node's kernel still answers host probes, which extends the suspicion timeout.
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn frozen_node_stays_suspect_for_8_seconds() {
-    let Some(net) = Net::build(5) else { return };
+    let net = Net::build(5);
     let dns = Dns::start(&net);
     let cluster = Cluster::complete_from_dns(&net, &dns, 5);
     let sleeper = cluster[4].name.clone();
@@ -38,8 +39,9 @@ fn frozen_node_stays_suspect_for_8_seconds() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn frozen_node_behind_firewall_is_down_until_it_resumes() {
-    let Some(net) = Net::build(5) else { return };
+    let net = Net::build(5);
     net.host(4).nft(
         "add table inet f; add chain inet f in { type filter hook input priority 0; }; \
          add rule inet f in udp dport 4746 drop",
@@ -64,8 +66,9 @@ fn frozen_node_behind_firewall_is_down_until_it_resumes() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn short_freeze_changes_nothing() {
-    let Some(net) = Net::build(4) else { return };
+    let net = Net::build(4);
     let dns = Dns::start(&net);
     let cluster = Cluster::complete_from_dns(&net, &dns, 4);
     let marks = cluster.marks();

@@ -3,8 +3,9 @@
 use crate::harness::{Cluster, Dns, Net, holds_for, secs, until};
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn all_members_notice_crash_and_restart() {
-    let Some(net) = Net::build(5) else { return };
+    let net = Net::build(5);
     let dns = Dns::start(&net);
     let mut cluster = Cluster::complete_from_dns(&net, &dns, 5);
     let victim = cluster[3].name.clone();
@@ -23,8 +24,9 @@ fn all_members_notice_crash_and_restart() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn cluster_survives_loss_of_first_members() {
-    let Some(net) = Net::build(6) else { return };
+    let net = Net::build(6);
     let dns = Dns::start(&net);
     let mut cluster = Cluster::complete_from_dns(&net, &dns, 3);
     Cluster::publish(&net, &dns, &[1, 2, 3, 4, 5, 6]);
@@ -41,8 +43,9 @@ fn cluster_survives_loss_of_first_members() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn leaving_node_is_never_down() {
-    let Some(net) = Net::build(6) else { return };
+    let net = Net::build(6);
     let dns = Dns::start(&net);
     let mut cluster = Cluster::complete_from_dns(&net, &dns, 6);
     let marks = cluster.marks();
@@ -70,8 +73,9 @@ fn leaving_node_is_never_down() {
 
 /// Restarts the agent right after the crash, without waiting for its peers to detect the failure.
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn restart_replaces_old_process() {
-    let Some(net) = Net::build(4) else { return };
+    let net = Net::build(4);
     let dns = Dns::start(&net);
     let mut cluster = Cluster::complete_from_dns(&net, &dns, 4);
     let spec = cluster[2].spec().clone();
@@ -87,8 +91,9 @@ fn restart_replaces_old_process() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn rolling_restart_reports_no_failure() {
-    let Some(net) = Net::build(5) else { return };
+    let net = Net::build(5);
     let dns = Dns::start(&net);
     let mut cluster = Cluster::complete_from_dns(&net, &dns, 5);
     for number in 1..=5 {

@@ -28,6 +28,7 @@ fn newcomer_with_name_in_use_is_rejected() {
 }
 
 #[test]
+#[ignore = "slow: waits for real timeouts"]
 fn older_node_yields_until_the_name_is_free() {
     let loopback = Loopback::new();
     let a = named(&loopback, "a", 1).start_ready();

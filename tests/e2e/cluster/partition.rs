@@ -4,8 +4,9 @@ use crate::harness::cluster::Marks;
 use crate::harness::{Cluster, Dns, Net, holds_for, secs, until};
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn partition_heals_without_disturbing_larger_side() {
-    let Some(net) = Net::build(8) else { return };
+    let net = Net::build(8);
     let dns = Dns::start(&net);
     let cluster = Cluster::complete_from_dns(&net, &dns, 8);
     let (left, right) = (names(&cluster, 1..=5), names(&cluster, 6..=8));
@@ -30,8 +31,9 @@ fn partition_heals_without_disturbing_larger_side() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn isolated_node_returns_without_disturbing_others() {
-    let Some(net) = Net::build(6) else { return };
+    let net = Net::build(6);
     let dns = Dns::start(&net);
     let cluster = Cluster::complete_from_dns(&net, &dns, 6);
     let lost = cluster[2].name.clone();
@@ -47,8 +49,9 @@ fn isolated_node_returns_without_disturbing_others() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn indirect_probes_bridge_broken_link() {
-    let Some(net) = Net::build(5) else { return };
+    let net = Net::build(5);
     let dns = Dns::start(&net);
     let cluster = Cluster::complete_from_dns(&net, &dns, 5);
     let marks = cluster.marks();
@@ -62,8 +65,9 @@ fn indirect_probes_bridge_broken_link() {
 
 /// The node still receives datagrams, but everything it sends is dropped.
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn node_that_cannot_send_is_down() {
-    let Some(net) = Net::build(5) else { return };
+    let net = Net::build(5);
     let dns = Dns::start(&net);
     let cluster = Cluster::complete_from_dns(&net, &dns, 5);
     let mute = cluster[1].name.clone();
@@ -80,8 +84,9 @@ fn node_that_cannot_send_is_down() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn cluster_recovers_from_20_percent_loss() {
-    let Some(net) = Net::build(7) else { return };
+    let net = Net::build(7);
     let dns = Dns::start(&net);
     net.lose(20);
     let mut cluster = Cluster::from_dns(&net, &dns, 7);

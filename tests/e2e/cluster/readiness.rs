@@ -55,6 +55,7 @@ fn agent_with_another_cookie_is_not_ready_and_says_why() {
 }
 
 #[test]
+#[ignore = "slow: waits for real timeouts"]
 fn two_agents_with_the_same_wrong_cookie_stay_unready() {
     let loopback = Loopback::new();
     let _good = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
@@ -121,8 +122,9 @@ mod linux {
     use crate::harness::{Dns, Net, Spec, until};
 
     #[test]
+    #[ignore = "needs root, ip and nft"]
     fn node_recognizes_its_other_local_addresses_as_itself() {
-        let Some(net) = Net::build(1) else { return };
+        let net = Net::build(1);
         let seeds = ["10.77.0.1".to_owned(), format!("[{}]", net.host(1).ip6())];
         let spec = Spec::named("n1").on(net.host(1)).seeds(&[&seeds[0], &seeds[1]]);
         let agent = spec.bind("0.0.0.0:4747").args(&["--require-seeds", "true"]).start_ready();
@@ -130,8 +132,9 @@ mod linux {
     }
 
     #[test]
+    #[ignore = "needs root, ip and nft"]
     fn allow_list_accepts_lifelines_through_a_local_proxy() {
-        let Some(net) = Net::build(2) else { return };
+        let net = Net::build(2);
         net.host(1).nft(
             "add table ip mesh; add chain ip mesh in { type nat hook input priority 100; }; \
              add rule ip mesh in tcp dport 4747 snat to 127.0.0.6",
@@ -153,8 +156,9 @@ mod linux {
     }
 
     #[test]
+    #[ignore = "needs root, ip, nft and dnsmasq"]
     fn advertised_host_name_is_resolved_and_followed() {
-        let Some(net) = Net::build(1) else { return };
+        let net = Net::build(1);
         let dns = Dns::start(&net);
         let spec = Spec::named("n1").on(net.host(1)).no_seeds().dns(&dns);
         let spec = spec.args(&["--advertise", "host.chisme.test:5000"]);
@@ -172,8 +176,9 @@ mod linux {
     }
 
     #[test]
+    #[ignore = "needs root, ip and nft"]
     fn newcomer_finds_a_seed_that_has_moved_to_the_next_port() {
-        let Some(net) = Net::build(2) else { return };
+        let net = Net::build(2);
         let spec = |name, host| Spec::named(name).on(net.host(host)).seeds(&["10.77.0.1"]);
         let mut old = spec("old", 1).start_ready();
         let new = spec("new", 1).start_ready();

@@ -29,6 +29,7 @@ fn agent_waits_for_its_seed_file() {
 }
 
 #[test]
+#[ignore = "slow: waits for real timeouts"]
 fn command_registers_its_node_without_the_cookie_and_is_throttled() {
     let (loopback, dir) = (Loopback::new(), tempfile::tempdir().expect("create a temp dir"));
     let command = format!(
@@ -51,6 +52,7 @@ fn command_registers_its_node_without_the_cookie_and_is_throttled() {
 }
 
 #[test]
+#[ignore = "slow: waits for real timeouts"]
 fn failing_command_is_reported_and_is_not_an_empty_list() {
     let loopback = Loopback::new();
     let commands = [

@@ -97,7 +97,7 @@ fn instances_watch_reports_registration_and_leave() {
     let mut watch = Command::new(CHISME);
     clean(&mut watch).env("CHISME_RUNTIME_DIR", pair.dir(1)).stdin(Stdio::null());
     let watch = watch.args(["instances", "billing", "--watch", "--json"]).stdout(Stdio::piped());
-    let mut watch = watch.spawn().expect("spawn");
+    let mut watch = watch.stderr(Stdio::null()).spawn().expect("spawn");
     let mut lines = BufReader::new(watch.stdout.take().expect("piped")).lines();
     let mut next = || lines.next().expect("the watch prints another line").expect("readable");
     assert_eq!(next(), "[]");
@@ -142,6 +142,7 @@ fn record_is_limited_to_64_kib() {
 }
 
 #[test]
+#[ignore = "slow: puts an agent under load"]
 fn host_offers_200_services_with_tags_for_traefik() {
     let pair = Pair::new(&[]);
     let api = Api::of(pair.dir(0));
@@ -181,6 +182,7 @@ fn event_says_what_has_changed() {
 }
 
 #[test]
+#[ignore = "slow: puts an agent under load"]
 fn records_beyond_the_memory_limit_are_reported() {
     let loopback = Loopback::new();
     let first = Spec::named("n1").no_seeds().bind(&loopback.at(1));

@@ -44,7 +44,7 @@ mod linux {
     use tempfile::TempDir;
 
     use crate::harness::wait::DEADLINE;
-    use crate::harness::{Agent, Loopback, Program, Run, Spec, needs, until};
+    use crate::harness::{Agent, Loopback, Program, Run, Spec, system, until};
 
     const BILLING: &str = "billing.service.chisme.internal";
 
@@ -60,8 +60,14 @@ mod linux {
 
     impl DnsFixture {
         #[track_caller]
-        fn start(port: u16) -> Self {
+        fn start() -> Self {
             let loopback = Loopback::with_own_addresses();
+            let port = loopback.dns(1).port();
+            Self::start_on(loopback, port)
+        }
+
+        #[track_caller]
+        fn start_on(loopback: Loopback, port: u16) -> Self {
             let dns = format!("{}:{port}", loopback.ip(1));
             let first = Spec::named("n1").no_seeds().bind(&loopback.at(1)).args(&["--dns", &dns]);
             let mut agents = vec![first.start_ready()];
@@ -112,13 +118,11 @@ mod linux {
     }
 
     #[test]
+    #[ignore = "needs dig and dnsmasq"]
     fn dig_and_dnsmasq_find_services() {
-        if needs::tool("dig").is_none() {
-            return;
-        }
-        let Some(dnsmasq) = needs::tool("dnsmasq") else { return };
-        let fixture = DnsFixture::start(8600);
-        let server = format!("--server=/chisme.internal/{}#8600", fixture.ip(1));
+        let dnsmasq = system::find_program(&["dnsmasq"]);
+        let fixture = DnsFixture::start();
+        let server = format!("--server=/chisme.internal/{}#{}", fixture.ip(1), fixture.port);
         let listen = format!("--listen-address={}", fixture.ip(9));
         let mut command = Command::new(dnsmasq);
         command.args([
@@ -130,7 +134,7 @@ mod linux {
         command.args(["--bind-interfaces", "--port=5353", "--user=", "--group=", "--pid-file="]);
         let _dnsmasq = Program::start(command.args(["--log-facility=-", &server, &listen]));
         until("dnsmasq listens", || TcpStream::connect((fixture.loopback.ip(9), 5353)).is_ok());
-        for (at, port) in [(fixture.ip(1), 8600), (fixture.ip(9), 5353)] {
+        for (at, port) in [(fixture.ip(1), fixture.port), (fixture.ip(9), 5353)] {
             let both = [fixture.ip(2), fixture.ip(3)];
             assert_eq!(dig(&at, port, &[BILLING]), both);
             assert_eq!(dig(&at, port, &["+tcp", BILLING]), both);
@@ -147,11 +151,9 @@ mod linux {
 
     /// Needs root because the libc resolver only queries port 53.
     #[test]
+    #[ignore = "needs root and unshare"]
     fn c_library_finds_services() {
-        if !needs::namespaces() {
-            return;
-        }
-        let fixture = DnsFixture::start(53);
+        let fixture = DnsFixture::start_on(Loopback::with_own_addresses(), 53);
         let dir = TempDir::new().expect("a directory");
         let config = dir.path().join("resolv.conf");
         fs::write(&config, format!("nameserver {}\n", fixture.ip(1))).expect("write the file");
@@ -164,9 +166,10 @@ mod linux {
 
     /// Uses the HAProxy configuration from the book.
     #[test]
+    #[ignore = "needs haproxy"]
     fn haproxy_follows_a_service() {
-        let Some(haproxy) = needs::tool("haproxy") else { return };
-        let fixture = DnsFixture::start(8600);
+        let haproxy = system::find_program(&["haproxy"]);
+        let fixture = DnsFixture::start();
         for host in [2, 3] {
             let at = (fixture.loopback.ip(host), SERVICE_PORT);
             let listener = TcpListener::bind(at).expect("bind the socket");
@@ -180,8 +183,8 @@ mod linux {
         let guide = fs::read_to_string(guide).expect("read the file");
         let start = guide.find("resolvers chisme\n").expect("the recipe");
         let recipe = guide[start..].split("```").next().expect("its end");
-        let recipe = recipe.replace("127.0.0.1:8600", &format!("{}:8600", fixture.ip(1)));
-        let recipe = recipe.replace("bind :80", &format!("bind {}:80", fixture.ip(9)));
+        let recipe = recipe.replace("127.0.0.1:8600", &fixture.loopback.dns(1).to_string());
+        let recipe = recipe.replace("bind :80", &format!("bind {}", fixture.loopback.http(9)));
         let dir = TempDir::new().expect("a directory");
         let config = dir.path().join("haproxy.cfg");
         let defaults = "defaults\n    mode tcp\n    timeout connect 1s\n    timeout client 5s\n    timeout server 5s\n\n";
@@ -190,7 +193,7 @@ mod linux {
         // Connects through HAProxy and returns the backend's host number.
         let call = || {
             let mut answer = [0];
-            let mut client = TcpStream::connect((fixture.loopback.ip(9), 80)).ok()?;
+            let mut client = TcpStream::connect(fixture.loopback.http(9)).ok()?;
             client.read_exact(&mut answer).ok()?;
             Some(answer[0])
         };
@@ -206,7 +209,7 @@ mod linux {
     /// takes.
     #[test]
     fn crashed_and_failing_instances_are_removed_from_dns() {
-        let mut fixture = DnsFixture::start(8600);
+        let mut fixture = DnsFixture::start();
         let sign = TempDir::new().expect("a directory");
         let check = format!("exec:test -e {}", sign.path().display());
         let service = ["services", "register", "billing", "--port", "9000", "--check", &check];

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::fixtures::{AgentFixture, health, put, resolve};
 use crate::harness::http::{Api, agent};
-use crate::harness::{Dns, Loopback, needs, until};
+use crate::harness::{Dns, Loopback, until};
 
 /// A web server that records its requests. `/status/N` responds with status N, `/redirect/N/URL`
 /// redirects to URL with status N, and any other path responds with [`WebServer::status`].
@@ -138,8 +138,8 @@ fn http_checks_send_method_headers_and_body_without_leaking_them() {
 }
 
 #[test]
+#[ignore = "needs dig"]
 fn instance_with_a_warning_stays_in_dns_and_is_not_passing() {
-    let Some(_) = needs::tool("dig") else { return };
     let loopback = Loopback::new();
     let server = WebServer::start(&loopback);
     let (_reader, reader) = agent(&loopback, 1, &["--dns", &loopback.dns(1).to_string()]);
@@ -198,9 +198,10 @@ fn redirects_are_followed_only_to_the_same_server() {
 }
 
 #[test]
+#[ignore = "needs dnsmasq"]
 fn checks_use_the_configured_dns_server() {
     let fixture = AgentFixture::new();
-    let Some(dns) = Dns::on_loopback(&fixture.loopback) else { return };
+    let dns = Dns::on_loopback(&fixture.loopback);
     let server = WebServer::start(&fixture.loopback);
     let agent = fixture.start(&["--dns-server", &dns.addr()]);
     let api = Api::of(fixture.path());
@@ -224,11 +225,12 @@ mod linux {
     use crate::discovery::fixtures::{AgentFixture, put};
     use crate::harness::cli::CHISME;
     use crate::harness::http::Api;
-    use crate::harness::{Dns, Net, Program, Spec, chisme, holds_for, needs, secs, until};
+    use crate::harness::{Dns, Net, Program, Spec, chisme, holds_for, secs, system, until};
 
     #[test]
+    #[ignore = "needs root and prlimit"]
     fn hanging_checks_leave_descriptors_for_clients_and_the_state_file() {
-        let Some(prlimit) = needs::tool("prlimit") else { return };
+        let prlimit = system::find_program(&["prlimit"]);
         let fixture = AgentFixture::new();
         let mut command = Command::new(prlimit);
         command.args(["--nofile=256:256", CHISME, "agent", "--sname=n1", "--connect=none"]);
@@ -257,8 +259,9 @@ while True: print(server.accept()[0].close(), flush=True)
     /// Runs in a network namespace, because on loopback the random source ports of so many DNS
     /// queries would collide with other tests.
     #[test]
+    #[ignore = "needs root, ip, nft, dnsmasq and python3"]
     fn slow_dns_lookups_do_not_delay_other_checks() {
-        let Some(net) = Net::build(2) else { return };
+        let net = Net::build(2);
         let dns = Dns::start(&net);
         dns.publish(&[("web.chisme.test", &[net.host(1).ip()])]);
         // Add an unreachable second name server so that looking up an unknown name takes 5 s.
@@ -280,8 +283,9 @@ while True: print(server.accept()[0].close(), flush=True)
     }
 
     #[test]
+    #[ignore = "needs root, ip and nft"]
     fn dns_outage_uses_few_threads_and_does_not_block_localhost_checks() {
-        let Some(net) = Net::build(1) else { return };
+        let net = Net::build(1);
         // Drop all DNS queries, even if the system's name server is on loopback.
         net.host(1).nft(
             "add table inet dns; add chain inet dns queries { type filter hook input priority 0; }; \

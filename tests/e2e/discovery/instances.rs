@@ -2,7 +2,7 @@
 
 use crate::discovery::fixtures::{health, resolve};
 use crate::harness::http::agent;
-use crate::harness::{Agent, Loopback, needs, until};
+use crate::harness::{Agent, Loopback, until};
 
 #[track_caller]
 fn run(agent: &Agent, command: &str) {
@@ -10,10 +10,8 @@ fn run(agent: &Agent, command: &str) {
 }
 
 #[test]
+#[ignore = "needs dig"]
 fn one_node_offers_several_instances_at_their_own_addresses() {
-    if needs::tool("dig").is_none() {
-        return;
-    }
     let loopback = Loopback::with_own_addresses();
     let server = loopback.dns(1);
     let (_first, api) = agent(&loopback, 1, &["--dns", &server.to_string()]);
@@ -40,10 +38,8 @@ fn one_node_offers_several_instances_at_their_own_addresses() {
 }
 
 #[test]
+#[ignore = "needs dig"]
 fn tag_selects_the_same_instances_in_dns_and_in_the_api() {
-    if needs::tool("dig").is_none() {
-        return;
-    }
     let loopback = Loopback::with_own_addresses();
     let server = loopback.dns(1);
     let (standby, api) = agent(&loopback, 1, &["--dns", &server.to_string()]);

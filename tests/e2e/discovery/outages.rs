@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::fixtures::{health, put, resolve};
 use crate::harness::http::{Api, agent};
-use crate::harness::{Agent, Loopback, Spec, needs, until};
+use crate::harness::{Agent, Loopback, Spec, until};
 
 /// Starts three agents. n1 serves DNS and takes the extra flags in `more`. n2 and n3 each register
 /// a `web` instance, with the node's name as its id.
@@ -26,10 +26,8 @@ fn instances(n2_passes: bool, n3_passes: bool) -> [(String, bool); 2] {
 }
 
 #[test]
+#[ignore = "needs dig"]
 fn joining_agent_answers_with_errors() {
-    if needs::tool("dig").is_none() {
-        return;
-    }
     let loopback = Loopback::new();
     let (dns, http) = (loopback.dns(2).to_string(), loopback.http(2).to_string());
     let spec = Spec::named("n2").bind(&loopback.at(2)).seeds(&[&loopback.at(1)]);
@@ -59,6 +57,7 @@ fn joining_agent_answers_with_errors() {
 }
 
 #[test]
+#[ignore = "slow: waits for real timeouts"]
 fn last_view_expires_after_the_stale_timeout() {
     let loopback = Loopback::new();
     let (agents, api) = cluster(&loopback, &["--stale-timeout", "1s"]);
@@ -98,13 +97,11 @@ fn critical_instances_are_removed_after_the_down_retention() {
 mod linux {
     use super::{cluster, expect_critical_instance_after_crash, instances};
     use crate::discovery::fixtures::{health, resolve};
-    use crate::harness::{Loopback, needs, until};
+    use crate::harness::{Loopback, until};
 
     #[test]
+    #[ignore = "needs dig"]
     fn cut_off_agent_serves_its_last_view() {
-        if needs::tool("dig").is_none() {
-            return;
-        }
         let loopback = Loopback::with_own_addresses();
         let (agents, api) = cluster(&loopback, &[]);
         agents[0].expect_view(&[&agents[1].name, &agents[2].name]);

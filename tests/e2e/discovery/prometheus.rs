@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::fixtures::{agents, put};
 use crate::harness::http::Api;
 use crate::harness::wait::until_some;
-use crate::harness::{Loopback, Program, needs, until};
+use crate::harness::{Loopback, Program, system, until};
 
 /// Returns the labels of the scraper's healthy targets, keyed by address.
 fn targets(program: &Api) -> BTreeMap<String, Value> {
@@ -79,8 +79,9 @@ fn follow_agents(program: &Path, sd_key: &str, arguments: &[&str]) -> Value {
 }
 
 #[test]
+#[ignore = "needs prometheus"]
 fn prometheus_discovers_agents() {
-    let Some(program) = needs::tool("prometheus") else { return };
+    let program = system::find_program(&["prometheus"]);
     let arguments = [
         "--config.file=DIR/scrape.yml",
         "--storage.tsdb.path=DIR/data",
@@ -92,8 +93,9 @@ fn prometheus_discovers_agents() {
 
 /// Uses VictoriaMetrics because Debian's Prometheus is built without `consul_sd_configs`.
 #[test]
+#[ignore = "needs victoria-metrics"]
 fn victoria_metrics_discovers_agents_through_the_consul_api() {
-    let Some(program) = needs::tool("victoria-metrics") else { return };
+    let program = system::find_program(&["victoria-metrics"]);
     let arguments = [
         "-promscrape.config=DIR/scrape.yml",
         // Disable strict parsing, which would reject the snippet's `refresh_interval`.

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::fixtures::AgentFixture;
 use crate::harness::wait::until_some;
-use crate::harness::{Agent, Program, Run, Spec, needs, until};
+use crate::harness::{Agent, Program, Run, Spec, system, until};
 
 /// Waits until the only row of `chisme services --json` satisfies `condition`, and returns that
 /// row.
@@ -36,8 +36,9 @@ server.serve_forever()
 ";
 
 #[test]
+#[ignore = "needs openssl and python3"]
 fn https_check_verifies_the_certificate_and_honours_its_timeout() {
-    let Some(openssl) = needs::tool("openssl") else { return };
+    let openssl = system::find_program(&["openssl"]);
     let fixture = AgentFixture::new();
     let ip = fixture.loopback.ip(1).to_string();
     let port = fixture.loopback.service(1).port().to_string();
@@ -88,8 +89,9 @@ mod linux {
     }
 
     #[test]
+    #[ignore = "needs root, ip, nft and python3"]
     fn service_is_published_only_where_it_listens() {
-        let Some(net) = Net::build(1) else { return };
+        let net = Net::build(1);
         let host = net.host(1);
         let agent = Spec::named("n1").on(host).no_seeds().start_ready();
         let on_loopback = web_server(host, "127.0.0.1");

@@ -59,6 +59,7 @@ fn service_stays_registered_until_its_last_holder_deregisters() {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn conflicting_program_does_not_disturb_the_registered_service() {
     let loopback = Loopback::new();
     let (n1, api) = agent(&loopback, 1, &[]);
@@ -134,6 +135,7 @@ fn service_is_marked_failing_even_if_the_record_is_full() {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn python_service_is_discovered_and_removed_when_killed() {
     let loopback = Loopback::new();
     let (n1, api) = agent(&loopback, 1, &["--http-write", "true"]);
@@ -167,6 +169,7 @@ mod linux {
     /// Every change copies the whole service list. If stored events kept those copies alive, memory
     /// use would balloon.
     #[test]
+    #[ignore = "slow: puts an agent under load"]
     fn many_registrations_take_little_memory() {
         cpu_lock::acquire();
         let fixture = AgentFixture::new();

@@ -20,6 +20,7 @@ fn answers(port: u16) -> bool {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn upgrade_on_a_shared_port_keeps_the_service_registered() {
     let fixture = AgentFixture::new();
     let _agent = fixture.start(&[]);
@@ -62,6 +63,7 @@ while True: time.sleep(1)
 /// Signals the whole process group, as terminals and the `timeout` command do. In contrast, systemd
 /// with `KillMode=mixed` sends SIGTERM only to the main process.
 #[test]
+#[ignore = "needs python3"]
 fn signal_to_whole_group_arrives_once_after_drain() {
     let fixture = AgentFixture::new();
     let _agent = fixture.start(&[]);
@@ -83,6 +85,7 @@ fn signal_to_whole_group_arrives_once_after_drain() {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn program_started_by_a_shell_exits_with_chisme_run() {
     let fixture = AgentFixture::new();
     let _agent = fixture.start(&[]);
@@ -111,6 +114,7 @@ server.serve_forever(); server.socket.close(); time.sleep(2)
 
 /// Mimics how Kubernetes terminates a `sidecar.yaml` pod: first the `preStop` hooks, then SIGTERM.
 #[test]
+#[ignore = "needs python3"]
 fn pod_termination_drops_no_requests() {
     let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/kubernetes/sidecar.yaml");
     let manifest = fs::read_to_string(manifest).expect("read the file");
@@ -151,6 +155,7 @@ fn pod_termination_drops_no_requests() {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn service_is_registered_while_a_command_runs() {
     let loopback = Loopback::new();
     let (n1, api) = agent(&loopback, 1, &[]);
@@ -193,6 +198,7 @@ http.server.HTTPServer((sys.argv[1].split(':')[0], int(sys.argv[1].split(':')[1]
 ";
 
 #[test]
+#[ignore = "needs python3"]
 fn service_status_follows_the_program_health_check() {
     let loopback = Loopback::new();
     let (n1, api) = agent(&loopback, 1, &[]);
@@ -238,6 +244,7 @@ while True:
 
 /// The terminal delivers Ctrl-C to the program directly, so `chisme run` must not forward it again.
 #[test]
+#[ignore = "needs python3"]
 fn program_gets_each_signal_once() {
     expect_each_signal_once(&[]);
 }
@@ -299,6 +306,7 @@ fn parse_pid(text: &str) -> Pid {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn program_ends_when_its_supervisor_is_killed() {
     let loopback = Loopback::new();
     let (agent, _) = agent(&loopback, 1, &[]);
@@ -316,6 +324,7 @@ fn program_ends_when_its_supervisor_is_killed() {
 
 /// On a terminal, the program shares its process group with `chisme run`.
 #[test]
+#[ignore = "needs python3"]
 fn program_on_a_terminal_ends_when_chisme_run_is_killed() {
     let loopback = Loopback::new();
     let (agent, _) = agent(&loopback, 1, &[]);
@@ -334,6 +343,7 @@ fn program_on_a_terminal_ends_when_chisme_run_is_killed() {
 /// A container's entry point may start the agent in the background and then exec `chisme run`,
 /// which inherits the agent as a child and must not kill it.
 #[test]
+#[ignore = "needs python3"]
 fn earlier_child_of_chisme_run_keeps_running() {
     let loopback = Loopback::new();
     let (agent, _) = agent(&loopback, 1, &[]);
@@ -358,11 +368,13 @@ mod linux {
     use crate::harness::cli::start;
 
     #[test]
+    #[ignore = "needs python3"]
     fn sigint_from_another_process_is_forwarded_once() {
         super::expect_each_signal_once(&[super::Signal::INT]);
     }
 
     #[test]
+    #[ignore = "needs setsid"]
     fn program_that_goes_to_the_background_is_reported() {
         let fixture = AgentFixture::new();
         let _agent = fixture.start(&[]);

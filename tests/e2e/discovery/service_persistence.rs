@@ -13,6 +13,7 @@ use crate::harness::wait::until_some;
 use crate::harness::{Agent, Run, Spec, chisme, holds_for, secs, until};
 
 #[test]
+#[ignore = "needs python3"]
 fn agent_restarts_with_all_its_services() {
     let fixture = AgentFixture::new();
     let config = fixture.path().join("agent.toml");
@@ -88,6 +89,7 @@ fn drain_ends_when_the_service_is_registered_again() {
 
 /// Simulates a logout, which makes the system delete the user's runtime directory.
 #[test]
+#[ignore = "needs python3"]
 fn agent_stays_reachable_after_logout() {
     let fixture = AgentFixture::new();
     let agent = fixture.start(&[]);
@@ -289,7 +291,7 @@ mod linux {
     use super::{STATE_FILE, with_ttl};
     use crate::discovery::fixtures::{AgentFixture, put};
     use crate::harness::http::Api;
-    use crate::harness::{cpu_lock, needs, until};
+    use crate::harness::{cpu_lock, until};
 
     /// Returns how many times the state file was replaced since the last call.
     fn count_writes(watch: &OwnedFd) -> u64 {
@@ -304,11 +306,9 @@ mod linux {
     }
 
     #[test]
+    #[ignore = "needs 4,096 open files"]
     fn heartbeats_write_nothing_and_a_thousand_results_write_at_most_ten_times() {
         cpu_lock::acquire();
-        if !needs::open_files(4_096) {
-            return;
-        }
         let fixture = AgentFixture::new();
         let mut agent = fixture.start(&[]);
         let api = Api::of(fixture.path());

@@ -9,20 +9,20 @@ use tempfile::TempDir;
 use crate::harness::cli::CHISME;
 use crate::harness::loopback::default_port;
 use crate::harness::run::clean;
-use crate::harness::{Loopback, Run, Spec, needs};
+use crate::harness::{Loopback, Run, Spec};
 
 const FIRST_TUTORIAL: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../chisme-book/src/tutorials/first-cluster.md");
 
 #[test]
+#[ignore = "needs dig, python3 and port 4747"]
 fn first_tutorial_works() {
-    let (Some(python), Some(_)) = (needs::python(9), needs::tool("dig")) else { return };
     // The tutorial uses the default port, so keep other tests off it.
     let _ports = default_port();
     let dir = TempDir::new().expect("create a temp dir");
     let programs = Path::new(CHISME).parent().expect("a folder").display();
     let path = format!("{programs}:{}", std::env::var("PATH").expect("the variable is set"));
-    let mut command = Command::new(python);
+    let mut command = Command::new("python3");
     clean(&mut command)
         .args(["-c", include_str!("../../docs/tutorial.py"), FIRST_TUTORIAL])
         .current_dir(dir.path());
@@ -32,6 +32,7 @@ fn first_tutorial_works() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn documented_requests_succeed() {
     let loopback = Loopback::new();
     let n1 = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();

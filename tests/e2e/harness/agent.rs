@@ -15,7 +15,7 @@ use tempfile::TempDir;
 
 use super::run::Run;
 use super::wait::{DEADLINE, until, until_some};
-use super::{Spec, cli, needs};
+use super::{Spec, cli, system};
 
 /// The events that a transient suspicion produces.
 const SUSPICION: [&str; 3] = ["suspect", "busy", "recovered"];
@@ -50,7 +50,7 @@ pub(crate) struct Agent {
 
 impl Agent {
     pub(super) fn start(spec: Spec) -> Self {
-        needs::raise_open_files();
+        system::raise_open_files();
         let mut own_dir = None;
         let dir = match &spec.dir {
             Some(dir) => dir.clone(),

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::wait::until;
-use super::{cpu_lock, needs};
+use super::{cpu_lock, system};
 
 /// A browser process with a single page, controlled over the DevTools protocol (NUL-terminated JSON
 /// messages).
@@ -25,11 +25,10 @@ pub(crate) struct Browser {
 
 impl Browser {
     /// Launches a browser through `shell`, which may run in a network namespace, and opens `url`.
-    /// Returns `None` if no browser is installed.
     ///
     /// Browsers are CPU-heavy, so this first acquires the [CPU lock](cpu_lock::acquire).
-    pub(crate) fn open(mut shell: Command, url: &str) -> Option<Self> {
-        let program = needs::chromium()?;
+    pub(crate) fn open(mut shell: Command, url: &str) -> Self {
+        let program = system::find_program(&["chromium", "chromium-browser", "google-chrome"]);
         cpu_lock::acquire();
         let home = TempDir::new().expect("a folder for the profile");
         // Chromium reads DevTools requests from fd 3 and responds on fd 4, so map stdio to those.
@@ -61,7 +60,7 @@ impl Browser {
         browser.call("Runtime.enable", json!({}));
         browser.call("Log.enable", json!({}));
         browser.call("Page.navigate", json!({ "url": url }));
-        Some(browser)
+        browser
     }
 
     fn call(&mut self, method: &str, params: Value) -> Value {

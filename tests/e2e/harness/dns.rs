@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::wait::until;
-use super::{Host, Loopback, Net, needs};
+use super::{Host, Loopback, Net, system};
 
 /// A dnsmasq process that serves only the test's records.
 pub(crate) struct Dns {
@@ -28,10 +28,9 @@ impl Dns {
         Self::launch(Some(host.clone()), at)
     }
 
-    /// Starts dnsmasq on loopback. Returns `None` if it is not installed.
-    pub(crate) fn on_loopback(loopback: &Loopback) -> Option<Self> {
-        let at = loopback.dns(9);
-        needs::tool("dnsmasq").map(|_| Self::launch(None, at))
+    /// Starts dnsmasq on loopback.
+    pub(crate) fn on_loopback(loopback: &Loopback) -> Self {
+        Self::launch(None, loopback.dns(9))
     }
 
     fn launch(host: Option<Host>, at: SocketAddr) -> Self {
@@ -89,7 +88,7 @@ impl Dns {
     /// Starts the server again with the same records.
     #[track_caller]
     pub(crate) fn resume(&mut self) {
-        let program = needs::tool("dnsmasq").expect("looked for before");
+        let program = system::find_program(&["dnsmasq"]);
         let program = program.to_str().expect("valid UTF-8");
         let mut command = match &self.host {
             Some(host) => host.command(program),

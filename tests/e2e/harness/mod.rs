@@ -12,6 +12,7 @@
 //! | `net` | bridged network namespaces, with partitions and packet loss (Linux) |
 //! | `loopback` | loopback ports that no other test uses |
 //! | `dns` | a dnsmasq process with records that can change |
+//! | `name_server` | an in-process DNS server, which needs no other program |
 //! | `relay` | a UDP relay that records datagrams |
 //! | `program` | any other process, and the lines that it prints |
 //! | `files` | secret files, and the package, container and dashboard files |
@@ -23,7 +24,7 @@
 //! | `pause` | pausing a client command before a chosen request |
 //! | `wait` | polling with a deadline |
 //! | `cpu_lock` | a lock that serializes CPU-heavy tests |
-//! | `needs` | checks for required tools |
+//! | `system` | installed programs and resource limits |
 
 pub(crate) mod agent;
 // The simulator's tests also include `browser.rs`, and only they use some of its methods.
@@ -36,7 +37,10 @@ pub(crate) mod dns;
 pub(crate) mod files;
 pub(crate) mod http;
 pub(crate) mod loopback;
-pub(crate) mod needs;
+// Shared with the library's tests, which use more of its methods.
+#[allow(dead_code)]
+#[path = "../../../crates/chisme/tests/dns/name_server.rs"]
+pub(crate) mod name_server;
 pub(crate) mod net;
 pub(crate) mod pair;
 pub(crate) mod pause;
@@ -44,6 +48,7 @@ pub(crate) mod program;
 pub(crate) mod relay;
 pub(crate) mod run;
 pub(crate) mod spec;
+pub(crate) mod system;
 pub(crate) mod terminal;
 pub(crate) mod wait;
 

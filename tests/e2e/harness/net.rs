@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use super::{Run, needs};
+use super::Run;
 
 static NETS: AtomicU32 = AtomicU32::new(0);
 
@@ -85,12 +85,12 @@ pub(crate) struct Net {
 }
 
 impl Net {
-    /// Creates a network with the given number of hosts, plus a DNS host. Returns `None` if this
-    /// process is not root or a required tool is missing.
-    pub(crate) fn build(hosts: u8) -> Option<Self> {
-        if !needs::namespaces() {
-            return None;
-        }
+    /// Creates a network with the given number of hosts, plus a DNS host.
+    ///
+    /// # Panics
+    /// If this process is not root, or `ip` or `nft` is missing.
+    pub(crate) fn build(hosts: u8) -> Self {
+        assert!(rustix::process::geteuid().is_root(), "network namespaces need root");
         let number = NETS.fetch_add(1, Ordering::Relaxed);
         let mut net =
             Self { prefix: format!("chisme-{}-{number}", std::process::id()), hosts: Vec::new() };
@@ -102,7 +102,7 @@ impl Net {
         for number in (1..=hosts).chain([DNS_HOST]) {
             net.plug_in(number);
         }
-        Some(net)
+        net
     }
 
     fn plug_in(&mut self, number: u8) {

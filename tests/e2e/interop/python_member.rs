@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::harness::cli::{self, chisme_json};
-use crate::harness::{Agent, Loopback, Program, Spec, needs, until};
+use crate::harness::{Agent, Loopback, Program, Spec, until};
 
 const NAME: &str = "py@chisme.test";
 
@@ -32,10 +32,8 @@ fn long_text() -> String {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn python_implementation_joins_real_agents() {
-    if needs::tool("python3").is_none() {
-        return;
-    }
     let loopback = Loopback::new();
     let one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
     let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2));
@@ -62,10 +60,8 @@ fn python_implementation_joins_real_agents() {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn python_implementation_exchanges_records() {
-    if needs::tool("python3").is_none() {
-        return;
-    }
     let loopback = Loopback::new();
     let long = long_text();
     let one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
@@ -89,10 +85,8 @@ fn python_implementation_exchanges_records() {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn python_implementation_exchanges_messages() {
-    if needs::tool("python3").is_none() {
-        return;
-    }
     let loopback = Loopback::new();
     let long = long_text();
     let one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();

@@ -10,8 +10,9 @@ use crate::harness::{Cluster, Dns, Net, Run, Spec, holds_for, secs, until};
 const UNUSED_IP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 33);
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn node_keeps_name_at_new_address() {
-    let Some(net) = Net::build(5) else { return };
+    let net = Net::build(5);
     let dns = Dns::start(&net);
     let mut cluster = Cluster::complete_from_dns(&net, &dns, 4);
     let moved = cluster[2].name.clone();
@@ -26,8 +27,9 @@ fn node_keeps_name_at_new_address() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn running_node_follows_a_host_address_change() {
-    let Some(net) = Net::build(4) else { return };
+    let net = Net::build(4);
     let dns = Dns::start(&net);
     Cluster::publish(&net, &dns, &[1, 2, 3]);
     let spec = |number| Cluster::spec(&net, &dns, number).bind("0.0.0.0:4747");
@@ -49,8 +51,9 @@ fn running_node_follows_a_host_address_change() {
 
 /// A lifeline that still used the old address would no longer detect a process exit.
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn lifelines_follow_an_address_change_in_both_directions() {
-    let Some(net) = Net::build(4) else { return };
+    let net = Net::build(4);
     let dns = Dns::start(&net);
     Cluster::publish(&net, &dns, &[1, 2, 3]);
     let spec = |number| Cluster::spec(&net, &dns, number).bind("0.0.0.0:4747");
@@ -72,8 +75,9 @@ fn lifelines_follow_an_address_change_in_both_directions() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn reused_address_belongs_to_new_member() {
-    let Some(net) = Net::build(4) else { return };
+    let net = Net::build(4);
     let dns = Dns::start(&net);
     let mut cluster = Cluster::complete_from_dns(&net, &dns, 4);
     let old = cluster[3].name.clone();
@@ -94,8 +98,9 @@ fn reused_address_belongs_to_new_member() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and dnsmasq"]
 fn dual_stack_node_reaches_ipv4_node() {
-    let Some(net) = Net::build(3) else { return };
+    let net = Net::build(3);
     let dns = Dns::start(&net);
     let four = net.host(1).ip().to_string();
     let both = Cluster::spec(&net, &dns, 1);

@@ -4,8 +4,9 @@ use super::fixtures::{expect_no_down, members};
 use crate::harness::{Cluster, Net, Run, Spec, until};
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn blocked_address_family_causes_no_false_down() {
-    let Some(net) = Net::build(3) else { return };
+    let net = Net::build(3);
     net.host(3).nft(
         "add table ip f; add chain ip f in { type filter hook input priority 0; }; \
          add rule ip f in udp dport 4747 drop",
@@ -20,8 +21,9 @@ fn blocked_address_family_causes_no_false_down() {
 /// Two middleboxes respond on behalf of a dead host: a router that rejects all UDP except gossip,
 /// and a service mesh that accepts every TCP connection. Neither must make the host look alive.
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn dead_host_is_detected_despite_middlebox_responses() {
-    let Some(net) = Net::build(5) else { return };
+    let net = Net::build(5);
     let router = net.host(5);
     let mut forward = router.command("sysctl");
     let no_redirects = ["all", "eth0"].map(|name| format!("net.ipv4.conf.{name}.send_redirects=0"));
@@ -53,8 +55,9 @@ fn dead_host_is_detected_despite_middlebox_responses() {
 
 /// The lifelines stay open, which shows that the process is alive despite the ICMP errors.
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn brief_firewall_reject_causes_no_false_down() {
-    let Some(net) = Net::build(5) else { return };
+    let net = Net::build(5);
     let cluster = members(&net, &[1, 2, 3, 4, 5]);
     // Put the port in an nftables set with a timeout, so that the kernel ends the outage on time
     // even if the test runs slowly.
@@ -73,8 +76,9 @@ fn brief_firewall_reject_causes_no_false_down() {
 
 /// The router fragments large datagrams, or silently drops them if Don't Fragment is set.
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn records_cross_a_link_with_a_small_mtu() {
-    let Some(mut net) = Net::build(2) else { return };
+    let mut net = Net::build(2);
     net.add_behind(2, 9);
     let router = net.host(2);
     router.ip_command("route replace 172.17.0.9 dev inner mtu lock 576");

@@ -4,8 +4,9 @@ use super::fixtures::{agent, expect_no_down, members};
 use crate::harness::{Cluster, Net, Spec, until};
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn default_route_to_another_network_does_not_matter() {
-    let Some(net) = Net::build(3) else { return };
+    let net = Net::build(3);
     for number in 1..=3 {
         let host = net.host(number);
         host.ip_command("route del default");
@@ -17,8 +18,9 @@ fn default_route_to_another_network_does_not_matter() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn vpn_that_takes_the_default_route_changes_nothing() {
-    let Some(net) = Net::build(3) else { return };
+    let net = Net::build(3);
     let cluster = members(&net, &[1, 2, 3]);
     let host = net.host(3);
     host.add_dead_interface("tun0", "10.8.0.6/24");
@@ -30,8 +32,9 @@ fn vpn_that_takes_the_default_route_changes_nothing() {
 /// Checks failover to another address. The simulator's `subnet-path-breaks` scenario additionally
 /// checks that the failover causes no suspicion.
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn broken_path_is_replaced() {
-    let Some(net) = Net::build(4) else { return };
+    let net = Net::build(4);
     net.add_second_network();
     let cluster = members(&net, &[1, 2, 3, 4]);
     net.host(3).nft(
@@ -48,8 +51,9 @@ fn broken_path_is_replaced() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn wrong_advertised_address_is_reported_and_harmless() {
-    let Some(net) = Net::build(2) else { return };
+    let net = Net::build(2);
     let seed = net.host(1).ip().to_string();
     let spec = Spec::named("n2").on(net.host(2)).seeds(&[&seed]);
     let wrong = spec.args(&["--advertise", "10.77.0.99:4747"]).start();
@@ -60,8 +64,9 @@ fn wrong_advertised_address_is_reported_and_harmless() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn interface_or_network_selects_the_address() {
-    let Some(net) = Net::build(2) else { return };
+    let net = Net::build(2);
     net.add_second_network();
     let first = Spec::named("n1").on(net.host(1)).no_seeds().args(&["--advertise", "eth1"]);
     let second = Spec::named("n2").on(net.host(2)).bind("10.78.0.0/16").seeds(&["10.78.0.1"]);
@@ -83,8 +88,9 @@ fn interface_or_network_selects_the_address() {
 
 /// Mimics a Docker network with `internal: true`.
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn services_have_addresses_without_a_default_route() {
-    let Some(net) = Net::build(2) else { return };
+    let net = Net::build(2);
     for number in [1, 2] {
         net.host(number).ip_command("route del default");
     }

@@ -4,16 +4,18 @@ use super::fixtures::{LONG, agent, expect_no_down, members};
 use crate::harness::{Cluster, Host, Net, Run, Spec, holds_for, until};
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn member_behind_nat_stays_up() {
-    let Some(mut net) = Net::build(4) else { return };
+    let mut net = Net::build(4);
     net.add_behind(4, 9);
     expect_no_down(&members(&net, &[1, 2, 3, 9]));
 }
 
 /// The member is declared down while paused, and none of its advertised addresses is reachable.
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn paused_member_behind_nat_returns() {
-    let Some(mut net) = Net::build(3) else { return };
+    let mut net = Net::build(3);
     net.add_behind(3, 9);
     let cluster = members(&net, &[1, 2, 9]);
     cluster[3].freeze();
@@ -40,8 +42,9 @@ fn set_inner_address(container: &Host, inner: &str) {
 
 /// All containers have the same private address, and none uses `--advertise`.
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn containers_on_three_hosts_do_not_depend_on_the_seed() {
-    let Some(mut net) = Net::build(3) else { return };
+    let mut net = Net::build(3);
     for number in 1..=3 {
         net.add_behind(number, 10 + number);
         set_inner_address(net.host(10 + number), "172.17.0.2");
@@ -63,8 +66,9 @@ fn containers_on_three_hosts_do_not_depend_on_the_seed() {
 }
 
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn seed_published_for_tcp_only_is_diagnosed() {
-    let Some(mut net) = Net::build(2) else { return };
+    let mut net = Net::build(2);
     net.add_behind(1, 9);
     publish(net.host(1), "172.17.0.9", &["tcp"]);
     let _seed = Spec::named("n9").on(net.host(9)).no_seeds().start();
@@ -74,8 +78,9 @@ fn seed_published_for_tcp_only_is_diagnosed() {
 
 /// After the restart, the NAT still maps existing flows to the container's old address.
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn restarted_container_with_published_port_returns() {
-    let Some(mut net) = Net::build(2) else { return };
+    let mut net = Net::build(2);
     net.add_behind(2, 9);
     let (router, container) = (net.host(2), net.host(9));
     let advertised = format!("{}:4747", router.ip());
@@ -99,8 +104,9 @@ fn restarted_container_with_published_port_returns() {
 /// The seed has a secondary address, as with keepalived. It must reply from that address, or the
 /// joining node's NAT drops the reply.
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn node_behind_nat_joins_through_a_secondary_seed_address() {
-    let Some(mut net) = Net::build(2) else { return };
+    let mut net = Net::build(2);
     net.add_behind(2, 9);
     net.host(1).add_address([10, 77, 0, 201].into());
     let first = agent(&net, 1);
@@ -112,8 +118,9 @@ fn node_behind_nat_joins_through_a_secondary_seed_address() {
 
 /// Each new flow to the virtual IP reaches a random member, possibly the sender itself.
 #[test]
+#[ignore = "needs root, ip and nft"]
 fn all_nodes_join_through_a_virtual_ip() {
-    let Some(net) = Net::build(3) else { return };
+    let net = Net::build(3);
     for number in 1..=3 {
         net.host(number).nft(
             "add table ip v; add chain ip v out { type nat hook output priority -100; }; \

@@ -110,8 +110,9 @@ fn publish_ports(router: &Host, inner: &str) {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft, python3 and curl"]
 fn newcomer_gets_only_addresses_that_work() {
-    let Some(net) = Net::build(5) else { return };
+    let net = Net::build(5);
     let mut members = Vec::new();
     for number in 1..=4 {
         // Each host advertises a site-local address that the other hosts cannot reach.
@@ -132,8 +133,9 @@ fn newcomer_gets_only_addresses_that_work() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft, python3 and curl"]
 fn containers_with_the_same_private_address_reach_each_other() {
-    let Some(mut net) = Net::build(2) else { return };
+    let mut net = Net::build(2);
     let mut members = Vec::new();
     for number in 1..=2 {
         net.add_behind(number, 10 + number);
@@ -154,8 +156,9 @@ fn containers_with_the_same_private_address_reach_each_other() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft, python3 and curl"]
 fn host_without_hairpin_nat_reaches_its_own_service() {
-    let Some(mut net) = Net::build(2) else { return };
+    let mut net = Net::build(2);
     net.add_behind(2, 9);
     publish_ports(net.host(2), "172.17.0.9");
     let outside = agent(&net, 1);
@@ -167,8 +170,9 @@ fn host_without_hairpin_nat_reaches_its_own_service() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and python3"]
 fn floating_address_is_not_offered() {
-    let Some(net) = Net::build(2) else { return };
+    let net = Net::build(2);
     net.host(1).add_address([10, 77, 0, 200].into());
     let [provider, caller] = [1, 2].map(|number| {
         let spec = Spec::named(&format!("n{number}")).on(net.host(number));
@@ -181,8 +185,9 @@ fn floating_address_is_not_offered() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft and python3"]
 fn ipv6_address_is_offered_only_where_it_answers() {
-    let Some(net) = Net::build(3) else { return };
+    let net = Net::build(3);
     net.host(3).nft(DROP_IPV6);
     let [mut provider, with_ipv6, without_ipv6] = [1, 2, 3].map(|number| agent(&net, number));
     provider.expect_ready();
@@ -199,8 +204,9 @@ fn ipv6_address_is_offered_only_where_it_answers() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft, python3, curl and dig"]
 fn unreachable_instance_is_left_out_and_listed_with_the_reason() {
-    let Some(net) = Net::build(3) else { return };
+    let net = Net::build(3);
     let [first, second, caller] = [1, 2, 3].map(|number| dns_agent(&net, number, &[]));
     let _servers = [serve(net.host(1), &first), serve(net.host(2), &second)];
     expect_calls(net.host(3), &caller, &[1, 2]);
@@ -224,8 +230,9 @@ fn unreachable_instance_is_left_out_and_listed_with_the_reason() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft, python3, curl and dig"]
 fn calls_stay_in_the_zone_until_it_has_no_instance() {
-    let Some(net) = Net::build(4) else { return };
+    let net = Net::build(4);
     let caller = dns_agent(&net, 1, &["--prefer", "zone,region"]);
     let [far, mut middle, near] = [2, 3, 4].map(|number| dns_agent(&net, number, &[]));
     for (agent, zone, region) in [
@@ -259,8 +266,9 @@ fn calls_stay_in_the_zone_until_it_has_no_instance() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft, python3 and dig"]
 fn consul_node_name_resolves() {
-    let Some(net) = Net::build(2) else { return };
+    let net = Net::build(2);
     let caller = dns_agent(&net, 1, &[]);
     let provider = Spec::named("Web_2").on(net.host(2)).seeds(&["10.77.0.1"]).start_ready();
     let _server = serve(net.host(2), &provider);
@@ -272,8 +280,9 @@ fn consul_node_name_resolves() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft, python3 and dig"]
 fn masquerading_router_is_not_offered() {
-    let Some(mut net) = Net::build(2) else { return };
+    let mut net = Net::build(2);
     net.add_behind(2, 9);
     let caller = dns_agent(&net, 1, &[]);
     let inside = dns_agent(&net, 9, &[]);
@@ -283,8 +292,9 @@ fn masquerading_router_is_not_offered() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft, python3, curl and dig"]
 fn service_address_recovers_after_a_route_outage() {
-    let Some(mut net) = Net::build(2) else { return };
+    let mut net = Net::build(2);
     net.add_behind(2, 9);
     let add_route = "route add 172.17.0.0/16 via 10.77.0.2";
     net.host(1).ip_command(add_route);
@@ -303,8 +313,9 @@ fn service_address_recovers_after_a_route_outage() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft, python3, curl and dig"]
 fn agent_in_a_container_finds_the_service_on_its_host() {
-    let Some(mut net) = Net::build(2) else { return };
+    let mut net = Net::build(2);
     net.add_behind(2, 9);
     net.host(2).nft("add chain ip nat in { type nat hook prerouting priority -100; }");
     net.host(2).nft("add rule ip nat in iifname eth0 th dport 4747 dnat to 172.17.0.9");
@@ -318,8 +329,9 @@ fn agent_in_a_container_finds_the_service_on_its_host() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft, python3, curl and dig"]
 fn loopback_address_is_offered_only_on_its_own_host() {
-    let Some(net) = Net::build(2) else { return };
+    let net = Net::build(2);
     let [provider, other] = [1, 2].map(|number| dns_agent(&net, number, &[]));
     let spec = Spec::named("beside").on(net.host(1)).seeds(&["10.77.0.1"]);
     let beside = spec.bind("0.0.0.0:4800").start_ready();
@@ -338,8 +350,9 @@ fn loopback_address_is_offered_only_on_its_own_host() {
 }
 
 #[test]
+#[ignore = "needs root, ip, nft, dnsmasq and dig"]
 fn dns_resolves_instances_registered_by_host_name() {
-    let Some(net) = Net::build(2) else { return };
+    let net = Net::build(2);
     let mut dns = Dns::start(&net);
     dns.publish(&[("db.chisme.test", &[net.host(2).ip()])]);
     let agent = dns_agent(&net, 1, &["--dns-server", &dns.addr()]);

@@ -11,7 +11,7 @@ use crate::harness::files::build_script;
 use crate::harness::http::Api;
 use crate::harness::run::clean;
 use crate::harness::wait::until_some;
-use crate::harness::{Program, Run, chisme, cpu_lock, needs, until};
+use crate::harness::{Program, Run, chisme, cpu_lock, until};
 
 /// The image under test. Its base image, [`LIBRARIES`], holds the test binary's shared libraries.
 const IMAGE: &str = "chisme-test";
@@ -23,6 +23,16 @@ fn run(command: &mut Command) -> String {
 
 fn docker(arguments: &[&str]) -> String {
     run(Command::new("docker").args(arguments)).trim().to_owned()
+}
+
+/// Returns the Compose plugin's command, or else the standalone program's.
+fn compose_command() -> Command {
+    if !Run::of(Command::new("docker").args(["compose", "version"])).succeeded() {
+        return Command::new("docker-compose");
+    }
+    let mut command = Command::new("docker");
+    command.arg("compose");
+    command
 }
 
 /// Builds the image from the binary under test. Unlike a release build, that binary is dynamically
@@ -51,7 +61,7 @@ struct Project {
 
 impl Project {
     fn compose(&self, arguments: &[&str]) -> String {
-        let mut command = needs::compose().expect("Compose is installed");
+        let mut command = compose_command();
         let command = command.args(["--project-name", &self.name, "--file", &self.file]);
         run(command.env("CHISME_IMAGE", IMAGE).env("CHISME_HTTP_WRITE", "true").args(arguments))
     }
@@ -148,10 +158,8 @@ fn expect_complete(nodes: &[Node]) {
 }
 
 #[test]
+#[ignore = "needs root, Docker Compose and python3"]
 fn containers_form_cluster_and_survive_faults() {
-    if needs::compose().is_none() {
-        return;
-    }
     cpu_lock::acquire();
     let packaging = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging");
     build_image();
@@ -206,20 +214,18 @@ fn containers_form_cluster_and_survive_faults() {
     let rest = project.nodes();
     assert_eq!(rest.len(), 2);
     expect_complete(&rest);
-    needs::say(&format!(
+    println!(
         "containers: 5 started and complete after {formed:.1?}; a service that died unknown to all after \
          {forgotten:.1?}; a killed one known to all after {known:.3?}; a \
          disconnected one after {missed:.1?}; connected again after {back:.1?}"
-    ));
+    );
 }
 
 /// Each health check leaves an orphan process. The agent runs as PID 1, so it inherits the orphans
 /// and must reap them.
 #[test]
+#[ignore = "needs root and unshare"]
 fn agent_reaps_orphans_as_pid_1() {
-    if !needs::namespaces() {
-        return;
-    }
     let folder = tempfile::tempdir().expect("create a temp dir");
     // Keep the name short because the kernel truncates process names to 15 characters.
     let name = format!("orphan{}", std::process::id() % 10_000_000);

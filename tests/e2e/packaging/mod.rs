@@ -1,6 +1,7 @@
-//! The files in `crates/chisme-cli/packaging`: packages, containers and Kubernetes manifests.
+//! How the agent is built and shipped: the workspace, packages, containers and manifests.
 
 mod kubernetes;
+mod workspace;
 
 /// These tests only run on Linux, the platform that the images and packages target.
 #[cfg(target_os = "linux")]

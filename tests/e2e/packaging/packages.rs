@@ -5,11 +5,12 @@ use std::process::Command;
 use crate::harness::cli::CHISME;
 use crate::harness::files::{build_script, read};
 use crate::harness::run::clean;
-use crate::harness::{Loopback, Program, Run, chisme, needs};
+use crate::harness::{Loopback, Program, Run, chisme, system};
 
 #[test]
+#[ignore = "needs systemd-analyze"]
 fn systemd_accepts_unit() {
-    let Some(analyze) = needs::tool("systemd-analyze") else { return };
+    let analyze = system::find_program(&["systemd-analyze"]);
     // Rewrite the unit so that it passes verification even though the binary and man page are not
     // installed.
     let dir = tempfile::tempdir().expect("create a temp dir");
@@ -30,10 +31,8 @@ fn systemd_accepts_unit() {
 }
 
 #[test]
+#[ignore = "needs dpkg-deb"]
 fn debian_package_runs_with_its_own_settings() {
-    if needs::tool("dpkg-deb").is_none() {
-        return;
-    }
     let loopback = Loopback::new();
     let dir = tempfile::tempdir().expect("create a temp dir");
     let path = |file: &str| dir.path().join(file).to_str().expect("valid UTF-8").to_owned();

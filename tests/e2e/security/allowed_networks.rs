@@ -5,6 +5,7 @@ use crate::harness::{Loopback, Spec, holds_for, secs, until};
 /// n1 must ignore n3, even though n3 has the cookie and joins through n2, which allows all
 /// networks.
 #[test]
+#[ignore = "needs IPv6"]
 fn nodes_outside_of_allowed_networks_are_ignored() {
     let loopback = Loopback::with_own_addresses();
     let only = |host| format!("{}/32", loopback.ip(host));

@@ -28,6 +28,7 @@ fn has_problem(agent: &Agent, text: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow: waits for real timeouts"]
 fn placeholder_never_replaces_a_generated_cookie() {
     let cluster = RotatingAgents::start();
     let first = &cluster.agents[0];
@@ -47,6 +48,7 @@ fn placeholder_never_replaces_a_generated_cookie() {
 }
 
 #[test]
+#[ignore = "slow: waits for real timeouts"]
 fn cookie_that_never_became_primary_is_withdrawn_with_its_file() {
     let cluster = RotatingAgents::start();
     let first = &cluster.agents[0];
@@ -123,6 +125,7 @@ fn leaked_cookie_is_replaced_as_the_guide_says() {
 /// The third agent plays an attacker, who rotates the key before the operator's new cookie is in
 /// use.
 #[test]
+#[ignore = "slow: waits for real timeouts"]
 fn revocation_fails_if_an_attacker_rotated_the_key_first() {
     let cluster = RotatingAgents::start();
     let [first, second, thief] = cluster.agents.as_slice() else { panic!("three agents") };

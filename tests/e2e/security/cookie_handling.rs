@@ -113,10 +113,11 @@ mod linux {
     use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
     use tempfile::TempDir;
 
-    use crate::harness::{Spec, needs};
+    use crate::harness::Spec;
 
     /// A core dump would contain the cookie.
     #[test]
+    #[ignore = "needs core dumps"]
     fn agent_leaves_no_core_dump() {
         let dir = TempDir::new().expect("a directory");
         let allow = |pid| {
@@ -128,9 +129,8 @@ mod linux {
             Command::new("sleep").arg("60").current_dir(&dir).spawn().expect("coreutils are there");
         allow(Pid::from_child(&other));
         kill_process(Pid::from_child(&other), Signal::ABORT).expect("send the signal");
-        if !other.wait().expect("wait for the child").core_dumped() {
-            return needs::say("skipped: this machine keeps no core dumps");
-        }
+        let control = other.wait().expect("wait for the child");
+        assert!(control.core_dumped(), "this machine keeps no core dumps: see `ulimit -Hc`");
         let mut agent = Spec::named("n1").no_seeds().bind("127.0.0.1:0").start_ready();
         allow(agent.pid());
         agent.signal(Signal::ABORT);

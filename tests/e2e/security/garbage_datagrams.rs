@@ -72,6 +72,7 @@ const ANY: [&str; 4] =
     ["rejected_malformed", "rejected_unknown_key", "rejected_bad_tag", "rejected_wrong_version"];
 
 #[test]
+#[ignore = "slow: waits for real timeouts"]
 fn garbage_is_counted_and_never_answered() {
     let pair = AttackedPair::start();
     pair.expect_rejected(&[], &["rejected_malformed"]);
@@ -90,6 +91,7 @@ fn garbage_is_counted_and_never_answered() {
 }
 
 #[test]
+#[ignore = "needs ps"]
 fn flood_leaves_views_and_memory_unchanged() {
     cpu_lock::acquire();
     let pair = AttackedPair::start();

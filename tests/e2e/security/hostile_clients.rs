@@ -135,7 +135,7 @@ mod linux {
     use super::{Target, read};
     use crate::harness::http::Api;
     use crate::harness::wait::DEADLINE;
-    use crate::harness::{Agent, Loopback, cpu_lock, needs, secs, until};
+    use crate::harness::{Agent, Loopback, cpu_lock, secs, until};
 
     /// The number of connections in a flood. It exceeds the HTTP listener's connection limit.
     const FLOOD: usize = 1400;
@@ -185,10 +185,8 @@ mod linux {
     }
 
     #[test]
+    #[ignore = "needs 4,096 open files"]
     fn thousand_blocking_queries_wait() {
-        if !needs::open_files(4096) {
-            return;
-        }
         cpu_lock::acquire();
         let target = Target::start(Loopback::with_own_addresses());
         let path = target.blocking_query();
@@ -212,10 +210,8 @@ mod linux {
     }
 
     #[test]
+    #[ignore = "needs 4,096 open files"]
     fn connection_flood_evicts_only_the_flooding_address() {
-        if !needs::open_files(4096) {
-            return;
-        }
         cpu_lock::acquire();
         let target = Target::start(Loopback::with_own_addresses());
         let innocent = target.send(3, "/v1/events");
@@ -236,6 +232,7 @@ mod linux {
     }
 
     #[test]
+    #[ignore = "slow: puts an agent under load"]
     fn unread_responses_do_not_block_other_clients() {
         cpu_lock::acquire();
         let target = Target::start(Loopback::with_own_addresses());
@@ -257,6 +254,7 @@ mod linux {
     }
 
     #[test]
+    #[ignore = "slow: puts an agent under load"]
     fn read_requests_run_off_the_main_thread() {
         cpu_lock::acquire();
         let target = Target::start(Loopback::with_own_addresses());

@@ -112,6 +112,7 @@ fn token_file_applies_at_once_and_fails_closed() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn subscription_ends_when_its_token_is_removed() {
     let loopback = Loopback::new();
     let protected = Protected::start(&loopback, "false");
@@ -142,8 +143,9 @@ mod linux {
     use crate::harness::{Run, Spec};
 
     #[test]
+    #[ignore = "needs root, ip, nft and curl"]
     fn write_without_a_token_file_needs_loopback_at_both_ends() {
-        let Some(net) = Net::build(2) else { return };
+        let net = Net::build(2);
         let (host, other) = (net.host(1), net.host(2));
         let http = ["--http", "[::]:4780", "--http-write", "true"];
         let agent = Spec::named("n1").on(host).no_seeds().args(&http).start_ready();

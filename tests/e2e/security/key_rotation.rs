@@ -19,6 +19,7 @@ use crate::harness::{Agent, Loopback, Run, Spec, chisme, until, write_private as
 /// Three agents initially send with the old cookie and accept both the old and the new one. They
 /// then switch to the new cookie one at a time.
 #[test]
+#[ignore = "slow: waits for real timeouts"]
 fn old_cookie_is_accepted_until_it_is_revoked() {
     let loopback = Loopback::new();
     let dir = TempDir::new().expect("a directory");
@@ -195,6 +196,7 @@ fn key_changes_wait_for_a_member_that_is_restarting() {
 }
 
 #[test]
+#[ignore = "slow: waits for real timeouts"]
 fn member_that_has_left_blocks_key_changes_for_one_minute() {
     let mut rotating = RotatingAgents::start();
     let before_the_leave = Instant::now();
@@ -254,6 +256,7 @@ fn rotation_fails_if_a_restart_locks_a_member_out() {
 /// n3 misses the switch to the new key. It then starts another rotation while still sending with
 /// the old key, which its peers have retired.
 #[test]
+#[ignore = "slow: waits for real timeouts"]
 fn member_that_missed_the_switch_can_complete_the_rotation() {
     let rotating = RotatingAgents::start();
     let [first, _, third] = rotating.agents.as_slice() else { panic!("three agents") };
@@ -331,6 +334,7 @@ fn error_about_a_new_cookie_does_not_quote_it() {
 }
 
 #[test]
+#[ignore = "slow: waits for real timeouts"]
 fn agent_that_cannot_save_a_cookie_is_named() {
     let rotating = RotatingAgents::start();
     let cookie = "e3".repeat(32);
@@ -382,6 +386,7 @@ fn cookie_file_shared_by_two_clusters_is_not_replaced() {
 }
 
 #[test]
+#[ignore = "slow: waits for real timeouts"]
 fn forgotten_member_does_not_block_a_rotation() {
     let mut rotating = RotatingAgents::start();
     rotating.agents[2].crash();
@@ -440,6 +445,7 @@ mod linux {
     use crate::harness::{Loopback, until};
 
     #[test]
+    #[ignore = "slow: waits for real timeouts"]
     fn old_cookie_stays_if_a_member_is_lost() {
         let rotating = RotatingAgents::on(Loopback::with_own_addresses());
         let [first, _, lost] = rotating.agents.as_slice() else { panic!("three agents") };

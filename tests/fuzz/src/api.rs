@@ -234,6 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "slow: many random cases"]
     fn every_operation_is_reached() {
         let mut api = Api::start();
         assert!(api.operations.len() > paths().len());

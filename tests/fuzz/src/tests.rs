@@ -4,7 +4,7 @@ use arbitrary::Unstructured;
 
 use super::*;
 
-/// The default number of random inputs. Override it with `CHISME_FUZZ_INPUTS`.
+/// The number of random inputs.
 const INPUTS: u32 = 200;
 
 /// Generates a deterministic pseudo-random sequence of steps.
@@ -37,11 +37,10 @@ fn variants<'a>(source: &'a str, declaration: &str) -> Vec<&'a str> {
 }
 
 #[test]
+#[ignore = "slow: many random cases"]
 fn node_target_reaches_every_kind_command_and_input() {
-    let inputs =
-        std::env::var("CHISME_FUZZ_INPUTS").map_or(INPUTS, |n| n.parse().expect("a number"));
     let mut coverage = Coverage::default();
-    for seed in 0..inputs {
+    for seed in 0..INPUTS {
         println!("input {seed}");
         let mut member = Member::start();
         member.coverage = Some(coverage);

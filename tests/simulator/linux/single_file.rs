@@ -1,7 +1,7 @@
 //! The single-file playground works offline and gives the same results as `chisme-sim play`.
 //!
-//! Building the file takes minutes, so these tests are skipped unless `CHISME_PLAYGROUND` points to
-//! it. `.ci/nightly playground` builds the file and runs them.
+//! Building the file takes minutes, so `.ci/run` leaves these tests out.
+//! `.ci/nightly playground` builds the file, and passes its path in `CHISME_PLAYGROUND`.
 
 use std::fs;
 use std::io::{self, Write};
@@ -13,7 +13,6 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::harness::browser::Browser;
-use crate::harness::needs::{say, say_skipped};
 use crate::harness::wait::until;
 use crate::unix::page::{Playground, STORY, saved, serve};
 
@@ -21,9 +20,10 @@ use crate::unix::page::{Playground, STORY, saved, serve};
 const COMPARED: u64 = 60_000_000;
 
 #[test]
+#[ignore = "needs the file that `.ci/nightly playground` builds"]
 fn copied_link_repeats_a_partition_in_the_file_and_natively() {
-    let Some(file) = built_file() else { return };
-    let Some(mut first) = open_offline(&url_of(&file)) else { return };
+    let file = built_file();
+    let mut first = open_offline(&url_of(&file));
     first.page.expect("All views are correct");
     first.set("seed", "7");
     first.set("speed", "5");
@@ -39,24 +39,24 @@ fn copied_link_repeats_a_partition_in_the_file_and_natively() {
     let shown = wait_for_partition(&mut first);
     first.finish();
 
-    let mut second = open_offline(&link).expect("a browser is installed");
+    let mut second = open_offline(&link);
     assert_eq!(wait_for_partition(&mut second), shown);
     let from_file = download_report(second);
 
     let (server, address) = serve(&[]);
     let (_, fragment) = link.split_once('#').expect("the link has an experiment");
     let page = Browser::open(Command::new("sh"), &format!("{address}#{fragment}"));
-    let mut native =
-        Playground { page: page.expect("a browser is installed"), _server: Some(server) };
+    let mut native = Playground { page, _server: Some(server) };
     assert_eq!(wait_for_partition(&mut native), shown);
     // Reports include every datagram, so equal reports prove that the runs were identical.
     assert!(download_report(native) == from_file, "the reports of {link} differ");
 }
 
 #[test]
+#[ignore = "needs the file that `.ci/nightly playground` builds"]
 fn all_playable_scenarios_match_the_native_build() {
-    let Some(file) = built_file() else { return };
-    let Some(mut playground) = open_offline(&url_of(&file)) else { return };
+    let file = built_file();
+    let mut playground = open_offline(&url_of(&file));
     playground.page.expect("All views are correct");
     expose_worker(&mut playground);
     let (_server, address) = serve(&[]);
@@ -77,14 +77,15 @@ fn all_playable_scenarios_match_the_native_build() {
         }
     }
     let equal = scenarios.len() - different.len();
-    say(&format!("{equal} of {} playable scenarios equal the native program", scenarios.len()));
+    println!("{equal} of {} playable scenarios equal the native program", scenarios.len());
     assert!(different.is_empty(), "these scenarios differ: {different:?}");
     playground.finish();
 }
 
 #[test]
+#[ignore = "needs the file that `.ci/nightly playground` builds"]
 fn page_reports_a_damaged_module_and_a_panic() {
-    let Some(file) = built_file() else { return };
+    let file = built_file();
     let html = fs::read_to_string(file).expect("read the file");
     let folder = TempDir::new().expect("create a temp dir");
     let damaged = folder.path().join("damaged.html");
@@ -99,30 +100,28 @@ fn page_reports_a_damaged_module_and_a_panic() {
     ] {
         assert!(html.contains(intact), "{intact}");
         fs::write(&damaged, html.replace(intact, broken)).expect("write the file");
-        let Some(mut playground) = open_offline(&url_of(&damaged)) else { return };
+        let mut playground = open_offline(&url_of(&damaged));
         for message in messages {
             playground.page.expect(message);
         }
     }
 }
 
-fn built_file() -> Option<PathBuf> {
-    let Some(path) = std::env::var_os("CHISME_PLAYGROUND") else {
-        say_skipped("CHISME_PLAYGROUND is not set; `.ci/nightly playground` runs this test");
-        return None;
-    };
-    Some(fs::canonicalize(&path).unwrap_or_else(|error| panic!("{path:?}: {error}")))
+fn built_file() -> PathBuf {
+    let path = std::env::var_os("CHISME_PLAYGROUND");
+    let path = path.expect("CHISME_PLAYGROUND is not set: run `.ci/nightly playground`");
+    fs::canonicalize(&path).unwrap_or_else(|error| panic!("{path:?}: {error}"))
 }
 
 fn url_of(file: &Path) -> String {
     format!("file://{}", file.display())
 }
 
-/// Opens a page in an empty network namespace. Returns `None` if no browser is installed.
-fn open_offline(url: &str) -> Option<Playground> {
+/// Opens a page in an empty network namespace.
+fn open_offline(url: &str) -> Playground {
     let mut shell = Command::new("unshare");
     shell.args(["--net", "--map-root-user", "sh"]);
-    Some(Playground { page: Browser::open(shell, url)?, _server: None })
+    Playground { page: Browser::open(shell, url), _server: None }
 }
 
 /// Waits until a paused page shows the partition. Returns the virtual time, the event log, and an

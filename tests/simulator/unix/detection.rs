@@ -28,10 +28,11 @@ fn seek(all: &mut Playground, seconds: f64) {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn views_are_wrong_until_a_partition_or_its_end_is_detected() {
     let half = [0, 1, 2, 3, 4, 5];
     let faults = json!([{ "at": 1_000_000, "lasts": 19_000_000, "kind": "cut", "nodes": half }]);
-    let Some(mut all) = Playground::open_at_25_seconds(&faults) else { return };
+    let mut all = Playground::open_at_25_seconds(&faults);
     let took = figure(&mut all, "Partition detected");
     for (time, text) in [
         (1.0, "72 views are incorrect"),
@@ -47,12 +48,13 @@ fn views_are_wrong_until_a_partition_or_its_end_is_detected() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn overlapping_one_way_cuts_are_partitions() {
     let faults = json!([
         { "at": 1_000_000, "kind": "inbound", "nodes": [1] },
         { "at": 2_000_000, "kind": "outbound", "nodes": [2] },
     ]);
-    let Some(mut all) = Playground::open_at_25_seconds(&faults) else { return };
+    let mut all = Playground::open_at_25_seconds(&faults);
     figure(&mut all, "Partition detected");
     all.page.expect("All views are correct");
     seek(&mut all, 2.0);
@@ -61,9 +63,10 @@ fn overlapping_one_way_cuts_are_partitions() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn bridge_is_not_a_partition_until_its_relay_dies() {
     let bridge = "fault=[{ at = '1s', cut = { bridge = 'node[0]' } }]";
-    let Some(mut all) = Playground::open(&[bridge]) else { return };
+    let mut all = Playground::open(&[bridge]);
     until("the partition has begun", || all.time() > 2.0);
     seek(&mut all, 1.5);
     all.page.expect("All views are correct");
@@ -75,12 +78,13 @@ fn bridge_is_not_a_partition_until_its_relay_dies() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn shorter_down_after_detects_a_paused_host_sooner_with_more_traffic() {
     let faults = json!([
         { "at": 1_000_000, "kind": "freeze", "nodes": [2] },
         { "at": 16_000_000, "kind": "pause", "nodes": [1] },
     ]);
-    let Some(mut all) = Playground::open_at_25_seconds(&faults) else { return };
+    let mut all = Playground::open_at_25_seconds(&faults);
     assert!(figure(&mut all, "Host pause detected") > 3.0);
     assert_eq!(all.page.eval(CONTROLS), "4 s,10 s");
     let traffic = figure(&mut all, "Traffic");
@@ -95,9 +99,10 @@ fn shorter_down_after_detects_a_paused_host_sooner_with_more_traffic() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn settings_stay_valid_and_survive_sharing() {
     let own = ["config.down_after='1500ms'", "config.max_freeze='3s'"];
-    let Some(mut all) = Playground::open(&own) else { return };
+    let mut all = Playground::open(&own);
     assert_eq!(all.page.eval(CONTROLS), "1.5 s,3 s");
     all.page.eval("document.querySelector('#detectors [value=down-30s]').click()");
     until("there are two cards", || all.is("document.querySelectorAll('.run').length === 2"));
@@ -113,8 +118,7 @@ fn settings_stay_valid_and_survive_sharing() {
         assert!(scenario.contains(text), "{scenario}");
     }
     let link = all.page.eval("location.href");
-    all.page = Browser::open(Command::new("sh"), link.as_str().expect("a string"))
-        .expect("a browser is installed");
+    all.page = Browser::open(Command::new("sh"), link.as_str().expect("a string"));
     all.page.expect("All views are correct");
     assert_eq!(all.page.eval(CONTROLS), "4 s,4 s");
     all.finish();

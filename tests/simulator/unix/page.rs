@@ -31,22 +31,22 @@ pub(crate) fn serve(settings: &[&str]) -> (Program, String) {
 }
 
 impl Playground {
-    /// Opens the playground with 8 nodes at 5x speed. Returns `None` if no browser is installed.
-    pub(crate) fn open(settings: &[&str]) -> Option<Self> {
+    /// Opens the playground with 8 nodes at 5x speed.
+    pub(crate) fn open(settings: &[&str]) -> Self {
         let (server, address) = serve(&[&["nodes.count=8"], settings].concat());
-        let page = Browser::open(Command::new("sh"), &address)?;
+        let page = Browser::open(Command::new("sh"), &address);
         let mut playground = Self { page, _server: Some(server) };
         playground.page.expect("All views are correct");
         playground.set("speed", "5");
-        Some(playground)
+        playground
     }
 
     /// Opens a 12-node simulation with these faults, paused at 25 s.
-    pub(crate) fn open_at_25_seconds(faults: &Value) -> Option<Self> {
+    pub(crate) fn open_at_25_seconds(faults: &Value) -> Self {
         let state = json!({ "nodes": 12, "now": 25_000_000, "playing": false, "faults": faults });
         let (server, address) = serve(&[]);
-        let page = Browser::open(Command::new("sh"), &format!("{address}#{state}"))?;
-        Some(Self { page, _server: Some(server) })
+        let page = Browser::open(Command::new("sh"), &format!("{address}#{state}"));
+        Self { page, _server: Some(server) }
     }
 
     /// Presses the button labelled `text`.

@@ -13,8 +13,9 @@ use crate::harness::run::{Run, clean};
 use crate::harness::wait::until;
 
 #[test]
+#[ignore = "needs Chromium"]
 fn playground_buttons_inject_faults() {
-    let Some(mut all) = Playground::open(&[]) else { return };
+    let mut all = Playground::open(&[]);
     all.press("n3");
     all.press("Kill");
     all.page.expect("n3 is killed.");
@@ -60,12 +61,13 @@ fn playground_buttons_inject_faults() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn playground_explains_wrong_views() {
     let faults = json!([
         { "at": 5_000_000, "kind": "cut", "nodes": [1, 2] },
         { "at": 12_000_000, "kind": "freeze", "nodes": [6] },
     ]);
-    let Some(mut all) = Playground::open_at_25_seconds(&faults) else { return };
+    let mut all = Playground::open_at_25_seconds(&faults);
     all.page.expect("n6 (frozen) down. Reason");
     all.page.expect(": frozen for ");
     let story = all.page.eval(STORY);
@@ -80,12 +82,13 @@ fn playground_explains_wrong_views() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn crash_bar_on_the_timeline_ends_at_the_restart() {
     let faults = json!([
         { "at": 3_000_000, "kind": "kill", "nodes": [4] },
         { "at": 9_000_000, "kind": "restart", "nodes": [4] },
     ]);
-    let Some(mut all) = Playground::open_at_25_seconds(&faults) else { return };
+    let mut all = Playground::open_at_25_seconds(&faults);
     all.page.expect("n4 starts.");
     let drawn = |second: u32| {
         format!(
@@ -99,8 +102,9 @@ fn crash_bar_on_the_timeline_ends_at_the_restart() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn playground_works_by_keyboard() {
-    let Some(mut all) = Playground::open(&[]) else { return };
+    let mut all = Playground::open(&[]);
     all.set("speed", "0.01");
     all.press("n2");
     for (key, fault) in [
@@ -148,8 +152,9 @@ fn playground_works_by_keyboard() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn playground_supports_phones_and_dark_mode() {
-    let Some(mut all) = Playground::open(&[]) else { return };
+    let mut all = Playground::open(&[]);
     let pressed = "document.querySelectorAll('.node[aria-pressed=true]').length";
     let kill = "document.querySelector('[data-act=kill]')";
     for (button, count) in [("Half", 4), ("All", 8), ("None", 0)] {
@@ -199,10 +204,9 @@ fn playground_supports_phones_and_dark_mode() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn playground_supports_rewind_and_undo() {
-    let Some(mut all) = Playground::open(&["network.loss=0.02", "network.duplicate=1.0"]) else {
-        return;
-    };
+    let mut all = Playground::open(&["network.loss=0.02", "network.duplicate=1.0"]);
     all.press("n3");
     all.press("Kill");
     all.page.expect("All others know that n3 is down");
@@ -233,7 +237,7 @@ fn playground_supports_rewind_and_undo() {
     let state = all.page.eval("location.hash");
     let (server, address) = serve(&["network.loss=0.3"]);
     let address = format!("{address}{}", state.as_str().expect("a string"));
-    let page = Browser::open(Command::new("sh"), &address).expect("a browser is installed");
+    let page = Browser::open(Command::new("sh"), &address);
     all = Playground { page, _server: Some(server) };
     all.page.expect("n3 is killed.");
     assert!((all.time() - paused).abs() < 0.01);
@@ -242,16 +246,18 @@ fn playground_supports_rewind_and_undo() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn truncated_link_is_reported() {
     let (_server, address) = serve(&[]);
     let address = format!("{address}#%7B%22nodes%22%3A5%2C%22fau");
-    let Some(mut page) = Browser::open(Command::new("sh"), &address) else { return };
+    let mut page = Browser::open(Command::new("sh"), &address);
     page.expect("This link is incomplete or damaged");
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn playground_shows_how_a_message_spreads() {
-    let Some(mut all) = Playground::open(&[]) else { return };
+    let mut all = Playground::open(&[]);
     all.press("Pause");
     all.press("n3");
     all.press("Send message");
@@ -264,8 +270,9 @@ fn playground_shows_how_a_message_spreads() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn playground_compares_detectors_and_saves_what_happened() {
-    let Some(mut all) = Playground::open(&[]) else { return };
+    let mut all = Playground::open(&[]);
     let files = TempDir::new().expect("create a temp dir");
     all.page.save_files_in(files.path());
     all.set("seed", "7");
@@ -278,7 +285,9 @@ fn playground_compares_detectors_and_saves_what_happened() {
     all.press("Pause");
     all.press("n3");
     all.press("Pause host");
-    all.step();
+    for _ in 0..4 {
+        all.step();
+    }
     all.press("down after 500 ms");
     all.page.expect("All others know that n3 is down");
     all.press("down after 30 s");
@@ -296,17 +305,18 @@ fn playground_compares_detectors_and_saves_what_happened() {
     all.press("Report");
     let report = files.path().join("playground.html");
     saved(&report);
-    let mut page = open_report(&report).expect("a browser is installed");
+    let mut page = open_report(&report);
     until("the report has all detectors", || page.eval(titles) == json!(expected));
     all.finish();
 }
 
 /// Opens a report file directly, without a server.
-fn open_report(path: &Path) -> Option<Browser> {
+fn open_report(path: &Path) -> Browser {
     Browser::open(Command::new("sh"), &format!("file://{}", path.display()))
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn report_shows_the_history_of_a_run() {
     let files = TempDir::new().expect("create a temp dir");
     let path = files.path().join("report.html");
@@ -314,7 +324,7 @@ fn report_shows_the_history_of_a_run() {
     clean(&mut command).args(["run", "split-half-heal", "--seeds", "1"]);
     command.args(["--set", "nodes.count=66", "--set", "expect.downs=9999", "--report"]).arg(&path);
     Run::of(&mut command).expect_success();
-    let Some(mut page) = open_report(&path) else { return };
+    let mut page = open_report(&path);
     // The report opens at the time of the first fault.
     page.expect("Cut off half.");
     page.expect("64 of 66 nodes are shown");
@@ -342,8 +352,9 @@ fn report_shows_the_history_of_a_run() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn playground_adds_faults_on_top_of_a_scenario() {
-    let Some(mut all) = Playground::open(&[]) else { return };
+    let mut all = Playground::open(&[]);
     all.press("Freeze n2");
     all.page.expect("n2 is frozen.");
     all.set("scenario", "split-half-heal");

@@ -111,6 +111,7 @@ fn random_fault(rng: &mut ChaCha8Rng) -> String {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn offered_addresses_work_within_30_s_after_random_faults() {
     for subnets in [ONE_ADDRESS, TWO_NETWORKS, DUAL_STACK, VPN, OUTBOUND_NAT, PUBLISHED_PORT] {
         for seed in few_seeds(10, 50) {
@@ -133,6 +134,7 @@ fn offered_addresses_work_within_30_s_after_random_faults() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn address_of_a_masquerading_router_is_never_offered() {
     for seed in seeds(10) {
         let mut cluster = cluster(NODES, OUTBOUND_NAT, seed);
@@ -149,6 +151,7 @@ fn address_of_a_masquerading_router_is_never_offered() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn replaced_container_stays_offered_at_its_published_port() {
     for seed in seeds(10) {
         let mut cluster = cluster(NODES, PUBLISHED_PORT, seed);
@@ -188,6 +191,7 @@ fn wrong_for(cluster: &mut Simulation, limit: Duration) -> Vec<Duration> {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn broken_address_is_detected_within_20_s_among_16_members() {
     for (subnets, name) in [(TWO_NETWORKS, "one"), (DUAL_STACK, "one"), (DUAL_STACK, "two")] {
         let mut times = Vec::new();
@@ -205,6 +209,7 @@ fn broken_address_is_detected_within_20_s_among_16_members() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn broken_link_is_detected_within_65_s_among_16_members_with_one_address() {
     let mut times = Vec::new();
     for seed in seeds(20) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chisme_proto::{Config, ConfigError, Detector, Tags};
 use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Deserializer};
 
 use super::expect::{AllowedEvent, Expect, Target};
 use super::fault::TimedFault;

@@ -23,7 +23,7 @@ use crate::world::{
     Datagram, Network, NodeSet, RuleId, Scope, Setup, World, checked_fraction, panics,
 };
 pub use builder::{SimulationBuilder, check};
-pub use random_seeds::{few_seeds, runs_all, seeds};
+pub use random_seeds::{few_seeds, seeds};
 
 /// How often `run_until` evaluates its condition, in virtual time.
 const CHECK_INTERVAL: Duration = millis(10);

@@ -1,12 +1,16 @@
 //! Selects a test's random seeds and builds the command that reruns a single seed.
 
 use std::env;
+use std::ops::RangeInclusive;
 
-/// The environment variable that selects a single seed for all tests.
+/// The environment variable that overrides the seeds of all tests.
 const VARIABLE: &str = "CHISME_SIM_SEED";
 
-/// Returns the seeds from 0 to `count`, or only the one in the environment variable
-/// `CHISME_SIM_SEED`.
+/// Returns the seeds from 0 to `count`, or those in the environment variable `CHISME_SIM_SEED`: one
+/// seed such as `7`, or an inclusive range such as `1..100`.
+///
+/// # Panics
+/// If the variable has any other value.
 pub fn seeds(count: u64) -> impl Iterator<Item = u64> {
     chosen(0..count)
 }
@@ -14,26 +18,30 @@ pub fn seeds(count: u64) -> impl Iterator<Item = u64> {
 /// Returns the seeds from 0 to `few`, or to `all` if the environment variable `CHISME_SIM_ALL` is
 /// `1`. For tests that would take long with all seeds.
 pub fn few_seeds(few: u64, all: u64) -> impl Iterator<Item = u64> {
-    seeds(if runs_all() { all } else { few })
+    let runs_all = env::var_os("CHISME_SIM_ALL").is_some_and(|value| value == "1");
+    seeds(if runs_all { all } else { few })
 }
 
-/// Returns whether the environment variable `CHISME_SIM_ALL` is `1`: tests then run their
-/// exhaustive variants.
-pub fn runs_all() -> bool {
-    env::var_os("CHISME_SIM_ALL").is_some_and(|value| value == "1")
-}
-
-/// Returns `seeds`, or only the seed in `CHISME_SIM_SEED` if that variable is set.
+/// Returns `seeds`, or the seeds in `CHISME_SIM_SEED` if that variable is set.
 pub(crate) fn chosen(seeds: impl IntoIterator<Item = u64>) -> impl Iterator<Item = u64> {
     let only = match env::var(VARIABLE) {
-        Ok(text) => match text.parse::<u64>() {
-            Ok(seed) => Some(seed),
-            Err(_) => panic!("{VARIABLE}={text:?} is not a whole number"),
+        Ok(text) => match parse_range(&text) {
+            Some(range) => Some(range),
+            None => {
+                panic!("{VARIABLE}={text:?}: expected a seed such as 7, or a range such as 1..100")
+            }
         },
         Err(_) => None,
     };
     let all = if only.is_some() { None } else { Some(seeds) };
-    only.into_iter().chain(all.into_iter().flatten())
+    only.into_iter().flatten().chain(all.into_iter().flatten())
+}
+
+/// Parses `7` or `1..100`. Rejects an empty range, with which a test would pass without running.
+fn parse_range(text: &str) -> Option<RangeInclusive<u64>> {
+    let (first, last) = text.split_once("..").unwrap_or((text, text));
+    let range = first.parse().ok()?..=last.parse().ok()?;
+    (!range.is_empty()).then_some(range)
 }
 
 /// Returns the command that reruns the current test with only the given seed.
@@ -64,7 +72,7 @@ fn compose(seed: u64, package: Option<&str>, binary: Option<&str>, test: &str) -
         Some(name) => format!(" --test {name}"),
         None => String::new(),
     };
-    format!("{VARIABLE}={seed} cargo test{of_package}{target} {test}")
+    format!("{VARIABLE}={seed} cargo test{of_package}{target} {test} -- --include-ignored")
 }
 
 #[cfg(test)]
@@ -72,15 +80,27 @@ mod tests {
     use super::*;
 
     #[test]
+    fn override_is_one_seed_or_a_range_that_is_not_empty() {
+        assert_eq!(parse_range("7"), Some(7..=7));
+        assert_eq!(parse_range("1..100"), Some(1..=100));
+        for invalid in ["", "x", "1..", "2..1"] {
+            assert_eq!(parse_range(invalid), None, "{invalid}");
+        }
+    }
+
+    #[test]
     fn the_command_names_package_and_target() {
         assert_eq!(
             compose(7, Some("my-shards"), Some("failover"), "a_leader_remains"),
-            "CHISME_SIM_SEED=7 cargo test -p my-shards --test failover a_leader_remains"
+            "CHISME_SIM_SEED=7 cargo test -p my-shards --test failover a_leader_remains -- --include-ignored"
         );
         assert_eq!(
             compose(7, Some("my-shards"), Some("my_shards"), "ring::moves"),
-            "CHISME_SIM_SEED=7 cargo test -p my-shards --lib ring::moves"
+            "CHISME_SIM_SEED=7 cargo test -p my-shards --lib ring::moves -- --include-ignored"
         );
-        assert_eq!(compose(7, None, None, "moves"), "CHISME_SIM_SEED=7 cargo test moves");
+        assert_eq!(
+            compose(7, None, None, "moves"),
+            "CHISME_SIM_SEED=7 cargo test moves -- --include-ignored"
+        );
     }
 }

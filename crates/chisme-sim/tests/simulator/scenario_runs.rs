@@ -130,6 +130,7 @@ fn fault_repeats_as_often_as_configured() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn random_scenarios_pass() {
     for seed in few_seeds(15, 60) {
         let outcome = run(&swarm(seed), &BTreeMap::new(), seed);

@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 
 use chisme_sim::outcome::Verdict;
 use chisme_sim::scenario::Scenario;
-use chisme_sim::{Results, Sweep, dissect, judge_targets, runs_all};
+use chisme_sim::{Results, Sweep, dissect, judge_targets};
 
 use super::scenario_reference::quoted;
 
@@ -34,8 +34,7 @@ const LARGE: [&str; 11] = [
 /// Grid points with more nodes than this are skipped, because they take minutes.
 const MOST_NODES: i64 = 400;
 
-/// Scenarios with more nodes than this would dominate the test time, so they run only if
-/// `CHISME_SIM_ALL=1` is set, as it is in CI.
+/// Only `.ci/nightly` checks the targets of scenarios with more nodes than this.
 const MANY: usize = 40;
 
 /// Expected trace hashes, from a release build. They should change only if the protocol or a
@@ -96,13 +95,7 @@ fn all_results() -> &'static [(String, Vec<Results>)] {
                 continue;
             }
             let mut scenario = shipped(&name);
-            if !runs_all() && scenario.nodes.count > MANY {
-                continue;
-            }
-            if !runs_all() {
-                // To save time, run only the first grid point.
-                scenario = scenario.at(&scenario.points()[0]).expect("a point of its own grid");
-            } else if let Some(counts) = scenario.grid.get_mut("nodes.count") {
+            if let Some(counts) = scenario.grid.get_mut("nodes.count") {
                 counts.retain(|count| count.as_integer() <= Some(MOST_NODES));
             }
             all.push((name, run(&scenario, 1)));
@@ -112,6 +105,7 @@ fn all_results() -> &'static [(String, Vec<Results>)] {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn shipped_scenarios_pass() {
     let names = names();
     assert!(LARGE.iter().all(|large| names.iter().any(|name| name == large)), "{names:?}");
@@ -129,6 +123,7 @@ fn shipped_scenarios_pass() {
 /// Checking a scenario's targets requires one run per random seed. That is too slow for larger
 /// clusters, so `.ci/nightly` checks those.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn small_scenarios_meet_their_targets() {
     let mut judged = Vec::new();
     for name in names() {
@@ -151,6 +146,7 @@ fn small_scenarios_meet_their_targets() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn shipped_scenarios_cover_every_message() {
     let runs =
         all_results().iter().flat_map(|(_, all)| all.iter().flat_map(|results| &results.runs));

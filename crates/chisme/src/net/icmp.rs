@@ -48,6 +48,11 @@ mod linux {
         assert!(
             host_responds([127, 0, 0, 1].into(), SocketAddr::from(([127, 0, 0, 2], 4747))).await
         );
+    }
+
+    #[tokio::test]
+    #[ignore = "needs IPv6"]
+    async fn local_kernel_answers_host_probes_over_ipv6() {
         let any = Ipv6Addr::UNSPECIFIED.into();
         assert!(host_responds(any, SocketAddr::from((Ipv6Addr::LOCALHOST, 4747))).await);
     }

@@ -262,6 +262,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    #[ignore = "needs IPv6"]
     async fn flood_on_one_socket_spares_the_other() {
         let any = ["127.0.0.1:0", "[::1]:0"].map(|addr| addr.parse().expect("an address"));
         let mut sockets = Sockets::bind(&any).expect("both families");

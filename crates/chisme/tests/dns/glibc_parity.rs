@@ -87,25 +87,18 @@ const CASES: &[Case] = &[
 ];
 
 #[test]
+#[ignore = "needs root, unshare, ip, getent and dnsmasq"]
 fn seeds_are_found_whenever_getent_finds_them() {
     if std::env::var_os(INSIDE).is_some() {
         compare_all();
         return;
     }
     let program = std::env::current_exe().expect("a test program");
-    let mut unshare = Command::new("unshare");
-    unshare.args(["--net", "--mount", "--pid", "--fork", "--kill-child"]);
-    let can_run = unshare.arg("true").status().is_ok_and(|status| status.success());
-    if !can_run || Command::new("dnsmasq").arg("--version").output().is_err() {
-        let is_required = std::env::var_os("CHISME_REQUIRE_NETNS").is_some_and(|v| v == "1");
-        assert!(!is_required, "this test needs root and dnsmasq");
-        eprintln!("SKIPPED: this test needs root and dnsmasq");
-        return;
-    }
     let output = Command::new("unshare")
         .args(["--net", "--mount", "--pid", "--fork", "--kill-child"])
         .arg(program)
         .args([
+            "--ignored",
             "--exact",
             "linux::glibc_parity::seeds_are_found_whenever_getent_finds_them",
             "--nocapture",

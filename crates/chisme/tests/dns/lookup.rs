@@ -83,6 +83,7 @@ async fn srv_target_may_be_punycode() {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for real timeouts"]
 async fn unresolved_srv_target_is_skipped() {
     let server = NameServer::start().await;
     let resolver = asking(server.addr());
@@ -144,6 +145,7 @@ async fn large_response_is_fetched_over_tcp() {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for real timeouts"]
 async fn errors_are_distinguished() {
     let mut server = NameServer::start().await;
     let resolver = asking(server.addr());
@@ -188,6 +190,7 @@ async fn lookup_ignores_ttl() {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for real timeouts"]
 async fn contacts_stay_in_use_after_failures() {
     let mut server = NameServer::start().await;
     let seed = DnsSeeds::new("x.test".parse().expect("a seed"), asking(server.addr()));

@@ -20,6 +20,7 @@ async fn nodes_join_over_ipv4() {
 }
 
 #[tokio::test]
+#[ignore = "needs IPv6"]
 async fn nodes_join_over_ipv6() {
     let a = node("a@h", "::1").start().await.expect("start the node");
     let b = node("b@h", "::1").start().await.expect("start the node");
@@ -29,6 +30,7 @@ async fn nodes_join_over_ipv6() {
 }
 
 #[tokio::test]
+#[ignore = "needs IPv6"]
 async fn one_dual_stack_socket_serves_both_families() {
     let both = node("both@h", "::")
         .advertise("127.0.0.1:0".parse().expect("an address"))
@@ -47,6 +49,7 @@ async fn one_dual_stack_socket_serves_both_families() {
 }
 
 #[tokio::test]
+#[ignore = "needs IPv6"]
 async fn one_socket_per_family_serves_both() {
     let both =
         node("both@h", "127.0.0.1").bind(unused_addr("::1")).start().await.expect("start the node");
@@ -75,6 +78,7 @@ async fn unspecified_address_is_advertised_as_configured() {
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for real timeouts"]
 async fn unreached_advertised_address_is_reported() {
     let silent = UdpSocket::bind("127.0.0.1:0").expect("a free port");
     let advertised = silent.local_addr().expect("a local address");

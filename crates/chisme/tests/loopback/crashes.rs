@@ -65,6 +65,7 @@ async fn crash_is_detected_over_ipv4() {
 }
 
 #[tokio::test]
+#[ignore = "needs IPv6"]
 async fn crash_is_detected_over_ipv6() {
     crash_is_noticed(["::1", "::1"], true).await;
 }
@@ -193,6 +194,7 @@ mod linux {
     }
 
     #[tokio::test]
+    #[ignore = "needs IPv6"]
     async fn max_freeze_applies_to_busy_member_over_ipv6() {
         busy_member_has_more_time("::1").await;
     }
@@ -209,6 +211,7 @@ mod linux {
     /// An unauthenticated client opens 10,000 connections and keeps many of them open. This must
     /// not evict lifelines from other addresses. The `lifelines` unit tests check the exact limits.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "slow: opens many connections"]
     async fn connection_flood_does_not_evict_lifelines() {
         let (a, b) = (started("a@h", "127.0.0.1").await, started("b@h", "127.0.0.1").await);
         join(&b, &a).await;

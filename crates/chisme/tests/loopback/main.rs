@@ -10,7 +10,6 @@ mod lifecycle;
 mod messages;
 mod ports;
 mod services;
-#[cfg(feature = "tower")]
 mod tower_discover;
 
 use std::net::SocketAddr;

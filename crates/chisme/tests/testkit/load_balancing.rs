@@ -18,6 +18,7 @@ async fn start_all(network: &Network) -> Vec<Cluster> {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: a long simulation"]
 async fn instances_stay_available_and_balanced_under_packet_loss() {
     for seed in seeds(5) {
         let network = Network::new(seed);

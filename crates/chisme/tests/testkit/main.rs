@@ -5,10 +5,8 @@ mod examples;
 mod load_balancing;
 mod members;
 mod memory;
-#[cfg(feature = "turmoil")]
 mod quota;
 mod readiness;
-#[cfg(feature = "turmoil")]
 mod turmoil_hosts;
 
 use chisme::testing::{self, Host};

@@ -1,7 +1,7 @@
 //! Tests the `quota` example under turmoil. Clients send requests during a fault, and verify the
 //! results afterwards. Each simulation runs twice to check determinism.
 //!
-//! Set `QUOTA_SEEDS` to change the number of random seeds per fault. `.ci/nightly` uses 100.
+//! Each fault runs with one random seed, and with 100 in `.ci/nightly testkit`.
 
 #[expect(dead_code, reason = "the tests do not call `main`")]
 #[path = "../../examples/quota.rs"]
@@ -200,12 +200,10 @@ fn hash_datagrams(sim: &Sim<'_>, hasher: &mut DefaultHasher) {
 /// Checks that no confirmed increment is lost, no cache stays stale, and the billing job never
 /// moves back to a former leader.
 fn check(fault: Fault) {
-    let seeds = std::env::var("QUOTA_SEEDS").map_or(1, |text| text.parse().expect("a number"));
-    for seed in chisme_sim::seeds(seeds) {
+    for seed in chisme_sim::seeds(1) {
         let first = run(fault, seed);
-        let again =
-            format!("CHISME_SIM_SEED={seed} cargo test -p chisme -F turmoil --test testkit");
-        let what = format!("{fault:?}: {first:?}\nagain: {again} quota");
+        let again = format!("CHISME_SIM_SEED={seed} cargo test -p chisme --test testkit");
+        let what = format!("{fault:?}: {first:?}\nagain: {again} quota -- --include-ignored");
         let Seen { confirmed, failed, counted, .. } = first.seen;
         assert!(confirmed > 30 && failed > 0, "the fault does not hit the calls; {what}");
         assert!(counted <= confirmed + failed, "{what}");
@@ -222,31 +220,37 @@ fn check(fault: Fault) {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn survives_a_split() {
     check(Fault::Split);
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn survives_a_one_way_partition() {
     check(Fault::OneWay);
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn survives_one_broken_link() {
     check(Fault::OneLink);
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn survives_loss() {
     check(Fault::Loss);
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn survives_a_crash() {
     check(Fault::Crash);
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn survives_a_leave() {
     check(Fault::Leave);
 }

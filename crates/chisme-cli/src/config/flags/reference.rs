@@ -1,10 +1,11 @@
 //! Generates the book's tables of commands and settings from the command-line definition.
 //!
-//! `CHISME_REWRITE=1 cargo test -p chisme-cli --lib reference` updates the pages.
+//! `UPDATE_EXPECT=1 cargo test -p chisme-cli --lib reference` updates the pages.
 
-use std::{env, fs};
+use std::fs;
 
 use clap::{Arg, Command};
+use expect_test::expect_file;
 
 use super::{definition, flag, settings};
 
@@ -80,9 +81,5 @@ fn expect_page(name: &str, table: &str) {
     let page = fs::read_to_string(&path).expect("the page exists");
     let (before, rest) = page.split_once(START).expect("the start marker");
     let (_, after) = rest.split_once(END).expect("the end marker");
-    let expected = format!("{before}{START}\n{table}\n{END}{after}");
-    if env::var_os("CHISME_REWRITE").is_some() {
-        return fs::write(path, expected).expect("the page is writable");
-    }
-    assert_eq!(page, expected, "repeat this test with CHISME_REWRITE=1");
+    expect_file![path].assert_eq(&format!("{before}{START}\n{table}\n{END}{after}"));
 }

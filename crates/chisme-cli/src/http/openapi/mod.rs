@@ -1,7 +1,7 @@
 //! Generates `openapi.json` from the handlers and their types, and checks the committed file. Only
 //! tests compile this.
 //!
-//! After an API change, `CHISME_REWRITE=1 cargo test -p chisme-cli --lib openapi` regenerates the
+//! After an API change, `UPDATE_EXPECT=1 cargo test -p chisme-cli --lib openapi` regenerates the
 //! file. The doc comments of handlers and fields become its descriptions.
 
 pub(super) mod responses;
@@ -92,15 +92,8 @@ fn description() -> utoipa::openapi::OpenApi {
 #[test]
 fn committed_file_is_up_to_date() {
     let generated = description().to_pretty_json().expect("JSON") + "\n";
-    if std::env::var_os("CHISME_REWRITE").is_some() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/http/openapi.json");
-        std::fs::write(path, generated).expect("written");
-        return;
-    }
-    assert!(
-        generated == router::OPENAPI,
-        "openapi.json is outdated: repeat this test with CHISME_REWRITE=1"
-    );
+    expect_test::expect_file![concat!(env!("CARGO_MANIFEST_DIR"), "/src/http/openapi.json")]
+        .assert_eq(&generated);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! datagrams and events that they should produce.
 //!
 //! After changing the protocol, regenerate the files and review the diff:
-//! `CHISME_REWRITE=1 cargo test -p chisme-sim --test simulated conversations`
+//! `UPDATE_EXPECT=1 cargo test -p chisme-sim --test simulated conversations`
 //!
 //! A file consists of blocks: commands, a line `----`, and the expected text up to the next empty
 //! line.
@@ -206,14 +206,8 @@ fn conversations_match_their_files() {
     files.retain(|file| file.extension().is_some_and(|extension| extension == "txt"));
     files.sort();
     assert!(files.len() >= 8, "{files:?}");
-    let rewrites = std::env::var_os("CHISME_REWRITE").is_some();
     for file in files {
-        let expected = std::fs::read_to_string(&file).expect("a string");
-        let real = replay(&expected);
-        if rewrites {
-            std::fs::write(&file, &real).expect("the file can be written");
-        } else {
-            assert_eq!(real, expected, "{}: see the top of this test", file.display());
-        }
+        let script = std::fs::read_to_string(&file).expect("a string");
+        expect_test::expect_file![file].assert_eq(&replay(&script));
     }
 }

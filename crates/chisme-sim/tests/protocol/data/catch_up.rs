@@ -38,6 +38,7 @@ fn assert_all_catch_up(cluster: &mut Simulation, senders: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn both_sides_catch_up_after_a_partition_of_just_under_60_s() {
     for seed in few_seeds(2, 10) {
         let mut cluster = settled(8, seed);
@@ -49,6 +50,7 @@ fn both_sides_catch_up_after_a_partition_of_just_under_60_s() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn reader_catches_up_after_a_freeze_of_just_under_60_s() {
     for seed in few_seeds(2, 10) {
         let mut cluster = settled(8, seed);

@@ -134,6 +134,7 @@ fn silent_gaps(reader: &Reader, sent: &[Sent]) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn missed_comes_before_each_gap_under_random_faults() {
     for seed in few_seeds(10, 250) {
         let mut run = Run::with_faults(seed);
@@ -147,6 +148,7 @@ fn missed_comes_before_each_gap_under_random_faults() {
 /// `Missed` must be reported soon after the fault, not deferred until a restarted sender publishes
 /// again.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn missed_is_not_reported_long_after_the_faults() {
     for seed in few_seeds(10, 250) {
         let mut cluster = Run::with_faults(seed).cluster;

@@ -67,6 +67,7 @@ fn drain_or_resume(host: usize, round: u16) -> RecordEdit {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn full_record_at_most_doubles_tag_update_traffic() {
     for loss in [0.0, 0.1] {
         let [empty, full] = [0, 200].map(|services| bytes_for_changes(services, loss, change_tag));
@@ -76,6 +77,7 @@ fn full_record_at_most_doubles_tag_update_traffic() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn full_record_at_most_doubles_drain_traffic() {
     for loss in [0.0, 0.1] {
         let [one, full] =
@@ -86,6 +88,7 @@ fn full_record_at_most_doubles_drain_traffic() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn member_that_missed_many_changes_catches_up() {
     for changes in [3, 40] {
         let mut cluster = hosts(5, 200, 1);
@@ -127,6 +130,7 @@ fn expect_newcomer_ready(seed: u64, each_100_ms: fn(&mut Simulation, u16)) {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn new_node_syncs_20_full_records_in_10_s_despite_loss() {
     for seed in few_seeds(2, 10) {
         expect_newcomer_ready(seed, |_, _| {});
@@ -134,6 +138,7 @@ fn new_node_syncs_20_full_records_in_10_s_despite_loss() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn new_node_is_ready_in_10_s_while_all_records_change() {
     for seed in few_seeds(1, 3) {
         expect_newcomer_ready(seed, |cluster, round| {

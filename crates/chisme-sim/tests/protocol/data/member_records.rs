@@ -41,6 +41,7 @@ fn assert_events_have_records(cluster: &Simulation, label: &str) {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn all_events_have_the_record_despite_loss() {
     for seed in seeds(10) {
         let mut cluster = cluster_with_records(12, seed);
@@ -64,6 +65,7 @@ fn all_events_have_the_record_despite_loss() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn node_is_ready_only_with_all_members_and_records() {
     for seed in few_seeds(10, 50) {
         let mut cluster = cluster_with_records(20, seed);
@@ -215,6 +217,7 @@ fn detector_does_not_wait_for_a_record() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn message_from_a_new_member_follows_its_up_event() {
     for seed in seeds(10) {
         let mut cluster = cluster_with_records(8, seed);

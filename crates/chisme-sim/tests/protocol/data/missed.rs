@@ -16,6 +16,7 @@ fn restart_gracefully(cluster: &mut Simulation, label: &str) {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn graceful_restarts_cause_no_missed() {
     for nodes in [2, 3, 16] {
         for seed in few_seeds(2, 20) {
@@ -62,6 +63,7 @@ fn new_node_with_a_slow_clock_causes_no_missed() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn join_causes_at_most_two_missed() {
     for seed in few_seeds(2, 10) {
         let mut cluster = settled(64, seed);
@@ -88,6 +90,7 @@ fn isolated_reader_gets_missed_promptly() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn partition_of_15_s_causes_missed_on_both_sides_and_again_when_it_heals() {
     for (nodes, inside) in [(2, 1), (9, 1), (9, 4), (32, 16)] {
         for seed in few_seeds(1, 5) {
@@ -299,6 +302,7 @@ fn message_from_short_lived_sender_is_not_silently_lost_in_a_partition() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn long_messages_arrive_without_missed() {
     let long = "x".repeat(16_000);
     for (senders, each) in [(1, 64), (8, 8)] {

@@ -32,6 +32,7 @@ fn spread(cluster: &mut Simulation, from: &str, text: &str) -> Duration {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn message_reaches_all_members_promptly() {
     for (nodes, limit) in [(32, millis(50)), (128, millis(60))] {
         for seed in few_seeds(1, 5) {
@@ -49,6 +50,7 @@ fn message_reaches_all_members_promptly() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn lost_messages_are_retransmitted() {
     for seed in few_seeds(1, 5) {
         let mut cluster = settled(32, seed);
@@ -70,6 +72,7 @@ fn lost_messages_are_retransmitted() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn thousand_messages_arrive_in_order() {
     for seed in few_seeds(1, 3) {
         let mut cluster = settled(32, seed);
@@ -83,6 +86,7 @@ fn thousand_messages_arrive_in_order() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn heavy_loss_leaves_no_silent_gap() {
     for seed in few_seeds(1, 3) {
         let mut cluster = settled(16, seed);
@@ -224,6 +228,7 @@ fn pubsub_adds_no_idle_traffic() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn many_messages_do_not_delay_membership() {
     for seed in few_seeds(1, 3) {
         let mut cluster = settled(32, seed);
@@ -239,6 +244,7 @@ fn many_messages_do_not_delay_membership() {
 /// Publishes while nodes crash, restart, freeze and are partitioned. The simulator checks the
 /// delivery guarantee for each message.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn no_message_is_silently_lost_under_random_faults() {
     for seed in few_seeds(10, 100) {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);

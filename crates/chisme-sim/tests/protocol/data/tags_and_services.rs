@@ -45,6 +45,7 @@ fn tag_delays(seed: u64, loss: f64) -> Vec<Vec<Duration>> {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn tag_change_reaches_128_nodes_in_1s() {
     for seed in few_seeds(1, 3) {
         for mut times in tag_delays(seed, 0.0) {
@@ -56,6 +57,7 @@ fn tag_change_reaches_128_nodes_in_1s() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn tag_change_reaches_128_nodes_despite_loss() {
     for seed in few_seeds(1, 3) {
         let p99 = percentile(&mut tag_delays(seed, 0.1).concat(), 99);
@@ -65,6 +67,7 @@ fn tag_change_reaches_128_nodes_despite_loss() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn large_record_reaches_128_nodes_despite_loss() {
     for (seed, loss) in few_seeds(1, 2).flat_map(|seed| [(seed, 0.0), (seed, 0.1)]) {
         let mut cluster = Simulation::builder().nodes(128).rng_seed(seed).formed();
@@ -127,6 +130,7 @@ fn restart_replaces_the_previous_record() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn concurrent_starts_exchange_all_records() {
     for seed in seeds(2) {
         let mut cluster = Simulation::new(seed);
@@ -261,6 +265,7 @@ fn invalid_record_edit_is_not_published() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn idle_records_cause_no_traffic() {
     let sent = |cluster: &Simulation| -> u64 {
         let of = |label| cluster.counters(label).bytes_sent;

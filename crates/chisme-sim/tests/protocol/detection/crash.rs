@@ -13,6 +13,7 @@ fn formed(nodes: usize, seed: u64) -> Simulation {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn crash_is_detected_within_twelve_seconds() {
     for seed in few_seeds(6, 30) {
         let mut cluster = formed(32, seed);
@@ -41,6 +42,7 @@ fn survivor_of_two_detects_the_crash() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn crash_of_a_quarter_is_detected() {
     for seed in few_seeds(2, 10) {
         let mut cluster = formed(32, seed);

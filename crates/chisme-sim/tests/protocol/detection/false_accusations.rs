@@ -44,6 +44,7 @@ fn stall(cluster: &mut Simulation, bad: &[&str], times: &[Duration]) {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn stalled_reader_harms_no_other_member() {
     for seed in few_seeds(2, 10) {
         for time in [2, 8, 20, 33] {
@@ -55,6 +56,7 @@ fn stalled_reader_harms_no_other_member() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn repeatedly_stalled_readers_harm_no_others() {
     let bad = ["n0", "n3", "n6", "n9", "n12", "n15", "n18", "n21"];
     for seed in few_seeds(2, 6) {
@@ -65,6 +67,7 @@ fn repeatedly_stalled_readers_harm_no_others() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn deaf_pair_harms_no_other_member() {
     for seed in few_seeds(2, 6) {
         let mut cluster = formed(32, seed);
@@ -102,6 +105,7 @@ fn sync_reports_a_missed_down() {
 // peer ignores the `Down` updates that follow because they carry an older incarnation. Without
 // anti-entropy, it might probe 127 other members before noticing the crash.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn last_refutation_does_not_hide_a_crash() {
     let text = r#"
         why = "Whether what only one has read hides a death from it."

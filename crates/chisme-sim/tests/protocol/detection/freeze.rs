@@ -13,6 +13,7 @@ fn formed(nodes: usize, seed: u64) -> Simulation {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn three_second_freeze_causes_no_down() {
     for seed in few_seeds(8, 40) {
         let mut cluster = formed(16, seed);
@@ -50,6 +51,7 @@ fn process_may_freeze_for_ten_seconds() {
 /// Checks a guarantee from the book: a frozen process is first declared down after 11 to 13 s, and
 /// all other members report it within another second.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn hung_process_is_down_everywhere_within_a_second() {
     for nodes in [2, 5, 64] {
         for seed in few_seeds(3, 10) {
@@ -90,6 +92,7 @@ fn one_broken_link_does_not_cut_a_freeze_short_for_others() {
 /// A probe that only a relay can deliver starts its timeout before it reaches the member, so the
 /// limit is lower than the usual 3 s. The freezes begin at different points of the probe period.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn member_reached_through_relays_may_freeze_for_2300_ms() {
     for nodes in [3, 8] {
         for seed in few_seeds(4, 20) {
@@ -168,6 +171,7 @@ fn frozen_process_is_down_sooner_without_host_probes() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn long_freeze_affects_only_the_frozen_node() {
     for seed in few_seeds(8, 40) {
         let mut cluster = formed(16, seed);
@@ -204,6 +208,7 @@ fn thawed_node_declares_no_peers_down() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn cluster_recovers_after_half_is_frozen() {
     for seed in few_seeds(2, 10) {
         let mut cluster = formed(16, seed);

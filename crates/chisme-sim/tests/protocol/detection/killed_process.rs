@@ -21,6 +21,7 @@ fn assert_no_suspicion(cluster: &Simulation, since: Instant) {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn all_nodes_detect_a_killed_process_within_50_ms() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(64, seed);
@@ -35,6 +36,7 @@ fn all_nodes_detect_a_killed_process_within_50_ms() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn killing_a_quarter_of_the_nodes_is_detected_within_500_ms() {
     for seed in few_seeds(2, 10) {
         let mut cluster = formed(64, seed);
@@ -68,6 +70,7 @@ fn member_that_missed_a_crash_learns_of_it_soon() {
 /// Liveness is determined solely by UDP probes, so a firewall that breaks TCP must not cause any
 /// suspicion.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn tcp_faults_cause_no_suspicion() {
     for tcp in ["reset", "block", "forget"] {
         for seed in seeds(5) {
@@ -85,6 +88,7 @@ fn tcp_faults_cause_no_suspicion() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn lifelines_return_soon_after_a_firewall_has_reset_them() {
     for (seed, tcp) in few_seeds(2, 10).flat_map(|seed| [(seed, "reset"), (seed, "block")]) {
         let mut cluster = formed(8, seed);
@@ -108,6 +112,7 @@ fn lifelines_return_soon_after_a_firewall_has_reset_them() {
 /// n0's firewall rejects traffic from every member except n1. To the rejected members, it looks as
 /// if n0's process has exited.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn member_allowed_through_a_firewall_reports_no_down() {
     for seed in few_seeds(4, 20) {
         for nodes in [6, 32] {
@@ -126,6 +131,7 @@ fn member_allowed_through_a_firewall_reports_no_down() {
 /// The latency in this test is so high that an indirect probe takes longer than the detector's
 /// shortest timeouts.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn firewall_of_a_distant_member_causes_no_down() {
     for seed in few_seeds(3, 10) {
         for rejected in 2..8 {
@@ -143,6 +149,7 @@ fn firewall_of_a_distant_member_causes_no_down() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn nodes_that_leave_at_once_are_never_down() {
     for (seed, step) in few_seeds(4, 20).flat_map(|seed| [(seed, 1), (seed, 2)]) {
         let mut cluster = formed(32, seed);
@@ -160,6 +167,7 @@ fn nodes_that_leave_at_once_are_never_down() {
 /// Peers probe the old process before they accept its replacement, so some of them may suspect n5
 /// in the meantime.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn immediate_restart_is_detected_within_two_seconds() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(32, seed);

@@ -10,6 +10,7 @@ fn formed(nodes: usize, seed: u64) -> Simulation {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn ten_percent_loss_declares_nobody_down() {
     for seed in seeds(5) {
         let mut cluster = formed(16, seed);
@@ -23,6 +24,7 @@ fn ten_percent_loss_declares_nobody_down() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn loss_of_30_percent_causes_no_down() {
     for seed in few_seeds(2, 6) {
         let mut cluster = Simulation::of(32, seed);

@@ -37,6 +37,7 @@ fn suggestion(cluster: &Simulation) -> Option<Duration> {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn silent_host_is_down_between_0_7_and_1_5_times_the_setting() {
     for down_after in [millis(500), secs(1), secs(4), secs(30), secs(300)] {
         for seed in few_seeds(2, 10) {
@@ -51,6 +52,7 @@ fn silent_host_is_down_between_0_7_and_1_5_times_the_setting() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn host_that_dies_during_a_freeze_is_down_for_no_response() {
     for (nodes, down_after) in [(2, secs(4)), (5, secs(4)), (32, secs(4)), (8, millis(500))] {
         for seed in few_seeds(2, 10) {
@@ -88,6 +90,7 @@ fn host_that_dies_at_any_time_of_a_freeze_is_down_within_5_s() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn process_that_resumes_after_max_freeze_is_never_down() {
     for (down_after, max_freeze) in [
         (millis(500), millis(500)),
@@ -139,6 +142,7 @@ fn host_of_a_frozen_process_may_pause_like_any_other() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn repeated_pauses_do_not_exhaust_host_probes() {
     for seed in few_seeds(2, 10) {
         let mut cluster = formed(3, &detector(millis(500)), seed);
@@ -181,6 +185,7 @@ fn distant_member_returns_after_a_partition() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn warning_suggests_a_value_that_suits_the_round_trip() {
     for round_trip in [80, 150, 300, 600].map(millis) {
         let mut cluster = formed(4, &detector(millis(500)), 1);
@@ -199,6 +204,7 @@ fn warning_suggests_a_value_that_suits_the_round_trip() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn packet_loss_causes_no_latency_warning() {
     let mut cluster = formed(4, &detector(millis(500)), 1);
     cluster.loss(0.3);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chisme_sim::outcome::Verdict;
 use chisme_sim::scenario::Scenario;
-use chisme_sim::{Simulation, few_seeds, run, runs_all, secs, seeds};
+use chisme_sim::{Simulation, few_seeds, run, secs, seeds};
 
 /// Runs 32 nodes, delays all traffic to the group `late` by `latency`, and asserts that no node is
 /// declared down.
@@ -45,6 +45,7 @@ fn late_nodes(late: &str, latency: &str, loss: f64, acquainted: bool) -> Scenari
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn slow_readers_cause_no_down() {
     assert_no_down("first(6)", r#"{ min = "500ms", max = "2500ms" }"#, 0.05, 4);
 }
@@ -53,6 +54,7 @@ fn slow_readers_cause_no_down() {
 // refutation would arrive 0.3 s too late. However, its ack to the last retransmitted probe arrives
 // 0.7 s before the deadline, and that ack buys it enough time to refute the suspicion.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn late_ack_leaves_time_to_refute() {
     assert_no_down("first(1)", r#""2400ms""#, 0.0, 4);
 }
@@ -61,20 +63,20 @@ fn late_ack_leaves_time_to_refute() {
 // replies from all peers arrive late, the accuser should conclude that the delay is on its own side
 // and wait longer.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn slow_readers_wait_longer_before_down() {
     let scenario = late_nodes("first(4)", r#""1900ms""#, 0.0, true);
-    // A smaller sample is noisier, so allow more down reports per run.
-    let (runs, most) = if runs_all() { (20, 8) } else { (5, 4) };
     let mut downs = 0;
-    for seed in seeds(runs) {
+    for seed in seeds(20) {
         downs += run(&scenario, &BTreeMap::new(), seed).figures.downs;
     }
     // The limit is empirical: 20 runs produced seven down reports in total.
-    assert!(downs <= most, "{downs} downs in {runs} runs");
+    assert!(downs <= 8, "{downs} downs");
 }
 
 // If all 300 nodes probed every suspect, the traffic would overwhelm the slow nodes.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn few_nodes_probe_a_suspect() {
     let text = r#"
         why = "All have little time, and some freeze."
@@ -106,6 +108,7 @@ fn few_nodes_probe_a_suspect() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn member_behind_a_slow_link_is_down_at_most_once() {
     for latency in ["1200ms", "1600ms", "3s", "10s"] {
         for seed in few_seeds(1, 3) {

@@ -1,11 +1,11 @@
 //! Anti-entropy: nodes find and repair differences between their views, even if datagrams are lost.
 
-use chisme_sim::{Simulation, few_seeds, millis, runs_all, secs, seeds};
+use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn hundreds_of_nodes_form_despite_loss() {
-    let all = [(300, 0.05), (300, 0.0), (512, 0.05)];
-    for &(nodes, loss) in if runs_all() { &all[..] } else { &all[..1] } {
+    for (nodes, loss) in [(300, 0.05), (300, 0.0), (512, 0.05)] {
         for seed in few_seeds(1, 3) {
             let mut cluster = Simulation::new(seed);
             cluster.loss(loss);
@@ -16,6 +16,7 @@ fn hundreds_of_nodes_form_despite_loss() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn newcomer_syncs_with_1000_nodes_in_seconds() {
     for seed in few_seeds(1, 2) {
         let mut cluster = Simulation::builder().nodes(1_000).rng_seed(seed).acquainted();
@@ -32,6 +33,7 @@ fn newcomer_syncs_with_1000_nodes_in_seconds() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn joins_cause_few_sync_rounds() {
     for seed in seeds(3) {
         let mut cluster = Simulation::new(seed);

@@ -35,6 +35,7 @@ fn cluster_of_32_forms_within_five_seconds() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn cluster_of_100_forms() {
     for seed in seeds(3) {
         let mut cluster = Simulation::of(100, seed);

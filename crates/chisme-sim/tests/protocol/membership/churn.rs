@@ -61,6 +61,7 @@ fn simultaneous_start_keeps_member_limit() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn views_agree_when_seeds_exceed_limit() {
     for seed in seeds(2) {
         let mut cluster = Simulation::new(seed);
@@ -109,6 +110,7 @@ fn reports_full(cluster: &Simulation, label: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn quick_restarts_are_cheap_and_never_down() {
     for seed in seeds(2) {
         let mut cluster = Simulation::builder().nodes(300).rng_seed(seed).acquainted();
@@ -124,6 +126,7 @@ fn quick_restarts_are_cheap_and_never_down() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn crashed_host_is_detected_during_restarts() {
     for seed in seeds(1) {
         let mut cluster = Simulation::builder().nodes(300).rng_seed(seed).acquainted();

@@ -35,6 +35,7 @@ fn idle_bytes_per_second(nodes: usize, seed: u64, time: Duration) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn idle_cluster_reports_nothing_for_ten_minutes() {
     for seed in seeds(3) {
         idle_bytes_per_second(32, seed, secs(600));
@@ -42,6 +43,7 @@ fn idle_cluster_reports_nothing_for_ten_minutes() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn refuted_suspicions_cost_few_datagrams() {
     for seed in seeds(3) {
         let mut cluster = Simulation::of(64, seed);
@@ -65,6 +67,7 @@ fn refuted_suspicions_cost_few_datagrams() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn idle_traffic_within_300_bytes_per_second() {
     for seed in seeds(1) {
         let rate = idle_bytes_per_second(128, seed, secs(600));

@@ -11,6 +11,7 @@ fn formed(nodes: usize, seed: u64) -> Simulation {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn leaving_node_is_left_in_all_views() {
     for seed in few_seeds(8, 40) {
         let mut cluster = formed(16, seed);
@@ -68,6 +69,7 @@ fn nodes_leaving_in_turn_are_all_left() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn three_quarters_of_nodes_leave_at_once() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(32, seed);
@@ -188,6 +190,7 @@ fn leaving_node_dials_no_seeds() {
 /// This test relies on a debug assertion in the node. After every input, that assertion compares
 /// foca's member list with the member table.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn member_leaves_while_tombstones_are_full() {
     for seed in seeds(3) {
         let mut cluster = formed(6, seed);

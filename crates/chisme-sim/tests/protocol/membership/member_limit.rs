@@ -9,6 +9,7 @@ const TOMBSTONES: usize = 256;
 const WINDOWS: usize = 2_048;
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn short_lived_members_leave_bounded_state() {
     for seed in seeds(1) {
         let mut cluster = Simulation::of(4, seed);

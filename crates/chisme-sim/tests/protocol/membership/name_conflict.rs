@@ -136,6 +136,7 @@ fn lower_session_yields_its_name_when_clusters_merge() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn duplicate_name_resolves_when_partition_heals() {
     for seed in few_seeds(4, 20) {
         let mut cluster = Simulation::of(8, seed);
@@ -183,6 +184,7 @@ fn has_given_way(cluster: &Simulation, label: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn resumed_node_does_not_give_a_name_to_an_exited_process() {
     let text = r#"
         why = "n1 resumes, and reads a stale update about a duplicate of n5 that has exited."

@@ -75,21 +75,25 @@ fn two_nodes_merge_after_partition() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn equal_halves_merge() {
     few_seeds(4, 20).for_each(|seed| cut_and_heal(16, 8, seed));
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn halves_of_32_nodes_merge() {
     seeds(5).for_each(|seed| cut_and_heal(32, 16, seed));
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn sides_of_20_and_12_merge() {
     few_seeds(2, 10).for_each(|seed| cut_and_heal(32, 20, seed));
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn sides_of_12_and_20_merge() {
     few_seeds(2, 10).for_each(|seed| cut_and_heal(32, 12, seed));
 }
@@ -97,6 +101,7 @@ fn sides_of_12_and_20_merge() {
 /// The reconnect backoff reaches its maximum after 2,000 s. The only seed has crashed, so the sides
 /// have to find each other through the members that they remember.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn sides_merge_within_60_s_after_partitions_of_any_length() {
     for (nodes, inside) in [(3, 2), (7, 4)] {
         for length in [3, 5, 15, 59, 61, 300, 2_100, 3 * 3_600] {
@@ -130,6 +135,7 @@ fn assert_side_stayed_together(cluster: &Simulation, side: &[String], since: Ins
 
 /// Each survivor remembers 256 down members, of which only one can answer.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn two_survivors_merge_within_60_s_among_256_down_members() {
     for seed in few_seeds(1, 2) {
         let mut cluster = Simulation::builder().nodes(257).rng_seed(seed).acquainted();
@@ -145,6 +151,7 @@ fn two_survivors_merge_within_60_s_among_256_down_members() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn isolated_node_merges_without_side_effects() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(32, seed);
@@ -164,6 +171,7 @@ fn isolated_node_merges_without_side_effects() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn three_way_partition_heals() {
     for seed in few_seeds(2, 10) {
         let mut cluster = formed(24, seed);
@@ -213,6 +221,7 @@ fn merge_through_seeds(size: usize, apart: Duration, seed: u64) {
 /// The slowest case is a small cluster whose nodes have all just resolved their seeds, as they have
 /// shortly after the start. After ten minutes, the lookup interval is at its maximum.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn separately_formed_clusters_merge_through_seeds() {
     for size in [1, 2, 5] {
         for apart in [secs(2), secs(30), secs(600)] {
@@ -281,6 +290,7 @@ fn node_that_cannot_send_is_down_until_network_heals() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn crashes_and_starts_during_partition_are_merged() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(12, seed);
@@ -301,6 +311,7 @@ fn crashes_and_starts_during_partition_are_merged() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn cluster_is_quiet_after_repeated_partitions() {
     for seed in seeds(5) {
         let mut cluster = formed(12, seed);
@@ -319,6 +330,7 @@ fn cluster_is_quiet_after_repeated_partitions() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn returning_minority_harms_no_other_member() {
     for seed in few_seeds(60, 300) {
         let mut cluster = formed(14, seed);
@@ -340,6 +352,7 @@ fn returning_minority_harms_no_other_member() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn cluster_heals_after_interrupted_merges() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(16, seed);
@@ -360,6 +373,7 @@ fn cluster_heals_after_interrupted_merges() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn one_way_partition_of_halves_heals() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(16, seed);
@@ -396,6 +410,7 @@ fn only_the_isolated_node_reports_cut_off() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn restarts_and_leaves_survive_a_merge() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(16, seed);
@@ -427,6 +442,7 @@ fn restarts_and_leaves_survive_a_merge() {
 // During the partition, enough members crash on each side to overflow the tombstone limit, so the
 // two sides forget each other.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn forgotten_sides_merge_through_seeds() {
     for seed in few_seeds(1, 3) {
         let mut cluster = formed(12, seed);
@@ -454,6 +470,7 @@ fn forgotten_sides_merge_through_seeds() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn one_minute_partition_heals_within_a_second() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(6, seed);
@@ -471,6 +488,7 @@ fn one_minute_partition_heals_within_a_second() {
 /// Only `n1` and `n2` can reconnect the sides, because the other nodes joined during the partition
 /// and have never seen the opposite side.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn sides_merge_despite_dead_members_and_newcomers() {
     for seed in few_seeds(2, 8) {
         let mut cluster = Simulation::builder().nodes(42).rng_seed(seed).formed();

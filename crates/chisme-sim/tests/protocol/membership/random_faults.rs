@@ -89,6 +89,7 @@ impl Chaos {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn views_converge_after_random_faults() {
     for seed in few_seeds(15, 60) {
         let mut chaos = Chaos::new(seed);

@@ -230,6 +230,7 @@ fault = [
 
 /// A repeated path search must try the member's NAT address, even if the last try was seconds ago.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn member_behind_a_nat_is_answered_although_it_rarely_asks() {
     let scenario = Scenario::parse("test", RESTART_BEHIND_A_NAT).expect("valid");
     for seed in few_seeds(10, 50) {

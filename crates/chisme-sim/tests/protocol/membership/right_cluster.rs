@@ -50,6 +50,7 @@ fn with_good_nodes(seed: u64) -> Simulation {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn strangers_never_become_ready_under_random_faults() {
     for seed in few_seeds(10, 100) {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -75,6 +76,7 @@ fn strangers_never_become_ready_under_random_faults() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn stuck_strangers_do_not_block_a_restart_of_all_good_nodes() {
     for (seed, downtime) in seeds(10).flat_map(|seed| [(seed, secs(5)), (seed, secs(30))]) {
         let mut cluster = with_good_nodes(seed);
@@ -120,6 +122,7 @@ fn strangers_become_ready_when_the_old_cluster_is_gone() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn only_one_of_two_groups_becomes_ready_whenever_they_start() {
     for (first, second) in [(&GOOD[..], &BAD[..]), (&BAD, &GOOD)] {
         for step in 0..40 {
@@ -160,6 +163,7 @@ fn lone_stranger_does_not_take_over_from_a_lone_good_node() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn stranger_that_starts_while_the_last_good_node_restarts_stays_unready() {
     for seed in seeds(10) {
         let mut cluster = with_good_nodes(seed);

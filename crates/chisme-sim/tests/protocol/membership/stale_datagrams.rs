@@ -21,6 +21,7 @@ fn assert_stays_down(cluster: &mut Simulation, since: chisme_proto::Instant) {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn stale_datagrams_revive_nobody_after_silence() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(seed);
@@ -113,6 +114,7 @@ fn restart_unnoticed(fault: &str, crash: Crash, seed: u64) -> (Simulation, Fault
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn stale_restart_revives_nobody() {
     for (fault, crash) in UNNOTICED_RESTARTS {
         for seed in few_seeds(4, 20) {
@@ -129,6 +131,7 @@ fn stale_restart_revives_nobody() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn restart_during_a_silence_is_noticed_afterwards() {
     for (fault, crash) in UNNOTICED_RESTARTS {
         for seed in few_seeds(4, 20) {
@@ -144,6 +147,7 @@ fn restart_during_a_silence_is_noticed_afterwards() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn stale_join_introduces_nobody() {
     for fault in ["freeze = 'node[1]'", "stall = 'node[1]'"] {
         for seed in few_seeds(4, 20) {
@@ -166,6 +170,7 @@ fn stale_join_introduces_nobody() {
 /// The seed, n0, answers a restarted node only after probing its previous process for half a
 /// second. So its Welcome arrives during the freeze.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn node_that_freezes_while_joining_reports_no_dead_process() {
     for dead in ["n0", "n3"] {
         for seed in few_seeds(4, 20) {
@@ -201,6 +206,7 @@ fn partition_with_a_silence(nodes: usize, away: usize, seed: u64) -> Simulation 
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn node_accepts_updates_after_a_silence() {
     // After the partition heals, n0 still cannot reach n20. In the first case, n20 rejoins along
     // with six other nodes that n0 can reach. In the second case, n20 rejoins alone.
@@ -218,6 +224,7 @@ fn node_accepts_updates_after_a_silence() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn silence_does_not_delay_the_merge() {
     for seed in seeds(3) {
         let mut cluster = partition_with_a_silence(96, 32, seed);
@@ -227,6 +234,7 @@ fn silence_does_not_delay_the_merge() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn cluster_recovers_quickly_after_total_outage() {
     for seed in few_seeds(1, 5) {
         let mut cluster = Simulation::of(48, seed);

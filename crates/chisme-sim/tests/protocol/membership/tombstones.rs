@@ -75,6 +75,7 @@ fn forgotten_member_that_was_frozen_returns() {
 const TOMBSTONES: usize = 256;
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn tombstones_stay_bounded_after_merges() {
     for seed in seeds(1) {
         let mut cluster = Simulation::of(8, seed);
@@ -102,6 +103,7 @@ fn tombstones_stay_bounded_after_merges() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn forgotten_member_is_accepted_again() {
     for seed in seeds(1) {
         let mut cluster = Simulation::new(seed);

@@ -43,6 +43,7 @@ fn spoofed(i: u16) -> SocketAddr {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn answers_to_one_source_are_limited() {
     for seed in seeds(5) {
         let (mut cluster, hellos) = with_hellos(seed);
@@ -56,6 +57,7 @@ fn answers_to_one_source_are_limited() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn spoofed_hellos_are_not_amplified() {
     for seed in seeds(5) {
         let (mut cluster, hellos) = with_hellos(seed);
@@ -77,6 +79,7 @@ fn spoofed_hellos_are_not_amplified() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn answers_to_all_sources_are_limited() {
     for seed in seeds(3) {
         let (mut cluster, hellos) = with_hellos(seed);
@@ -104,6 +107,7 @@ fn repeated_hello_is_answered_at_most_once() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn cluster_survives_flood_and_accepts_newcomer() {
     for seed in seeds(3) {
         let (mut cluster, hellos) = with_hellos(seed);

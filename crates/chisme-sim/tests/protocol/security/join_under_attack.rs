@@ -82,6 +82,7 @@ fn attacked(seed: u64, age: Duration) -> (Simulation, Attacker) {
 const AGES: [Duration; 2] = [secs(20), secs(600)];
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn newcomer_joins_within_two_seconds() {
     for (seed, age) in few_seeds(1, 2).flat_map(|seed| AGES.map(|age| (seed, age))) {
         let (mut cluster, mut attacker) = attacked(seed, age);
@@ -91,6 +92,7 @@ fn newcomer_joins_within_two_seconds() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn partition_heals_within_five_seconds() {
     for (seed, age) in few_seeds(1, 2).flat_map(|seed| AGES.map(|age| (seed, age))) {
         let (mut cluster, mut attacker) = attacked(seed, age);

@@ -65,6 +65,7 @@ fn keys_of(cluster: &Simulation, label: &str) -> Vec<KeyId> {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn large_cluster_changes_its_cookie_despite_loss() {
     for seed in seeds(3) {
         let mut cluster = Simulation::of(128, seed);
@@ -106,6 +107,7 @@ fn two_new_keys_are_not_accepted_at_once() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn simultaneous_changes_do_not_divide_the_cluster() {
     for seed in few_seeds(20, 100) {
         let mut cluster = Simulation::of(6, seed);

@@ -89,6 +89,7 @@ fn replay_to_another_node_is_rejected() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn replayed_hello_is_answered_without_amplification() {
     for seed in few_seeds(2, 10) {
         let (mut cluster, mut datagrams) = recorded(seed);

@@ -148,6 +148,7 @@ async fn each_clone_of_owners_sees_a_change() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: a long simulation"]
 async fn dropped_candidacies_end_before_the_next_call() {
     let cluster = single_node().await;
     let mut leaders = Vec::new();

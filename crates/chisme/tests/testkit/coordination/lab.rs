@@ -329,15 +329,15 @@ impl Drop for Replay {
 
 fn replay_command(seed: u64) -> String {
     let test = std::thread::current().name().unwrap_or("coordination").to_owned();
-    format!("again: CHISME_SIM_SEED={seed} cargo test -p chisme --test testkit {test}")
+    format!(
+        "again: CHISME_SIM_SEED={seed} cargo test -p chisme --test testkit {test} -- --include-ignored"
+    )
 }
 
 /// Runs `test` in virtual time once per random seed and returns the sorted `(result, seed)` pairs.
 pub(super) fn for_seeds<T: Ord>(few: u64, test: impl AsyncFn(u64) -> T) -> Vec<(T, u64)> {
-    let count = std::env::var("COORDINATION_SEEDS").ok();
-    let count = count.map(|text| text.parse().expect("a number"));
     let mut results = Vec::new();
-    for seed in few_seeds(count.unwrap_or(few), count.unwrap_or(5 * few)) {
+    for seed in few_seeds(few, 5 * few) {
         let _replay = Replay(seed);
         let mut builder = tokio::runtime::Builder::new_current_thread();
         let runtime = builder.enable_time().start_paused(true).build().expect("a runtime");

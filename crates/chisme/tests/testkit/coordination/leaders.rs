@@ -53,6 +53,7 @@ async fn failover_takes_one_lease_and_handover_does_not() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: a long simulation"]
 async fn leader_survives_an_outage_of_40_percent_of_the_lease() {
     for lease in [secs(1), millis(2_500), secs(10), secs(15), secs(60)] {
         let lab = Lab::with_leader(1, 3, Quorum::new(3).lease(lease)).await;
@@ -69,11 +70,10 @@ async fn leader_survives_an_outage_of_40_percent_of_the_lease() {
     }
 }
 
-/// Set `COORDINATION_MINUTES` to change the simulated duration.
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: a long simulation"]
 async fn packet_loss_does_not_depose_the_leader() {
-    let minutes = std::env::var("COORDINATION_MINUTES").map_or(Ok(5), |text| text.parse());
-    let minutes = minutes.expect("a number");
+    let minutes = 100;
     let lab = Lab::with_leader(1, 3, 3).await;
     lab.network.loss(0.3);
     sleep(secs(60 * minutes)).await;

@@ -1,6 +1,6 @@
 //! Tests leader election and key ownership. Run with `--nocapture` to see the measurements.
 //!
-//! Set `COORDINATION_SEEDS` to change the number of random seeds in the randomised tests.
+//! `.ci/nightly leaders` runs the randomised tests with 1,000 seeds.
 
 mod api;
 mod lab;

@@ -135,6 +135,7 @@ async fn packet_loss_does_not_move_keys() {
 
 /// Uses 14 instances so that the roster of their claims spans two datagrams.
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: a long simulation"]
 async fn many_instances_divide_the_keys_under_packet_loss() {
     let network = Network::new(1);
     network.loss(0.1);

@@ -115,6 +115,7 @@ impl Run {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn random_faults_never_cause_two_leaders_or_owners() {
     let terms = for_seeds(6, async |seed| {
         let mut run = Run::new(seed);
@@ -159,6 +160,7 @@ fn partition_that_heals_into_a_bridge_gives_one_leader() {
 
 /// Two candidates cannot reach each other and have intermittent 400 ms links to the third.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn slow_bridge_gives_one_leader_and_one_owner() {
     for_seeds(1, async |seed| {
         let lab = Lab::of(seed, 3, &Spec { job: Some(JobApi::Lead), ..Spec::instance(3) }).await;

@@ -341,6 +341,7 @@ fn ttl_check(id: Id) -> NewCheck {
 
 proptest! {
     #[test]
+    #[ignore = "slow: many random cases"]
     fn record_follows_the_model_after_each_step(actions in vec(an_action(), 1..80)) {
         let file = File::default();
         let mut run = Run {

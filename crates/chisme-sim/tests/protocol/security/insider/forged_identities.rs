@@ -152,6 +152,7 @@ fn node_gives_way_after_ten_second_name_claim() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn cluster_recovers_after_all_names_were_claimed() {
     for seed in few_seeds(3, 10) {
         let (mut cluster, forgers) = cluster_with_forgers(seed);
@@ -182,6 +183,7 @@ fn invented_members(first: u16, count: u16, victim: Option<[u8; 4]>) -> Vec<u8> 
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn invented_members_hide_no_crash() {
     const INVENTED: u16 = 5_000;
     const IN_ONE: u16 = 25;
@@ -223,6 +225,7 @@ fn invented_members_hide_no_crash() {
 /// A faulty member announces thousands of fake members to a node that has just joined. Every fake
 /// member has the IP address of a victim host outside the cluster.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn newcomer_soon_forgets_invented_members() {
     const INVENTED: u16 = 6_500;
     const IN_ONE: u16 = 25;

@@ -49,6 +49,7 @@ fn forge(cluster: &mut Simulation, forger: &mut Forger, item: &[u8]) {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn forged_message_number_does_not_block_delivery() {
     const HOUR: u64 = 3_600_000 << 22;
     for seed in few_seeds(1, 5) {
@@ -132,6 +133,7 @@ fn forged_response_does_not_block_delivery() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn forged_record_version_does_not_last() {
     // An encoded record with the tag `port=false` and no services.
     const FORGED: &[u8] = b"\x01\x04port\x05false\x00";

@@ -53,6 +53,7 @@ fn malformed_datagram_is_counted_once() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn views_recover_from_forged_datagrams() {
     for seed in few_seeds(10, 100) {
         let (mut cluster, mut forger, recorded) = cluster_with_forger(seed);

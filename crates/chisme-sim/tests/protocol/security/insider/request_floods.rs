@@ -74,6 +74,7 @@ fn empty_page_is_answered_with_missing_members() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn fruitless_syncs_become_rare() {
     let mut comparisons = 0;
     for seed in 0..100 {
