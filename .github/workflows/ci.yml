@@ -25,6 +25,7 @@ jobs:
         with:
           persist-credentials: false
       - run: brew install dnsmasq prometheus victoriametrics
+      - run: echo "$(brew --prefix)/sbin" >>"$GITHUB_PATH"
       # The skipped tests need Chromium.
       - run: cargo test --workspace --no-fail-fast -- --include-ignored --skip unix::playground --skip unix::detection
   windows:

@@ -57,6 +57,7 @@ jobs:
           for name in DEB_MAINTAINER IMAGE_REGISTRY IMAGE_NAME IMAGE_USER; do
             [ "${!name}" = true ] || { echo "::error::$name is not set: see .github/RELEASING.md"; exit 1; }
           done
+  # Unlike the nightly job, this one fails if the database is unreachable.
   advisories:
     needs: check
     runs-on: ubuntu-latest

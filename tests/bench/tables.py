@@ -27,7 +27,7 @@ SYSTEMS = {
 
 
 def row(label, cells):
-    """Returns a row that starts with `label`, and whose figures have the label as their prefix."""
+    """Builds a row of one label's figures: `Serf` and `{cpu}` give `| Serf | {Serf cpu} |`."""
     return f"| {label} | " + cells.replace("{", f"{{{label} ") + " |"
 
 
@@ -104,7 +104,10 @@ def main():
     lines = Path(sys.argv[1]).read_text().splitlines()
     figures = dict(line.split(" = ") for line in lines)
     for name in sys.argv[2:]:
-        write_table(name, figures)
+        try:
+            write_table(name, figures)
+        except KeyError as missing:
+            sys.exit(f"cannot write the table {name}: {missing} is unknown. The figures are: {figures}")
 
 
 if __name__ == "__main__":

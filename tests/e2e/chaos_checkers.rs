@@ -5,7 +5,7 @@
 use std::process::Command;
 
 #[test]
-#[ignore = "needs python3"]
+#[ignore = "needs Python 3.10"]
 fn checkers_detect_broken_promises_and_quote_the_guarantees() {
     let output = Command::new("python3")
         .args(["-B", "-m", "unittest"])

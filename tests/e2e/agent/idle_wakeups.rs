@@ -108,7 +108,7 @@ fn idle_agent_wakes_only_for_datagrams_and_probes() {
 }
 
 #[test]
-#[ignore = "needs root, ip and nft"]
+#[ignore = "needs root, ip, nft and bash"]
 fn idle_agent_polls_neither_files_nor_addresses() {
     // Use a separate network namespace, because containers starting and stopping on the real host
     // would legitimately wake the agents.

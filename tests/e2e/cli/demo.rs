@@ -14,6 +14,7 @@ use crate::harness::{Run, secs, until};
 
 /// The demo enforces its own 85 s timeout, so this test only checks the minimum duration.
 #[test]
+#[ignore = "slow: the demo pauses for its readers"]
 fn demo_shows_a_table_and_a_result_for_each_step() {
     let started = Instant::now();
     let output = Run::of(clean(&mut Command::new(CHISME)).arg("demo")).expect_success();

@@ -126,6 +126,7 @@ fn expect_different_cookies_to_fail(loopback: &Loopback) {
 }
 
 #[test]
+#[ignore = "slow: waits for real timeouts"]
 fn node_logs_likely_reason_for_silent_seeds() {
     let loopback = Loopback::new();
     let one = Spec::named("n1").cookie("the first of two secrets").no_seeds();

@@ -13,6 +13,7 @@ pub(super) fn readiness(agent: &Agent) -> (bool, String) {
 }
 
 #[test]
+#[ignore = "slow: waits for real timeouts"]
 fn agent_with_silent_seeds_is_first_unless_it_requires_them() {
     let loopback = Loopback::new();
     let spec = |host| Spec::named(&format!("n{host}")).bind(&loopback.at(host));

@@ -24,7 +24,6 @@ fn web(check: &Value) -> Value {
 }
 
 #[test]
-#[ignore = "needs python3"]
 fn other_agents_follow_ttl_checks_and_maintenance() {
     let loopback = Loopback::new();
     let (_reader, reader) = agent(&loopback, 1, &[]);
@@ -50,7 +49,6 @@ fn other_agents_follow_ttl_checks_and_maintenance() {
 }
 
 #[test]
-#[ignore = "needs python3"]
 fn service_fails_when_its_ttl_runs_out() {
     let fixture = AgentFixture::new();
     let _agent = fixture.start(&[]);
@@ -60,7 +58,6 @@ fn service_fails_when_its_ttl_runs_out() {
 }
 
 #[test]
-#[ignore = "needs python3"]
 fn checks_survive_an_agent_crash() {
     let fixture = AgentFixture::new();
     let mut agent = fixture.start(&[]);
@@ -78,7 +75,6 @@ fn checks_survive_an_agent_crash() {
 }
 
 #[test]
-#[ignore = "needs python3"]
 fn writes_and_scripts_are_refused_where_they_are_not_allowed() {
     let loopback = Loopback::new();
     let (_first, read_only) = agent(&loopback, 1, &[]);
@@ -121,7 +117,6 @@ fn ending_maintenance_does_not_resume_a_paused_service() {
 }
 
 #[test]
-#[ignore = "needs python3"]
 fn existing_checks_are_replaced_only_on_request() {
     let fixture = AgentFixture::new();
     let _agent = fixture.start(&[]);
@@ -135,7 +130,6 @@ fn existing_checks_are_replaced_only_on_request() {
 }
 
 #[test]
-#[ignore = "needs python3"]
 fn deregistering_a_service_removes_its_checks() {
     let fixture = AgentFixture::new();
     let agent = fixture.start(&[]);

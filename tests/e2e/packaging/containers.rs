@@ -158,7 +158,7 @@ fn expect_complete(nodes: &[Node]) {
 }
 
 #[test]
-#[ignore = "needs root, Docker Compose and python3"]
+#[ignore = "needs root, Docker Compose, nsenter and python3"]
 fn containers_form_cluster_and_survive_faults() {
     cpu_lock::acquire();
     let packaging = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging");

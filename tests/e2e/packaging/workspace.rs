@@ -36,7 +36,7 @@ fn no_feature_of_another_default_member_leaks_into_the_agent() {
 
 /// Returns a line for each crate in a build of `packages`, with its enabled features.
 fn crates_with_features(packages: &str) -> BTreeSet<String> {
-    let options = "--edges normal,build --prefix none --format {p}:{f}";
+    let options = "--edges normal,build --prefix none --format {p}:{f},";
     let tree = cargo(&format!("tree {packages} {options}"));
     // `default` only stands for other features, which are listed too. `(*)` marks a repetition.
     tree.lines().map(|line| line.replace("default,", "").replace(" (*)", "")).collect()

@@ -20,7 +20,7 @@ use crate::unix::page::{Playground, STORY, saved, serve};
 const COMPARED: u64 = 60_000_000;
 
 #[test]
-#[ignore = "needs the file that `.ci/nightly playground` builds"]
+#[ignore = "needs Chromium, unshare and the file that `.ci/nightly playground` builds"]
 fn copied_link_repeats_a_partition_in_the_file_and_natively() {
     let file = built_file();
     let mut first = open_offline(&url_of(&file));
@@ -53,7 +53,7 @@ fn copied_link_repeats_a_partition_in_the_file_and_natively() {
 }
 
 #[test]
-#[ignore = "needs the file that `.ci/nightly playground` builds"]
+#[ignore = "needs Chromium, unshare and the file that `.ci/nightly playground` builds"]
 fn all_playable_scenarios_match_the_native_build() {
     let file = built_file();
     let mut playground = open_offline(&url_of(&file));
@@ -83,7 +83,7 @@ fn all_playable_scenarios_match_the_native_build() {
 }
 
 #[test]
-#[ignore = "needs the file that `.ci/nightly playground` builds"]
+#[ignore = "needs Chromium, unshare and the file that `.ci/nightly playground` builds"]
 fn page_reports_a_damaged_module_and_a_panic() {
     let file = built_file();
     let html = fs::read_to_string(file).expect("read the file");

@@ -73,7 +73,7 @@ impl LocalHealth {
 
     /// Records the arrival of a valid datagram.
     pub(crate) fn note_datagram(&mut self, from: NameHash, now: Instant) {
-        // The wait for the very first datagram is no outage, since nobody has been sending.
+        // Silence before the first datagram is not an outage, because no peer was sending yet.
         if self.last_sender.is_some() && self.is_deaf(now) {
             self.hears_since = Some(self.run_time(now));
         }

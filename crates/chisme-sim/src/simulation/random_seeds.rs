@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 /// The environment variable that overrides the seeds of all tests.
 const VARIABLE: &str = "CHISME_SIM_SEED";
 
-/// Returns the seeds from 0 to `count`, or those in the environment variable `CHISME_SIM_SEED`: one
+/// Returns the first `count` seeds, or those in the environment variable `CHISME_SIM_SEED`: one
 /// seed such as `7`, or an inclusive range such as `1..100`.
 ///
 /// # Panics
@@ -15,26 +15,22 @@ pub fn seeds(count: u64) -> impl Iterator<Item = u64> {
     chosen(0..count)
 }
 
-/// Returns the seeds from 0 to `few`, or to `all` if the environment variable `CHISME_SIM_ALL` is
-/// `1`. For tests that would take long with all seeds.
+/// Like [`seeds`], with a count of `few`, or of `all` if the environment variable `CHISME_SIM_ALL`
+/// is `1`. For tests that would take long with all seeds.
 pub fn few_seeds(few: u64, all: u64) -> impl Iterator<Item = u64> {
     let runs_all = env::var_os("CHISME_SIM_ALL").is_some_and(|value| value == "1");
     seeds(if runs_all { all } else { few })
 }
 
 /// Returns `seeds`, or the seeds in `CHISME_SIM_SEED` if that variable is set.
-pub(crate) fn chosen(seeds: impl IntoIterator<Item = u64>) -> impl Iterator<Item = u64> {
-    let only = match env::var(VARIABLE) {
-        Ok(text) => match parse_range(&text) {
-            Some(range) => Some(range),
-            None => {
-                panic!("{VARIABLE}={text:?}: expected a seed such as 7, or a range such as 1..100")
-            }
-        },
-        Err(_) => None,
-    };
-    let all = if only.is_some() { None } else { Some(seeds) };
-    only.into_iter().flatten().chain(all.into_iter().flatten())
+pub(crate) fn chosen<'a>(
+    seeds: impl IntoIterator<Item = u64> + 'a,
+) -> Box<dyn Iterator<Item = u64> + 'a> {
+    let Ok(text) = env::var(VARIABLE) else { return Box::new(seeds.into_iter()) };
+    match parse_range(&text) {
+        Some(range) => Box::new(range),
+        None => panic!("{VARIABLE}={text:?}: expected a seed such as 7, or a range such as 1..100"),
+    }
 }
 
 /// Parses `7` or `1..100`. Rejects an empty range, with which a test would pass without running.

@@ -33,7 +33,8 @@ async fn probe(from: IpAddr, mut member: SocketAddr) -> io::Result<bool> {
     Ok(errors.next_sender()? == Some(member.ip()))
 }
 
-/// The case of a router that answers for a dead host is covered by `tests/e2e/networks/firewalls.rs`.
+/// The case of a router that answers for a dead host is covered by
+/// `tests/e2e/networks/firewalls.rs`.
 #[cfg(test)]
 #[cfg(target_os = "linux")]
 mod linux {

@@ -291,6 +291,7 @@ fn damage(file: &[u8], text: &str) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow: many damaged inputs"]
 fn corrupt_byte_loses_at_most_one_entry_and_fails_closed() {
     let host = Host::with_everything();
     let file = host.file();

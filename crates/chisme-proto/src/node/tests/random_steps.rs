@@ -43,6 +43,7 @@ proptest! {
 
     /// The harness also compares the member table with foca's after each input.
     #[test]
+    #[ignore = "slow: many random cases"]
     fn cluster_converges_after_random_steps(steps in proptest::collection::vec(step(), 1..24)) {
         let mut net = Network::joined(3);
         net.seeds = Some((1..=3).map(contact).collect());

@@ -63,6 +63,7 @@ fn reader_catches_up_after_a_freeze_of_just_under_60_s() {
 
 /// 120 messages of 8,500 bytes fill 98 % of the log, including its overhead for each message.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn isolated_reader_catches_up_on_almost_1_mib_after_just_under_60_s() {
     for seed in few_seeds(1, 3) {
         let mut cluster = settled(3, seed);

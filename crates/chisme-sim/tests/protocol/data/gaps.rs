@@ -173,6 +173,7 @@ fn missed_is_not_reported_long_after_the_faults() {
 /// One node is frozen while all the others restart. The sender's clock is set back, so its new
 /// session ID is lower than its old one. Only the frozen node remembers the old session.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn message_from_unknown_old_session_is_not_delivered_out_of_order() {
     for seed in few_seeds(10, 40) {
         let mut cluster = settled(5, seed);

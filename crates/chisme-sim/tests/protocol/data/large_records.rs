@@ -231,6 +231,7 @@ fn refused_records_cause_little_traffic() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn record_larger_than_the_memory_limit_stays_unknown() {
     let mut cluster = Simulation::new(1);
     cluster.setup("n0").config.max_record_memory = 10_000;

@@ -148,6 +148,7 @@ fn settled_claims(cluster: &Simulation, label: &str) -> Option<(Vec<ClaimId>, Cl
 
 /// Every owner must know all other owners' claims, which ensures that no key has two owners.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn key_owners_know_all_claims_despite_freezes() {
     let builder = Simulation::builder().service(Service::new("carts", 80));
     builder.latency(millis(1), millis(300)).duplicate(0.2).check(few_seeds(3, 50), |cluster| {

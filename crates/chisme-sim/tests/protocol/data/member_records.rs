@@ -253,6 +253,7 @@ fn missed_accompanies_an_up_event_delayed_by_the_record() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn departed_member_keeps_its_record_for_the_retention_time() {
     const DEFAULT_RETENTION: Duration = secs(3_600);
     let builder = Simulation::builder().nodes(4).rng_seed(1).service(Service::new("web", 80));
@@ -345,6 +346,7 @@ fn apply(change: &Change, record: &mut Record) {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn replaying_changes_reconstructs_the_current_record() {
     for seed in seeds(5) {
         let mut cluster = cluster_with_records(6, seed);

@@ -100,6 +100,7 @@ fn heavy_loss_leaves_no_silent_gap() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn member_that_was_cut_off_catches_up() {
     for seed in few_seeds(1, 3) {
         let mut cluster = settled(8, seed);
@@ -163,6 +164,7 @@ fn last_message_from_a_crashed_sender_is_not_lost() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn new_node_gets_no_old_messages() {
     for seed in few_seeds(3, 20) {
         let mut cluster = settled(8, seed);

@@ -195,6 +195,7 @@ fn longest_name_leaves_room_for_fragments() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn merge_exchanges_records_changed_during_partition() {
     for seed in seeds(3) {
         let mut cluster = Simulation::builder().nodes(10).rng_seed(seed).formed();

@@ -85,6 +85,7 @@ fn deaf_pair_harms_no_other_member() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn sync_reports_a_missed_down() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(16, seed);

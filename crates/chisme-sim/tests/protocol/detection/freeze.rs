@@ -33,6 +33,7 @@ fn three_second_freeze_causes_no_down() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn process_may_freeze_for_ten_seconds() {
     for seed in few_seeds(8, 40) {
         let mut cluster = formed(16, seed);
@@ -116,6 +117,7 @@ fn member_reached_through_relays_may_freeze_for_2300_ms() {
 /// including the paused n11. Host probes are disabled, so n11 stays up only if its peers wait long
 /// enough when they verify those updates.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn pause_while_a_partition_heals_causes_no_down() {
     for seed in few_seeds(4, 20) {
         let mut cluster = Simulation::builder()
@@ -194,6 +196,7 @@ fn long_freeze_affects_only_the_frozen_node() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn thawed_node_declares_no_peers_down() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(16, seed);

@@ -53,6 +53,7 @@ fn killing_a_quarter_of_the_nodes_is_detected_within_500_ms() {
 /// A crash is broadcast only briefly. A member that was isolated at the time catches up through
 /// anti-entropy.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn member_that_missed_a_crash_learns_of_it_soon() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(32, seed);

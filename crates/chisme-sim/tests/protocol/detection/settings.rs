@@ -169,6 +169,7 @@ fn short_pause_counts_as_a_freeze_only_for_a_fast_detector() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn distant_member_returns_after_a_partition() {
     for (round_trip, down_after) in [(600, secs(4)), (950, secs(4)), (1_500, secs(16))] {
         for seed in few_seeds(2, 10) {

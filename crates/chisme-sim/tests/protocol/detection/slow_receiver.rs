@@ -71,7 +71,8 @@ fn slow_readers_wait_longer_before_down() {
         downs += run(&scenario, &BTreeMap::new(), seed).figures.downs;
     }
     // The limit is empirical: 20 runs produced seven down reports in total.
-    assert!(downs <= 8, "{downs} downs");
+    let batches = seeds(20).count().div_ceil(20) as u64;
+    assert!(downs <= 8 * batches, "{downs} downs");
 }
 
 // If all 300 nodes probed every suspect, the traffic would overwhelm the slow nodes.

@@ -24,6 +24,7 @@ fn few_nodes_join_through_one_seed() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn cluster_of_32_forms_within_five_seconds() {
     for seed in few_seeds(4, 20) {
         let mut cluster = Simulation::of(32, seed);

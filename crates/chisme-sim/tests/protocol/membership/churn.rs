@@ -36,6 +36,7 @@ fn bytes_sent(cluster: &Simulation, labels: &[String]) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn simultaneous_start_keeps_member_limit() {
     for seed in seeds(1) {
         let mut cluster = Simulation::new(seed);

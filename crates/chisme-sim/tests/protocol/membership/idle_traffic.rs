@@ -76,6 +76,7 @@ fn idle_traffic_within_300_bytes_per_second() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn crash_among_128_nodes_costs_at_most_1000_datagrams() {
     let mut cluster = Simulation::builder().nodes(128).rng_seed(1).acquainted();
     cluster.run_for(secs(10));

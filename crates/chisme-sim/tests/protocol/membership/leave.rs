@@ -56,6 +56,7 @@ fn expect_24_left(cluster: &mut Simulation, since: Instant) {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn nodes_leaving_in_turn_are_all_left() {
     for seed in few_seeds(2, 10) {
         let mut cluster = formed(32, seed);
@@ -137,6 +138,7 @@ fn left_member_stays_left_after_partition_heals() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn leave_during_a_partition_reaches_the_other_side_after_it_heals() {
     // The short partitions end while the members are being declared down.
     let lengths = [millis(3_500), secs(4), secs(5), secs(30), secs(600)];

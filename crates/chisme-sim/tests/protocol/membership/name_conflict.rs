@@ -102,6 +102,7 @@ fn newcomer_gets_name_after_holder_crashes() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn lower_session_yields_its_name_when_clusters_merge() {
     for seed in few_seeds(4, 20) {
         let mut cluster = Simulation::new(seed);

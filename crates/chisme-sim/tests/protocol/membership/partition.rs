@@ -260,6 +260,7 @@ fn two_second_delay_declares_nobody_down() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn indirect_probes_bridge_a_one_way_cut() {
     for seed in few_seeds(2, 10) {
         let mut cluster = formed(8, seed);

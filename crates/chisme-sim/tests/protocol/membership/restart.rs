@@ -37,6 +37,7 @@ fn is_current_session_known(cluster: &Simulation, restarted: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn restart_at_same_address_replaces_old_session() {
     for seed in few_seeds(6, 30) {
         let mut cluster = formed(16, seed);
@@ -51,6 +52,7 @@ fn restart_at_same_address_replaces_old_session() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn restart_at_new_address_replaces_old_session() {
     for seed in few_seeds(6, 30) {
         let mut cluster = formed(16, seed);

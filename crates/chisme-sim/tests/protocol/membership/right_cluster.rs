@@ -189,6 +189,7 @@ fn nodes_that_start_together_do_not_wait_if_all_seeds_answer() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn nodes_keep_resolving_quickly_while_no_seed_is_a_member() {
     for seed in seeds(10) {
         let mut cluster = Simulation::builder().nodes(3).rng_seed(seed).formed();

@@ -42,6 +42,7 @@ fn stale_datagrams_revive_nobody_after_silence() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn stale_datagrams_revive_nobody_after_merge() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(seed);
@@ -62,6 +63,7 @@ fn stale_datagrams_revive_nobody_after_merge() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn stale_broadcast_revives_nobody() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(seed);

@@ -97,6 +97,7 @@ fn extended_datagram_is_dropped() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn garbage_flood_changes_no_view() {
     for seed in seeds(3) {
         let mut cluster = formed(seed);

@@ -53,6 +53,7 @@ fn keys_move_in_time() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: a long simulation"]
 async fn drain_hands_keys_over_at_once_even_with_a_long_lease() {
     let lab = settled(1, 3, Quorum::new(3).lease(secs(60))).await;
     let drained = lab.owners_on(lab.owners_of(0)[0]);

@@ -30,6 +30,7 @@ fn cluster_with_forgers(seed: u64) -> (Simulation, BTreeMap<String, Forger>) {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn forged_sequence_number_isolates_nobody() {
     for (seed, ahead) in seeds(5).flat_map(|seed| [1 << 62, 5_000].map(|ahead| (seed, ahead))) {
         let (mut cluster, mut forgers) = cluster_with_forgers(seed);

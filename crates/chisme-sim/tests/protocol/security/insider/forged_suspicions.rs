@@ -103,6 +103,7 @@ fn announced_down_is_verified_first() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn sync_corrects_a_single_false_down() {
     for seed in few_seeds(2, 10) {
         let mut cluster = Simulation::new(seed);
