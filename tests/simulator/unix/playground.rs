@@ -289,11 +289,11 @@ fn playground_compares_detectors_and_saves_what_happened() {
         all.step();
     }
     all.press("down after 500 ms");
-    all.page.expect("All others know that n3 is down");
+    all.page.expect("All others consider n3");
     all.press("down after 30 s");
     all.page.expect("What happens: down after 30 s");
     let story = all.page.eval(STORY);
-    assert!(!story.as_str().expect("a string").contains("All others know"), "{story}");
+    assert!(!story.as_str().expect("a string").contains("consider n3"), "{story}");
     all.press("Save as scenario");
     let scenario = saved(&files.path().join("playground.toml"));
     let variant =
