@@ -55,6 +55,9 @@ pub(crate) enum ClientError {
     /// The request itself is invalid.
     #[error("{0}")]
     Invalid(String),
+    /// The connection broke before the response arrived, usually because the agent has stopped.
+    #[error("the agent has closed the connection: {0}")]
+    Disconnected(hyper::Error),
     /// The response was malformed or truncated.
     #[error("invalid response from the agent: {0}")]
     BadResponse(String),
@@ -156,7 +159,10 @@ impl Client {
 
 impl From<hyper::Error> for ClientError {
     fn from(error: hyper::Error) -> Self {
-        Self::BadResponse(error.to_string())
+        if error.is_parse() {
+            return Self::BadResponse(error.to_string());
+        }
+        Self::Disconnected(error)
     }
 }
 
@@ -288,7 +294,7 @@ mod tests {
 
     #[tokio::test]
     async fn missing_agent_error_names_socket() {
-        let dir = tempfile::tempdir().expect("create a temporary directory");
+        let dir = tempfile::tempdir_in("/tmp").expect("create a temporary directory");
         let socket = dir.path().join("none.sock");
         let error =
             Client::open(&socket).nodes().await.expect_err("no agent is running").to_string();
@@ -297,7 +303,7 @@ mod tests {
 
     #[tokio::test]
     async fn rejection_preserves_the_error_message() {
-        let dir = tempfile::tempdir().expect("create a temporary directory");
+        let dir = tempfile::tempdir_in("/tmp").expect("create a temporary directory");
         let answer =
             &["HTTP/1.1 503 Busy\r\ncontent-length: 20\r\n\r\n", "{\"error\":\"too many\"}"];
         let error = fake_agent(dir.path(), answer).nodes().await.expect_err("refused");
@@ -306,7 +312,7 @@ mod tests {
 
     #[tokio::test]
     async fn truncated_answer_is_an_error() {
-        let dir = tempfile::tempdir().expect("create a temporary directory");
+        let dir = tempfile::tempdir_in("/tmp").expect("create a temporary directory");
         let answer = &["HTTP/1.1 200 OK\r\ncontent-length: 20\r\n\r\n", "[\"n2@a\""];
         let error = fake_agent(dir.path(), answer).nodes().await.expect_err("cut short");
         assert!(matches!(error, ClientError::BadResponse(_)), "{error}");
@@ -314,7 +320,7 @@ mod tests {
 
     #[tokio::test]
     async fn events_are_reassembled_from_fragments() {
-        let dir = tempfile::tempdir().expect("create a temporary directory");
+        let dir = tempfile::tempdir_in("/tmp").expect("create a temporary directory");
         let answer = &[
             "HTTP/1.1 200 OK\r\n\r\nid: 5-1\nevent: up\ndata: {\"t\":1,\"node\":\"n1@a\",\"event\":\"up\",\"pe",
             "er\":\"n2@a\",\"n\":2}\n\n:\n\ndata: {\"t\":2,\"node\":\"n1@a\",\"event\":\"down\",\"peer\":\"n2@a\",\"n\":1}",

@@ -50,9 +50,11 @@ async fn follow(agent: &Client, args: &SubscribeArgs) -> anyhow::Result<ExitCode
         messages = loop {
             match agent.messages(&args.topic, messages.last_id.clone()).await {
                 Ok(messages) => break messages,
-                Err(ClientError::NoAgent { .. } | ClientError::BadResponse(_)) => {
-                    sleep(RECONNECT_INTERVAL).await
-                }
+                Err(
+                    ClientError::NoAgent { .. }
+                    | ClientError::Disconnected(_)
+                    | ClientError::BadResponse(_),
+                ) => sleep(RECONNECT_INTERVAL).await,
                 Err(error) => return Err(error.into()),
             }
         };

@@ -83,7 +83,9 @@ async fn follow(agent: &Client, name: &str, json: bool) -> anyhow::Result<()> {
     while next_events(&mut events, MAX_WAIT_TIMEOUT).await?.is_some() {
         let mut instances = loop {
             match agent.instances(name).await {
-                Err(ClientError::NoAgent { .. }) => bail!(AGENT_STOPPED),
+                Err(ClientError::NoAgent { .. } | ClientError::Disconnected(_)) => {
+                    bail!(AGENT_STOPPED)
+                }
                 // Retry until the agent has learned the cluster's services.
                 Err(ClientError::Refused(_)) => tokio::time::sleep(RETRY_INTERVAL).await,
                 instances => break instances?,

@@ -118,7 +118,7 @@ async fn show(agent: &Client) -> anyhow::Result<ExitCode> {
         }
         latest.truncate(MAX_EVENTS);
         let frame = match fetch(agent).await {
-            Err(ClientError::NoAgent { .. }) => bail!(AGENT_STOPPED),
+            Err(ClientError::NoAgent { .. } | ClientError::Disconnected(_)) => bail!(AGENT_STOPPED),
             frame => frame?,
         };
         let height = match tcgetwinsize(std::io::stdout()) {
