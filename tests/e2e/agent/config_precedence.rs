@@ -2,11 +2,9 @@
 
 use std::process::Command;
 
-use tempfile::TempDir;
-
 use crate::harness::cli::CHISME;
 use crate::harness::run::clean;
-use crate::harness::{Agent, Loopback, Run, Spec, write_private as write};
+use crate::harness::{Agent, Loopback, Run, Spec, temp_dir, write_private as write};
 
 fn name(agent: &Agent) -> String {
     agent.status()["name"].as_str().expect("a name").to_owned()
@@ -15,7 +13,7 @@ fn name(agent: &Agent) -> String {
 #[test]
 fn flag_overrides_environment_and_file() {
     let loopback = Loopback::new();
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let path = dir.path().join("chisme.toml");
     let at = loopback.at(1);
     let keys = format!(
@@ -65,7 +63,7 @@ fn empty_variable_counts_as_unset() {
 /// `chisme check` shows whether each value came from the file, the environment or a flag.
 #[test]
 fn check_shows_settings_with_their_origins() {
-    let dir = tempfile::tempdir().expect("create a temp dir");
+    let dir = temp_dir();
     let config = dir.path().join("agent.toml");
     std::fs::write(&config, "cluster = 'red'\nmax_members = 7\n").expect("write the file");
     let mut check = Command::new(CHISME);

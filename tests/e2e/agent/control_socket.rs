@@ -5,9 +5,7 @@ use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
-use tempfile::TempDir;
-
-use crate::harness::{Loopback, Spec, chisme, until};
+use crate::harness::{Loopback, Spec, chisme, temp_dir, until};
 
 fn socket_in(dir: &Path) -> PathBuf {
     let entries = std::fs::read_dir(dir).expect("the runtime directory");
@@ -18,7 +16,7 @@ fn socket_in(dir: &Path) -> PathBuf {
 
 #[test]
 fn misbehaving_client_does_not_affect_others() {
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let loopback = Loopback::new();
     let agent = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(dir.path());
     let mut agent = agent.start_ready();
@@ -47,7 +45,7 @@ fn misbehaving_client_does_not_affect_others() {
 
 #[test]
 fn client_that_never_reads_blocks_nothing() {
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let loopback = Loopback::new();
     let agent = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(dir.path());
     let agent = agent.start_ready();
@@ -72,7 +70,7 @@ fn client_that_never_reads_blocks_nothing() {
 
 #[test]
 fn agent_replaces_stale_socket_after_a_crash() {
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let loopback = Loopback::new();
     let spec = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(dir.path());
     let mut agent = spec.start_ready();
@@ -89,7 +87,7 @@ fn agent_replaces_stale_socket_after_a_crash() {
 
 #[test]
 fn second_agent_with_same_name_is_rejected() {
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let loopback = Loopback::new();
     let spec = Spec::named("n1").no_seeds().runtime_dir(dir.path());
     let mut first = spec.clone().bind(&loopback.at(1)).start_ready();

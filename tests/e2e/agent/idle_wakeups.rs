@@ -8,10 +8,9 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use rustix::process::Pid;
-use tempfile::TempDir;
 
 use crate::harness::cli::chisme_json;
-use crate::harness::{Agent, Loopback, Net, Spec, chisme, secs, until};
+use crate::harness::{Agent, Loopback, Net, Spec, chisme, secs, temp_dir, until};
 
 /// The duration of one measurement, which spans several probe periods.
 const OBSERVATION: Duration = secs(6);
@@ -87,7 +86,7 @@ fn protocol_events(agent: &Agent) -> u64 {
 #[test]
 #[ignore = "slow: waits for real timeouts"]
 fn idle_agent_wakes_only_for_datagrams_and_probes() {
-    let (loopback, dir) = (Loopback::new(), TempDir::new().expect("a directory"));
+    let (loopback, dir) = (Loopback::new(), temp_dir());
     let agents = [1, 2].map(|host| {
         let spec = Spec::named(&format!("n{host}")).bind(&loopback.at(host));
         let spec = spec.args(&["--http", "127.0.0.1:0", "--dns", "127.0.0.1:0"]);
@@ -135,7 +134,7 @@ fn idle_agent_polls_neither_files_nor_addresses() {
 #[test]
 #[ignore = "slow: waits for real timeouts"]
 fn idle_agent_detects_runtime_directory_changes() {
-    let (loopback, dir) = (Loopback::with_own_addresses(), TempDir::new().expect("a directory"));
+    let (loopback, dir) = (Loopback::with_own_addresses(), temp_dir());
     let run = dir.path().join("run");
     let first = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(&run).start_ready();
     until("the agent sleeps", || main_thread_sleeps(first.pid()));

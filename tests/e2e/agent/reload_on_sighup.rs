@@ -6,16 +6,15 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use crate::harness::pair::Pair;
 use crate::harness::wait::until_some;
-use crate::harness::{Loopback, Spec, chisme, until, write_private as write};
+use crate::harness::{Loopback, Spec, chisme, temp_dir, until, write_private as write};
 
 #[test]
 fn sighup_reloads_seeds() {
     let loopback = Loopback::new();
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let path = dir.path().join("chisme.toml");
     write(&path, &format!("bind = ['{}']\nconnect = ['none']\n", loopback.at(1)));
     let one =
@@ -34,7 +33,7 @@ fn sighup_reloads_seeds() {
 #[test]
 fn sighup_changes_cookie_without_losing_members() {
     let loopback = Loopback::new();
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let path = dir.path().join("cookie");
     write(&path, "the cookie of yesterday");
     let start = |host: u8| {
@@ -64,7 +63,7 @@ fn sighup_changes_cookie_without_losing_members() {
 #[test]
 fn sighup_rejects_a_truncated_file() {
     let loopback = Loopback::new();
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let path = dir.path().join("chisme.toml");
     let lines = [
         format!("bind = '{}'\n", loopback.at(1)),
@@ -99,7 +98,7 @@ fn sighup_rejects_a_truncated_file() {
 #[test]
 fn sighup_waits_until_the_file_is_written() {
     let loopback = Loopback::new();
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let path = dir.path().join("chisme.toml");
     let first = format!("bind = '{}'\nconnect = 'none'\ntags = {{ zone = 'a' }}\n", loopback.at(1));
     let second = first.replace("'a'", "'b'");
@@ -133,7 +132,7 @@ fn sighup_waits_until_the_file_is_written() {
 #[test]
 fn sighup_does_not_undo_a_key_rotation() {
     let loopback = Loopback::new();
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let (path, further) = (dir.path().join("chisme.toml"), dir.path().join("further"));
     write(&further, "a cookie of another time");
     let lines = format!("bind = '{}'\nconnect = 'none'\n", loopback.at(1));
@@ -161,7 +160,7 @@ fn sighup_does_not_undo_a_key_rotation() {
 
 #[test]
 fn sighup_applies_only_changed_entries() {
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let path = dir.path().join("chisme.toml");
     let write = |text: &str| {
         fs::write(&path, text).expect("write the file");

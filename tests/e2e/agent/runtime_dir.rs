@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::idle_wakeups::main_thread_sleeps;
 use crate::harness::cli::CHISME;
 use crate::harness::run::clean;
-use crate::harness::{Agent, Program, Run, Spec, until};
+use crate::harness::{Agent, Program, Run, Spec, temp_dir, until};
 
 const NOBODY: u32 = 65_534;
 
@@ -20,7 +20,7 @@ struct Directories(TempDir);
 
 impl Directories {
     fn new() -> Self {
-        let host = Self(TempDir::new().expect("a directory"));
+        let host = Self(temp_dir());
         for (dir, mode) in [("tmp", 0o1777), ("run", 0o755)] {
             fs::create_dir(host.path(dir)).expect("create the directory");
             fs::set_permissions(host.path(dir), Permissions::from_mode(mode))

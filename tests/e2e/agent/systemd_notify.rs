@@ -5,12 +5,12 @@ use std::os::unix::net::UnixDatagram;
 use rustix::process::Signal;
 
 use crate::harness::wait::DEADLINE;
-use crate::harness::{Loopback, Spec, until};
+use crate::harness::{Loopback, Spec, temp_dir, until};
 
 #[test]
 fn agent_notifies_systemd_of_its_state() {
     let loopback = Loopback::new();
-    let dir = tempfile::tempdir().expect("create a temp dir");
+    let dir = temp_dir();
     let path = dir.path().join("notify");
     let socket = UnixDatagram::bind(&path).expect("bind the socket");
     socket.set_read_timeout(Some(DEADLINE)).expect("set the timeout");

@@ -4,12 +4,10 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use tempfile::TempDir;
-
 use crate::harness::cli::CHISME;
 use crate::harness::run::clean;
 use crate::harness::wait::until_some;
-use crate::harness::{Loopback, Spec};
+use crate::harness::{Loopback, Spec, temp_dir};
 
 fn command(runtime_dir: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(CHISME);
@@ -30,7 +28,7 @@ fn end(mut child: Child) -> Option<i32> {
 
 #[test]
 fn closed_stderr_keeps_exit_status() {
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     for (arguments, status) in [(&["nodes"][..], 1), (&["ping", "no name"], 2)] {
         let child = command(dir.path(), arguments).stderr(broken_pipe()).spawn().expect("spawn");
         assert_eq!(end(child), Some(status), "{arguments:?}");
@@ -39,7 +37,7 @@ fn closed_stderr_keeps_exit_status() {
 
 #[test]
 fn follower_ends_when_reader_closes_pipe() {
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let loopback = Loopback::new();
     let agent = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(dir.path());
     let _agent = agent.start_ready();
@@ -57,7 +55,7 @@ fn follower_ends_when_reader_closes_pipe() {
 
 #[test]
 fn follower_ends_when_agent_stops() {
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let loopback = Loopback::new();
     let agent = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(dir.path());
     let mut agent = agent.start_ready();
@@ -82,7 +80,7 @@ fn follower_ends_when_agent_stops() {
 
 #[test]
 fn demo_ends_quietly_if_stdout_closes() {
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let mut demo = command(dir.path(), &["demo"]);
     demo.env("TMPDIR", dir.path()).stdout(broken_pipe()).stderr(Stdio::piped());
     let mut demo = demo.spawn().expect("spawn");
@@ -98,14 +96,12 @@ fn demo_ends_quietly_if_stdout_closes() {
 mod linux {
     use std::process::Stdio;
 
-    use tempfile::TempDir;
-
     use super::command;
-    use crate::harness::Run;
+    use crate::harness::{Run, temp_dir};
 
     #[test]
     fn failed_write_to_stdout_is_an_error() {
-        let dir = TempDir::new().expect("a directory");
+        let dir = temp_dir();
         let full = std::fs::File::options().write(true).open("/dev/full").expect("Linux has it");
         let mut shell = command(dir.path(), &["completions", "bash"]);
         let child = shell.stdout(full).stderr(Stdio::piped()).spawn().expect("spawn");

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use crate::harness::cli::CHISME;
 use crate::harness::run::clean;
 use crate::harness::wait::until_some;
-use crate::harness::{Run, secs, until};
+use crate::harness::{Run, secs, temp_dir, until};
 
 /// The demo enforces its own 85 s timeout, so this test only checks the minimum duration.
 #[test]
@@ -57,7 +57,7 @@ struct Running {
 impl Running {
     /// Starts a demo and reads its output until all agents are ready.
     fn start() -> Self {
-        let dir = TempDir::with_prefix("chisme").expect("a directory");
+        let dir = temp_dir();
         let mut command = Command::new(CHISME);
         clean(&mut command).arg("demo").env("TMPDIR", dir.path());
         command.stdin(Stdio::null()).stdout(Stdio::piped());

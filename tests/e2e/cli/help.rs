@@ -1,12 +1,10 @@
 //! Each command has a help text and a manual page.
 
-use tempfile::TempDir;
-
-use crate::harness::chisme;
+use crate::harness::{chisme, temp_dir};
 
 #[test]
 fn every_command_has_help() {
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let help = chisme(dir.path(), &["--help"]).expect_success();
     for command in [
         "agent", "connect", "nodes", "members", "events", "ping", "leave", "status", "cookie",
@@ -24,7 +22,7 @@ fn every_command_has_help() {
 
 #[test]
 fn each_command_has_manual_page() {
-    let dir = tempfile::tempdir().expect("create a temp dir");
+    let dir = temp_dir();
     let target = dir.path().join("man1");
     chisme(dir.path(), &["man", target.to_str().expect("valid UTF-8")]).expect_success();
     for page in ["chisme.1", "chisme-agent.1", "chisme-services-register.1"] {

@@ -1,11 +1,9 @@
 //! Commands that inspect a cluster: `members`, `ping`, `events`, `status`, `wait` and `watch`.
 
-use tempfile::TempDir;
-
 use crate::harness::cli::{CHISME, Follower, chisme_json};
 use crate::harness::http::agent;
 use crate::harness::terminal::Terminal;
-use crate::harness::{Loopback, Spec, chisme, until};
+use crate::harness::{Loopback, Spec, chisme, temp_dir, until};
 
 #[test]
 fn members_and_ping_show_peer() {
@@ -29,7 +27,7 @@ fn members_and_ping_show_peer() {
 #[test]
 fn events_command_follows_agent() {
     let loopback = Loopback::new();
-    let dir = TempDir::new().expect("a runtime directory");
+    let dir = temp_dir();
     let one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(dir.path());
     let one = one.start_ready();
     assert_eq!(chisme_json(dir.path(), &["status", "--json"])["name"], one.name.as_str());

@@ -10,8 +10,9 @@ use tempfile::TempDir;
 
 use crate::harness::cli::{self, chisme_json};
 use crate::harness::http::agent;
+use crate::harness::system::find_program;
 use crate::harness::wait::until_some;
-use crate::harness::{Agent, Loopback, Program, until};
+use crate::harness::{Agent, Loopback, Program, temp_dir, until};
 
 /// The program that the leader runs. Its arguments are a directory, the node's index, and a Python
 /// statement for its forked child to execute.
@@ -52,8 +53,9 @@ struct Election {
 
 impl Election {
     fn start(in_child: &str) -> Self {
+        find_program(&["python3"]);
         let loopback = Loopback::new();
-        let dir = TempDir::new().expect("create a temp dir");
+        let dir = temp_dir();
         let agents: Vec<Agent> = (1..=3).map(|number| agent(&loopback, number, &[]).0).collect();
         let mut commands = Vec::new();
         for (index, agent) in agents.iter().enumerate() {
@@ -192,7 +194,7 @@ fn terms_after(seen: usize, dir: &TempDir) -> Vec<u64> {
 fn program_of_a_hung_command_stops_and_later_gets_a_higher_term() {
     let loopback = Loopback::new();
     let (agent, _) = agent(&loopback, 1, &[]);
-    let dir = TempDir::new().expect("create a temp dir");
+    let dir = temp_dir();
     let script = "echo $$ >pid; exec sleep 600";
     let command = single_candidate(&agent, &dir, &[], script);
     until("the program runs, and its term is shown", || {
@@ -217,7 +219,7 @@ fn program_of_a_hung_command_stops_and_later_gets_a_higher_term() {
 fn leader_resigns_when_a_check_that_has_passed_fails() {
     let loopback = Loopback::new();
     let (agent, _) = agent(&loopback, 1, &[]);
-    let dir = TempDir::new().expect("create a temp dir");
+    let dir = temp_dir();
     let healthy = dir.path().join("healthy");
     let check = format!("exec:test -e {}", healthy.display());
     let flags = [&["--service", "db:5432", "--check", &check], FREQUENT_CHECK].concat();
@@ -240,7 +242,7 @@ fn leader_resigns_when_a_check_that_has_passed_fails() {
 fn check_that_fails_during_a_graceful_stop_does_not_cut_it_short() {
     let loopback = Loopback::new();
     let (agent, _) = agent(&loopback, 1, &[]);
-    let dir = TempDir::new().expect("create a temp dir");
+    let dir = temp_dir();
     let check = format!("exec:test ! -e {}/stopping", dir.path().display());
     let flags =
         [&["--service", "db:5432", "--check", &check, "--drain", "0s"], FREQUENT_CHECK].concat();

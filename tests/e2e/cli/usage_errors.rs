@@ -5,10 +5,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use tempfile::TempDir;
-
 use crate::harness::loopback::INTERFACE;
-use crate::harness::{Loopback, Spec, chisme};
+use crate::harness::{Loopback, Spec, chisme, temp_dir};
 
 fn bare(arguments: &[&str]) -> Spec {
     Spec::plain("nobody").args(arguments)
@@ -21,7 +19,7 @@ fn with_cookie(arguments: &[&str]) -> Spec {
 #[test]
 fn unknown_flags_and_commands_are_rejected() {
     with_cookie(&["--sname", "n1", "--frobnicate"]).run().expect_refused(&["--frobnicate"]);
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     chisme(dir.path(), &["frobnicate"]).expect_refused(&["frobnicate"]);
 }
 
@@ -30,7 +28,7 @@ fn unknown_flags_and_commands_are_rejected() {
 fn syntax_from_similar_tools_gets_a_hint() {
     with_cookie(&["-sname", "n1"]).run().expect_refused(&["write --sname"]);
     with_cookie(&["--sname", "n1", "-setcookie", "x"]).run().expect_refused(&["write --cookie"]);
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     chisme(dir.path(), &["join", "10.0.0.7"]).expect_refused(&["chisme connect PEER"]);
     let all = chisme(dir.path(), &["help"]).expect_success();
     assert_eq!(all, chisme(dir.path(), &["--help"]).expect_success());
@@ -40,7 +38,7 @@ fn syntax_from_similar_tools_gets_a_hint() {
 
 #[test]
 fn error_about_a_number_says_what_is_expected() {
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let wait = chisme(dir.path(), &["wait", "--members", "two"]);
     wait.expect_refused(&["--members: \"two\": expected a whole number"]);
 }
@@ -87,7 +85,7 @@ fn invalid_seeds_and_addresses_are_rejected() {
 
 #[test]
 fn check_refuses_what_the_agent_refuses() {
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     for (more, quotes) in [
         (&["--bind", "127.0.0.1:4746"][..], "--bind): this port must stay closed"),
         (&["--allow", "::ffff:10.0.0.0/104"], "such as 10.0.0.0/8"),
@@ -104,7 +102,7 @@ fn check_refuses_what_the_agent_refuses() {
 
 #[test]
 fn invalid_configuration_file_is_rejected() {
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let config = |text: &str| file(dir.path(), "chisme.toml", text, 0o600);
     for (text, quotes) in [
         ("sname = 'n1'\ncoookie = 'x'\n", ["coookie", "chisme.toml"]),
@@ -130,7 +128,7 @@ fn invalid_cookies_are_rejected() {
     let options = "/nonexistent does not exist, so run `chisme cookie --output FILE`";
     bare(&["--sname", "n1"]).run().expect_refused(&[options]);
 
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let open = file(dir.path(), "open", "a secret that all can read", 0o644);
     let run = bare(&["--sname", "n1", "--cookie-file", open.to_str().expect("valid UTF-8")]).run();
     run.expect_refused(&["0644", "chmod"]);
@@ -152,7 +150,7 @@ fn invalid_cookies_are_rejected() {
 
 #[test]
 fn new_cookie_file_is_private_and_works() {
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let path = dir.path().join("cookie");
     let path = path.to_str().expect("valid UTF-8");
     let printed = chisme(dir.path(), &["cookie", "--output", path]).expect_success();
@@ -183,7 +181,7 @@ fn new_cookie_file_is_private_and_works() {
 
 #[test]
 fn missing_agent_is_an_error() {
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let run = chisme(dir.path(), &["nodes"]);
     assert!(run.status == Some(1) && run.stderr.contains("agent"), "{run}");
 }
@@ -197,7 +195,7 @@ fn file(dir: &Path, name: &str, text: &str, mode: u32) -> PathBuf {
 
 #[test]
 fn simulator_commands_name_their_program() {
-    let dir = tempfile::tempdir().expect("create a temp dir");
+    let dir = temp_dir();
     for arguments in [&["sim", "play"][..], &["sim"], &["sim", "run", "x", "--seeds", "1..3"]] {
         chisme(dir.path(), arguments).expect_refused(&["chisme-sim play"]);
     }

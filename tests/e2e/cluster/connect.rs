@@ -4,14 +4,14 @@ use tempfile::TempDir;
 
 use crate::harness::loopback::default_port;
 use crate::harness::spec::short_hostname;
-use crate::harness::{Agent, Dns, Loopback, Spec, chisme, until};
+use crate::harness::{Agent, Dns, Loopback, Spec, chisme, temp_dir, until};
 
 /// Follows Malla's guide: two terminals, default ports, and a cookie on the command line.
 #[test]
 #[ignore = "needs port 4747"]
 fn two_agents_on_one_host_connect() {
     let _port = default_port();
-    let terminals = TempDir::new().expect("a runtime directory for both");
+    let terminals = temp_dir();
     let start = |name: &str| {
         let full = format!("{name}@{}", short_hostname());
         let line = ["--sname", name, "--cookie", "malla_secret"];
@@ -46,7 +46,7 @@ fn expect_nodes(terminals: &TempDir, node: &str, other: &str) {
 
 #[test]
 fn several_agents_require_node_flag() {
-    let terminals = TempDir::new().expect("a runtime directory for both");
+    let terminals = temp_dir();
     let loopback = Loopback::new();
     let start = |name: &str, host| {
         let spec = Spec::short(name).runtime_dir(terminals.path()).no_seeds();

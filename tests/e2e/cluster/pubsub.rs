@@ -1,14 +1,12 @@
 //! `chisme publish` and `chisme subscribe`.
 
-use tempfile::TempDir;
-
 use crate::harness::cli::Follower;
-use crate::harness::{Loopback, Spec, chisme, until};
+use crate::harness::{Loopback, Spec, chisme, temp_dir, until};
 
 #[test]
 fn message_reaches_subscribers_of_other_agent() {
     let loopback = Loopback::new();
-    let dirs = [0, 1].map(|_| TempDir::new().expect("a runtime directory"));
+    let dirs = [0, 1].map(|_| temp_dir());
     let [here, there] = dirs.each_ref().map(|dir| dir.path());
     let one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(here).start_ready();
     let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2));
@@ -47,7 +45,7 @@ fn message_reaches_subscribers_of_other_agent() {
 #[test]
 fn restarted_agent_without_seeds_does_not_publish_alone() {
     let loopback = Loopback::new();
-    let dir = TempDir::new().expect("a runtime directory");
+    let dir = temp_dir();
     let seedless = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(dir.path());
     let mut one = seedless.start_ready();
     one.run(&["publish", "cache", "alone"]).expect_success();

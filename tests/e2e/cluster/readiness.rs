@@ -4,7 +4,7 @@ use std::io::Read;
 use std::net::{TcpListener, TcpStream};
 
 use crate::harness::http::Api;
-use crate::harness::{Agent, Loopback, Spec, holds_for, secs, until};
+use crate::harness::{Agent, Loopback, Spec, holds_for, secs, temp_dir, until};
 
 /// Returns whether the agent is ready, and why.
 pub(super) fn readiness(agent: &Agent) -> (bool, String) {
@@ -101,7 +101,7 @@ fn open_tcp_port_without_a_greeting_is_not_a_node() {
 #[test]
 fn first_node_stays_ready_when_an_unresponsive_seed_is_added() {
     let loopback = Loopback::new();
-    let dir = tempfile::tempdir().expect("create a temp dir");
+    let dir = temp_dir();
     let config = dir.path().join("agent.toml");
     let own = loopback.at(1);
     std::fs::write(&config, format!("connect = ['{own}']\n")).expect("write the file");

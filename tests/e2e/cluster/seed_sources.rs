@@ -4,7 +4,7 @@ use std::fs;
 
 use super::readiness::readiness;
 use crate::harness::http::Api;
-use crate::harness::{Agent, Loopback, Spec, until};
+use crate::harness::{Agent, Loopback, Spec, temp_dir, until};
 
 fn start(loopback: &Loopback, host: u8, seed: &str) -> Agent {
     Spec::named(&format!("n{host}")).bind(&loopback.at(host)).seeds(&[seed]).start_ready()
@@ -17,7 +17,7 @@ fn expect_failure(agent: &Agent, reason: &str) {
 
 #[test]
 fn agent_waits_for_its_seed_file() {
-    let (loopback, dir) = (Loopback::new(), tempfile::tempdir().expect("create a temp dir"));
+    let (loopback, dir) = (Loopback::new(), temp_dir());
     let path = dir.path().join("seeds");
     let first = start(&loopback, 1, "none");
     let second = start(&loopback, 2, &format!("file:{}", path.display()));
@@ -31,7 +31,7 @@ fn agent_waits_for_its_seed_file() {
 #[test]
 #[ignore = "slow: waits for real timeouts"]
 fn command_registers_its_node_without_the_cookie_and_is_throttled() {
-    let (loopback, dir) = (Loopback::new(), tempfile::tempdir().expect("create a temp dir"));
+    let (loopback, dir) = (Loopback::new(), temp_dir());
     let command = format!(
         "exec:cd {}; echo $(date +%s),$CHISME_COOKIE >>$CHISME_NODE_NAME; \
          echo $CHISME_NODE_ADDRESS >>nodes; cat nodes",

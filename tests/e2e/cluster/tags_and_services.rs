@@ -6,13 +6,12 @@ use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
 use serde_json::json;
-use tempfile::TempDir;
 
 use crate::harness::cli::{CHISME, chisme_json, start};
 use crate::harness::http::Api;
 use crate::harness::pair::Pair;
 use crate::harness::run::clean;
-use crate::harness::{Loopback, Spec, chisme, until};
+use crate::harness::{Loopback, Spec, chisme, temp_dir, until};
 
 #[test]
 fn configured_service_outlives_chisme_run_with_the_same_name() {
@@ -111,7 +110,7 @@ fn instances_watch_reports_registration_and_leave() {
 
 #[test]
 fn configuration_file_sets_tags_and_services() {
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let config = dir.path().join("chisme.toml");
     let text = "[tags]\nzone = 'eu-1'\n[[service]]\nname = 'billing'\nport = 8080\nweight = 2\n";
     fs::write(&config, text).expect("write the file");

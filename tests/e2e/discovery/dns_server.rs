@@ -41,10 +41,8 @@ mod linux {
     use std::net::{TcpListener, TcpStream, UdpSocket};
     use std::process::Command;
 
-    use tempfile::TempDir;
-
     use crate::harness::wait::DEADLINE;
-    use crate::harness::{Agent, Loopback, Program, Run, Spec, system, until};
+    use crate::harness::{Agent, Loopback, Program, Run, Spec, system, temp_dir, until};
 
     const BILLING: &str = "billing.service.chisme.internal";
 
@@ -154,7 +152,7 @@ mod linux {
     #[ignore = "needs root and unshare"]
     fn c_library_finds_services() {
         let fixture = DnsFixture::start_on(Loopback::with_own_addresses(), 53);
-        let dir = TempDir::new().expect("a directory");
+        let dir = temp_dir();
         let config = dir.path().join("resolv.conf");
         fs::write(&config, format!("nameserver {}\n", fixture.ip(1))).expect("write the file");
         let script = "mount --bind \"$0\" /etc/resolv.conf && getent ahosts \"$1\"";
@@ -185,7 +183,7 @@ mod linux {
         let recipe = guide[start..].split("```").next().expect("its end");
         let recipe = recipe.replace("127.0.0.1:8600", &fixture.loopback.dns(1).to_string());
         let recipe = recipe.replace("bind :80", &format!("bind {}", fixture.loopback.http(9)));
-        let dir = TempDir::new().expect("a directory");
+        let dir = temp_dir();
         let config = dir.path().join("haproxy.cfg");
         let defaults = "defaults\n    mode tcp\n    timeout connect 1s\n    timeout client 5s\n    timeout server 5s\n\n";
         fs::write(&config, format!("{defaults}{recipe}")).expect("write the file");
@@ -210,7 +208,7 @@ mod linux {
     #[test]
     fn crashed_and_failing_instances_are_removed_from_dns() {
         let mut fixture = DnsFixture::start();
-        let sign = TempDir::new().expect("a directory");
+        let sign = temp_dir();
         let check = format!("exec:test -e {}", sign.path().display());
         let service = ["services", "register", "billing", "--port", "9000", "--check", &check];
         fixture.agents[1].run(&service).expect_success();

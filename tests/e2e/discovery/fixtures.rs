@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 
 use crate::harness::cli::chisme_json;
 use crate::harness::http::Api;
-use crate::harness::{Agent, Loopback, Run, Spec};
+use crate::harness::system::find_program;
+use crate::harness::{Agent, Loopback, Run, Spec, temp_dir};
 
 /// The ports and runtime directory for one agent, kept across agent restarts.
 pub(crate) struct AgentFixture {
@@ -18,7 +19,7 @@ pub(crate) struct AgentFixture {
 
 impl AgentFixture {
     pub(crate) fn new() -> Self {
-        Self { loopback: Loopback::new(), dir: tempfile::tempdir().expect("create a temp dir") }
+        Self { loopback: Loopback::new(), dir: temp_dir() }
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -49,6 +50,7 @@ impl AgentFixture {
 
 /// Returns the command line for a Python web server on `127.0.0.1:port`.
 pub(crate) fn web(port: &str) -> [&str; 6] {
+    find_program(&["python3"]);
     ["python3", "-m", "http.server", "--bind", "127.0.0.1", port]
 }
 

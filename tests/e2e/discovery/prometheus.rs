@@ -6,12 +6,11 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use super::fixtures::{agents, put};
 use crate::harness::http::Api;
 use crate::harness::wait::until_some;
-use crate::harness::{Loopback, Program, system, until};
+use crate::harness::{Loopback, Program, system, temp_dir, until};
 
 /// Returns the labels of the scraper's healthy targets, keyed by address.
 fn targets(program: &Api) -> BTreeMap<String, Value> {
@@ -48,7 +47,7 @@ fn follow_agents(program: &Path, sd_key: &str, arguments: &[&str]) -> Value {
     let recipe = recipes.find(|text| text.contains(sd_key)).expect("a recipe");
     let recipe =
         recipe.replace("127.0.0.1:4780", &loopback.http(1).to_string()).replace("5s", "1s");
-    let dir = TempDir::new().expect("create a temp dir");
+    let dir = temp_dir();
     let settings = format!("global: {{scrape_interval: 1s, scrape_timeout: 1s}}\n{recipe}");
     std::fs::write(dir.path().join("scrape.yml"), settings).expect("write the file");
     let addr = loopback.http(9).to_string();

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::fixtures::AgentFixture;
 use crate::harness::wait::until_some;
-use crate::harness::{Agent, Program, Run, Spec, system, until};
+use crate::harness::{Agent, Program, Run, Spec, system, temp_dir, until};
 
 /// Waits until the only row of `chisme services --json` satisfies `condition`, and returns that
 /// row.
@@ -42,7 +42,7 @@ fn https_check_verifies_the_certificate_and_honours_its_timeout() {
     let fixture = AgentFixture::new();
     let ip = fixture.loopback.ip(1).to_string();
     let port = fixture.loopback.service(1).port().to_string();
-    let dir = tempfile::tempdir().expect("create a temp dir");
+    let dir = temp_dir();
     let arguments = format!(
         "req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -subj /CN=web \
          -addext subjectAltName=IP:{ip} -addext basicConstraints=CA:FALSE"

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::harness::cli::start;
 use crate::harness::http::{Api, SIDECAR, agent, sidecar};
-use crate::harness::{Loopback, Spec, chisme, secs, until};
+use crate::harness::{Loopback, Spec, chisme, secs, temp_dir, until};
 
 #[test]
 fn service_is_deregistered_when_its_lease_expires() {
@@ -91,7 +91,7 @@ fn conflicting_program_does_not_disturb_the_registered_service() {
 #[test]
 fn held_service_is_registered_again_after_an_agent_restart() {
     let loopback = Loopback::new();
-    let dir = tempfile::tempdir().expect("create a temp dir");
+    let dir = temp_dir();
     let start_agent = |number: u8| {
         let spec = Spec::named(&format!("n{number}")).bind(&loopback.at(number)).no_seeds();
         spec.runtime_dir(dir.path()).start_ready()

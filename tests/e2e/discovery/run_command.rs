@@ -12,6 +12,7 @@ use tempfile::NamedTempFile;
 use super::fixtures::{AgentFixture, web};
 use crate::harness::cli::{CHISME, start};
 use crate::harness::http::{Api, agent};
+use crate::harness::system::find_program;
 use crate::harness::terminal::Terminal;
 use crate::harness::{Loopback, Program, Spec, chisme, holds_for, secs, until};
 
@@ -22,6 +23,7 @@ fn answers(port: u16) -> bool {
 #[test]
 #[ignore = "needs python3"]
 fn upgrade_on_a_shared_port_keeps_the_service_registered() {
+    find_program(&["python3"]);
     let fixture = AgentFixture::new();
     let _agent = fixture.start(&[]);
     let server = "import socket; s = socket.socket(); \
@@ -65,6 +67,7 @@ while True: time.sleep(1)
 #[test]
 #[ignore = "needs python3"]
 fn signal_to_whole_group_arrives_once_after_drain() {
+    find_program(&["python3"]);
     let fixture = AgentFixture::new();
     let _agent = fixture.start(&[]);
     let Api::Unix(socket) = Api::of(fixture.path()) else { unreachable!("it is a path") };
@@ -157,6 +160,7 @@ fn pod_termination_drops_no_requests() {
 #[test]
 #[ignore = "needs python3"]
 fn service_is_registered_while_a_command_runs() {
+    find_program(&["python3"]);
     let loopback = Loopback::new();
     let (n1, api) = agent(&loopback, 1, &[]);
     let status = || api.get("/v1/services").json()[0]["service"]["status"].clone();
@@ -200,6 +204,7 @@ http.server.HTTPServer((sys.argv[1].split(':')[0], int(sys.argv[1].split(':')[1]
 #[test]
 #[ignore = "needs python3"]
 fn service_status_follows_the_program_health_check() {
+    find_program(&["python3"]);
     let loopback = Loopback::new();
     let (n1, api) = agent(&loopback, 1, &[]);
     let (n2, other) = agent(&loopback, 2, &[]);
@@ -376,6 +381,7 @@ mod linux {
     #[test]
     #[ignore = "needs setsid"]
     fn program_that_goes_to_the_background_is_reported() {
+        crate::harness::system::find_program(&["setsid"]);
         let fixture = AgentFixture::new();
         let _agent = fixture.start(&[]);
         // The daemon exits when the test's directory is removed, so it cannot outlive the test.

@@ -4,12 +4,10 @@
 use std::path::Path;
 use std::process::Command;
 
-use tempfile::TempDir;
-
 use crate::harness::cli::CHISME;
 use crate::harness::loopback::default_port;
 use crate::harness::run::clean;
-use crate::harness::{Loopback, Run, Spec};
+use crate::harness::{Loopback, Run, Spec, temp_dir};
 
 const FIRST_TUTORIAL: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../chisme-book/src/tutorials/first-cluster.md");
@@ -19,7 +17,7 @@ const FIRST_TUTORIAL: &str =
 fn first_tutorial_works() {
     // The tutorial uses the default port, so keep other tests off it.
     let _ports = default_port();
-    let dir = TempDir::new().expect("create a temp dir");
+    let dir = temp_dir();
     let programs = Path::new(CHISME).parent().expect("a folder").display();
     let path = format!("{programs}:{}", std::env::var("PATH").expect("the variable is set"));
     let mut command = Command::new("python3");

@@ -3,12 +3,11 @@
 use std::process::Command;
 
 use rustix::process::Signal;
-use tempfile::TempDir;
 
 use crate::harness::http::Api;
 use crate::harness::loopback::default_port;
 use crate::harness::wait::until_some;
-use crate::harness::{Program, Spec, until};
+use crate::harness::{Program, Spec, temp_dir, until};
 
 /// The default gossip address. Whichever node starts first binds it, so all nodes use it as a seed.
 const FIRST: &str = "127.0.0.1:4747";
@@ -38,7 +37,7 @@ fn protocol_runs_over_tcp() {
 #[ignore = "needs the built examples and port 4747"]
 fn job_moves_when_its_node_freezes() {
     let _port = default_port();
-    let folder = TempDir::new().expect("a folder for the store");
+    let folder = temp_dir();
     let store = folder.path().join("store");
     let store = store.to_str().expect("valid UTF-8");
     let nodes = ["a@127.0.0.1", "b@127.0.0.1", "c@127.0.0.1"];
@@ -160,7 +159,7 @@ fn seeds_come_from_a_command() {
 #[ignore = "needs the built examples and port 4747"]
 fn cache_catches_up_after_a_freeze() {
     let _port = default_port();
-    let folder = TempDir::new().expect("a folder for the store");
+    let folder = temp_dir();
     let folder = folder.path().to_str().expect("valid UTF-8");
     let nodes = ["a@127.0.0.1", "b@127.0.0.1", "c@127.0.0.1"];
     let [a, _b, c] = nodes.map(|name| example("cache", &[folder, name, FIRST]));
@@ -180,7 +179,7 @@ fn examples_leave_on_sigterm() {
     let _port = default_port();
     let agent = Spec::plain("n1@chisme.test").cookie(COOKIE).no_seeds().bind(FIRST);
     let agent = agent.args(&["--name", "n1@chisme.test"]).start_ready();
-    let folder = TempDir::new().expect("a folder for the store");
+    let folder = temp_dir();
     let store = folder.path().join("store");
     let store = store.to_str().expect("valid UTF-8");
     for (name, arguments) in [

@@ -13,6 +13,7 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use super::files::temp_dir;
 use super::run::Run;
 use super::wait::{DEADLINE, until, until_some};
 use super::{Spec, cli, system};
@@ -55,7 +56,7 @@ impl Agent {
         let dir = match &spec.dir {
             Some(dir) => dir.clone(),
             None => {
-                let new = TempDir::with_prefix("chisme").expect("a directory");
+                let new = temp_dir();
                 own_dir.insert(new).path().to_owned()
             }
         };

@@ -1,8 +1,20 @@
-//! Writes secret files and reads the files in `crates/chisme-cli/packaging`.
+//! Creates private files and directories, and reads the files in `crates/chisme-cli/packaging`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+
+use tempfile::TempDir;
+
+/// Creates a temporary directory that an agent accepts as its runtime directory, whatever the umask
+/// is. Ignores `TMPDIR`, which may be too long for a socket path.
+pub(crate) fn temp_dir() -> TempDir {
+    tempfile::Builder::new()
+        .prefix("chisme")
+        .permissions(fs::Permissions::from_mode(0o700))
+        .tempdir_in("/tmp")
+        .expect("create a temporary directory")
+}
 
 /// Atomically writes a file with mode 0600, creating its parent directory if needed.
 pub(crate) fn write_private(path: &Path, text: &str) {

@@ -15,7 +15,7 @@
 //! | `name_server` | an in-process DNS server, which needs no other program |
 //! | `relay` | a UDP relay that records datagrams |
 //! | `program` | any other process, and the lines that it prints |
-//! | `files` | secret files, and the package, container and dashboard files |
+//! | `files` | private files and directories, and the package, container and dashboard files |
 //! | `http` | an HTTP client for the agent's API, and agents that serve the API over TCP |
 //! | `terminal` | a command on a pseudo-terminal |
 //! | `browser` | headless Chromium |
@@ -57,7 +57,7 @@ pub(crate) use browser::Browser;
 pub(crate) use cli::chisme;
 pub(crate) use cluster::Cluster;
 pub(crate) use dns::Dns;
-pub(crate) use files::write_private;
+pub(crate) use files::{temp_dir, write_private};
 pub(crate) use loopback::Loopback;
 pub(crate) use net::{Host, Net};
 pub(crate) use program::Program;

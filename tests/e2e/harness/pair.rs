@@ -6,6 +6,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::cli::chisme_json;
+use super::files::temp_dir;
 use super::{Agent, Loopback, Spec, chisme, until};
 
 /// Two agents that see each other, each with its own runtime directory.
@@ -23,7 +24,7 @@ impl Pair {
 
     /// Like [`new`](Self::new), but uses hosts 1 and 2 of an existing `loopback`.
     pub(crate) fn on(loopback: Loopback, arguments: &[&str]) -> Self {
-        let dirs = [(); 2].map(|()| TempDir::new().expect("a directory"));
+        let dirs = [(); 2].map(|()| temp_dir());
         let addrs = [loopback.at(1), loopback.at(2)];
         let first = Spec::named("n1").no_seeds().bind(&addrs[0]).runtime_dir(dirs[0].path());
         let second = Spec::named("n2").seeds(&[&addrs[0]]).bind(&addrs[1]);

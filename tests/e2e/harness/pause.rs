@@ -7,8 +7,7 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::time::Duration;
 use std::{fs, io, thread};
 
-use tempfile::TempDir;
-
+use super::files::temp_dir;
 use super::{Agent, Run, chisme};
 
 /// Runs a client command through a proxy in front of the agent's control socket. Calls `fault` just
@@ -20,7 +19,7 @@ pub(crate) fn run_with_pause(
     marker: &str,
     fault: impl FnOnce(),
 ) -> Run {
-    let dir = TempDir::with_prefix("chisme").expect("a directory");
+    let dir = temp_dir();
     let description = format!("{}.json", agent.name);
     fs::copy(agent.dir().join(&description), dir.path().join(&description)).expect("copy the file");
     let socket = format!("{}.sock", agent.name);

@@ -3,9 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use tempfile::TempDir;
-
 use super::cli::CHISME;
+use super::files::temp_dir;
 use super::run::{Run, clean};
 use super::{Agent, Dns, Host};
 
@@ -118,7 +117,7 @@ impl Spec {
     /// Runs an agent that is expected to exit immediately, for example with a usage error.
     #[track_caller]
     pub(crate) fn run(&self) -> Run {
-        let own = TempDir::with_prefix("chisme").expect("a temporary directory");
+        let own = temp_dir();
         Run::of(&mut self.command(self.dir.as_deref().unwrap_or_else(|| own.path())))
     }
 

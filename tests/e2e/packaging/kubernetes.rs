@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::harness::files::read;
 use crate::harness::http::Api;
-use crate::harness::{Loopback, Spec, until};
+use crate::harness::{Loopback, Spec, temp_dir, until};
 
 /// Returns the documents of a YAML file.
 fn yaml(file: &str) -> Vec<Value> {
@@ -95,7 +95,7 @@ fn expect_agent_to_run(file: &str) {
     // Run the agent with the manifest's settings, replacing only addresses, seeds, paths and the
     // cookie.
     let loopback = Loopback::new();
-    let dir = tempfile::tempdir().expect("create a temp dir");
+    let dir = temp_dir();
     let mut variables = variables(agent);
     let mut spec = Spec::plain(&variables["CHISME_NAME"]).no_seeds();
     let seed = &kind("Service").expect(file)["metadata"]["name"];

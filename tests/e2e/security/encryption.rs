@@ -1,15 +1,14 @@
 //! Datagram encryption, and enabling it in a running cluster.
 
 use rustix::process::Signal;
-use tempfile::TempDir;
 
 use super::fixtures::Recorded;
-use crate::harness::{Loopback, Spec, until, write_private};
+use crate::harness::{Loopback, Spec, temp_dir, until, write_private};
 
 /// Toggles encryption on one agent at a time, which must not disrupt membership.
 #[test]
 fn encrypted_datagrams_hide_names() {
-    let dir = tempfile::TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let path = dir.path().join("chisme.toml");
     let write = |encrypt: bool| {
         std::fs::write(&path, format!("encrypt = {encrypt}\n")).expect("write the file");
@@ -43,7 +42,7 @@ fn encrypted_datagrams_hide_names() {
 /// Follows the migration steps in the book.
 #[test]
 fn running_cluster_moves_to_required_encryption_without_downtime() {
-    let (loopback, dir) = (Loopback::new(), TempDir::new().expect("a directory"));
+    let (loopback, dir) = (Loopback::new(), temp_dir());
     let path = dir.path().join("chisme.toml");
     write_private(&path, "encrypt = false\n");
     let agents = [1, 2, 3].map(|host| {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use tempfile::TempDir;
 
-use crate::harness::{Agent, Loopback, Relay, Spec, until, write_private as write};
+use crate::harness::{Agent, Loopback, Relay, Spec, temp_dir, until, write_private as write};
 
 /// Two members, with a relay that records every datagram sent from the first to the second.
 pub(crate) struct Recorded {
@@ -68,7 +68,7 @@ impl RotatingAgents {
     }
 
     pub(crate) fn on(loopback: Loopback) -> Self {
-        let dir = TempDir::new().expect("a directory");
+        let dir = temp_dir();
         let mut rotating = Self { loopback, dir, agents: Vec::new() };
         for host in 1..=3 {
             write(&rotating.file(host), &"0d".repeat(32));

@@ -7,7 +7,7 @@ use std::process::Command;
 use tempfile::TempDir;
 
 use crate::harness::http::{Api, agent};
-use crate::harness::{Agent, Loopback, Program, write_private as write};
+use crate::harness::{Agent, Loopback, Program, temp_dir, write_private as write};
 
 const TOKEN: &str = "0b5d7a52-first+token/8c1d-0123456789ab";
 const SECOND_TOKEN: &str = "7e1f3c90-second-token-9d2e-ba9876543210";
@@ -22,7 +22,7 @@ struct Protected {
 
 impl Protected {
     fn start(loopback: &Loopback, may_write: &str) -> Self {
-        let dir = TempDir::new().expect("a directory");
+        let dir = temp_dir();
         let file = dir.path().join("tokens");
         write(&file, &format!("{TOKEN}\n"));
         let path = file.to_str().expect("valid UTF-8");

@@ -7,14 +7,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
-use tempfile::TempDir;
 
 use super::fixtures::RotatingAgents;
 use crate::harness::cli::CHISME;
 use crate::harness::http::Api;
 use crate::harness::pause::run_with_pause;
 use crate::harness::run::clean;
-use crate::harness::{Agent, Loopback, Run, Spec, chisme, until, write_private as write};
+use crate::harness::{Agent, Loopback, Run, Spec, chisme, temp_dir, until, write_private as write};
 
 /// Three agents initially send with the old cookie and accept both the old and the new one. They
 /// then switch to the new cookie one at a time.
@@ -22,7 +21,7 @@ use crate::harness::{Agent, Loopback, Run, Spec, chisme, until, write_private as
 #[ignore = "slow: waits for real timeouts"]
 fn old_cookie_is_accepted_until_it_is_revoked() {
     let loopback = Loopback::new();
-    let dir = TempDir::new().expect("a directory");
+    let dir = temp_dir();
     let file = |name: &str| dir.path().join(name).to_str().expect("valid UTF-8").to_owned();
     write(Path::new(&file("old")), &"0d".repeat(32));
     write(Path::new(&file("new")), &"e3".repeat(32));
@@ -163,7 +162,7 @@ fn one_command_changes_the_cookie_of_all_agents() {
 /// Rotation updates `~/.chisme.cookie` without any flags, but never overwrites `~/.erlang.cookie`.
 #[test]
 fn default_cookie_file_gets_the_new_cookie() {
-    let (loopback, home) = (Loopback::new(), TempDir::new().expect("a directory"));
+    let (loopback, home) = (Loopback::new(), temp_dir());
     let start = |host: u8| {
         let name = format!("n{host}@chisme.test");
         let spec = Spec::plain(&name).args(&["--name", &name]).no_seeds().bind(&loopback.at(host));
@@ -313,7 +312,7 @@ fn revocation_fails_if_a_member_leaves_meanwhile() {
 
 #[test]
 fn agent_that_has_not_joined_refuses_a_rotation() {
-    let (loopback, dir) = (Loopback::new(), TempDir::new().expect("a directory"));
+    let (loopback, dir) = (Loopback::new(), temp_dir());
     let rotating = RotatingAgents { loopback, dir, agents: Vec::new() };
     write(&rotating.file(2), &"0d".repeat(32));
     let alone = rotating.spec(2).start_ready();
@@ -365,7 +364,7 @@ fn agent_that_cannot_save_a_cookie_is_named() {
 
 #[test]
 fn cookie_file_shared_by_two_clusters_is_not_replaced() {
-    let (loopback, dir) = (Loopback::new(), TempDir::new().expect("a directory"));
+    let (loopback, dir) = (Loopback::new(), temp_dir());
     let file = dir.path().join("cookie");
     write(&file, &"0d".repeat(32));
     let start = |number: u8, cluster: &str| {

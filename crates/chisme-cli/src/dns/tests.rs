@@ -361,7 +361,7 @@ async fn oldest_connection_is_evicted_at_the_limit() {
 
     let framed = [&u16::try_from(query.len()).expect("short").to_be_bytes(), &query[..]].concat();
     let mut connections = Vec::new();
-    for _ in 0..=MAX_CONNECTIONS {
+    for _ in 0..=crate::listener::descriptors::scale_to_limit(MAX_CONNECTIONS) {
         let mut connection = TcpStream::connect(addr).await.expect("the server is listening");
         // Pipeline two queries in one write.
         connection.write_all(&[&framed[..], &framed[..]].concat()).await.expect("sent");

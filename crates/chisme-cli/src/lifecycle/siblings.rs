@@ -103,13 +103,14 @@ mod tests {
 
     #[test]
     fn siblings_of_same_cluster_are_found() {
-        let temp = tempfile::tempdir().expect("create a temporary directory");
-        let dir = RuntimeDir::open(Some(temp.path())).expect("opened");
+        let temp = tempfile::tempdir_in("/tmp").expect("create a temporary directory");
+        let path = temp.path().join("run");
+        let dir = RuntimeDir::open(Some(&path)).expect("opened");
         let _ourselves = runs(&dir, "n1@a", "default", 4747);
         let second = runs(&dir, "n2@a", "default", 4748);
         let _stranger = runs(&dir, "n3@a", "other", 4749);
         let name: NodeName = "n1@a".parse().expect("valid");
-        let mut siblings = Siblings::new(Some(temp.path().to_owned()), name, "default".to_owned());
+        let mut siblings = Siblings::new(Some(path), name, "default".to_owned());
         let n2 = Sibling { name: "n2@a".parse().expect("valid"), port: 4748 };
         assert_eq!(siblings.scan(), [n2]);
         drop(second);

@@ -34,7 +34,7 @@ fn runs(dir: &RuntimeDir, text: &str) -> (Claim, UnixListener) {
 }
 
 fn fresh() -> (tempfile::TempDir, RuntimeDir) {
-    let temp = tempfile::tempdir().expect("create a temporary directory");
+    let temp = tempfile::tempdir_in("/tmp").expect("create a temporary directory");
     let dir = RuntimeDir::open(Some(&temp.path().join("run"))).expect("opened");
     (temp, dir)
 }
@@ -55,7 +55,7 @@ fn directory_must_be_private() {
 
 #[test]
 fn find_does_not_create_directory() {
-    let temp = tempfile::tempdir().expect("create a temporary directory");
+    let temp = tempfile::tempdir_in("/tmp").expect("create a temporary directory");
     let path = temp.path().join("run");
     let error = RuntimeDir::find(Some(&path)).expect_err("no agent is running").to_string();
     assert!(error.contains("no agent is running") && !path.exists(), "{error}");
@@ -150,7 +150,7 @@ fn name_too_long_for_socket_is_hashed() {
 
 #[test]
 fn directory_too_long_for_socket_is_rejected() {
-    let temp = tempfile::tempdir().expect("create a temporary directory");
+    let temp = tempfile::tempdir_in("/tmp").expect("create a temporary directory");
     let path = temp.path().join("d".repeat(120));
     let dir = RuntimeDir::open(Some(&path)).expect("opened");
     let error = dir.claim(&name("n1@a")).expect_err("too long").to_string();

@@ -122,7 +122,7 @@ async fn dead_addresses_do_not_hide_live_seed() {
         server.set(name, dead).await;
     }
     let a = node("a@h", "127.0.0.1:0", "127.0.0.1:1", &server).await;
-    let seeds = ["many.test", "more.test", &format!("127.0.0.1:{}", port(&a))];
+    let seeds = ["many.test:1", "more.test:1", &format!("127.0.0.1:{}", port(&a))];
     // Delay retries past the test's deadline so that the node must join after its first lookup.
     let mut cadence = SeedCadence::default();
     cadence.alone_min = 10 * DEADLINE;

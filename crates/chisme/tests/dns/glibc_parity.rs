@@ -106,7 +106,7 @@ fn seeds_are_found_whenever_getent_finds_them() {
         .env(INSIDE, std::process::id().to_string())
         .stderr(Stdio::inherit())
         .output()
-        .expect("run the command");
+        .expect("run unshare");
     let stdout = String::from_utf8_lossy(&output.stdout);
     // Also check the test count because a filter that matches no test exits successfully.
     assert!(output.status.success() && stdout.contains(" 1 passed"), "{stdout}");

@@ -21,6 +21,7 @@ const PROCESS_STRIDE: u32 = 37;
 pub(crate) fn unused_addr(ip: &str) -> SocketAddr {
     static TRIED: AtomicU32 = AtomicU32::new(0);
     let ip = ip.parse().expect("an IP address");
+    assert!(UdpSocket::bind(SocketAddr::new(ip, 0)).is_ok(), "this test needs the address {ip}");
     let start = std::process::id() % PORTS * PROCESS_STRIDE;
     loop {
         let tried = TRIED.fetch_add(1, Ordering::Relaxed);

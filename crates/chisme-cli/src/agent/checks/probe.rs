@@ -85,7 +85,7 @@ mod tests {
         let made = std::process::Command::new("mkfifo").arg(&path).status();
         assert!(made.expect("mkfifo starts").success());
         // The shell's child holds the FIFO open, so EOF proves that the child has exited.
-        let command = format!("sleep 100 >{} | cat", path.display());
+        let command = format!("sleep 100 >'{}' | cat", path.display());
         let mut pipe = tokio::select! {
             ended = run_command(&command) => panic!("{ended:?}"),
             opened = tokio::fs::File::open(&path) => opened.expect("the child has started"),

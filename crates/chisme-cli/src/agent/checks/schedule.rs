@@ -169,7 +169,7 @@ mod tests {
     async fn hanging_check_fails_after_the_configured_timeout() {
         let works =
             tempfile::NamedTempFile::new().expect("create a temporary file").into_temp_path();
-        let command = format!("test -e {} || sleep 30", works.display());
+        let command = format!("test -e '{}' || sleep 30", works.display());
         let mut plan = CheckPlan::from(CheckTarget::Command(command));
         plan.timeout = Some(Duration::from_millis(1_500));
         let (sender, mut results) = tokio::sync::mpsc::unbounded_channel();

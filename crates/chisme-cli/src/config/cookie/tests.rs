@@ -28,7 +28,7 @@ fn find_in(path: PathBuf) -> Result<LoadedCookie, UsageError> {
 
 #[test]
 fn cookie_file_is_read_without_line_ending() {
-    let dir = tempfile::tempdir().expect("create a temporary directory");
+    let dir = tempfile::tempdir_in("/tmp").expect("create a temporary directory");
     for content in ["malla_secret", "malla_secret\n", "malla_secret\r\n", "\u{feff}malla_secret\n"]
     {
         let found = find_in(cookie_file(dir.path(), content, 0o600)).expect(content);
@@ -40,7 +40,7 @@ fn cookie_file_is_read_without_line_ending() {
 
 #[test]
 fn cookie_file_readable_by_others_is_rejected() {
-    let dir = tempfile::tempdir().expect("create a temporary directory");
+    let dir = tempfile::tempdir_in("/tmp").expect("create a temporary directory");
     for mode in [0o644, 0o640, 0o604, 0o622] {
         let path = cookie_file(dir.path(), "malla_secret", mode);
         let error = find_in(path.clone()).expect_err("refused").to_string();
@@ -52,7 +52,7 @@ fn cookie_file_readable_by_others_is_rejected() {
 
 #[test]
 fn empty_cookie_is_rejected() {
-    let dir = tempfile::tempdir().expect("create a temporary directory");
+    let dir = tempfile::tempdir_in("/tmp").expect("create a temporary directory");
     let error = find_in(cookie_file(dir.path(), "\n", 0o600)).expect_err("empty").to_string();
     assert!(error.contains("empty") && error.contains("chisme cookie"), "{error}");
     let text = Some(("CHISME_COOKIE".to_owned(), CookieText(String::new())));
@@ -71,7 +71,7 @@ fn cookie_text_takes_precedence_over_file() {
 
 #[test]
 fn generated_cookie_file_is_private_and_not_overwritten() {
-    let dir = tempfile::tempdir().expect("create a temporary directory");
+    let dir = tempfile::tempdir_in("/tmp").expect("create a temporary directory");
     let path = generate(Some(dir.path().join("new"))).expect("generate a cookie");
     assert_eq!(path.metadata().expect("the path exists").mode() & 0o777, 0o400);
     let text = std::fs::read_to_string(&path).expect("readable");
@@ -87,7 +87,7 @@ fn generated_cookie_file_is_private_and_not_overwritten() {
 
 #[test]
 fn short_cookie_gives_warning() {
-    let dir = tempfile::tempdir().expect("create a temporary directory");
+    let dir = tempfile::tempdir_in("/tmp").expect("create a temporary directory");
     let found = find_in(cookie_file(dir.path(), "malla_secret", 0o600)).expect("accepted");
     let warning = weakness(&found).expect("weak");
     assert!(warning.contains("chisme cookie") && !warning.contains("malla"), "{warning}");

@@ -89,6 +89,10 @@ pub(crate) fn flag(key: &str) -> String {
 /// Returns whether an environment variable is set and non-empty. An empty `CHISME_COOKIE` counts as
 /// set so that it causes an error instead of a fallback to another cookie.
 pub(crate) fn is_set(variable: &str) -> bool {
+    // Unit tests must not see the settings that a developer has exported for a real agent.
+    if cfg!(test) {
+        return false;
+    }
     match env::var_os(variable) {
         Some(value) if value.is_empty() => variable == "CHISME_COOKIE",
         value => value.is_some(),

@@ -25,7 +25,8 @@ fn refused(flags: &[&str]) -> String {
 }
 
 fn config(content: &str) -> tempfile::TempPath {
-    let mut file = tempfile::NamedTempFile::new().expect("create a temporary file");
+    // `TMPDIR` may be in the home directory, which messages abbreviate.
+    let mut file = tempfile::NamedTempFile::new_in("/tmp").expect("create a temporary file");
     file.write_all(content.as_bytes()).expect("written");
     file.into_temp_path()
 }
