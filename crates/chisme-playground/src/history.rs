@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chisme_sim::outcome::Verdict;
+use chisme_sim::outcome::{Expected, Truth, Verdict};
 use chisme_sim::scenario::Scenario;
 use chisme_sim::{Counts, HistoryPart, Live, describe_cause};
 use serde::Serialize;
@@ -48,8 +48,16 @@ pub(crate) struct Fault {
     kind: &'static str,
     label: String,
     nodes: Vec<usize>,
-    /// The sender and the receiver of each link that the fault blocks.
-    blocked: Vec<(usize, usize)>,
+}
+
+/// What the shown nodes should report about each other from time `at` on.
+#[derive(Debug, Serialize)]
+struct ExpectedViews {
+    at: i64,
+    /// Each node's index into `expected`. Nodes in the same situation share an index.
+    classes: Vec<usize>,
+    /// Indexed by the observer's class, then by the subject's class.
+    expected: Vec<Vec<Expected>>,
 }
 
 /// One time slice of a single detector's run.
@@ -60,6 +68,8 @@ pub(crate) struct Part {
     pub(crate) changes: Vec<(i64, usize, usize, u8, Option<String>)>,
     /// Process state changes, as `(time, node, new state code)`.
     processes: Vec<(i64, usize, u8)>,
+    /// The changes of what the views should show.
+    truths: Vec<ExpectedViews>,
     /// Datagrams, as `(send time, arrival time, sender, receiver, kind)`.
     pub(crate) flights: Vec<(i64, Option<i64>, usize, usize, &'static str)>,
     /// Message deliveries, as `(time, receiver, sender, message number)`. If the message number is
@@ -98,6 +108,26 @@ impl ShownNodes {
     }
 }
 
+impl ExpectedViews {
+    fn of(at: i64, truth: &Truth, shown: &ShownNodes) -> Self {
+        let mut examples = Vec::new();
+        let mut classes = Vec::new();
+        for &node in &shown.0 {
+            let known = examples.iter().position(|&other| truth.class(other) == truth.class(node));
+            classes.push(known.unwrap_or(examples.len()));
+            if known.is_none() {
+                examples.push(node);
+            }
+        }
+        let mut expected = Vec::new();
+        for &observer in &examples {
+            let row = examples.iter().map(|&subject| truth.expected_view(observer, subject));
+            expected.push(row.collect());
+        }
+        Self { at, classes, expected }
+    }
+}
+
 impl Network {
     pub(crate) fn of(scenario: &Scenario) -> Self {
         let link = &scenario.network;
@@ -121,7 +151,7 @@ impl Settings {
 /// Returns the faults in `run` that are known so far.
 pub(crate) fn faults_of(run: &Live, shown: &ShownNodes) -> Vec<Fault> {
     let mut faults = Vec::new();
-    for (number, span) in run.faults().into_iter().enumerate() {
+    for span in run.faults() {
         let mut nodes = Vec::new();
         for node in span.nodes {
             if let Ok(index) = shown.0.binary_search(node) {
@@ -134,7 +164,6 @@ pub(crate) fn faults_of(run: &Live, shown: &ShownNodes) -> Vec<Fault> {
             kind: span.fault.key(),
             label: in_words(&span.fault.to_string()),
             nodes,
-            blocked: run.blocked_links(number, &shown.0),
         });
     }
     faults
@@ -180,6 +209,9 @@ impl Part {
                 let state = change.to as u8 + 1;
                 self.processes.push((seconds_to_micros(change.at), node, state));
             }
+        }
+        for (at, truth) in &events.truths {
+            self.truths.push(ExpectedViews::of(seconds_to_micros(*at), truth, shown));
         }
         for receipt in &events.receipts {
             if let Some(node) = shown.index_of(receipt.node)

@@ -8,8 +8,8 @@ const MAX_FLIGHTS = 300_000;
 const MARKED = 3 * SECOND;
 /** Similar changes within this window are merged into one timeline entry. */
 const TOGETHER = 10 * SECOND;
-/** The faults that can explain a running node being marked down, with their timeline labels. */
-const EXCUSES = {
+/** How the timeline labels a running node that is marked down during a fault. */
+const FAULT_LABELS = {
   freeze: "frozen", pause: "paused", stall: "stalled", slow: "slow", cut: "cut off", crash: "restarted", restart: "restarted", rolling_restart: "restarted",
 };
 /** How long after it ends a fault can still explain a down report, as in the simulator. */
@@ -43,27 +43,14 @@ function countUntil(list, time, timeOf) {
   return low;
 }
 
-/** Returns an event for each change of the blocked links or paused hosts in `(since, until]`. */
-function networkEvents(faults, since, until) {
-  const relevant = faults.filter(({ kind, blocked }) => kind === "pause" || blocked.length);
-  const times = new Set(relevant.flatMap(({ from, to }) => [from, to ?? Infinity]));
-  return [...times].filter((at) => since < at && at <= until).map((at) => {
-    const active = relevant.filter(({ from, to }) => from <= at && at < (to ?? Infinity));
-    const paused = new Set(active.flatMap(({ kind, nodes }) => kind === "pause" ? nodes : []));
-    return { at, paused, blocked: active.flatMap(({ blocked }) => blocked) };
-  });
-}
-
-/** Every node's view at one point in time, along with the actual process and network state. */
+/** Every node's view at one point in time, along with what it should show. */
 class Views {
   constructor(count) {
     this.count = count;
     this.seen = new Uint8Array(count * count);
     this.process = new Uint8Array(count);
-    this.blocked = [];
-    this.paused = new Set();
-    /** For each sender and receiver, whether a path exists, directly or through relays. */
-    this.paths = new Uint8Array(count * count).fill(1);
+    /** What the simulator expects of the views. */
+    this.truth = { classes: [], expected: [] };
     this.wrong = 0;
   }
 
@@ -80,24 +67,21 @@ class Views {
     return this.process.reduce((sum, process, node) => sum + (exists(process) && node !== except), 0);
   }
 
-  /** Returns whether a node has a live process and its host is not paused. */
-  isOnline(node) {
-    return this.exists(node) && !this.paused.has(node);
+  /** Returns "up", "failed", "unreachable" or "either", as the simulator has decided. */
+  expected(observer, subject) {
+    if (observer === subject) return "either";
+    const { classes, expected } = this.truth;
+    return expected[classes[observer]]?.[classes[subject]] ?? "either";
   }
 
-  /** Returns whether either direction lacks a path, since a probe needs a round trip. */
-  areSeparated(one, other) {
-    return !this.paths[one * this.count + other] || !this.paths[other * this.count + one];
+  /** Returns whether a partition separates two running nodes. */
+  areSeparated(observer, subject) {
+    return this.expected(observer, subject) === "unreachable" && this.process[subject] === RUNNING;
   }
 
-  /**
-   * Returns whether `observer` sees a reachable `subject` as not up, or an unreachable `subject` as
-   * up. Offline observers are ignored.
-   */
   isWrong(observer, subject) {
-    if (observer === subject || !this.isOnline(observer)) return false;
-    const isReachable = this.isOnline(subject) && !this.areSeparated(observer, subject);
-    return isUp(this.state(observer, subject)) !== isReachable;
+    const expected = this.expected(observer, subject);
+    return expected !== "either" && isUp(this.state(observer, subject)) !== (expected === "up");
   }
 
   /** Returns the indices into `seen` of the (observer, subject) pairs that satisfy `test`. */
@@ -109,33 +93,21 @@ class Views {
     return pairs;
   }
 
-  /** Recomputes reachability with Warshall's algorithm and recounts the wrong views. */
-  reassess() {
-    const { count, paths, blocked } = this;
-    paths.fill(1);
-    for (const [from, to] of blocked) paths[from * count + to] = 0;
-    for (let relay = 0; blocked.length && relay < count; relay++) {
-      if (this.process[relay] !== RUNNING) continue;
-      for (let from = 0; from < count; from++) {
-        if (!paths[from * count + relay]) continue;
-        for (let to = 0; to < count; to++) paths[from * count + to] |= paths[relay * count + to];
-      }
-    }
+  countWrongViews() {
     this.wrong = this.pairs((observer, subject) => this.isWrong(observer, subject)).length;
   }
 
   apply(event) {
     if (event.from !== undefined) return; // Message deliveries do not affect views.
-    if (event.blocked) {
-      this.blocked = event.blocked;
-      this.paused = event.paused;
-      this.reassess();
+    if (event.expected) {
+      this.truth = event;
+      this.countWrongViews();
     } else if (event.node !== undefined) {
       const { node, to } = event;
       // A newly started process has an empty view.
       if (exists(to) && !this.exists(node)) this.seen.fill(0, node * this.count, (node + 1) * this.count);
       this.process[node] = to;
-      this.reassess();
+      this.countWrongViews();
     } else {
       const { observer, subject, to } = event;
       this.wrong -= this.isWrong(observer, subject);
@@ -183,11 +155,11 @@ export class History {
     for (const event of this.events) this.follow(event);
   }
 
-  /** Appends the events in `(since, until]`, and replaces the fault list. */
-  add(part, faults, since, until) {
+  /** Appends the events of `part`, and replaces the fault list. */
+  add(part, faults) {
     this.faults = faults;
-    const events = networkEvents(faults, since, until)
-      .concat(part.processes.map(([at, node, to]) => ({ at, node, to })))
+    const events = part.processes.map(([at, node, to]) => ({ at, node, to }))
+      .concat(part.truths)
       .concat(part.changes.map(([at, observer, subject, to, cause]) => ({ at, observer, subject, to, cause })))
       .concat(part.receipts.map(([at, receiver, from, number]) => ({ at, receiver, from, number })))
       .sort((one, other) => one.at - other.at);
@@ -218,7 +190,7 @@ export class History {
     const views = this.latest;
     const before = event.node === undefined ? views.state(event.observer, event.subject) : views.process[event.node];
     views.apply(event);
-    if (event.at > 0 && !event.blocked) {
+    if (event.at > 0 && !event.expected) {
       if (event.node === undefined) this.logChange(event, before);
       else this.logProcess(event, before);
     }
@@ -232,13 +204,18 @@ export class History {
     if (event.at > 0) this.mostWrong = Math.max(this.mostWrong, views.wrong);
   }
 
+  isPaused(node, at) {
+    return this.faults.some(({ kind, nodes, from, to }) => kind === "pause" && nodes.includes(node) && from <= at && at < (to ?? Infinity));
+  }
+
   /** Records any failures caused by a process or network event. */
   noteFailures({ at, node, to }) {
     const views = this.latest;
     if (to === CRASHED || to === FROZEN) {
-      const what = to === CRASHED ? "Crash" : views.paused.has(node) ? "Host pause" : "Freeze";
+      const what = to === CRASHED ? "Crash" : this.isPaused(node, at) ? "Host pause" : "Freeze";
       this.addFailure(at, what, views.pairs((_, subject) => subject === node));
     }
+    if (node !== undefined) return;
     const separated = views.pairs((one, other) => views.areSeparated(one, other));
     const added = separated.filter((pair) => !this.separated.has(pair));
     if (added.length) this.addFailure(at, "Partition", added);
@@ -286,7 +263,7 @@ export class History {
 
   logProcess({ at, node, to }, before) {
     this.died[node] = exists(to) ? undefined : at;
-    const suspended = this.latest.paused.has(node) ? "is paused with its host" : "is frozen";
+    const suspended = this.isPaused(node, at) ? "is paused with its host" : "is frozen";
     const text = {
       [RUNNING]: before === FROZEN ? "resumes" : "starts", [FROZEN]: suspended, [CRASHED]: "is killed", [GONE]: "has left",
     }[to];
@@ -339,11 +316,11 @@ export class History {
   faultSuffixes({ at, observer, subject }) {
     // Search backwards because the latest fault is the most likely cause.
     for (const { from, to, kind, nodes } of [...this.faults].reverse()) {
-      if (!EXCUSES[kind] || from > at || (to ?? at) + GRACE < at) continue;
+      if (!FAULT_LABELS[kind] || from > at || (to ?? at) + GRACE < at) continue;
       const [isBySubject, isByObserver] = [nodes.includes(subject), nodes.includes(observer)];
       // Skip a fault that affects neither node, or a partition with both nodes on the same side.
       if (isBySubject === isByObserver && (kind === "cut" || !isBySubject)) continue;
-      return isBySubject ? ["", ` (${EXCUSES[kind]})`] : [` (${EXCUSES[kind]})`, ""];
+      return isBySubject ? ["", ` (${FAULT_LABELS[kind]})`] : [` (${FAULT_LABELS[kind]})`, ""];
     }
     return ["", ""];
   }

@@ -117,7 +117,7 @@ async function ask(until) {
     if (turn !== version) return;
     planned = answer.faults.map(asShown);
     if (!histories.length) histories = answer.runs.map((run) => new History(run.detector, experiment.nodes));
-    answer.runs.forEach((run, place) => histories[place].add(run, planned, end, to));
+    answer.runs.forEach((run, place) => histories[place].add(run, planned));
     end = to;
     accepted = structuredClone(experiment);
     if (JSON.stringify(network) !== JSON.stringify(answer.network)) {
@@ -455,7 +455,7 @@ function newCard(place) {
   });
   const card = element("section", { className: "run" }, element("h2", {}, title), element("p", { className: "views" }),
     element("div", {}, element("div", {}, map, element("p", { className: "cell" })),
-      element("div", {}, element("dl", {}), element("p", { className: "note" }, "False means that no fault explains it."))));
+      element("div", {}, element("dl", {}), element("p", { className: "note" }, "False means that the member was running and reachable."))));
   byId("runs").append(card);
   return card;
 }

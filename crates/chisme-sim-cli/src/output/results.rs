@@ -68,7 +68,20 @@ pub(crate) fn table(outcomes: &[Outcome], colours: bool) -> String {
         table.add_row(row(point));
     }
     let mut text = table.render() + "\n";
-    text += "FALSE DOWNS excludes Down events that a fault explains, up to 20 s after the fault ends.\n";
+    let undetected: usize = points.iter().map(|point| point.summary.detection.undetected).sum();
+    if undetected > 0 {
+        _ = writeln!(
+            text,
+            "A node never detected a failure in {undetected} cases, so detection times may be lower bounds."
+        );
+    }
+    let unjudged: u64 = points.iter().map(|point| point.summary.unjudged_downs).sum();
+    if unjudged > 0 {
+        _ = writeln!(
+            text,
+            "FALSE DOWNS excludes {unjudged} Down events that are neither right nor wrong, as on very lossy or slow links."
+        );
+    }
     text
 }
 
@@ -217,7 +230,11 @@ const fn status_label(line: &Expectation) -> &'static str {
 /// Formats an expectation, such as `detection.p99 11.20 s, expected at most 12 s`.
 fn expectation(line: &Expectation) -> String {
     let got = match line.got {
+        Some(got) if line.undetected > 0 => {
+            format!("at least {} ({} never detected)", with_unit(got, line.unit), line.undetected)
+        }
         Some(got) => with_unit(got, line.unit),
+        None if line.undetected > 0 => "never detected".to_owned(),
         None => "nothing to measure".to_owned(),
     };
     format!("{} {got}, expected at most {}", line.what, with_unit(line.wanted, line.unit))

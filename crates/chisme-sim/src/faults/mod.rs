@@ -188,6 +188,7 @@ impl Faults {
                 Action::Volley(number) => self.volley(number, world),
             }
         }
+        world.notify(|observer, world| observer.faults_changed(world));
     }
 
     fn add(&mut self, at: Instant, action: Action) {
@@ -277,9 +278,6 @@ impl Faults {
             Fault::Swizzle { .. } => {
                 let links = Scope::Across(NodeSet::of(&[node]));
                 one.clog_rules.insert(node, world.rule(links, Link::clogged(), None));
-                let others: Vec<usize> = (0..one.count).filter(|&other| other != node).collect();
-                one.separate(&[node], &others, world);
-                one.separate(&others, &[node], world);
             }
             _ => {}
         }

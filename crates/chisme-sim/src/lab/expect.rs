@@ -22,7 +22,10 @@ pub(super) fn judge(
     // expectations only if the scenario lists them in `known_misses`.
     for name in &scenario.known_misses {
         if name == CONVERGED {
-            lines.push(compare(Limit::time(CONVERGED, scenario.liveness), figures.converged));
+            lines.push(compare(
+                Limit::time(CONVERGED, scenario.convergence_timeout()),
+                figures.converged,
+            ));
         } else if name == QUIET {
             let changes = quiet.map(|is_quiet| if is_quiet { 0.0 } else { 1.0 });
             lines.push(compare(Limit::count(QUIET, 0), changes));
@@ -39,14 +42,15 @@ pub(super) fn lines(expect: &Expect, summary: &Summary) -> Vec<Expectation> {
     let mut lines = Vec::new();
     for limit in expect.limits() {
         let measured = summary.figure(&limit.key);
-        lines.push(compare(limit, measured));
+        let undetected = summary.undetected(&limit.key);
+        lines.push(Expectation { undetected, ..compare(limit, measured) });
     }
     lines
 }
 
 fn compare(Limit { key, max, unit }: Limit, got: Option<f64>) -> Expectation {
     let met = got.is_some_and(|got| got <= max);
-    Expectation { what: key, wanted: max, got, unit, met, known_miss: false }
+    Expectation { what: key, wanted: max, got, undetected: 0, unit, met, known_miss: false }
 }
 
 /// Returns `Unexpected` if any expectation outside `known_misses` was missed, and `Passed`
@@ -62,9 +66,14 @@ pub(super) fn verdict(expectations: &[Expectation]) -> Verdict {
 }
 
 pub(super) fn describe_miss(line: &Expectation) -> String {
-    let Expectation { what, wanted, unit, .. } = line;
+    let Expectation { what, wanted, unit, undetected, .. } = line;
     let unit = if unit.is_empty() { String::new() } else { format!(" {unit}") };
     match line.got {
+        Some(got) if *undetected > 0 => format!(
+            "{what} is at least {}{unit} ({undetected} never detected), expected at most {wanted}{unit}",
+            short(got)
+        ),
+        None if *undetected > 0 => format!("{what}: no failure was ever detected"),
         Some(got) => format!("{what} is {}{unit}, expected at most {wanted}{unit}", short(got)),
         None => format!("{what}: there was nothing to measure"),
     }

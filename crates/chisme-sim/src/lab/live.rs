@@ -8,10 +8,10 @@ use super::error_log::Errors;
 use super::outcome::{Change, Flight, ProcessChange, Receipt, Verdict};
 use super::run::{form, observed, verdict_of};
 use crate::faults::FaultSpan;
-use crate::observers::{Invariants, Recorder, TrafficMeter};
-use crate::scenario::{Fault, Scenario, ScenarioError};
+use crate::observers::{Judge, Recorder, TrafficMeter, Truth};
+use crate::scenario::{Scenario, ScenarioError};
 use crate::simulation::Simulation;
-use crate::world::{End, NodeSet, Scope, panics, seconds};
+use crate::world::{End, panics, seconds};
 
 /// A running scenario. It behaves like [`run`](crate::run) with the same scenario and seed.
 ///
@@ -49,6 +49,8 @@ pub struct HistoryPart {
     pub changes: Vec<Change>,
     /// The process state changes.
     pub processes: Vec<ProcessChange>,
+    /// Each change of what the views should show, with its time.
+    pub truths: Vec<(f64, Truth)>,
     /// The datagrams that were sent.
     pub flights: Vec<Flight>,
     /// The published messages that nodes received.
@@ -83,6 +85,7 @@ impl Live {
         let scenario = scenario.drawn(seed)?.revalidated()?;
         let mut cluster = observed(seed);
         cluster.world.observe(Recorder::default());
+        judge(&mut cluster).recorded = Some(Vec::new());
         let mut live = Self { cluster, start: Instant::default(), ended: None };
         live.attempt(|cluster| {
             form(cluster, &scenario);
@@ -119,32 +122,6 @@ impl Live {
         self.cluster.faults.spans(self.start)
     }
 
-    /// Returns the links among `nodes` that a fault blocks from its start to its end. `fault` is an
-    /// index into [`faults`](Self::faults). A link is the indices of its sender and its receiver in
-    /// `nodes`.
-    pub fn blocked_links(&self, fault: usize, nodes: &[usize]) -> Vec<(usize, usize)> {
-        let mut scopes = self.cluster.faults.cut_links(fault);
-        let span = self.faults()[fault];
-        if let Fault::Link { link, both_ways, .. } = span.fault
-            && let [from, to] = span.groups
-            && (span.fault.blocks_links() || link.loss == Some(1.0))
-        {
-            scopes.push(Scope::Between(NodeSet::of(from), NodeSet::of(to)));
-            if *both_ways {
-                scopes.push(Scope::Between(NodeSet::of(to), NodeSet::of(from)));
-            }
-        }
-        let mut links = Vec::new();
-        for (sender, &from) in nodes.iter().enumerate() {
-            for (receiver, &to) in nodes.iter().enumerate() {
-                if from != to && scopes.iter().any(|scope| scope.has(from, to)) {
-                    links.push((sender, receiver));
-                }
-            }
-        }
-        links
-    }
-
     /// Runs until `time` and returns the new events. Does not advance if `time` has passed or the
     /// run has ended.
     pub fn advance_to(&mut self, time: Duration) -> HistoryPart {
@@ -170,13 +147,13 @@ impl Live {
     }
 
     fn events(&mut self) -> HistoryPart {
-        let invariants: &Invariants =
-            self.cluster.world.observer().expect("every run has this observer");
+        let mut truths = judge(&mut self.cluster).recorded.replace(Vec::new()).unwrap_or_default();
+        let judge: &Judge = self.cluster.world.observer().expect("every run has this observer");
         let meter: &TrafficMeter =
             self.cluster.world.observer().expect("every run has this observer");
         let counts = Counts {
-            false_downs: invariants.figures.false_downs,
-            false_suspicions: invariants.figures.false_suspicions,
+            false_downs: judge.findings.false_downs,
+            false_suspicions: judge.findings.false_suspicions,
             datagrams: self.cluster.datagrams_sent(),
             bytes: meter.total().bytes,
             processes: self.cluster.world.running().count(),
@@ -187,6 +164,9 @@ impl Live {
         let mut flights = std::mem::take(&mut recorder.flights);
         let mut receipts = std::mem::take(&mut recorder.receipts);
         let start = seconds(self.start);
+        for (at, _) in &mut truths {
+            *at -= start;
+        }
         for receipt in &mut receipts {
             receipt.at -= start;
         }
@@ -200,10 +180,22 @@ impl Live {
             flight.sent -= start;
             flight.arrived = flight.arrived.map(|at| at - start);
         }
-        HistoryPart { changes, processes, flights, receipts, counts, ended: self.ended.clone() }
+        HistoryPart {
+            changes,
+            processes,
+            truths,
+            flights,
+            receipts,
+            counts,
+            ended: self.ended.clone(),
+        }
     }
 }
 
 fn recorder(cluster: &mut Simulation) -> &mut Recorder {
     cluster.world.observer_mut().expect("every live run has a recorder")
+}
+
+fn judge(cluster: &mut Simulation) -> &mut Judge {
+    cluster.world.observer_mut().expect("every run has this observer")
 }

@@ -9,7 +9,8 @@ use serde::Serialize;
 
 pub use crate::faults::FaultSpan;
 pub use crate::observers::{
-    Change, Detection, FaultDowns, Figures, Flight, ProcessChange, Receipt, Seen, Traffic,
+    Change, DetectionTime, Expected, FaultDowns, Figures, Flight, ProcessChange, Receipt, Seen,
+    Traffic, Truth,
 };
 pub use crate::world::ProcessState;
 
@@ -58,7 +59,7 @@ pub enum Verdict {
     Passed,
     /// All invariants held, but a measurement exceeded its expected limit.
     Unexpected(String),
-    /// After the faults, the views did not become correct in time or did not stay correct.
+    /// The views did not become correct in time or did not stay correct.
     NotLive(String),
     /// An invariant was violated.
     Unsafe(String),
@@ -109,6 +110,9 @@ pub struct Expectation {
     pub wanted: f64,
     /// The measured value. `None` if there was nothing to measure.
     pub got: Option<f64>,
+    /// How many failures were never detected, if the value is a detection time. It may then be only
+    /// a lower bound.
+    pub undetected: usize,
     /// `s` for seconds, otherwise empty.
     pub unit: &'static str,
     /// Whether the value is within the limit.

@@ -17,13 +17,14 @@ use super::topology;
 use crate::conditions::{Link, Setting};
 use crate::faults::{FaultSpan, needs_recordings};
 use crate::observers::{
-    DownsByFault, Effect, Invariants, TrafficMeter, UsageLimits, Window, check_all_queues, views,
+    DownsByFault, Effect, Invariants, Judge, TrafficMeter, UsageLimits, Window, check_all_queues,
+    convergence,
 };
-use crate::scenario::{CONVERGED, Fault, Group, QUIET, Scenario, ScenarioError};
+use crate::scenario::{AllowedEvent, CONVERGED, Fault, Group, QUIET, Scenario, ScenarioError};
 use crate::secs;
 use crate::simulation::Simulation;
 use crate::world::panics::{self, Cause};
-use crate::world::{End, NodeSet, Observer, RuleId, Scheduled, Scope, World, seconds};
+use crate::world::{End, NodeSet, Observer, RuleId, Scheduled, Scope, World, describe, seconds};
 
 /// The quiet phase starts at least `AFTER_FAULTS` after the last fault and `AFTER_VIEWS` after the
 /// views converge. This allows time for any remaining suspicions to resolve.
@@ -106,6 +107,7 @@ pub(super) fn observed(seed: u64) -> Simulation {
     let mut cluster = Simulation::new(seed);
     cluster.world.observe(UsageLimits::default());
     cluster.world.observe(Invariants::default());
+    cluster.world.observe(Judge::default());
     cluster.world.observe(DownsByFault::default());
     cluster.world.observe(TrafficMeter::default());
     cluster.world.keeps_events = false;
@@ -213,6 +215,7 @@ fn configure(cluster: &mut Simulation, scenario: &Scenario, rng: &mut ChaCha8Rng
         let setup = cluster.setup(&format!("n{n}"));
         tuning.apply(&mut setup.config).expect("the scenario was validated");
         setup.max_candidates = tuning.max_candidates;
+        cluster.world.hosts[n].max_freeze = tuning.tolerated_freeze();
     }
 }
 
@@ -277,6 +280,11 @@ fn window(span: &FaultSpan<'_>, effect: Effect, start: Instant) -> Window {
     }
 }
 
+/// Returns whether `event` only corrects a detail of a member that stays up.
+fn is_correction(event: &Event) -> bool {
+    AllowedEvent::Recovery.matches(event) || AllowedEvent::AddressChange.matches(event)
+}
+
 struct Run<'a> {
     scenario: &'a Scenario,
     cluster: Simulation,
@@ -315,6 +323,10 @@ impl<'a> Run<'a> {
 
     fn is_known_miss(&self, name: &str) -> bool {
         self.scenario.known_misses.iter().any(|known| known == name)
+    }
+
+    fn may_not_converge(&self) -> bool {
+        self.is_known_miss(CONVERGED) || self.is_known_miss("converged_within")
     }
 
     fn play(&mut self, when_formed: impl Fn(&mut Simulation)) {
@@ -361,21 +373,21 @@ impl<'a> Run<'a> {
 
     /// Checks that all views become correct after the faults and stay correct.
     fn converge(&mut self) -> Result<(), Verdict> {
-        if self.cluster.running().is_empty() {
+        if !convergence::has_views(&self.cluster.world) {
             let nobody = "no node is running after the faults, so there are no views to check";
             return Err(Verdict::Harness(nobody.to_owned()));
         }
         let faults_ended = self.cluster.now();
-        let liveness = self.scenario.liveness;
+        let liveness = self.scenario.convergence_timeout();
         let laggard = Cell::new(0);
         let has_converged = self
             .cluster
-            .run_until(liveness, |cluster| views::wrong_from(&cluster.world, &laggard).is_none());
+            .run_until(liveness, |cluster| convergence::has_converged(&cluster.world, &laggard));
         if !has_converged {
-            if self.is_known_miss(CONVERGED) || self.is_known_miss("converged_within") {
+            if self.may_not_converge() {
                 return Ok(());
             }
-            let wrong = views::wrong(&self.cluster.world).unwrap_or_default();
+            let wrong = convergence::wrong_view(&self.cluster.world).unwrap_or_default();
             return Err(Verdict::NotLive(format!("{liveness:?} after the faults: {wrong}")));
         }
         let took = seconds(self.cluster.now()) - seconds(faults_ended);
@@ -392,8 +404,38 @@ impl<'a> Run<'a> {
             let settled = (self.cluster.now() + AFTER_VIEWS).max(faults_ended + AFTER_FAULTS);
             self.cluster.run_for(settled - self.cluster.now());
         }
-        let quiet_since = self.cluster.now();
         self.cluster.world.keeps_events = true;
+        let deadline = faults_ended + self.scenario.convergence_timeout();
+        let change = loop {
+            let since = self.cluster.now();
+            self.run_quiet_phase();
+            let mut events = convergence::events_after(&self.cluster.world, since);
+            events.retain(|one| !self.is_allowed_when_quiet(one.event));
+            if events.is_empty() {
+                break convergence::wrong_view(&self.cluster.world);
+            }
+            // Addresses and refutations have until the deadline to arrive. The quiet phase then
+            // starts again.
+            events.retain(|one| one.at > deadline || !is_correction(one.event));
+            if let Some(first) = events.iter().min_by_key(|one| one.at) {
+                let what = describe(first.event).unwrap_or_default();
+                break Some(format!(
+                    "{} reports \"{what}\" at {:.3} s",
+                    first.node,
+                    seconds(first.at)
+                ));
+            }
+        };
+        self.quiet = Some(change.is_none());
+        match change {
+            Some(change) if !self.is_known_miss(QUIET) => {
+                Err(Verdict::NotLive(format!("not quiet: {change}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn run_quiet_phase(&mut self) {
         // Measure idle traffic in the second half only, so that earlier updates have time to finish
         // spreading.
         let half = self.scenario.quiet / 2;
@@ -404,21 +446,6 @@ impl<'a> Run<'a> {
             let figures = figures(&mut self.cluster);
             figures.datagrams_at_rest = Some(rate.datagrams);
             figures.bytes_at_rest = Some(rate.bytes);
-        }
-        // Ignore nodes that lost a name conflict: they are no longer members, so they are expected
-        // to report their peers as gone.
-        let mut outsiders = self.cluster.running();
-        outsiders.retain(|label| self.cluster.process(label).node.reach().is_refused);
-        let outsiders: Vec<&str> = outsiders.iter().map(String::as_str).collect();
-        let change =
-            self.cluster.noise(quiet_since, &outsiders, |event| self.is_allowed_when_quiet(event));
-        let change = change.or_else(|| views::wrong(&self.cluster.world));
-        self.quiet = Some(change.is_none());
-        match change {
-            Some(change) if !self.is_known_miss(QUIET) => {
-                Err(Verdict::NotLive(format!("not quiet: {change}")))
-            }
-            _ => Ok(()),
         }
     }
 
@@ -431,18 +458,30 @@ impl<'a> Run<'a> {
             || self.scenario.quiet_allows.iter().any(|kind| kind.matches(event))
     }
 
-    /// Collects the final metrics from the observers. Fails the run if one undisturbed node wrongly
-    /// declared another down, unless the scenario sets a `false_downs` limit.
-    fn final_figures(&mut self) -> Figures {
+    /// Fails the run if a view was wrong for longer than the guarantees allow, or at a false Down,
+    /// unless the scenario sets a `false_downs` limit.
+    fn judge_views(&mut self, figures: &mut Figures) {
         let world = &mut self.cluster.world;
-        let invariants: &mut Invariants =
-            world.observer_mut().expect("every run has this observer");
-        let invariants = std::mem::take(invariants);
-        let is_limited = self.scenario.expect.false_downs.is_some();
-        if !is_limited && let Some(cause) = invariants.false_down {
+        let judge: &mut Judge = world.observer_mut().expect("every run has this observer");
+        let findings = std::mem::take(judge).complete(world, figures);
+        if self.scenario.expect.false_downs.is_none()
+            && let Some(cause) = findings.first_false_down
+        {
             self.found(Verdict::NotLive(cause));
         }
-        let mut figures = invariants.figures;
+        let allowed =
+            self.scenario.guaranteed_convergence().max(self.scenario.convergence_timeout());
+        if let Some((lasted, what)) = findings.longest_wrong
+            && lasted > allowed
+            && !self.may_not_converge()
+        {
+            self.found(Verdict::NotLive(format!("{what}; the limit is {allowed:?}")));
+        }
+    }
+
+    /// Collects the final metrics from the observers.
+    fn final_figures(&mut self) -> Figures {
+        let mut figures = std::mem::take(figures(&mut self.cluster));
         let world = &mut self.cluster.world;
         let downs: &mut DownsByFault = world.observer_mut().expect("every run has this observer");
         std::mem::take(downs).complete(&mut figures);
@@ -500,6 +539,7 @@ impl<'a> Run<'a> {
         self.effect_counts = self.cluster.faults.effect_counts(&mut self.cluster.world);
         self.count_network_effects();
         let mut figures = self.final_figures();
+        self.judge_views(&mut figures);
         figures.missed = self.cluster.missed();
         self.judge_effects();
         let scenario = self.scenario;

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::outcome::{FaultDowns, Figures, Outcome};
+use super::outcome::{DetectionTime, FaultDowns, Figures, Outcome};
 
 /// The aggregated measurements of all seeds at one grid point. Times are in seconds.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
@@ -19,14 +19,16 @@ pub struct Summary {
     pub converged: Option<f64>,
     /// Detection times of all runs and observers.
     pub detection: Spread,
-    /// Times until crashed processes were first suspected.
+    /// Times until failed members were first suspected.
     pub first_suspicion: Spread,
-    /// Times until the first observer declared crashed processes down.
+    /// Times until the first observer declared failed members down.
     pub first_detection: Spread,
-    /// Times until the last observer declared crashed processes down.
+    /// Times until the last observer declared failed members down.
     pub last_detection: Spread,
     /// Down events about running, reachable members, in total.
     pub false_downs: u64,
+    /// Down events that were neither right nor wrong, in total.
+    pub unjudged_downs: u64,
     /// All down events.
     pub downs: u64,
     /// Which nodes were declared down during each fault, by which nodes, and when, in all runs
@@ -61,11 +63,14 @@ pub struct Summary {
     pub peak_per_second: u64,
 }
 
-/// A distribution of times, in seconds.
+/// A distribution of detection times, in seconds. An undetected failure counts as taking longer
+/// than it lasted. The quantiles are `None` if nothing was detected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Spread {
-    /// The number of values.
+    /// The number of detections.
     pub count: usize,
+    /// The number of failures that were never detected.
+    pub undetected: usize,
     /// The median.
     pub p50: Option<f64>,
     /// The 99th percentile.
@@ -75,10 +80,16 @@ pub struct Spread {
 }
 
 impl Spread {
-    fn of(mut times: Vec<f64>) -> Self {
-        times.sort_unstable_by(f64::total_cmp);
+    fn of(mut times: Vec<DetectionTime>) -> Self {
+        let count = times.iter().filter(|time| matches!(time, DetectionTime::Detected(_))).count();
+        let undetected = times.len() - count;
+        if count == 0 {
+            return Self { undetected, ..Self::default() };
+        }
+        times.sort_by(|one, other| one.seconds().total_cmp(&other.seconds()));
         Self {
-            count: times.len(),
+            count,
+            undetected,
             p50: quantile(&times, 0.5),
             p99: quantile(&times, 0.99),
             max: quantile(&times, 1.0),
@@ -95,6 +106,12 @@ impl Summary {
             here = here.get(step)?;
         }
         here.as_f64()
+    }
+
+    /// Returns the number of undetected failures behind a metric, such as `detection.p99`.
+    pub(crate) fn undetected(&self, key: &str) -> usize {
+        let Some((spread, _)) = key.split_once('.') else { return 0 };
+        self.figure(&format!("{spread}.undetected")).unwrap_or_default() as usize
     }
 
     /// Aggregates the measurements of the given runs.
@@ -118,11 +135,12 @@ impl Summary {
         let mut first_detections = Vec::new();
         let mut last_detections = Vec::new();
         for run in all {
-            detections.extend(run.detections.iter().map(|detection| detection.seconds));
+            detections.extend(&run.detections);
             first_suspicions.extend(&run.first_suspicions);
             first_detections.extend(&run.first_detections);
             last_detections.extend(&run.last_detections);
             summary.false_downs += run.false_downs;
+            summary.unjudged_downs += run.unjudged_downs;
             summary.downs += run.downs;
             for downs in &run.downs_by_fault {
                 downs.add_to(&mut summary.downs_by_fault);
@@ -174,23 +192,49 @@ fn mean(figures: impl Iterator<Item = Option<f64>>) -> Option<f64> {
     if count == 0 { None } else { Some(sum / f64::from(count)) }
 }
 
-/// Returns the nearest-rank quantile for `part` (0.0 to 1.0), or `None` if `sorted` is empty.
-fn quantile(sorted: &[f64], part: f64) -> Option<f64> {
-    let rank = (part * sorted.len() as f64).ceil() as usize;
-    sorted.get(rank.max(1) - 1).copied()
+/// Returns the quantile for `part` (0.0 to 1.0), or `None` if `sorted` is empty.
+///
+/// Uses the estimator of Kaplan and Meier (1958), which gives the nearest rank if all failures were
+/// detected. If too few were detected, returns the longest time, which is a lower bound.
+fn quantile(sorted: &[DetectionTime], part: f64) -> Option<f64> {
+    let rank = part * sorted.len() as f64;
+    let mut weight = 1.0;
+    let mut detected = 0.0;
+    for (index, time) in sorted.iter().enumerate() {
+        let longer = sorted.len() - index - 1;
+        match time {
+            DetectionTime::Detected(_) => detected += weight,
+            // Share this failure's weight among the longer times.
+            DetectionTime::Undetected(_) => weight += weight / longer.max(1) as f64,
+        }
+        if detected >= rank || longer == 0 {
+            return Some(time.seconds());
+        }
+    }
+    None
 }
 
 #[cfg(test)]
 mod tests {
+    use super::DetectionTime::{Detected, Undetected};
     use super::*;
 
     #[test]
+    fn undetected_failure_counts_as_longer_than_it_lasted() {
+        let long = Spread::of(vec![Detected(1.0), Undetected(30.0), Undetected(30.0)]);
+        assert_eq!((long.p50, long.max, long.undetected), (Some(30.0), Some(30.0), 2));
+        let short = Spread::of(vec![Undetected(0.1), Undetected(0.1), Detected(4.0)]);
+        assert_eq!((short.p50, short.max), (Some(4.0), Some(4.0)));
+        assert_eq!(Spread::of(vec![Undetected(0.1)]).max, None);
+    }
+
+    #[test]
     fn a_quantile_is_one_of_the_values() {
-        let values: Vec<f64> = (1..=200).map(f64::from).collect();
+        let values: Vec<_> = (1..=200).map(f64::from).map(Detected).collect();
         assert_eq!(quantile(&values, 0.5), Some(100.0));
         assert_eq!(quantile(&values, 0.99), Some(198.0));
         assert_eq!(quantile(&values, 1.0), Some(200.0));
-        assert_eq!(quantile(&[3.0], 0.5), Some(3.0));
+        assert_eq!(quantile(&[Detected(3.0)], 0.5), Some(3.0));
         assert_eq!(quantile(&[], 0.5), None);
     }
 }

@@ -159,7 +159,7 @@ struct Draw<'a> {
     nodes: usize,
     /// Nodes not yet targeted by a process fault.
     free: Vec<usize>,
-    /// Whether faults or packet loss may cause undisturbed nodes to be wrongly declared down.
+    /// Whether faults or packet loss may cause false Downs.
     may_cause_false_downs: bool,
 }
 
@@ -319,7 +319,12 @@ impl<'a> Draw<'a> {
             }
             "node" => return self.rng.random_range(0..self.nodes).to_string(),
             "return" if self.coin(2) => return self.fill("\nfor = '<usual>'"),
-            "clock" if self.coin(3) => return self.fill(", clock = <-100000..100000>"),
+            "clock" if self.coin(3) => {
+                // A process whose clock is behind renews its session, which peers report as a
+                // second restart.
+                self.may_cause_false_downs = true;
+                return self.fill(", clock = <-100000..100000>");
+            }
             "return" | "clock" => return String::new(),
             _ => {}
         }

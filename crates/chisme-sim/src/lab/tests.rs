@@ -51,11 +51,16 @@ fn assert_verdict(outcome: &Outcome, is: fn(String) -> Verdict, message: &str) {
     );
 }
 
-/// Partitions `n4` without recording a disturbance, so the resulting Down events count as false
-/// positives.
+/// Makes `n4` deaf without changing any link, so that the resulting Down events are false.
 fn secret_cut(cluster: &mut Simulation) {
-    cluster.partition(&["n4"]);
+    let address = cluster.address("n4");
+    cluster.world.machine_by_addr.remove(&address);
     cluster.run_for(secs(25));
+}
+
+fn repair_secret_cut(cluster: &mut Simulation) {
+    let address = cluster.address("n4");
+    cluster.world.machine_by_addr.insert(address, 4);
 }
 
 #[test]
@@ -229,7 +234,7 @@ fn ineffective_faults_are_harness_errors() {
 }
 
 #[test]
-fn lasting_fault_excuses_only_affected_nodes() {
+fn views_are_judged_during_a_lasting_fault() {
     let lasting = "[expect]\nfalse_downs = 99\n\
                    [[fault]]\nat = '1s'\ncut = { off = 'node[5]' }";
     let text = format!("all_faults_happen = false\nquiet = '0s'\n{CALM}{lasting}");
@@ -238,10 +243,10 @@ fn lasting_fault_excuses_only_affected_nodes() {
 }
 
 #[test]
-fn false_downs_of_undisturbed_nodes_fail() {
+fn false_downs_fail() {
     let inject = |cluster: &mut Simulation| {
         secret_cut(cluster);
-        cluster.heal();
+        repair_secret_cut(cluster);
     };
     let outcome = run(CALM, &inject);
     assert_verdict(&outcome, Verdict::NotLive, " down at ");
@@ -265,6 +270,23 @@ fn wrong_view_is_not_live() {
     assert_verdict(&outcome, Verdict::NotLive, "20s after the faults");
     let known = format!("known_misses = ['converged']\n{CALM}\n[expect]\nfalse_downs = 99");
     assert_eq!(run(&known, &secret_cut).verdict, Verdict::Passed, "the product is known to fail");
+}
+
+#[test]
+fn view_that_is_corrected_too_late_is_not_live() {
+    let text = format!("{CALM}\n[expect]\nfalse_downs = 99");
+    for (seconds, passes) in [(30, true), (45, false)] {
+        let outcome = run(&text, &|cluster| {
+            secret_cut(cluster);
+            cluster.run_for(secs(seconds));
+            repair_secret_cut(cluster);
+        });
+        if passes {
+            assert_eq!(outcome.verdict, Verdict::Passed);
+        } else {
+            assert_verdict(&outcome, Verdict::NotLive, "wrongly listed n4 as down");
+        }
+    }
 }
 
 #[test]

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use chisme_proto::{DownReason, Event, Instant, NameHash};
 
-use super::figures::{Detection, FaultDowns, Figures};
-use crate::world::{FastMap, GRACE, Observer, ProcessState, Scope, World};
+use super::figures::{FaultDowns, Figures};
+use super::judge::GRACE;
+use crate::world::{FastMap, Observer, ProcessState, Scope, World};
 
 /// A fault's time span and targets, used to attribute Down events to it.
 pub(crate) struct Window {
@@ -66,10 +67,6 @@ pub(crate) struct DownsByFault {
     /// The number of Down events, keyed by the window index, the side of the member declared down,
     /// the side of the node that declared it down, and the reason.
     tallies: BTreeMap<(usize, Side, Side, &'static str), Tally>,
-    detections: Vec<Detection>,
-    /// The first and last times at which a partitioned member was declared down, keyed by window
-    /// index and member.
-    detected: BTreeMap<(usize, usize), Tally>,
 }
 
 /// The category under which a machine is reported. This is the fault's group that contains the
@@ -87,14 +84,6 @@ struct Tally {
     last: f64,
 }
 
-impl Tally {
-    fn add<K: Ord>(tallies: &mut BTreeMap<K, Self>, key: K, seconds: f64) {
-        let tally = tallies.entry(key).or_insert(Self { count: 0, first: seconds, last: seconds });
-        tally.count += 1;
-        tally.last = seconds;
-    }
-}
-
 impl Observer for DownsByFault {
     fn started(&mut self, world: &World, machine: usize) {
         self.machines.entry(NameHash::of(&world.hosts[machine].setup.name)).or_insert(machine);
@@ -107,18 +96,16 @@ impl Observer for DownsByFault {
         let is_running = process.is_some_and(|process| process.node.session() == member.session);
         let ended = if is_running { None } else { self.ends.get(&subject).copied() };
         let down = Down { subject, observer, at: world.now, ended };
-        let Some((fit, index)) = self.best_window(&down) else { return };
+        let Some(index) = self.best_window(&down) else { return };
         let window = &self.windows[index];
         let seconds = (world.now - window.from).as_secs_f64();
         let reason =
             member.down_cause.as_ref().map_or(DownReason::NoResponse, |cause| cause.reason);
         let key = (index, self.side(window, subject), self.side(window, observer), reason.as_str());
-        Tally::add(&mut self.tallies, key, seconds);
-        // Only record partition detections here. `invariants` measures crash detection.
-        if fit == Fit::SeparatesBoth && is_running {
-            self.detections.push(Detection::new(observer, subject, seconds));
-            Tally::add(&mut self.detected, (index, subject), seconds);
-        }
+        let tally =
+            self.tallies.entry(key).or_insert(Tally { count: 0, first: seconds, last: seconds });
+        tally.count += 1;
+        tally.last = seconds;
     }
 
     fn ends(&mut self, world: &World, machine: usize, _: ProcessState) {
@@ -164,9 +151,9 @@ impl DownsByFault {
         self.zones = zones.to_vec();
     }
 
-    /// Finds the fault that best explains `down`, and returns its [`Fit`] and index. On a tie, the
+    /// Finds the fault that best explains `down`, and returns its index. On a tie, the
     /// later fault wins, unless both are partitions.
-    fn best_window(&self, down: &Down) -> Option<(Fit, usize)> {
+    fn best_window(&self, down: &Down) -> Option<usize> {
         let mut best = None;
         for (index, window) in self.windows.iter().enumerate() {
             let Some(fit) = window.fit(down) else { continue };
@@ -176,7 +163,7 @@ impl DownsByFault {
                 _ => best = Some((fit, index)),
             }
         }
-        best
+        best.map(|(_, index)| index)
     }
 
     fn side(&self, window: &Window, machine: usize) -> Side {
@@ -196,7 +183,7 @@ impl DownsByFault {
         }
     }
 
-    /// Adds the per-fault Down counts and partition detection times to `figures`.
+    /// Adds the per-fault Down counts to `figures`.
     pub(crate) fn complete(self, figures: &mut Figures) {
         for (&(index, subject, observer, reason), tally) in &self.tallies {
             let window = &self.windows[index];
@@ -210,11 +197,6 @@ impl DownsByFault {
                 last: tally.last,
             };
             downs.add_to(&mut figures.downs_by_fault);
-        }
-        figures.detections.extend(self.detections);
-        for tally in self.detected.values() {
-            figures.first_detections.push(tally.first);
-            figures.last_detections.push(tally.last);
         }
     }
 }

@@ -13,20 +13,20 @@ pub struct Figures {
     pub formed: Option<f64>,
     /// From the end of the last fault until all views were correct.
     pub converged: Option<f64>,
-    /// For each crashed or partitioned process and each observer: until the observer declared it
-    /// down.
-    pub detections: Vec<Detection>,
-    /// For each crashed process: until the first suspicion.
-    pub first_suspicions: Vec<f64>,
-    /// For each crashed or partitioned process: until the first observer declared it down.
-    pub first_detections: Vec<f64>,
-    /// For each crashed or partitioned process: until the last observer declared it down.
-    pub last_detections: Vec<f64>,
+    /// For each failure and each observer: until the observer declared the member down.
+    pub detections: Vec<DetectionTime>,
+    /// For each failure: until the first suspicion.
+    pub first_suspicions: Vec<DetectionTime>,
+    /// For each failure: until the first observer declared the member down.
+    pub first_detections: Vec<DetectionTime>,
+    /// For each failure: until the last observer declared the member down.
+    pub last_detections: Vec<DetectionTime>,
     /// Which nodes were declared down during each fault, by which nodes, and when.
     pub downs_by_fault: Vec<FaultDowns>,
-    /// Down events about running, reachable members, excluding those explained by a fault in the
-    /// last 20 s.
+    /// Down events about members that should have been up throughout the last 20 s.
     pub false_downs: u64,
+    /// Down events that were neither right nor wrong. See [`Expected::Either`](super::Expected).
+    pub unjudged_downs: u64,
     /// All down events of all observers.
     pub downs: u64,
     /// How often a member came back up at an observer that had declared the same process down.
@@ -54,23 +54,23 @@ pub struct Figures {
     pub sent: BTreeMap<&'static str, Traffic>,
 }
 
-/// The time from the end of a process, or from the start of a `cut`, until an observer declared it
-/// down.
-#[derive(Clone, Copy, Debug, Serialize)]
-pub struct Detection {
-    /// The observer's node index.
-    pub observer: u32,
-    /// The index of the node that was declared down.
-    pub subject: u32,
-    /// The time in seconds.
-    pub seconds: f64,
+/// How long a member stayed up after it had failed, in seconds. A member fails when it crashes,
+/// becomes unreachable, or exceeds its `max_freeze`.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DetectionTime {
+    /// The failure was detected after this time.
+    Detected(f64),
+    /// The failure was still undetected after this time, when it ended or the observer stopped.
+    Undetected(f64),
 }
 
-impl Detection {
-    pub(super) fn new(observer: usize, subject: usize, seconds: f64) -> Self {
-        let [observer, subject] = [observer, subject]
-            .map(|machine| u32::try_from(machine).expect("there are fewer than 65,536 machines"));
-        Self { observer, subject, seconds }
+impl DetectionTime {
+    /// Returns the time, which is only a lower bound for an undetected failure.
+    pub const fn seconds(self) -> f64 {
+        match self {
+            Self::Detected(seconds) | Self::Undetected(seconds) => seconds,
+        }
     }
 }
 

@@ -1,17 +1,15 @@
 //! Checks cluster-wide invariants and counts membership events.
 //!
-//! See `event_order` and `resource_limits` for per-node checks, and `views` for convergence after
-//! the faults.
+//! See `event_order` and `resource_limits` for per-node checks, and `judge` for false Downs and
+//! detection times.
 
 use std::collections::BTreeMap;
 
 use chisme_proto::{Event, Instant, MemberState, MemberView, NameHash, NodeName, Session};
 
-use super::figures::{Detection, Figures};
-use crate::world::{
-    Disturbances, FastMap, GRACE, Observer, ProcessState, World, describe_cause, grace_start,
-    label, seconds,
-};
+use super::figures::Figures;
+use super::judge::GRACE;
+use crate::world::{FastMap, Observer, ProcessState, World, label};
 
 /// Checks membership events against the true state of each process, and counts them.
 #[derive(Debug, Default)]
@@ -25,10 +23,8 @@ pub(crate) struct Invariants {
     /// The number of times a member came back up after being declared down, keyed by the observer's
     /// machine, the observer's run number and the member's name.
     revivals: BTreeMap<(usize, u64, NameHash), u32>,
-    /// The run's metrics. This observer fills in the detection times and event counts.
+    /// The run's metrics. This observer fills in the event counts.
     pub(crate) figures: Figures,
-    /// Describes the first time that one undisturbed node wrongly declared another down.
-    pub(crate) false_down: Option<String>,
 }
 
 /// The position of a process in `Invariants::processes`.
@@ -41,28 +37,22 @@ struct ProcessId {
 /// The history of one process, from start to exit.
 #[derive(Debug, Default)]
 struct Process {
-    machine: usize,
     /// Every session that the process has used. A process starts a new session when it discovers
     /// that its name has been used with a newer one.
     sessions: Vec<Session>,
-    started: Instant,
     leaving: bool,
-    ended: Option<(Instant, ProcessState)>,
+    ended: Option<ProcessState>,
     /// The number of running observers that see the process as up.
     observers: usize,
     /// The first time after the process exited at which no observer saw it as up.
     unseen_since: Option<Instant>,
-    first_suspicion: bool,
-    first_down: bool,
-    /// This process's index in [`Figures::last_detections`].
-    last_down: Option<usize>,
 }
 
 impl Observer for Invariants {
     fn started(&mut self, world: &World, machine: usize) {
         let host = &world.hosts[machine];
         if let Some(process) = &host.process {
-            self.starts(machine, &host.setup.name, process.node.session(), world.now);
+            self.starts(machine, &host.setup.name, process.node.session());
         }
     }
 
@@ -104,7 +94,7 @@ impl Observer for Invariants {
         {
             self.revived(machine, host.run, &member.name);
         }
-        let held = self.reports(machine, event, world.now, &world.disturbances);
+        let held = self.reports(event, world.now);
         if let Err(violation) = held {
             world.report_violation(&format!("{}: {violation}", host.label));
         }
@@ -121,7 +111,7 @@ impl Observer for Invariants {
 }
 
 impl Invariants {
-    fn starts(&mut self, machine: usize, name: &NodeName, session: Session, now: Instant) {
+    fn starts(&mut self, machine: usize, name: &NodeName, session: Session) {
         let next = self.processes.len();
         let name = *self.names.entry(NameHash::of(name)).or_insert(next);
         if name == next {
@@ -129,7 +119,7 @@ impl Invariants {
         }
         let id = ProcessId { name, process: self.processes[name].len() };
         let sessions = vec![session];
-        let process = Process { machine, sessions, started: now, ..Process::default() };
+        let process = Process { sessions, ..Process::default() };
         self.processes[name].push(process);
         self.present.insert(machine, (id, session));
     }
@@ -149,7 +139,7 @@ impl Invariants {
             }
         }
         if let Some(process) = self.process_on(machine) {
-            process.ended = Some((now, how));
+            process.ended = Some(how);
             process.unseen_since = (process.observers == 0).then_some(now);
         }
     }
@@ -163,19 +153,12 @@ impl Invariants {
         }
     }
 
-    /// Records an event emitted by `observer`. Returns an error if the event violates an invariant.
-    fn reports(
-        &mut self,
-        observer: usize,
-        event: &Event,
-        now: Instant,
-        all: &Disturbances,
-    ) -> Result<(), String> {
+    /// Records an event. Returns an error if the event violates an invariant.
+    fn reports(&mut self, event: &Event, now: Instant) -> Result<(), String> {
         match event {
             Event::Up(member) => return self.up(member, now),
             Event::Left(member) => return self.left(member, now),
-            Event::Suspect(member) => self.suspect(observer, member, now, all),
-            Event::Down(member) => self.down(observer, member, now, all),
+            Event::Down(member) => self.down(member, now),
             _ => {}
         }
         Ok(())
@@ -218,77 +201,10 @@ impl Invariants {
         }
     }
 
-    fn suspect(&mut self, observer: usize, member: &MemberView, now: Instant, all: &Disturbances) {
-        let Some(id) = self.find_process(NameHash::of(&member.name), member.session) else {
-            return;
-        };
-        let excused = self.is_excused(observer, id, now, all);
-        let process = self.at(id);
-        match process.ended {
-            Some((at, ProcessState::Crashed)) if !process.first_suspicion => {
-                process.first_suspicion = true;
-                self.figures.first_suspicions.push((now - at).as_secs_f64());
-            }
-            Some(_) => {}
-            None => self.figures.false_suspicions += u64::from(!excused),
-        }
-    }
-
-    fn down(&mut self, observer: usize, member: &MemberView, now: Instant, all: &Disturbances) {
+    fn down(&mut self, member: &MemberView, now: Instant) {
         self.figures.downs += 1;
-        let Some(id) = self.find_process(NameHash::of(&member.name), member.session) else {
-            return;
-        };
-        self.at(id).lose_observer(now);
-        if self.at(id).ended.is_some() {
-            return self.detected(observer, id, now, all);
-        }
-        if self.is_excused(observer, id, now, all) {
-            return;
-        }
-        self.figures.false_downs += 1;
-        let subject = self.at(id).machine;
-        if all.was_disturbed(observer) || all.was_disturbed(subject) {
-            return;
-        }
-        self.false_down.get_or_insert_with(|| {
-            let subject = label(&member.name);
-            let what = format!(
-                "n{observer} declared {subject} down at {:.3} s, although it is running and reachable",
-                seconds(now)
-            );
-            match &member.down_cause {
-                Some(cause) => format!("{what}; reason: {}", describe_cause(cause)),
-                None => what,
-            }
-        });
-    }
-
-    fn detected(&mut self, observer: usize, id: ProcessId, now: Instant, all: &Disturbances) {
-        let process = self.at(id);
-        let Some((ended, ProcessState::Crashed)) = process.ended else { return };
-        let subject = process.machine;
-        let seconds = (now - ended).as_secs_f64();
-        if !process.first_down {
-            process.first_down = true;
-            self.figures.first_detections.push(seconds);
-        }
-        let watched = self.process_on(observer).is_some_and(|process| process.started < ended);
-        // Skip observers that started after the crash or have been impaired since then, because
-        // their detection time says nothing about the failure detector.
-        if watched && !all.was_impaired(observer, ended, now) {
-            self.figures.detections.push(Detection::new(observer, subject, seconds));
-            self.detected_last(id, seconds);
-        }
-    }
-
-    /// Overwrites the process's last detection time. Detections arrive in chronological order.
-    fn detected_last(&mut self, id: ProcessId, seconds: f64) {
-        let known = self.figures.last_detections.len();
-        let number = *self.at(id).last_down.get_or_insert(known);
-        match self.figures.last_detections.get_mut(number) {
-            Some(last) => *last = seconds,
-            None => self.figures.last_detections.push(seconds),
+        if let Some(id) = self.find_process(NameHash::of(&member.name), member.session) {
+            self.at(id).lose_observer(now);
         }
     }
 
@@ -299,36 +215,11 @@ impl Invariants {
         };
         let process = self.at(id);
         process.lose_observer(now);
-        let has_stopped = matches!(process.ended, Some((_, ProcessState::Left)));
+        let has_stopped = process.ended == Some(ProcessState::Left);
         if process.leaving || has_stopped || member.is_forgotten {
             return Ok(());
         }
         Err(format!("{} is reported as left, but it never did", label(&member.name)))
-    }
-
-    /// Returns whether a leave, name conflict or disturbance justifies `observer` reporting a
-    /// running process as suspect or down.
-    fn is_excused(&self, observer: usize, id: ProcessId, now: Instant, all: &Disturbances) -> bool {
-        let process = &self.processes[id.name][id.process];
-        if process.leaving || self.is_contested(id, now) {
-            return true;
-        }
-        all.is_excused(observer, process.machine, now)
-    }
-
-    /// Returns whether the process is, or recently was, in a name conflict with another process.
-    fn is_contested(&self, id: ProcessId, now: Instant) -> bool {
-        let processes = &self.processes[id.name];
-        for (number, other) in processes.iter().enumerate() {
-            if number == id.process {
-                continue;
-            }
-            let Some((ended, _)) = other.ended else { return true };
-            if ended > processes[id.process].started && ended >= grace_start(now) {
-                return true;
-            }
-        }
-        false
     }
 
     fn find_process(&self, name: NameHash, session: Session) -> Option<ProcessId> {
@@ -361,15 +252,7 @@ impl Process {
 mod tests {
     use super::*;
     use crate::observers::event_order::tests::named;
-    use crate::world::Disturbance;
     use chisme_proto::MemberState;
-
-    /// The observer under test, and the disturbances passed to it.
-    #[derive(Default)]
-    struct Watch {
-        invariants: Invariants,
-        disturbances: Disturbances,
-    }
 
     fn at(seconds: u64) -> Instant {
         Instant::from_nanos(seconds * 1_000_000_000)
@@ -380,66 +263,56 @@ mod tests {
     }
 
     /// Starts three processes, with sessions 100, 101 and 102.
-    fn started() -> Watch {
-        let mut watch = Watch::default();
+    fn started() -> Invariants {
+        let mut watch = Invariants::default();
         for node in 0..3 {
             let name = member(node, 1).name;
-            watch.invariants.starts(node, &name, Session::from_u64(100 + node as u64), at(0));
+            watch.starts(node, &name, Session::from_u64(100 + node as u64));
         }
         watch
     }
 
     /// Starts three processes that all see each other as up.
-    fn formed() -> Watch {
+    fn formed() -> Invariants {
         let mut watch = started();
         for observer in 0..3 {
             for subject in (0..3).filter(|subject| *subject != observer) {
-                emit(&mut watch, observer, Event::Up, subject, 1).expect("the node is running");
+                emit(&mut watch, Event::Up, subject, 1).expect("the node is running");
             }
         }
         watch
     }
 
     fn emit(
-        watch: &mut Watch,
-        observer: usize,
+        watch: &mut Invariants,
         event: fn(MemberView) -> Event,
         subject: usize,
         seconds: u64,
     ) -> Result<(), String> {
         let view = member(subject, 100 + subject as u64);
-        hears(watch, observer, &event(view), at(seconds))
+        watch.reports(&event(view), at(seconds))
     }
 
-    fn hears(
-        watch: &mut Watch,
-        observer: usize,
-        event: &Event,
-        now: Instant,
-    ) -> Result<(), String> {
-        watch.invariants.reports(observer, event, now, &watch.disturbances)
-    }
-
-    fn end(watch: &mut Watch, node: usize, how: ProcessState, seconds: u64) {
-        watch.invariants.ended(node, how, &[], at(seconds));
+    fn end(watch: &mut Invariants, node: usize, how: ProcessState, seconds: u64) {
+        watch.ended(node, how, &[], at(seconds));
     }
 
     #[test]
     fn exited_process_stays_down_once_all_nodes_detect_it() {
         let mut acquainted = started();
-        acquainted.invariants.acquainted(&World::new(1));
+        acquainted.acquainted(&World::new(1));
         [formed(), acquainted].into_iter().for_each(stays_dead);
     }
 
-    fn stays_dead(mut watch: Watch) {
+    fn stays_dead(mut watch: Invariants) {
         end(&mut watch, 2, ProcessState::Crashed, 10);
-        emit(&mut watch, 0, Event::Down, 2, 15).expect("the subject has crashed");
-        emit(&mut watch, 0, Event::Up, 2, 60).expect("n1 still believes in it");
-        emit(&mut watch, 0, Event::Down, 2, 70).expect("the subject has crashed");
-        emit(&mut watch, 1, Event::Down, 2, 70).expect("the subject has crashed");
-        emit(&mut watch, 1, Event::Up, 2, 71).expect("a datagram was still on its way");
-        emit(&mut watch, 1, Event::Down, 2, 72).expect("the subject has crashed");
-        let error = emit(&mut watch, 1, Event::Up, 2, 100).expect_err("risen from the dead");
+        emit(&mut watch, Event::Down, 2, 15).expect("the subject has crashed");
+        emit(&mut watch, Event::Up, 2, 60).expect("n1 still believes in it");
+        emit(&mut watch, Event::Down, 2, 70).expect("the subject has crashed");
+        emit(&mut watch, Event::Down, 2, 70).expect("the subject has crashed");
+        emit(&mut watch, Event::Up, 2, 71).expect("a datagram was still on its way");
+        emit(&mut watch, Event::Down, 2, 72).expect("the subject has crashed");
+        let error = emit(&mut watch, Event::Up, 2, 100).expect_err("risen from the dead");
         assert!(error.contains("n2 is up again") && error.contains("30s"), "{error}");
     }
 
@@ -447,12 +320,12 @@ mod tests {
     fn exited_observer_no_longer_counts() {
         let mut watch = formed();
         end(&mut watch, 2, ProcessState::Crashed, 10);
-        emit(&mut watch, 0, Event::Down, 2, 15).expect("the subject has crashed");
+        emit(&mut watch, Event::Down, 2, 15).expect("the subject has crashed");
         let name = NameHash::of(&member(2, 1).name);
         let shows = [(name, Session::from_u64(102))];
-        watch.invariants.ended(1, ProcessState::Crashed, &shows, at(20));
+        watch.ended(1, ProcessState::Crashed, &shows, at(20));
         assert!(
-            emit(&mut watch, 0, Event::Up, 2, 41).is_err(),
+            emit(&mut watch, Event::Up, 2, 41).is_err(),
             "no observer has seen it as up since 20 s"
         );
     }
@@ -461,70 +334,18 @@ mod tests {
     fn only_started_processes_may_be_up() {
         let mut watch = formed();
         let up = |node, session| Event::Up(member(node, session));
-        assert!(hears(&mut watch, 0, &up(7, 107), at(5)).is_err(), "there is no n7");
-        assert!(hears(&mut watch, 0, &up(1, 999), at(5)).is_err(), "n1 never had that session");
-        watch.invariants.takes_session(1, Session::from_u64(999));
-        hears(&mut watch, 0, &up(1, 999), at(5)).expect("n1 went above a session");
+        assert!(watch.reports(&up(7, 107), at(5)).is_err(), "there is no n7");
+        assert!(watch.reports(&up(1, 999), at(5)).is_err(), "n1 never had that session");
+        watch.takes_session(1, Session::from_u64(999));
+        watch.reports(&up(1, 999), at(5)).expect("n1 went above a session");
     }
 
     #[test]
     fn left_event_requires_a_leave() {
         let mut watch = formed();
-        assert!(emit(&mut watch, 0, Event::Left, 1, 5).is_err());
+        assert!(emit(&mut watch, Event::Left, 1, 5).is_err());
         let mut watch = formed();
-        watch.invariants.leaves(&World::new(1), 1);
-        emit(&mut watch, 0, Event::Left, 1, 5).expect("the subject is leaving");
-    }
-
-    #[test]
-    fn unexcused_downs_of_running_processes_are_false() {
-        let mut watch = formed();
-        emit(&mut watch, 0, Event::Suspect, 1, 5).expect("valid");
-        emit(&mut watch, 0, Event::Down, 1, 6).expect("valid");
-        assert_eq!(
-            (watch.invariants.figures.false_suspicions, watch.invariants.figures.false_downs),
-            (1, 1)
-        );
-        let told = watch.invariants.false_down.as_deref();
-        assert_eq!(
-            told,
-            Some("n0 declared n1 down at 6.000 s, although it is running and reachable")
-        );
-        watch.disturbances.begin(Disturbance::Impaired(vec![2]), at(10));
-        emit(&mut watch, 0, Event::Suspect, 2, 11).expect("valid");
-        emit(&mut watch, 0, Event::Down, 2, 12).expect("valid");
-        assert_eq!((watch.invariants.figures.downs, watch.invariants.figures.false_downs), (2, 1));
-        assert_eq!(watch.invariants.figures.false_suspicions, 1);
-    }
-
-    #[test]
-    fn detection_times_count_from_process_end() {
-        let mut watch = formed();
-        end(&mut watch, 2, ProcessState::Crashed, 10);
-        emit(&mut watch, 1, Event::Suspect, 2, 12).expect("valid");
-        emit(&mut watch, 0, Event::Suspect, 2, 13).expect("valid");
-        emit(&mut watch, 1, Event::Down, 2, 15).expect("valid");
-        watch.disturbances.begin(Disturbance::Impaired(vec![0]), at(15));
-        emit(&mut watch, 0, Event::Down, 2, 60).expect("valid");
-        let figures = &watch.invariants.figures;
-        assert_eq!((figures.downs, figures.false_downs, figures.false_suspicions), (2, 0, 0));
-        assert_eq!(
-            (&figures.first_suspicions[..], &figures.first_detections[..]),
-            (&[2.0][..], &[5.0][..])
-        );
-        let [one] = figures.detections[..] else { panic!("n0 did not work: {figures:?}") };
-        assert_eq!((one.observer, one.subject, one.seconds), (1, 2, 5.0));
-    }
-
-    #[test]
-    fn first_and_last_detection_per_process() {
-        let mut watch = formed();
-        end(&mut watch, 2, ProcessState::Crashed, 10);
-        emit(&mut watch, 1, Event::Down, 2, 15).expect("valid");
-        end(&mut watch, 1, ProcessState::Crashed, 16);
-        emit(&mut watch, 0, Event::Down, 2, 17).expect("valid");
-        emit(&mut watch, 0, Event::Down, 1, 20).expect("valid");
-        assert_eq!(watch.invariants.figures.first_detections, [5.0, 4.0]);
-        assert_eq!(watch.invariants.figures.last_detections, [7.0, 4.0]);
+        watch.leaves(&World::new(1), 1);
+        emit(&mut watch, Event::Left, 1, 5).expect("the subject is leaving");
     }
 }

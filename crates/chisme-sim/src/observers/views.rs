@@ -1,15 +1,10 @@
-//! Checks whether every node's membership view has converged.
+//! Checks whether every node's view lists exactly the running nodes.
 
-use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use chisme_proto::{NameHash, NodeName, Session};
 
-use crate::world::{Host, Member, World, label};
-
-/// Above this cluster size, empty records are not compared, because checking every pair of nodes
-/// would take minutes.
-const FULL_COMPARISON_THRESHOLD: usize = 1_000;
+use crate::world::{Host, Member, World};
 
 /// The maximum number of differences in a failure message.
 const MAX_LISTED: usize = 12;
@@ -93,116 +88,4 @@ fn differences(label: &str, node: &Member, all: &RunningNodes) -> String {
         }
     }
     format!("{label} sees {} of {}; {}", seen.len(), all.len(), rows.join("; "))
-}
-
-/// Describes the first incorrect view, ignoring node pairs affected by a fault that is still
-/// active.
-pub(crate) fn wrong(world: &World) -> Option<String> {
-    wrong_from(world, &Cell::new(0))
-}
-
-/// Like [`wrong`], but cheaper to call repeatedly. `laggard` remembers the last machine found with
-/// a stale record, and the next search starts there. Rechecking the correct views each time would
-/// cost more than the simulation itself.
-pub(crate) fn wrong_from(world: &World, laggard: &Cell<usize>) -> Option<String> {
-    if !world.disturbances.continue_after(world.now) {
-        if !have_right_sizes(world) {
-            return incomplete(world);
-        }
-        // Run the full membership comparison last, because it is the most expensive check.
-        return unknown_record(world, laggard).or_else(|| incomplete(world));
-    }
-    let running: BTreeSet<&NodeName> = world.running().map(|(host, _)| &host.setup.name).collect();
-    (0..world.hosts.len()).find_map(|observer| wrong_at(world, observer, &running))
-}
-
-/// Describes the first node that has a stale copy of a peer's record. Skipped if no node is
-/// configured with tags or services.
-fn unknown_record(world: &World, laggard: &Cell<usize>) -> Option<String> {
-    if world.hosts.iter().all(|host| host.setup.config.record.is_empty()) {
-        return None;
-    }
-    let mut subjects = Vec::new();
-    for (subject, node) in awake(world) {
-        let local = node.local();
-        let has_none = local.record.is_empty() && subject.setup.config.record.is_empty();
-        if has_none && world.hosts.len() > FULL_COMPARISON_THRESHOLD {
-            continue;
-        }
-        subjects.push((subject, local));
-    }
-    let first = laggard.get();
-    for machine in (first..world.hosts.len()).chain(0..first) {
-        let observer = &world.hosts[machine];
-        let Some(process) = &observer.process else { continue };
-        if observer.is_frozen() {
-            continue;
-        }
-        for (subject, local) in &subjects {
-            let view = process.node.member(&local.name);
-            if view.is_some_and(|view| view.record != local.record) {
-                laggard.set(machine);
-                return Some(format!(
-                    "{} does not have the current record of {}",
-                    observer.label, subject.label
-                ));
-            }
-        }
-    }
-    None
-}
-
-/// Describes the first incorrect entry in `observer`'s view.
-fn wrong_at(world: &World, observer: usize, running: &BTreeSet<&NodeName>) -> Option<String> {
-    let host = &world.hosts[observer];
-    let process = host.process.as_ref()?;
-    if host.is_frozen() || has_lost_name(world, host) {
-        return None;
-    }
-    let mut shown = BTreeMap::new();
-    for member in process.node.members() {
-        if member.state.is_up() {
-            shown.insert(member.name, member.session);
-        }
-    }
-    for (number, subject) in world.hosts.iter().enumerate() {
-        if number == observer || !can_know(world, observer, number) || has_lost_name(world, subject)
-        {
-            continue;
-        }
-        let local = subject.process.as_ref().map(|process| process.node.local());
-        // If two machines have the same name, only the running one is checked.
-        if local.is_none() && running.contains(&subject.setup.name) {
-            continue;
-        }
-        let name = local.as_ref().map_or(&subject.setup.name, |local| &local.name);
-        let seen = shown.get(name);
-        let is = local.as_ref().map(|local| &local.session);
-        if seen != is {
-            let name = label(name);
-            return Some(format!("{} sees {name}: {seen:?}, not {is:?}", host.label));
-        }
-    }
-    None
-}
-
-/// Returns whether the node was refused because another process holds its name.
-fn has_lost_name(world: &World, host: &Host) -> bool {
-    if !host.process.as_ref().is_some_and(|process| process.node.reach().is_refused) {
-        return false;
-    }
-    world
-        .running()
-        .any(|(other, node)| other.setup.name == host.setup.name && !node.reach().is_refused)
-}
-
-/// Returns whether `observer` can be expected to know `subject`'s state: neither is impaired, and
-/// no partition separates them.
-fn can_know(world: &World, observer: usize, subject: usize) -> bool {
-    let now = world.now;
-    let all = &world.disturbances;
-    let is_impaired = all.was_impaired(observer, now, now) || all.was_impaired(subject, now, now);
-    let is_separated = all.was_silenced(observer, subject, now, now)
-        || all.was_silenced(subject, observer, now, now);
-    !is_impaired && !is_separated
 }

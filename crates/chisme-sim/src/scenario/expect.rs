@@ -48,16 +48,16 @@ pub struct Expect {
     /// The time from the end of the last fault until all views are correct.
     #[serde(deserialize_with = "span")]
     pub converged_within: Option<Duration>,
-    /// The time from the end of a process until an observer declares it down, over all observers.
+    /// The time from a member's failure until an observer declares it down, over all observers.
     pub detection: Quantiles,
-    /// The time from the end of a process until it is first suspected.
+    /// The time from a member's failure until it is first suspected.
     pub first_suspicion: Quantiles,
-    /// The time from the end of a process until the first observer declares it down.
+    /// The time from a member's failure until the first observer declares it down.
     pub first_detection: Quantiles,
-    /// The time from the end of a process until the last observer declares it down.
+    /// The time from a member's failure until the last observer declares it down.
     pub last_detection: Quantiles,
     /// The number of down events about running, reachable members. If not set, the run fails at the
-    /// first one between nodes that no fault affects.
+    /// first one.
     pub false_downs: Option<u64>,
     /// The number of all down events.
     pub downs: Option<u64>,

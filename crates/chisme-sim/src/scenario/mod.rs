@@ -16,7 +16,7 @@ mod subnet_rules;
 pub(crate) mod validate;
 
 pub use crate::conditions::{Answer, Burst, LateReplay, Latency, Link, Tcp};
-pub(crate) use expect::{CONVERGED, Limit, QUIET};
+pub(crate) use expect::{AllowedEvent, CONVERGED, Limit, QUIET};
 pub use expect::{Expect, Quantiles, Target};
 pub(crate) use fault::LEAVE_TIME;
 pub use fault::{Attack, AttackKind, Cut, Fault, TimedFault};

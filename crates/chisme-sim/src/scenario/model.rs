@@ -48,9 +48,10 @@ pub struct Scenario {
     /// The faults, sorted by time.
     #[serde(default, rename = "fault")]
     pub faults: Vec<TimedFault>,
-    /// The maximum time from the end of the last fault until all views are correct.
-    #[serde(default = "one_minute", deserialize_with = "span")]
-    pub liveness: Duration,
+    /// The maximum time from the end of the last fault until all views are correct. Default: 60 s,
+    /// or twice the longest detection timeout if that is longer.
+    #[serde(default, deserialize_with = "span")]
+    pub liveness: Option<Duration>,
     /// The length of the quiet phase after that, in which nothing may change.
     #[serde(default = "twenty_seconds", deserialize_with = "span")]
     pub quiet: Duration,
@@ -279,6 +280,38 @@ macro_rules! tuning {
             }
         }
     };
+}
+
+impl Scenario {
+    /// Returns how long the guarantees allow a view to be wrong, with this scenario's settings.
+    pub(crate) fn guaranteed_convergence(&self) -> Duration {
+        let mut longest = self.config.longest_timeout();
+        for one in &self.overrides {
+            longest = longest.max(one.config.longest_timeout());
+        }
+        one_minute().max(longest * 2)
+    }
+
+    /// Returns [`liveness`](Self::liveness), or its default.
+    pub(crate) fn convergence_timeout(&self) -> Duration {
+        self.liveness.unwrap_or_else(|| self.guaranteed_convergence())
+    }
+}
+
+impl Tuning {
+    /// Returns how long a node with these settings may freeze. Overriding a timer can extend this
+    /// time, but not shorten it.
+    pub(crate) fn tolerated_freeze(&self) -> Duration {
+        let max_freeze = self.max_freeze.unwrap_or(Detector::default().busy_timeout);
+        max_freeze.max(self.longest_timeout())
+    }
+
+    /// Returns the longest detection timeout that is set, or zero.
+    fn longest_timeout(&self) -> Duration {
+        let timeouts =
+            [self.down_after, self.max_freeze, self.suspicion_timeout, self.busy_timeout];
+        timeouts.into_iter().flatten().max().unwrap_or_default()
+    }
 }
 
 tuning! {

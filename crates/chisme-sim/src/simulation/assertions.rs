@@ -129,23 +129,18 @@ impl Simulation {
         for label in except {
             self.index(label); // panics if there is no such machine
         }
-        if let Some(noise) = self.noise(since, except, |_| false) {
+        if let Some(noise) = self.noise(since, except) {
             self.fail(&noise);
         }
     }
 
     /// Finds the first running node outside `except` that reported changes after `since`, and
-    /// describes those changes. Ignores the events for which `is_allowed` returns true.
-    pub(crate) fn noise(
-        &self,
-        since: Instant,
-        except: &[&str],
-        is_allowed: impl Fn(&Event) -> bool,
-    ) -> Option<String> {
+    /// describes those changes.
+    fn noise(&self, since: Instant, except: &[&str]) -> Option<String> {
         for label in self.running() {
             let mut changes = Vec::new();
             for (at, event) in &self.log(&label).events {
-                if *at > since && !is_allowed(event) {
+                if *at > since {
                     changes.extend(describe(event));
                 }
             }

@@ -126,6 +126,8 @@ pub(crate) struct Host {
     /// `World::keeps_events` is set.
     pub(crate) downs: Vec<(Instant, NodeName)>,
     pub(crate) clock: Clock,
+    /// The freeze that the scenario's settings promise to tolerate, even if its timers cannot.
+    pub(crate) max_freeze: Duration,
     /// The number of datagrams that the socket can hold.
     pub(crate) socket_buffer: usize,
     /// How long the process takes to handle one datagram.
@@ -186,6 +188,9 @@ pub(crate) struct Process {
     /// `stalled` likewise counts the faults that only block socket reads.
     pub(crate) frozen: u32,
     pub(crate) stalled: u32,
+    /// When the current freeze or stall began.
+    pub(crate) stopped_reading: Instant,
+    pub(crate) is_leaving: bool,
     /// Datagrams queued in the socket buffer.
     pub(crate) inbox: VecDeque<Datagram>,
     /// The number of queued datagrams that must still be read before an overdue timer may fire.
@@ -210,6 +215,7 @@ impl Host {
     ) -> Self {
         Self {
             label: label.to_owned(),
+            max_freeze: config.detector.busy_timeout,
             setup: Setup::new(label, address, config),
             bound: Vec::new(),
             process: None,
@@ -250,6 +256,8 @@ impl Host {
             wake: None,
             frozen: 0,
             stalled: 0,
+            stopped_reading: now,
+            is_leaving: false,
             inbox: VecDeque::new(),
             older_than_timer: None,
             busy_until: now,

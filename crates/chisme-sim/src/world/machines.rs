@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use chisme_proto::{Command, DEFAULT_PORT, Input, RecordEdit, RequestId, Tags};
 
-use super::disturbance::{Disturbance, DisturbanceId};
 use super::event::Scheduled;
 use super::host::{ProcessState, SOCKET_BUFFER, Setup};
 use super::network::{Datagram, EffectCounts, Pulse, RuleId, Scope};
@@ -76,15 +75,15 @@ impl World {
         let kernel_runs = how != ProcessState::Crashed || self.kernel_answers(index);
         self.close_connections(index, kernel_runs);
         self.hosts[index].end(self.now);
-        self.disturbances.mark_disturbed(index);
-        self.mark_last_working_machine();
     }
 
     /// Passes a command to a node.
     pub(crate) fn command(&mut self, index: usize, command: Command) {
         if let Command::Leave = command {
             self.notify(|observer, world| observer.leaves(world, index));
-            self.disturbances.mark_disturbed(index);
+            if let Some(process) = &mut self.hosts[index].process {
+                process.is_leaving = true;
+            }
         }
         self.feed(index, Input::Command(command));
     }
@@ -128,6 +127,9 @@ impl World {
 
     pub(crate) fn freeze(&mut self, index: usize) -> bool {
         let Some(process) = &mut self.hosts[index].process else { return false };
+        if process.reads() {
+            process.stopped_reading = self.now;
+        }
         process.frozen += 1;
         if process.frozen == 1 {
             self.notify(|observer, world| observer.frozen(world, index, true));
@@ -158,6 +160,9 @@ impl World {
 
     pub(crate) fn stall(&mut self, index: usize) -> bool {
         let Some(process) = &mut self.hosts[index].process else { return false };
+        if process.reads() {
+            process.stopped_reading = self.now;
+        }
         process.stalled += 1;
         true
     }
@@ -280,65 +285,8 @@ impl World {
         effects
     }
 
-    /// Records the start of a disturbance.
-    pub(crate) fn disturb(&mut self, disturbance: Disturbance) -> DisturbanceId {
-        let id = self.disturbances.begin(disturbance, self.now);
-        self.mark_last_working_machine();
-        id
-    }
-
-    /// Records the end of a disturbance.
-    pub(crate) fn end_disturbance(&mut self, id: DisturbanceId) {
-        self.disturbances.end(id, self.now);
-    }
-
-    /// If only one healthy machine remains, marks it as disturbed too. None of its peers respond,
-    /// so it cannot tell whether they have failed or it has been cut off.
-    fn mark_last_working_machine(&mut self) {
-        let mut working = None;
-        for (machine, host) in self.hosts.iter().enumerate() {
-            let is_impaired = self.disturbances.was_impaired(machine, self.now, self.now);
-            if host.process.is_none() || is_impaired {
-                continue;
-            }
-            if working.is_some() {
-                return;
-            }
-            working = Some(machine);
-        }
-        if let Some(alone) = working {
-            self.disturbances.mark_disturbed(alone);
-        }
-    }
-
     /// Adds an observer, which is notified before the existing observers.
     pub(crate) fn observe(&mut self, observer: impl Observer) {
         self.observers.insert(0, Box::new(observer));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::secs;
-
-    #[test]
-    fn lone_survivor_counts_as_disturbed() {
-        let is_disturbed = |together: bool| {
-            let mut world = World::new(1);
-            for label in ["n0", "n1", "n2"] {
-                let index = world.machine(label);
-                world.start(index);
-            }
-            let frozen = world.disturb(Disturbance::Impaired(vec![1]));
-            if !together {
-                world.end_disturbance(frozen);
-            }
-            world.run_to(world.now + secs(1));
-            world.crash(2);
-            world.disturbances.was_disturbed(0)
-        };
-        assert!(is_disturbed(true), "n1 is still frozen");
-        assert!(!is_disturbed(false), "n1 works again");
     }
 }

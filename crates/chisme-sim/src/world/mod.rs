@@ -9,7 +9,7 @@
 //!   `preformed` starts large clusters.
 //! - `topology` models optional subnets and NATs, and `routing` sends datagrams through them.
 //! - `event` defines the entries of the `queue`. `network` decides whether and when a datagram
-//!   arrives. `disturbance` records which machines are impaired.
+//!   arrives. `quality` rates the links.
 //! - `host` is a machine with its `clock` and its process. The process runs a `member`.
 //!   `process_log` stores its outputs, and `view` rebuilds its member list from its events.
 //! - `dissect` classifies datagrams, `hash` contains fast hashes, and `panics` attributes panics to
@@ -18,7 +18,6 @@
 mod candidates;
 mod clock;
 pub mod dissect;
-mod disturbance;
 mod dns;
 mod event;
 mod event_loop;
@@ -33,6 +32,7 @@ mod network;
 pub(crate) mod panics;
 mod preformed;
 mod process_log;
+mod quality;
 mod queue;
 mod routing;
 #[cfg(test)]
@@ -52,7 +52,6 @@ use chisme_proto::{
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
-pub(crate) use disturbance::{Disturbance, DisturbanceId, Disturbances, GRACE, grace_start};
 pub(crate) use event::{Held, Lifeline, Scheduled, Sent};
 pub(crate) use hash::{Digest, FastMap};
 pub(crate) use host::{EPOCH_MILLIS, Host, Process};
@@ -64,6 +63,7 @@ pub(crate) use network::{
 };
 pub(crate) use process_log::label;
 pub use process_log::{ProcessLog, describe, describe_cause};
+pub(crate) use quality::{Position, Quality, When};
 use queue::Queue;
 use routing::EphemeralPorts;
 #[cfg(test)]
@@ -84,6 +84,9 @@ pub(crate) trait Observer: Any + Send {
 
     /// Called when a process is frozen or resumed.
     fn frozen(&mut self, _: &World, _machine: usize, _is_frozen: bool) {}
+
+    /// Called after faults have begun, ended or taken a step.
+    fn faults_changed(&mut self, _: &World) {}
 
     /// Called when a node is asked to leave.
     fn leaves(&mut self, _: &World, _machine: usize) {}
@@ -142,7 +145,6 @@ pub(crate) struct World {
     pub(crate) topology: Option<Topology>,
     /// The ephemeral ports that await a reply.
     ephemeral_ports: EphemeralPorts,
-    pub(crate) disturbances: Disturbances,
     queue: Queue<Scheduled>,
     /// The number of timers that have fired at the current instant. Used to detect busy loops.
     spins: usize,
@@ -202,7 +204,6 @@ impl World {
             network: Network::new(seed),
             topology: None,
             ephemeral_ports: EphemeralPorts::default(),
-            disturbances: Disturbances::default(),
             queue: Queue::default(),
             spins: 0,
             seeds: vec!["n0".to_owned()],
@@ -289,7 +290,7 @@ impl World {
     }
 
     /// Invokes `call` on each observer.
-    fn notify(&mut self, call: impl Fn(&mut dyn Observer, &Self)) {
+    pub(crate) fn notify(&mut self, call: impl Fn(&mut dyn Observer, &Self)) {
         let observers = std::mem::take(&mut self.observers);
         let mut notifying = Notifying { world: self, observers };
         for observer in &mut notifying.observers {

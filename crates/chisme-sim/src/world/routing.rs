@@ -108,7 +108,6 @@ impl World {
             }
         }
         let run = host.run;
-        self.disturbances.mark_disturbed(index);
         self.schedule(
             self.now + ADDRESS_POLL_INTERVAL,
             Scheduled::AddressesCompared { host: index, run },

@@ -12,3 +12,4 @@ mod shipped_scenarios;
 mod simulation_api;
 mod stepwise_runs;
 mod sweep;
+mod verdict;

@@ -11,14 +11,12 @@ use chisme_proto::Instant;
 use rand::rngs::ChaCha8Rng;
 
 use crate::scenario::{Cut, Fault, Group, Link, SubnetChange, TimedFault};
-use crate::world::{
-    Disturbance, DisturbanceId, EffectCounts, NodeSet, Pulse, RuleId, Scope, World,
-};
+use crate::world::{EffectCounts, NodeSet, Pulse, RuleId, Scope, World};
 
 pub(super) struct Ongoing {
     pub(super) timed: TimedFault,
     /// The number of machines at the time the groups were resolved.
-    pub(super) count: usize,
+    count: usize,
     zones: usize,
     /// The members of each group.
     pub(super) groups: Vec<Vec<usize>>,
@@ -37,7 +35,6 @@ pub(super) struct Ongoing {
     rules: Vec<RuleId>,
     /// The active network rule for each machine that a swizzle fault has clogged.
     pub(super) clog_rules: BTreeMap<usize, RuleId>,
-    disturbances: Vec<DisturbanceId>,
     /// The processes that the fault stopped or impaired, as (machine, run number).
     pub(super) processes: Vec<(usize, u64)>,
     /// Machines without a process at the start of the fault, each with its last run number. A
@@ -88,7 +85,6 @@ impl Ongoing {
             link_effects: EffectCounts::default(),
             rules: Vec::new(),
             clog_rules: BTreeMap::new(),
-            disturbances: Vec::new(),
             processes: Vec::new(),
             idle: Vec::new(),
             twins: Vec::new(),
@@ -108,7 +104,7 @@ impl Ongoing {
         self.apply_setting(world);
         match self.timed.fault.clone() {
             Fault::Link { both_ways, link, .. } => self.change_links(both_ways, &link, world),
-            Fault::Cut(cut) => self.cut(&cut, world),
+            Fault::Cut(_) => self.cut(world),
             Fault::FlipFlop { period, ingress, .. } => self.flip_flop(period, ingress, world),
             Fault::Crash(_) => self.apply_to_each(world, World::crash),
             Fault::Kill(_) => self.apply_to_each(world, World::kill),
@@ -122,23 +118,19 @@ impl Ongoing {
                     self.ended = Some(world.now);
                 }
             }
-            Fault::Freeze(_) => self.impair(world, World::freeze),
+            Fault::Freeze(_) => self.apply_to_each(world, World::freeze),
             Fault::Pause(_) => {
-                self.impair(world, World::freeze);
+                self.apply_to_each(world, World::freeze);
                 // A paused machine's kernel is silent too, so cut its links to block host probes
                 // and TCP.
                 let links = Scope::Across(NodeSet::of(&self.nodes));
                 self.rules.push(world.rule(links, Link::cut(), None));
             }
-            Fault::Stall(_) => self.impair(world, World::stall),
+            Fault::Stall(_) => self.apply_to_each(world, World::stall),
             Fault::Slow { .. } => {
-                self.impair(world, |world, node| world.hosts[node].process.is_some());
+                self.apply_to_each(world, |world, node| world.hosts[node].process.is_some());
             }
-            Fault::SmallBuffer { .. } => {
-                self.dropped_before = self.dropped(world);
-                let everybody = (0..self.count).collect();
-                self.disturb_links(everybody, self.nodes.clone(), world);
-            }
+            Fault::SmallBuffer { .. } => self.dropped_before = self.dropped(world),
             Fault::ReuseAddress(_) => {
                 for &node in &self.nodes {
                     self.effects += u64::from(world.crash(node));
@@ -148,7 +140,6 @@ impl Ongoing {
             }
             Fault::DuplicateName(_) => {
                 self.twins = self.nodes.iter().map(|&node| world.start_twin(node)).collect();
-                self.disturb(Disturbance::Impaired(self.twins.clone()), world);
             }
             Fault::Clock { step_seconds, .. } => {
                 for &node in &self.nodes {
@@ -190,9 +181,6 @@ impl Ongoing {
                 }
                 Fault::Subnet { .. } => self.restore_subnet(world),
                 _ => {}
-            }
-            for id in std::mem::take(&mut self.disturbances) {
-                world.end_disturbance(id);
             }
         }
         self.ended = Some(world.now);
@@ -366,25 +354,6 @@ impl Ongoing {
         self.nodes.last() == Some(&node)
     }
 
-    pub(super) fn disturb(&mut self, disturbance: Disturbance, world: &mut World) {
-        self.disturbances.push(world.disturb(disturbance));
-    }
-
-    /// Records that `from` can't reach `to`. This doesn't itself block any traffic.
-    pub(super) fn separate(&mut self, from: &[usize], to: &[usize], world: &mut World) {
-        self.disturb(Disturbance::Apart { from: from.to_vec(), to: to.to_vec() }, world);
-    }
-
-    /// Records that the links from `from` to `to` are degraded.
-    fn disturb_links(&mut self, from: Vec<usize>, to: Vec<usize>, world: &mut World) {
-        self.disturb(Disturbance::Links { from, to, all: self.count }, world);
-    }
-
-    fn impair(&mut self, world: &mut World, how: impl Fn(&mut World, usize) -> bool) {
-        self.apply_to_each(world, how);
-        self.disturb(Disturbance::Impaired(self.nodes.clone()), world);
-    }
-
     /// Applies an action to each process and counts the processes for which it succeeded.
     pub(super) fn apply_to_each(
         &mut self,
@@ -419,11 +388,6 @@ impl Ongoing {
             self.rules.push(world.rule(back, link.clone(), None));
         }
         world.reset_lifelines();
-        if link.clog || link.reject {
-            self.separate(&self.nodes.clone(), &self.others.clone(), world);
-        } else {
-            self.disturb_links(self.nodes.clone(), self.others.clone(), world);
-        }
     }
 
     /// Alternately isolates and reconnects the nodes. With `ingress`, only incoming traffic is
@@ -437,12 +401,6 @@ impl Ongoing {
         };
         let pulse = Pulse { since: world.now, period };
         self.rules.push(world.rule(scope, Link::cut(), Some(pulse)));
-        let nodes = self.nodes.clone();
-        let others = self.others.clone();
-        self.separate(&others, &nodes, world);
-        if !ingress {
-            self.separate(&nodes, &others, world);
-        }
     }
 
     /// Returns the links cut by this fault, or an empty list if it isn't a `Fault::Cut`.
@@ -470,29 +428,8 @@ impl Ongoing {
         }
     }
 
-    fn cut(&mut self, cut: &Cut, world: &mut World) {
-        let nodes = self.nodes.clone();
-        let others = self.others.clone();
-        let links = self.cut_links();
-        match cut {
-            Cut::Off(_) | Cut::Between(..) => {
-                self.separate(&nodes, &others, world);
-                self.separate(&others, &nodes, world);
-            }
-            Cut::OneWay { .. } => self.separate(&nodes, &others, world),
-            // These cuts aren't simply two-sided, so record each machine's unreachable peers
-            // separately.
-            Cut::Islands(_) | Cut::Bridge(_) | Cut::Majorities => {
-                for node in 0..self.count {
-                    let unreached: Vec<usize> =
-                        (0..self.count).filter(|&other| links[0].has(node, other)).collect();
-                    if !unreached.is_empty() {
-                        self.separate(&[node], &unreached, world);
-                    }
-                }
-            }
-        }
-        for scope in links {
+    fn cut(&mut self, world: &mut World) {
+        for scope in self.cut_links() {
             self.rules.push(world.rule(scope, Link::cut(), None));
         }
     }

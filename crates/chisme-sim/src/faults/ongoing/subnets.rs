@@ -2,7 +2,7 @@
 
 use super::Ongoing;
 use crate::scenario::{Fault, SubnetChange};
-use crate::world::{Barrier, Disturbance, World};
+use crate::world::{Barrier, World};
 
 impl Ongoing {
     /// Applies the fault's subnet change to each affected node.
@@ -21,7 +21,6 @@ impl Ongoing {
             SubnetChange::Break => self.set_barriers(subnet, Barrier::Broken, true, world),
             SubnetChange::Firewall => self.set_barriers(subnet, Barrier::Firewall, true, world),
         }
-        self.separate_unconnected(world);
     }
 
     /// Reverts the subnet change.
@@ -61,30 +60,5 @@ impl Ongoing {
         let Some(subnet) = self.subnet(world) else { return 0 };
         let Some(topology) = &world.topology else { return 0 };
         self.nodes.iter().map(|&node| topology.dropped(node, subnet)).sum()
-    }
-
-    /// Records a disturbance for each pair of nodes that is no longer connected by any subnet. If
-    /// two nodes are still connected and one declares the other down, that counts as a false
-    /// positive.
-    fn separate_unconnected(&mut self, world: &mut World) {
-        for node in self.nodes.clone() {
-            let Some(topology) = &world.topology else { return };
-            let mut unreached = Vec::new();
-            let mut unheard = Vec::new();
-            for other in (0..self.count).filter(|&other| other != node) {
-                if !topology.connects(node, other) {
-                    unreached.push(other);
-                }
-                if !topology.connects(other, node) {
-                    unheard.push(other);
-                }
-            }
-            if !unreached.is_empty() {
-                self.disturb(Disturbance::Apart { from: vec![node], to: unreached }, world);
-            }
-            if !unheard.is_empty() {
-                self.disturb(Disturbance::Apart { from: unheard, to: vec![node] }, world);
-            }
-        }
     }
 }

@@ -18,8 +18,7 @@ use crate::{micros, millis};
 
 use super::FastMap;
 use draw::{Draw, Stream};
-use rule::Rule;
-pub(crate) use rule::{EffectCounts, NodeSet, Pulse, RuleId, Scope};
+pub(crate) use rule::{EffectCounts, NodeSet, Pulse, Rule, RuleId, Scope};
 
 /// A sentinel machine index that stands for an attacker or for an address that belongs to no
 /// machine.
@@ -195,6 +194,11 @@ impl Network {
         self.bursts.retain(|key, _| key.0 != id);
         self.busy_until.retain(|key, _| key.0 != id);
         Some(self.rules.remove(index).effects)
+    }
+
+    /// Returns the active rules, oldest first.
+    pub(super) fn rules(&self) -> &[Rule] {
+        &self.rules
     }
 
     /// Returns a rule's effect counts so far, or `None` if it was removed.

@@ -59,6 +59,20 @@ pub(crate) enum Scope {
 }
 
 impl Scope {
+    /// Returns a number that is equal for machines which the scope treats alike.
+    pub(crate) fn side(&self, machine: usize) -> usize {
+        match self {
+            Self::Between(senders, receivers) => {
+                usize::from(senders.has(machine)) * 2 + usize::from(receivers.has(machine))
+            }
+            Self::Across(inside) => usize::from(inside.has(machine)),
+            Self::Parts(parts) => {
+                parts.get(machine).map_or(usize::MAX - machine, |&part| part as usize)
+            }
+            Self::Ring { .. } => machine,
+        }
+    }
+
     pub(crate) fn has(&self, from: usize, to: usize) -> bool {
         match self {
             Self::Between(senders, receivers) => senders.has(from) && receivers.has(to),
@@ -83,7 +97,12 @@ pub(crate) struct Pulse {
 }
 
 impl Pulse {
-    fn is_on(&self, now: Instant) -> bool {
+    pub(crate) fn next_toggle(&self, now: Instant) -> Instant {
+        let elapsed = now.saturating_since(self.since).as_nanos() % self.period.as_nanos().max(1);
+        now + (self.period - Duration::from_nanos(elapsed as u64))
+    }
+
+    pub(crate) fn is_on(&self, now: Instant) -> bool {
         let turns = now.saturating_since(self.since).as_nanos() / self.period.as_nanos().max(1);
         turns.is_multiple_of(2)
     }

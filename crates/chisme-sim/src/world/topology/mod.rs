@@ -60,6 +60,16 @@ pub(crate) enum Barrier {
     Firewall,
 }
 
+/// A machine's connection to a shared subnet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Attachment {
+    subnet: usize,
+    can_send: bool,
+    can_receive: bool,
+    /// Whether a NAT admits only replies.
+    is_behind_nat: bool,
+}
+
 /// The result of routing a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Route {
@@ -343,29 +353,40 @@ impl Topology {
 
     /// Returns whether any subnet carries datagrams from machine `from` to machine `to`.
     pub(crate) fn connects(&self, from: usize, to: usize) -> bool {
-        let receiving = self.subnets_of(to);
-        for subnet in self.subnets_of(from) {
-            let sender = self.barriers.get(&(from, subnet)).copied().unwrap_or_default();
-            let receiver = self.barriers.get(&(to, subnet)).copied().unwrap_or_default();
-            let is_open = sender.broken == 0 && receiver.broken == 0 && receiver.firewalls == 0;
-            if is_open && receiving.contains(&subnet) {
+        let mut receiving = self.attachments(to);
+        receiving.retain(|receiver| receiver.can_receive);
+        for sender in self.attachments(from) {
+            if sender.can_send && receiving.iter().any(|receiver| receiver.subnet == sender.subnet)
+            {
                 return true;
             }
         }
         false
     }
 
+    /// Returns whether a machine receives only replies, in all of its subnets.
+    pub(crate) fn is_behind_nat(&self, machine: usize) -> bool {
+        self.attachments(machine).iter().all(|attachment| attachment.is_behind_nat)
+    }
+
     /// Returns the shared subnets that a machine is attached to, directly or through its NAT.
-    fn subnets_of(&self, machine: usize) -> Vec<usize> {
-        let mut subnets = Vec::new();
+    pub(crate) fn attachments(&self, machine: usize) -> Vec<Attachment> {
+        let mut attachments = Vec::new();
         for interface in self.interfaces.get(machine).into_iter().flatten() {
-            if let Some(nat) = &interface.nat {
-                subnets.push(nat.outside);
-            } else if !self.subnets[interface.subnet].settings.is_private {
-                subnets.push(interface.subnet);
-            }
+            let subnet = match &interface.nat {
+                Some(nat) => nat.outside,
+                None if self.subnets[interface.subnet].settings.is_private => continue,
+                None => interface.subnet,
+            };
+            let barriers = self.barriers.get(&(machine, subnet)).copied().unwrap_or_default();
+            attachments.push(Attachment {
+                subnet,
+                can_send: barriers.broken == 0,
+                can_receive: barriers.broken == 0 && barriers.firewalls == 0,
+                is_behind_nat: interface.nat.as_ref().is_some_and(|nat| !nat.publishes),
+            });
         }
-        subnets
+        attachments
     }
 
     /// Returns whether an outgoing datagram may pass. If not, counts it as dropped.

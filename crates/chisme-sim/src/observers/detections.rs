@@ -1,0 +1,64 @@
+//! Collects detection times, and groups them by failure.
+
+use std::collections::BTreeMap;
+
+use chisme_proto::Instant;
+
+use super::figures::{DetectionTime, Figures};
+
+/// Identifies one exit, freeze or partition of one process.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct FailureId {
+    pub(super) process: usize,
+    pub(super) began: Instant,
+}
+
+#[derive(Default)]
+pub(super) struct Detections {
+    all: Vec<DetectionTime>,
+    failures: BTreeMap<FailureId, Failure>,
+}
+
+#[derive(Default)]
+struct Failure {
+    first_suspicion: Option<DetectionTime>,
+    first_detection: Option<DetectionTime>,
+    /// The time of the observer that took longest.
+    slowest: Option<DetectionTime>,
+}
+
+impl Detections {
+    pub(super) fn suspected(&mut self, id: FailureId, now: Instant) {
+        let time = DetectionTime::Detected((now - id.began).as_secs_f64());
+        self.failures.entry(id).or_default().first_suspicion.get_or_insert(time);
+    }
+
+    /// Adds one observer's time, which counts from `since`. That is after the failure began if the
+    /// observer was frozen, or did not know the member yet.
+    pub(super) fn add(&mut self, id: FailureId, since: Instant, time: DetectionTime) {
+        self.all.push(time);
+        let failure = self.failures.entry(id).or_default();
+        if let DetectionTime::Detected(seconds) = time {
+            let total = (since - id.began).as_secs_f64() + seconds;
+            failure.first_detection.get_or_insert(DetectionTime::Detected(total));
+        }
+        if failure.slowest.is_none_or(|slowest| time.seconds() >= slowest.seconds()) {
+            failure.slowest = Some(time);
+        }
+    }
+
+    pub(super) fn complete(self, figures: &mut Figures) {
+        figures.detections = self.all;
+        for failure in self.failures.into_values() {
+            let Some(slowest) = failure.slowest else { continue };
+            figures.last_detections.push(slowest);
+            figures.first_detections.push(failure.first_detection.unwrap_or(slowest));
+            match (failure.first_suspicion, failure.first_detection) {
+                (Some(time), _) => figures.first_suspicions.push(time),
+                (None, None) => figures.first_suspicions.push(slowest),
+                // A killed process is declared down without a suspicion.
+                (None, Some(_)) => {}
+            }
+        }
+    }
+}

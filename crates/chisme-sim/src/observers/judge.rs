@@ -1,0 +1,367 @@
+//! Compares the nodes' views with the [`Truth`] throughout a run: counts false reports, and times
+//! how long each wrong view lasts.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use chisme_proto::{Event, Instant, MemberState, MemberView, NameHash, Session};
+
+use super::detections::{Detections, FailureId};
+use super::figures::{DetectionTime, Figures};
+use super::truth::{Expected, Truth};
+use crate::world::{
+    FastMap, Observer, ProcessState, Scheduled, SeenMember, When, World, change, describe_cause,
+    label, seconds,
+};
+
+/// How long a report about a failure may arrive after the failure has ended. This is long enough
+/// for the result of a failed probe to reach every node in a 1,000-member cluster.
+pub(super) const GRACE: Duration = Duration::from_secs(20);
+
+#[derive(Default)]
+pub(crate) struct Judge {
+    truth: Truth,
+    /// When `truth` must be computed again.
+    stale_at: Option<Instant>,
+    /// The truths of the last [`GRACE`], each with its end, oldest first.
+    earlier: VecDeque<(Instant, Truth)>,
+    /// When the network last stopped being poor.
+    network_recovered: Instant,
+    /// If set, collects each new truth with its start time in seconds.
+    pub(crate) recorded: Option<Vec<(f64, Truth)>>,
+    processes: Vec<Process>,
+    /// Maps every session that a process has used to its index in `processes`.
+    sessions: FastMap<(NameHash, Session), usize>,
+    /// The index and the latest session of each machine's most recent process.
+    latest: FastMap<usize, (usize, Session)>,
+    /// The view entries that are wrong now, by observer and member.
+    wrong: BTreeMap<(usize, NameHash), WrongEntry>,
+    detections: Detections,
+    pub(crate) findings: Findings,
+}
+
+/// What was wrong with the views of a run.
+#[derive(Default)]
+pub(crate) struct Findings {
+    pub(crate) false_downs: u64,
+    pub(crate) false_suspicions: u64,
+    unjudged_downs: u64,
+    /// A description of the first false Down.
+    pub(crate) first_false_down: Option<String>,
+    /// The duration and a description of the view entry that was wrong for the longest time.
+    pub(crate) longest_wrong: Option<(Duration, String)>,
+}
+
+struct Process {
+    machine: usize,
+    started: Instant,
+    ended: Option<(Instant, ProcessState)>,
+}
+
+#[derive(Clone, Copy)]
+struct WrongEntry {
+    process: usize,
+    mistake: Mistake,
+    since: Instant,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mistake {
+    UndetectedFailure,
+    UnnoticedLeave,
+    StillDown,
+}
+
+impl Observer for Judge {
+    fn begins(&mut self, world: &World, _: &Scheduled) {
+        while let Some(at) = self.stale_at.filter(|at| *at <= world.now) {
+            self.refresh(world, at);
+        }
+    }
+
+    fn faults_changed(&mut self, world: &World) {
+        self.refresh(world, world.now);
+    }
+
+    fn acquainted(&mut self, world: &World) {
+        self.refresh(world, world.now);
+    }
+
+    fn started(&mut self, world: &World, machine: usize) {
+        self.processes.push(Process { machine, started: world.now, ended: None });
+        self.note_session(world, machine, self.processes.len() - 1);
+        self.stale_at = Some(world.now);
+    }
+
+    /// A node starts a new session when it discovers that its name has been used with a newer one.
+    fn handled(&mut self, world: &World, machine: usize) {
+        let (index, session) = self.latest[&machine];
+        let process = world.hosts[machine].process.as_ref();
+        if process.is_some_and(|process| process.node.session() != session) {
+            self.note_session(world, machine, index);
+        }
+    }
+
+    fn ends(&mut self, world: &World, machine: usize, how: ProcessState) {
+        let (index, _) = self.latest[&machine];
+        self.processes[index].ended = Some((world.now, how));
+        self.stale_at = Some(world.now);
+        for (other, host) in world.hosts.iter().enumerate() {
+            self.close(world, machine, NameHash::of(&host.setup.name), world.now);
+            if other != machine {
+                self.review(world, other, machine, world.now);
+            }
+        }
+    }
+
+    fn event(&mut self, world: &World, observer: usize, event: &Event) {
+        let Some((_, member, state)) = change(event) else { return };
+        let name = NameHash::of(&member.name);
+        match event {
+            Event::Suspect(_) => self.suspected(world, observer, member),
+            Event::Down(_) => self.declared_down(world, observer, member),
+            _ => {}
+        }
+        let seen = SeenMember { state, session: member.session };
+        self.compare(world, observer, name, seen, world.now);
+    }
+}
+
+impl Judge {
+    /// Ends the run: what is still undetected counts as missed. Adds the results to `figures`.
+    pub(crate) fn complete(mut self, world: &World, figures: &mut Figures) -> Findings {
+        while let Some((&(observer, name), _)) = self.wrong.first_key_value() {
+            self.close(world, observer, name, world.now);
+        }
+        self.detections.complete(figures);
+        figures.false_downs = self.findings.false_downs;
+        figures.false_suspicions = self.findings.false_suspicions;
+        figures.unjudged_downs = self.findings.unjudged_downs;
+        self.findings
+    }
+
+    fn note_session(&mut self, world: &World, machine: usize, index: usize) {
+        let host = &world.hosts[machine];
+        let Some(process) = &host.process else { return };
+        let session = process.node.session();
+        self.sessions.insert((NameHash::of(&host.setup.name), session), index);
+        self.latest.insert(machine, (index, session));
+    }
+
+    /// Computes the truth at `now`, and reviews the view entries for which it has changed.
+    fn refresh(&mut self, world: &World, now: Instant) {
+        let truth = Truth::of(world, When::At(now));
+        self.stale_at = truth.next_change(world, now);
+        if truth == self.truth {
+            return;
+        }
+        if let Some(recorded) = &mut self.recorded {
+            recorded.push((seconds(now), truth.clone()));
+        }
+        let before = std::mem::replace(&mut self.truth, truth);
+        if before.is_network_poor {
+            self.network_recovered = now;
+        }
+        let mut groups: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+        for machine in 0..world.hosts.len() {
+            let classes = (before.class(machine), self.truth.class(machine));
+            groups.entry(classes).or_default().push(machine);
+        }
+        for observers in groups.values() {
+            for subjects in groups.values() {
+                if self.has_changed(&before, observers[0], subjects[0]) {
+                    self.review_all(world, observers, subjects, now);
+                }
+            }
+        }
+        self.earlier.retain(|(end, _)| *end + GRACE >= now);
+        self.earlier.push_back((now, before));
+    }
+
+    /// Returns whether a view entry may have become right or wrong since the truth was `before`.
+    fn has_changed(&self, before: &Truth, observer: usize, subject: usize) -> bool {
+        // A process that has just started has an empty view, and is in no view.
+        if before.is_stopped(observer) {
+            return false;
+        }
+        if before.is_working(observer) != self.truth.is_working(observer) {
+            return true;
+        }
+        !before.is_stopped(subject)
+            && before.expected(observer, subject) != self.truth.expected(observer, subject)
+    }
+
+    fn review_all(&mut self, world: &World, observers: &[usize], subjects: &[usize], now: Instant) {
+        for &observer in observers {
+            for &subject in subjects {
+                self.review(world, observer, subject, now);
+            }
+        }
+    }
+
+    fn review(&mut self, world: &World, observer: usize, subject: usize, now: Instant) {
+        let host = &world.hosts[observer];
+        let name = &world.hosts[subject].setup.name;
+        if host.process.is_some()
+            && let Some(seen) = host.log.view.of(name)
+        {
+            self.compare(world, observer, NameHash::of(name), seen, now);
+        }
+    }
+
+    /// Compares one view entry with the truth, and starts or stops timing it.
+    fn compare(
+        &mut self,
+        world: &World,
+        observer: usize,
+        name: NameHash,
+        seen: SeenMember,
+        now: Instant,
+    ) {
+        let Some(&process) = self.sessions.get(&(name, seen.session)) else { return };
+        let mistake = self.mistake(observer, process, seen.state);
+        if self.wrong.get(&(observer, name)).map(|entry| entry.mistake) == mistake {
+            return;
+        }
+        self.close(world, observer, name, now);
+        if let Some(mistake) = mistake {
+            self.wrong.insert((observer, name), WrongEntry { process, mistake, since: now });
+        }
+    }
+
+    /// Returns what is wrong with `observer` listing a process in this state, if anything.
+    fn mistake(&self, observer: usize, process: usize, state: MemberState) -> Option<Mistake> {
+        if !self.truth.is_working(observer) {
+            return None;
+        }
+        let process = &self.processes[process];
+        let expected = self.truth.expected(observer, process.machine);
+        if !state.is_up() {
+            let should_be_up = process.ended.is_none() && expected == Expected::Up;
+            return should_be_up.then_some(Mistake::StillDown);
+        }
+        match process.ended {
+            Some((_, ProcessState::Left)) => Some(Mistake::UnnoticedLeave),
+            Some(_) => Some(Mistake::UndetectedFailure),
+            None => expected.is_down().then_some(Mistake::UndetectedFailure),
+        }
+    }
+
+    /// Stops timing a wrong entry that no Down event has corrected.
+    fn close(&mut self, world: &World, observer: usize, name: NameHash, now: Instant) {
+        let Some(entry) = self.remove(world, observer, name, now) else { return };
+        if entry.mistake == Mistake::UndetectedFailure && entry.since < now {
+            let lasted = DetectionTime::Undetected((now - entry.since).as_secs_f64());
+            self.detections.add(self.failure(&entry), entry.since, lasted);
+        }
+    }
+
+    /// Removes a wrong entry, and remembers it if no other has lasted as long.
+    fn remove(
+        &mut self,
+        world: &World,
+        observer: usize,
+        name: NameHash,
+        now: Instant,
+    ) -> Option<WrongEntry> {
+        let entry = self.wrong.remove(&(observer, name))?;
+        // No time limit is guaranteed while the whole network is poor.
+        if self.truth.is_network_poor {
+            return Some(entry);
+        }
+        let lasted = now.saturating_since(entry.since.max(self.network_recovered));
+        if self.findings.longest_wrong.as_ref().is_none_or(|(longest, _)| lasted > *longest) {
+            let description = format!(
+                "{} wrongly listed {} as {} from {:.3} s to {:.3} s",
+                world.hosts[observer].label,
+                world.hosts[self.processes[entry.process].machine].label,
+                if entry.mistake == Mistake::StillDown { "down" } else { "up" },
+                seconds(entry.since),
+                seconds(now),
+            );
+            self.findings.longest_wrong = Some((lasted, description));
+        }
+        Some(entry)
+    }
+
+    fn failure(&self, entry: &WrongEntry) -> FailureId {
+        let ended = self.processes[entry.process].ended;
+        let began = ended.map_or(entry.since, |(at, _)| at.min(entry.since));
+        FailureId { process: entry.process, began }
+    }
+
+    fn suspected(&mut self, world: &World, observer: usize, member: &MemberView) {
+        if let Some(entry) = self.wrong.get(&(observer, NameHash::of(&member.name)))
+            && entry.mistake == Mistake::UndetectedFailure
+        {
+            self.detections.suspected(self.failure(entry), world.now);
+        }
+        if self.expected_recently(Truth::expected_to_answer, observer, member, world.now)
+            == Expected::Up
+        {
+            self.findings.false_suspicions += 1;
+        }
+    }
+
+    fn declared_down(&mut self, world: &World, observer: usize, member: &MemberView) {
+        let now = world.now;
+        if let Some(entry) = self.remove(world, observer, NameHash::of(&member.name), now)
+            && entry.mistake == Mistake::UndetectedFailure
+        {
+            let took = DetectionTime::Detected((now - entry.since).as_secs_f64());
+            self.detections.add(self.failure(&entry), entry.since, took);
+        }
+        match self.expected_recently(Truth::expected, observer, member, now) {
+            Expected::Failed | Expected::Unreachable => {}
+            Expected::Either => self.findings.unjudged_downs += 1,
+            Expected::Up => {
+                self.findings.false_downs += 1;
+                let first = &mut self.findings.first_false_down;
+                first.get_or_insert_with(|| describe_false_down(world, observer, member));
+            }
+        }
+    }
+
+    /// Returns the best reason that `observer` had within [`GRACE`] to report `member`, or
+    /// [`Expected::Up`] if it had none.
+    fn expected_recently(
+        &self,
+        rule: fn(&Truth, usize, usize) -> Expected,
+        observer: usize,
+        member: &MemberView,
+        now: Instant,
+    ) -> Expected {
+        let key = (NameHash::of(&member.name), member.session);
+        let Some(&process) = self.sessions.get(&key) else { return Expected::Either };
+        let process = &self.processes[process];
+        if process.ended.is_some() {
+            return Expected::Failed;
+        }
+        let (observing, _) = self.latest[&observer];
+        let both_started = process.started.max(self.processes[observing].started);
+        let mut result = rule(&self.truth, observer, process.machine);
+        for (end, truth) in self.earlier.iter().rev() {
+            if result.is_down() || *end + GRACE < now || *end <= both_started {
+                break;
+            }
+            let expected = rule(truth, observer, process.machine);
+            if expected != Expected::Up && !truth.is_stopped(process.machine) {
+                result = expected;
+            }
+        }
+        result
+    }
+}
+
+fn describe_false_down(world: &World, observer: usize, member: &MemberView) -> String {
+    let what = format!(
+        "{} declared {} down at {:.3} s, although it is running and reachable",
+        world.hosts[observer].label,
+        label(&member.name),
+        seconds(world.now)
+    );
+    match &member.down_cause {
+        Some(cause) => format!("{what}; reason: {}", describe_cause(cause)),
+        None => what,
+    }
+}
