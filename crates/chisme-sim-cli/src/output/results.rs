@@ -9,7 +9,7 @@ use chisme_sim::outcome::{
 };
 use chisme_sim::report::{PointResults, by_point};
 use chisme_sim::scenario::Scenario;
-use chisme_sim::{Judged, Live, Point, Results, Summary};
+use chisme_sim::{Judged, Live, Point, Results, Spread, Summary};
 use chisme_terminal::{Cell, Colour, Table};
 
 use crate::scenarios::replay_command::ReplayCommand;
@@ -68,18 +68,19 @@ pub(crate) fn table(outcomes: &[Outcome], colours: bool) -> String {
         table.add_row(row(point));
     }
     let mut text = table.render() + "\n";
+    text += "FALSE DOWNS counts Down events about running, reachable members.\n";
     let undetected: usize = points.iter().map(|point| point.summary.detection.undetected).sum();
     if undetected > 0 {
         _ = writeln!(
             text,
-            "A node never detected a failure in {undetected} cases, so detection times may be lower bounds."
+            "In {undetected} cases, a failure ended or its observer stopped before a detection."
         );
     }
     let unjudged: u64 = points.iter().map(|point| point.summary.unjudged_downs).sum();
     if unjudged > 0 {
         _ = writeln!(
             text,
-            "FALSE DOWNS excludes {unjudged} Down events that are neither right nor wrong, as on very lossy or slow links."
+            "{unjudged} Down events are neither right nor wrong, as on very lossy or slow links."
         );
     }
     text
@@ -120,9 +121,9 @@ fn figures(all: &Summary) -> [String; 12] {
     [
         time(all.formed),
         time(all.converged),
-        time(all.detection.p50),
-        time(all.detection.p99),
-        time(all.last_detection.p50),
+        quantile(all.detection.p50, &all.detection),
+        quantile(all.detection.p99, &all.detection),
+        quantile(all.last_detection.p50, &all.last_detection),
         all.downs.to_string(),
         all.false_downs.to_string(),
         all.revivals.to_string(),
@@ -131,6 +132,14 @@ fn figures(all: &Summary) -> [String; 12] {
         rate(all.datagrams_at_rest),
         all.bytes_at_rest.map_or_else(|| rate(None), |bytes| format!("{bytes:.0}")),
     ]
+}
+
+/// Formats a detection time, and marks it if it is only a lower bound.
+fn quantile(value: Option<f64>, spread: &Spread) -> String {
+    if value.is_some() && value == spread.lower_bound {
+        return format!(">{}", time(value));
+    }
+    time(value)
 }
 
 /// Formats a grid point as space-separated `key=value` pairs.
@@ -230,11 +239,11 @@ const fn status_label(line: &Expectation) -> &'static str {
 /// Formats an expectation, such as `detection.p99 11.20 s, expected at most 12 s`.
 fn expectation(line: &Expectation) -> String {
     let got = match line.got {
-        Some(got) if line.undetected > 0 => {
-            format!("at least {} ({} never detected)", with_unit(got, line.unit), line.undetected)
+        Some(got) if line.undetected => {
+            format!("over {} (never detected)", with_unit(got, line.unit))
         }
         Some(got) => with_unit(got, line.unit),
-        None if line.undetected > 0 => "never detected".to_owned(),
+        None if line.undetected => "never detected".to_owned(),
         None => "nothing to measure".to_owned(),
     };
     format!("{} {got}, expected at most {}", line.what, with_unit(line.wanted, line.unit))

@@ -132,6 +132,7 @@ impl Faults {
             panic!("the fault belongs to another cluster");
         }
         self.end(id.number, world);
+        world.notify(|observer, world| observer.faults_changed(world));
         self.all[id.number].effects
     }
 
@@ -177,6 +178,7 @@ impl Faults {
 
     /// Executes all actions due by `end`, without advancing the clock.
     pub(crate) fn act_until(&mut self, end: Instant, world: &mut World) {
+        world.notify(|observer, world| observer.faults_due(world));
         while let Some(entry) = self.agenda.first_entry()
             && entry.key().0 <= end
         {

@@ -42,15 +42,20 @@ pub(super) fn lines(expect: &Expect, summary: &Summary) -> Vec<Expectation> {
     let mut lines = Vec::new();
     for limit in expect.limits() {
         let measured = summary.figure(&limit.key);
-        let undetected = summary.undetected(&limit.key);
-        lines.push(Expectation { undetected, ..compare(limit, measured) });
+        let undetected = summary.is_undetected(&limit.key);
+        let mut line = Expectation { undetected, ..compare(limit, measured) };
+        // The real time is longer than its lower bound.
+        if undetected && measured == Some(line.wanted) {
+            line.met = false;
+        }
+        lines.push(line);
     }
     lines
 }
 
 fn compare(Limit { key, max, unit }: Limit, got: Option<f64>) -> Expectation {
     let met = got.is_some_and(|got| got <= max);
-    Expectation { what: key, wanted: max, got, undetected: 0, unit, met, known_miss: false }
+    Expectation { what: key, wanted: max, got, undetected: false, unit, met, known_miss: false }
 }
 
 /// Returns `Unexpected` if any expectation outside `known_misses` was missed, and `Passed`
@@ -69,11 +74,11 @@ pub(super) fn describe_miss(line: &Expectation) -> String {
     let Expectation { what, wanted, unit, undetected, .. } = line;
     let unit = if unit.is_empty() { String::new() } else { format!(" {unit}") };
     match line.got {
-        Some(got) if *undetected > 0 => format!(
-            "{what} is at least {}{unit} ({undetected} never detected), expected at most {wanted}{unit}",
+        Some(got) if *undetected => format!(
+            "{what} is over {}{unit} (never detected), expected at most {wanted}{unit}",
             short(got)
         ),
-        None if *undetected > 0 => format!("{what}: no failure was ever detected"),
+        None if *undetected => format!("{what}: no failure was ever detected"),
         Some(got) => format!("{what} is {}{unit}, expected at most {wanted}{unit}", short(got)),
         None => format!("{what}: there was nothing to measure"),
     }

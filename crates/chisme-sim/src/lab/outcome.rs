@@ -110,9 +110,8 @@ pub struct Expectation {
     pub wanted: f64,
     /// The measured value. `None` if there was nothing to measure.
     pub got: Option<f64>,
-    /// How many failures were never detected, if the value is a detection time. It may then be only
-    /// a lower bound.
-    pub undetected: usize,
+    /// Whether `got` is missing, or only a lower bound, because failures went undetected.
+    pub undetected: bool,
     /// `s` for seconds, otherwise empty.
     pub unit: &'static str,
     /// Whether the value is within the limit.

@@ -16,9 +16,9 @@ use super::outcome::{Figures, Outcome, Point, Verdict};
 use super::topology;
 use crate::conditions::{Link, Setting};
 use crate::faults::{FaultSpan, needs_recordings};
+use crate::observers::convergence::{self, NodeEvent};
 use crate::observers::{
     DownsByFault, Effect, Invariants, Judge, TrafficMeter, UsageLimits, Window, check_all_queues,
-    convergence,
 };
 use crate::scenario::{AllowedEvent, CONVERGED, Fault, Group, QUIET, Scenario, ScenarioError};
 use crate::secs;
@@ -374,7 +374,7 @@ impl<'a> Run<'a> {
     /// Checks that all views become correct after the faults and stay correct.
     fn converge(&mut self) -> Result<(), Verdict> {
         if !convergence::has_views(&self.cluster.world) {
-            let nobody = "no node is running after the faults, so there are no views to check";
+            let nobody = "no node is running after the faults, except frozen or stalled ones, so there are no views to check";
             return Err(Verdict::Harness(nobody.to_owned()));
         }
         let faults_ended = self.cluster.now();
@@ -404,34 +404,41 @@ impl<'a> Run<'a> {
             let settled = (self.cluster.now() + AFTER_VIEWS).max(faults_ended + AFTER_FAULTS);
             self.cluster.run_for(settled - self.cluster.now());
         }
-        self.cluster.world.keeps_events = true;
-        let deadline = faults_ended + self.scenario.convergence_timeout();
-        let change = loop {
-            let since = self.cluster.now();
-            self.run_quiet_phase();
-            let mut events = convergence::events_after(&self.cluster.world, since);
-            events.retain(|one| !self.is_allowed_when_quiet(one.event));
-            if events.is_empty() {
-                break convergence::wrong_view(&self.cluster.world);
-            }
-            // Addresses and refutations have until the deadline to arrive. The quiet phase then
-            // starts again.
-            events.retain(|one| one.at > deadline || !is_correction(one.event));
-            if let Some(first) = events.iter().min_by_key(|one| one.at) {
-                let what = describe(first.event).unwrap_or_default();
-                break Some(format!(
-                    "{} reports \"{what}\" at {:.3} s",
-                    first.node,
-                    seconds(first.at)
-                ));
-            }
-        };
+        let change = self.first_change(faults_ended);
         self.quiet = Some(change.is_none());
         match change {
             Some(change) if !self.is_known_miss(QUIET) => {
                 Err(Verdict::NotLive(format!("not quiet: {change}")))
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Runs the quiet phase, and describes the first change in it. A late address or refutation
+    /// means that the views had not converged yet, so the phase starts again.
+    fn first_change(&mut self, faults_ended: Instant) -> Option<String> {
+        self.cluster.world.keeps_events = true;
+        let deadline = faults_ended + self.scenario.convergence_timeout();
+        loop {
+            let since = self.cluster.now();
+            self.run_quiet_phase();
+            let mut last_correction = None;
+            for NodeEvent { node, at, event } in
+                convergence::events_after(&self.cluster.world, since)
+            {
+                if self.is_allowed_when_quiet(event) {
+                    continue;
+                }
+                if at > deadline || !is_correction(event) {
+                    let what = describe(event).unwrap_or_default();
+                    return Some(format!("{node} reports \"{what}\" at {:.3} s", seconds(at)));
+                }
+                last_correction = Some(at);
+            }
+            let Some(at) = last_correction else {
+                return convergence::wrong_view(&self.cluster.world);
+            };
+            figures(&mut self.cluster).converged = Some((at - faults_ended).as_secs_f64());
         }
     }
 

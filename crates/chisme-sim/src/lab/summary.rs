@@ -69,8 +69,11 @@ pub struct Summary {
 pub struct Spread {
     /// The number of detections.
     pub count: usize,
-    /// The number of failures that were never detected.
+    /// The number of cases in which the failure ended, or the observer stopped, before a detection.
     pub undetected: usize,
+    /// The longest time, if it belongs to an undetected failure. A quantile with this value is only
+    /// a lower bound.
+    pub lower_bound: Option<f64>,
     /// The median.
     pub p50: Option<f64>,
     /// The 99th percentile.
@@ -87,8 +90,13 @@ impl Spread {
             return Self { undetected, ..Self::default() };
         }
         times.sort_by(|one, other| one.seconds().total_cmp(&other.seconds()));
+        let lower_bound = match times.last() {
+            Some(&DetectionTime::Undetected(seconds)) => Some(seconds),
+            _ => None,
+        };
         Self {
             count,
+            lower_bound,
             undetected,
             p50: quantile(&times, 0.5),
             p99: quantile(&times, 0.99),
@@ -108,10 +116,14 @@ impl Summary {
         here.as_f64()
     }
 
-    /// Returns the number of undetected failures behind a metric, such as `detection.p99`.
-    pub(crate) fn undetected(&self, key: &str) -> usize {
-        let Some((spread, _)) = key.split_once('.') else { return 0 };
-        self.figure(&format!("{spread}.undetected")).unwrap_or_default() as usize
+    /// Returns whether a metric such as `detection.p99` is unknown, or only a lower bound, because
+    /// failures went undetected.
+    pub(crate) fn is_undetected(&self, key: &str) -> bool {
+        let Some((spread, _)) = key.split_once('.') else { return false };
+        match self.figure(key) {
+            None => self.figure(&format!("{spread}.undetected")) > Some(0.0),
+            value => value == self.figure(&format!("{spread}.lower_bound")),
+        }
     }
 
     /// Aggregates the measurements of the given runs.

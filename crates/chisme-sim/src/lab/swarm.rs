@@ -322,8 +322,9 @@ impl<'a> Draw<'a> {
             "clock" if self.coin(3) => {
                 // A process whose clock is behind renews its session, which peers report as a
                 // second restart.
-                self.may_cause_false_downs = true;
-                return self.fill(", clock = <-100000..100000>");
+                let step = self.fill("<-100000..100000>");
+                self.may_cause_false_downs |= step.starts_with('-');
+                return format!(", clock = {step}");
             }
             "return" | "clock" => return String::new(),
             _ => {}

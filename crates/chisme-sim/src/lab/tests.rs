@@ -290,6 +290,21 @@ fn view_that_is_corrected_too_late_is_not_live() {
 }
 
 #[test]
+fn failure_explains_downs_for_ten_times_its_duration_and_at_most_20_s() {
+    for (failed, later, false_downs) in [(1, 9, 0), (1, 11, 1), (30, 19, 0), (30, 21, 1)] {
+        let outcome = run(CALM, &|cluster| {
+            let cut = cluster.begin_fault("cut = { off = 'node[2]' }");
+            cluster.run_for(secs(failed));
+            cluster.end_fault(cut);
+            cluster.run_for(secs(later));
+            let view = n2_as(cluster, MemberState::Down);
+            n1_says(cluster, [Event::Down(view)]);
+        });
+        assert_eq!(outcome.figures.false_downs, false_downs, "{failed} s, {later} s later");
+    }
+}
+
+#[test]
 fn unknown_record_is_not_live() {
     let conceal = |cluster: &mut Simulation| {
         let mut record = Record::default();

@@ -35,8 +35,8 @@ pub(crate) struct NodeEvent<'a> {
     pub(crate) event: &'a Event,
 }
 
-/// Returns the membership events after `since`, except those about members that may be either up or
-/// down.
+/// Returns the membership events after `since` in order, except those about members that may be
+/// either up or down.
 pub(crate) fn events_after(world: &World, since: Instant) -> Vec<NodeEvent<'_>> {
     let truth = Truth::of(world, When::Eventually);
     let members = Members::of(world, &truth);
@@ -55,6 +55,7 @@ pub(crate) fn events_after(world: &World, since: Instant) -> Vec<NodeEvent<'_>> 
             events.push(NodeEvent { node: &host.label, at: *at, event });
         }
     }
+    events.sort_by_key(|one| one.at);
     events
 }
 

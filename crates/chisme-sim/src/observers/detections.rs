@@ -33,13 +33,12 @@ impl Detections {
         self.failures.entry(id).or_default().first_suspicion.get_or_insert(time);
     }
 
-    /// Adds one observer's time, which counts from `since`. That is after the failure began if the
-    /// observer was frozen, or did not know the member yet.
-    pub(super) fn add(&mut self, id: FailureId, since: Instant, time: DetectionTime) {
+    /// Adds one observer's time, which has ended at `now`.
+    pub(super) fn add(&mut self, id: FailureId, time: DetectionTime, now: Instant) {
         self.all.push(time);
         let failure = self.failures.entry(id).or_default();
-        if let DetectionTime::Detected(seconds) = time {
-            let total = (since - id.began).as_secs_f64() + seconds;
+        if let DetectionTime::Detected(_) = time {
+            let total = (now - id.began).as_secs_f64();
             failure.first_detection.get_or_insert(DetectionTime::Detected(total));
         }
         if failure.slowest.is_none_or(|slowest| time.seconds() >= slowest.seconds()) {

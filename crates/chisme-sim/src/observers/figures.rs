@@ -23,7 +23,7 @@ pub struct Figures {
     pub last_detections: Vec<DetectionTime>,
     /// Which nodes were declared down during each fault, by which nodes, and when.
     pub downs_by_fault: Vec<FaultDowns>,
-    /// Down events about members that should have been up throughout the last 20 s.
+    /// Down events about members that should be up, and have not just recovered.
     pub false_downs: u64,
     /// Down events that were neither right nor wrong. See [`Expected::Either`](super::Expected).
     pub unjudged_downs: u64,
@@ -55,7 +55,7 @@ pub struct Figures {
 }
 
 /// How long a member stayed up after it had failed, in seconds. A member fails when it crashes,
-/// becomes unreachable, or exceeds its `max_freeze`.
+/// becomes unreachable, or exceeds its `max_freeze`. Excludes the observer's own freezes.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DetectionTime {

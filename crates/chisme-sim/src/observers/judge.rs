@@ -2,12 +2,14 @@
 //! how long each wrong view lasts.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::time::Duration;
 
 use chisme_proto::{Event, Instant, MemberState, MemberView, NameHash, Session};
 
 use super::detections::{Detections, FailureId};
-use super::figures::{DetectionTime, Figures};
+use super::figures::DetectionTime::{self, Detected, Undetected};
+use super::figures::Figures;
 use super::truth::{Expected, Truth};
 use crate::world::{
     FastMap, Observer, ProcessState, Scheduled, SeenMember, When, World, change, describe_cause,
@@ -18,15 +20,19 @@ use crate::world::{
 /// for the result of a failed probe to reach every node in a 1,000-member cluster.
 pub(super) const GRACE: Duration = Duration::from_secs(20);
 
+/// A short failure explains reports for only this multiple of its duration.
+const GRACE_FACTOR: u32 = 10;
+
 #[derive(Default)]
 pub(crate) struct Judge {
     truth: Truth,
+    truth_since: Instant,
     /// When `truth` must be computed again.
     stale_at: Option<Instant>,
-    /// The truths of the last [`GRACE`], each with its end, oldest first.
-    earlier: VecDeque<(Instant, Truth)>,
-    /// When the network last stopped being poor.
-    network_recovered: Instant,
+    /// The truths of the last [`GRACE`], each with its time span, oldest first.
+    earlier: VecDeque<(Range<Instant>, Truth)>,
+    /// How long each machine had been working by `truth_since`.
+    worked: Vec<Duration>,
     /// If set, collects each new truth with its start time in seconds.
     pub(crate) recorded: Option<Vec<(f64, Truth)>>,
     processes: Vec<Process>,
@@ -63,6 +69,8 @@ struct WrongEntry {
     process: usize,
     mistake: Mistake,
     since: Instant,
+    /// The observer's working time at `since`.
+    worked_before: Duration,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -74,9 +82,11 @@ enum Mistake {
 
 impl Observer for Judge {
     fn begins(&mut self, world: &World, _: &Scheduled) {
-        while let Some(at) = self.stale_at.filter(|at| *at <= world.now) {
-            self.refresh(world, at);
-        }
+        self.catch_up(world);
+    }
+
+    fn faults_due(&mut self, world: &World) {
+        self.catch_up(world);
     }
 
     fn faults_changed(&mut self, world: &World) {
@@ -107,7 +117,7 @@ impl Observer for Judge {
         self.processes[index].ended = Some((world.now, how));
         self.stale_at = Some(world.now);
         for (other, host) in world.hosts.iter().enumerate() {
-            self.close(world, machine, NameHash::of(&host.setup.name), world.now);
+            self.close(world, machine, NameHash::of(&host.setup.name), Undetected, world.now);
             if other != machine {
                 self.review(world, other, machine, world.now);
             }
@@ -131,7 +141,7 @@ impl Judge {
     /// Ends the run: what is still undetected counts as missed. Adds the results to `figures`.
     pub(crate) fn complete(mut self, world: &World, figures: &mut Figures) -> Findings {
         while let Some((&(observer, name), _)) = self.wrong.first_key_value() {
-            self.close(world, observer, name, world.now);
+            self.close(world, observer, name, Undetected, world.now);
         }
         self.detections.complete(figures);
         figures.false_downs = self.findings.false_downs;
@@ -148,6 +158,13 @@ impl Judge {
         self.latest.insert(machine, (index, session));
     }
 
+    /// Applies the changes of the truth that have become due.
+    fn catch_up(&mut self, world: &World) {
+        while let Some(at) = self.stale_at.filter(|at| *at <= world.now) {
+            self.refresh(world, at);
+        }
+    }
+
     /// Computes the truth at `now`, and reviews the view entries for which it has changed.
     fn refresh(&mut self, world: &World, now: Instant) {
         let truth = Truth::of(world, When::At(now));
@@ -158,10 +175,10 @@ impl Judge {
         if let Some(recorded) = &mut self.recorded {
             recorded.push((seconds(now), truth.clone()));
         }
+        self.worked =
+            (0..world.hosts.len()).map(|machine| self.working_time(machine, now)).collect();
         let before = std::mem::replace(&mut self.truth, truth);
-        if before.is_network_poor {
-            self.network_recovered = now;
-        }
+        let before_since = std::mem::replace(&mut self.truth_since, now);
         let mut groups: BTreeMap<_, Vec<usize>> = BTreeMap::new();
         for machine in 0..world.hosts.len() {
             let classes = (before.class(machine), self.truth.class(machine));
@@ -174,21 +191,25 @@ impl Judge {
                 }
             }
         }
-        self.earlier.retain(|(end, _)| *end + GRACE >= now);
-        self.earlier.push_back((now, before));
+        self.earlier.retain(|(span, _)| span.end + GRACE >= now);
+        self.earlier.push_back((before_since..now, before));
+    }
+
+    /// Returns how long a machine has been working. Wrong entries are timed with this clock,
+    /// because a frozen or stalled node cannot correct its view.
+    fn working_time(&self, machine: usize, now: Instant) -> Duration {
+        let worked = self.worked.get(machine).copied().unwrap_or_default();
+        if self.truth.is_working(machine) { worked + (now - self.truth_since) } else { worked }
     }
 
     /// Returns whether a view entry may have become right or wrong since the truth was `before`.
     fn has_changed(&self, before: &Truth, observer: usize, subject: usize) -> bool {
         // A process that has just started has an empty view, and is in no view.
-        if before.is_stopped(observer) {
+        if before.is_stopped(observer) || before.is_stopped(subject) {
             return false;
         }
-        if before.is_working(observer) != self.truth.is_working(observer) {
-            return true;
-        }
-        !before.is_stopped(subject)
-            && before.expected(observer, subject) != self.truth.expected(observer, subject)
+        before.expected(observer, subject) != self.truth.expected(observer, subject)
+            || before.is_network_poor != self.truth.is_network_poor
     }
 
     fn review_all(&mut self, world: &World, observers: &[usize], subjects: &[usize], now: Instant) {
@@ -223,20 +244,25 @@ impl Judge {
         if self.wrong.get(&(observer, name)).map(|entry| entry.mistake) == mistake {
             return;
         }
-        self.close(world, observer, name, now);
-        if let Some(mistake) = mistake {
-            self.wrong.insert((observer, name), WrongEntry { process, mistake, since: now });
+        self.close(world, observer, name, Undetected, now);
+        let Some(mistake) = mistake else { return };
+        let worked_before = self.working_time(observer, now);
+        let entry = WrongEntry { process, mistake, since: now, worked_before };
+        if mistake == Mistake::UndetectedFailure && seen.state == MemberState::Suspect {
+            self.detections.suspected(self.failure(&entry), now);
         }
+        self.wrong.insert((observer, name), entry);
     }
 
     /// Returns what is wrong with `observer` listing a process in this state, if anything.
     fn mistake(&self, observer: usize, process: usize, state: MemberState) -> Option<Mistake> {
-        if !self.truth.is_working(observer) {
-            return None;
-        }
         let process = &self.processes[process];
         let expected = self.truth.expected(observer, process.machine);
         if !state.is_up() {
+            // A recovery has no time limit while the whole network is poor.
+            if self.truth.is_network_poor {
+                return None;
+            }
             let should_be_up = process.ended.is_none() && expected == Expected::Up;
             return should_be_up.then_some(Mistake::StillDown);
         }
@@ -247,29 +273,23 @@ impl Judge {
         }
     }
 
-    /// Stops timing a wrong entry that no Down event has corrected.
-    fn close(&mut self, world: &World, observer: usize, name: NameHash, now: Instant) {
-        let Some(entry) = self.remove(world, observer, name, now) else { return };
-        if entry.mistake == Mistake::UndetectedFailure && entry.since < now {
-            let lasted = DetectionTime::Undetected((now - entry.since).as_secs_f64());
-            self.detections.add(self.failure(&entry), entry.since, lasted);
-        }
-    }
-
-    /// Removes a wrong entry, and remembers it if no other has lasted as long.
-    fn remove(
+    /// Stops timing a wrong entry, if there is one. `result` says whether a failure was detected.
+    fn close(
         &mut self,
         world: &World,
         observer: usize,
         name: NameHash,
+        result: fn(f64) -> DetectionTime,
         now: Instant,
-    ) -> Option<WrongEntry> {
-        let entry = self.wrong.remove(&(observer, name))?;
-        // No time limit is guaranteed while the whole network is poor.
-        if self.truth.is_network_poor {
-            return Some(entry);
+    ) {
+        let Some(entry) = self.wrong.remove(&(observer, name)) else { return };
+        let lasted = self.working_time(observer, now) - entry.worked_before;
+        if lasted.is_zero() {
+            return;
         }
-        let lasted = now.saturating_since(entry.since.max(self.network_recovered));
+        if entry.mistake == Mistake::UndetectedFailure {
+            self.detections.add(self.failure(&entry), result(lasted.as_secs_f64()), now);
+        }
         if self.findings.longest_wrong.as_ref().is_none_or(|(longest, _)| lasted > *longest) {
             let description = format!(
                 "{} wrongly listed {} as {} from {:.3} s to {:.3} s",
@@ -281,7 +301,6 @@ impl Judge {
             );
             self.findings.longest_wrong = Some((lasted, description));
         }
-        Some(entry)
     }
 
     fn failure(&self, entry: &WrongEntry) -> FailureId {
@@ -296,7 +315,7 @@ impl Judge {
         {
             self.detections.suspected(self.failure(entry), world.now);
         }
-        if self.expected_recently(Truth::expected_to_answer, observer, member, world.now)
+        if self.expected_recently(Truth::expected_for_suspicion, observer, member, world.now)
             == Expected::Up
         {
             self.findings.false_suspicions += 1;
@@ -305,12 +324,7 @@ impl Judge {
 
     fn declared_down(&mut self, world: &World, observer: usize, member: &MemberView) {
         let now = world.now;
-        if let Some(entry) = self.remove(world, observer, NameHash::of(&member.name), now)
-            && entry.mistake == Mistake::UndetectedFailure
-        {
-            let took = DetectionTime::Detected((now - entry.since).as_secs_f64());
-            self.detections.add(self.failure(&entry), entry.since, took);
-        }
+        self.close(world, observer, NameHash::of(&member.name), Detected, now);
         match self.expected_recently(Truth::expected, observer, member, now) {
             Expected::Failed | Expected::Unreachable => {}
             Expected::Either => self.findings.unjudged_downs += 1,
@@ -340,12 +354,18 @@ impl Judge {
         let (observing, _) = self.latest[&observer];
         let both_started = process.started.max(self.processes[observing].started);
         let mut result = rule(&self.truth, observer, process.machine);
-        for (end, truth) in self.earlier.iter().rev() {
-            if result.is_down() || *end + GRACE < now || *end <= both_started {
+        let mut failed_for = Duration::ZERO;
+        let mut recovered = None;
+        for (span, truth) in self.earlier.iter().rev() {
+            if result.is_down() || span.end + GRACE < now || span.end <= both_started {
                 break;
             }
             let expected = rule(truth, observer, process.machine);
-            if expected != Expected::Up && !truth.is_stopped(process.machine) {
+            if expected == Expected::Up || truth.is_stopped(process.machine) {
+                continue;
+            }
+            failed_for += span.end - span.start;
+            if now - *recovered.get_or_insert(span.end) <= failed_for * GRACE_FACTOR {
                 result = expected;
             }
         }

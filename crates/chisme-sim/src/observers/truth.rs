@@ -44,7 +44,7 @@ pub struct Truth {
     roles: Vec<Role>,
     /// Indexed by the observer's class, then by the subject's class.
     expected: Vec<Vec<Expected>>,
-    /// Whether the cluster has no good link, so that its poor links count as good.
+    /// Whether the cluster has no good link.
     pub(super) is_network_poor: bool,
 }
 
@@ -105,25 +105,18 @@ impl Truth {
     }
 
     /// Applies the rule to two classes.
-    fn rule(&self, observer: usize, subject: usize, paths: &Paths) -> Expected {
-        match self.roles[subject] {
-            Role::Stopped => return Expected::Failed,
-            Role::Outsider => return Expected::Either,
-            _ => {}
+    fn rule(&self, observer_class: usize, subject_class: usize, paths: &Paths) -> Expected {
+        match (self.roles[observer_class], self.roles[subject_class]) {
+            (_, Role::Stopped) => Expected::Failed,
+            _ if !paths.exist(observer_class, subject_class) => Expected::Unreachable,
+            (_, Role::Frozen(Silence::TooLong) | Role::Stalled(Silence::TooLong)) => {
+                Expected::Failed
+            }
+            // A stalled node reads no answers, and an outsider may get or give none.
+            (Role::Stalled(_) | Role::Outsider, _) | (_, Role::Outsider) => Expected::Either,
+            _ if paths.are_good(observer_class, subject_class) => Expected::Up,
+            _ => Expected::Either,
         }
-        if !paths.exist(observer, subject) {
-            return Expected::Unreachable;
-        }
-        if let Role::Frozen(Silence::TooLong) | Role::Stalled(Silence::TooLong) =
-            self.roles[subject]
-        {
-            return Expected::Failed;
-        }
-        // These observers get no answers.
-        if let Role::Stalled(_) | Role::Outsider = self.roles[observer] {
-            return Expected::Either;
-        }
-        if paths.are_good(observer, subject) { Expected::Up } else { Expected::Either }
     }
 
     /// Like [`expected_view`](Self::expected_view), but also judges a frozen observer, whose own
@@ -136,8 +129,8 @@ impl Truth {
     }
 
     /// Like [`expected`](Self::expected), but for suspicions: a frozen member may be suspected.
-    pub(super) fn expected_to_answer(&self, observer: usize, subject: usize) -> Expected {
-        if self.is_working(subject) { self.expected(observer, subject) } else { Expected::Failed }
+    pub(super) fn expected_for_suspicion(&self, observer: usize, subject: usize) -> Expected {
+        if self.is_working(subject) { self.expected(observer, subject) } else { Expected::Either }
     }
 
     pub(super) fn is_working(&self, machine: usize) -> bool {
@@ -187,7 +180,7 @@ fn end_of_tolerance(host: &Host) -> Option<Instant> {
     Some(process.stopped_reading + host.max_freeze + Duration::from_nanos(1))
 }
 
-/// Returns the machines whose process shares its name with another that has not been refused.
+/// Returns the machines that have lost a name conflict, or are in an undecided one.
 fn rivals(world: &World) -> Vec<usize> {
     let mut first_with_name = FastMap::default();
     let mut rivals = Vec::new();
@@ -198,17 +191,20 @@ fn rivals(world: &World) -> Vec<usize> {
         if first == machine {
             continue;
         }
-        if !process.node.reach().is_refused {
-            rivals.push(first);
-        }
-        if process.node.reach().is_refused || !first_process.node.reach().is_refused {
+        // A refused process takes the name as soon as its holder stops answering.
+        if process.node.reach().is_refused && first_process.reads() {
             rivals.push(machine);
+        } else if first_process.node.reach().is_refused && process.reads() {
+            rivals.push(first);
+        } else {
+            rivals.extend([first, machine]);
         }
     }
     rivals
 }
 
-/// Two machines that stand for a class. They are the same machine if the class has only one.
+/// Two machines that stand for a class, so that the links within it can be rated too. They are
+/// the same machine if the class has only one.
 struct Examples {
     first: usize,
     last: usize,
@@ -238,9 +234,8 @@ impl Paths {
                 }
             }
         }
-        // If all links are poor, no member is worse off than any other, so none should be down.
-        let is_network_poor = best == Quality::Poor;
-        let required = if is_network_poor { Quality::Poor } else { Quality::Good };
+        let is_network_poor = matches!(best, Quality::Poor { .. });
+        let required = Quality::required(best);
         let mut neighbours = vec![FixedBitSet::with_capacity(count); count];
         let mut relays = neighbours.clone();
         let mut reachable = neighbours.clone();

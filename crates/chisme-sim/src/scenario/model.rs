@@ -104,6 +104,22 @@ const fn twenty_seeds() -> RangeInclusive<u64> {
     1..=20
 }
 
+impl Scenario {
+    /// Returns how long the guarantees allow a view to be wrong, with this scenario's settings.
+    pub(crate) fn guaranteed_convergence(&self) -> Duration {
+        let mut longest = self.config.longest_timeout();
+        for one in &self.overrides {
+            longest = longest.max(one.config.longest_timeout());
+        }
+        one_minute().max(longest * 2)
+    }
+
+    /// Returns [`liveness`](Self::liveness), or its default.
+    pub(crate) fn convergence_timeout(&self) -> Duration {
+        self.liveness.unwrap_or_else(|| self.guaranteed_convergence())
+    }
+}
+
 /// The maximum number of seeds in a file.
 const MAX_SEEDS: u64 = 1_000_000;
 
@@ -282,38 +298,6 @@ macro_rules! tuning {
     };
 }
 
-impl Scenario {
-    /// Returns how long the guarantees allow a view to be wrong, with this scenario's settings.
-    pub(crate) fn guaranteed_convergence(&self) -> Duration {
-        let mut longest = self.config.longest_timeout();
-        for one in &self.overrides {
-            longest = longest.max(one.config.longest_timeout());
-        }
-        one_minute().max(longest * 2)
-    }
-
-    /// Returns [`liveness`](Self::liveness), or its default.
-    pub(crate) fn convergence_timeout(&self) -> Duration {
-        self.liveness.unwrap_or_else(|| self.guaranteed_convergence())
-    }
-}
-
-impl Tuning {
-    /// Returns how long a node with these settings may freeze. Overriding a timer can extend this
-    /// time, but not shorten it.
-    pub(crate) fn tolerated_freeze(&self) -> Duration {
-        let max_freeze = self.max_freeze.unwrap_or(Detector::default().busy_timeout);
-        max_freeze.max(self.longest_timeout())
-    }
-
-    /// Returns the longest detection timeout that is set, or zero.
-    fn longest_timeout(&self) -> Duration {
-        let timeouts =
-            [self.down_after, self.max_freeze, self.suspicion_timeout, self.busy_timeout];
-        timeouts.into_iter().flatten().max().unwrap_or_default()
-    }
-}
-
 tuning! {
     /// See [`Detector::probe_period`].
     #[serde(deserialize_with = "span")]
@@ -348,4 +332,19 @@ tuning! {
     /// The interval at which a node with peers resolves its seeds.
     #[serde(deserialize_with = "span")]
     seeds_in_company: Duration => seeds.in_company,
+}
+
+impl Tuning {
+    /// Returns how long a node with these settings may freeze: `max_freeze` if it is set, and
+    /// otherwise its default or any longer timeout.
+    pub(crate) fn tolerated_freeze(&self) -> Duration {
+        self.max_freeze.unwrap_or(Detector::default().busy_timeout.max(self.longest_timeout()))
+    }
+
+    /// Returns the longest detection timeout that is set, or zero.
+    fn longest_timeout(&self) -> Duration {
+        let timeouts =
+            [self.down_after, self.max_freeze, self.suspicion_timeout, self.busy_timeout];
+        timeouts.into_iter().flatten().max().unwrap_or_default()
+    }
 }

@@ -85,6 +85,9 @@ pub(crate) trait Observer: Any + Send {
     /// Called when a process is frozen or resumed.
     fn frozen(&mut self, _: &World, _machine: usize, _is_frozen: bool) {}
 
+    /// Called before faults begin, end or take a step.
+    fn faults_due(&mut self, _: &World) {}
+
     /// Called after faults have begun, ended or taken a step.
     fn faults_changed(&mut self, _: &World) {}
 

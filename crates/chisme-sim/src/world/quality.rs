@@ -12,7 +12,7 @@ use crate::conditions::{Latency, Link};
 /// The fraction of datagrams that a good link delivers in time. The guarantees cover 30 % loss.
 const MIN_DELIVERED: f64 = 0.7;
 
-/// A datagram that takes longer counts as lost, because no setting copes with round trips above
+/// A datagram that takes longer, one way, counts as lost: no setting copes with round trips above
 /// 1 s. The limit is fixed, so that timeouts that are too short cannot excuse their own Downs.
 const MAX_DELAY: Duration = Duration::from_millis(500);
 
@@ -22,14 +22,31 @@ const QUEUE_LENGTH: u32 = 10;
 /// The UDP payload size that the protocol needs on every path.
 const MIN_MTU: usize = 750;
 
+/// A link with at most this MTU cannot carry a probe.
+const USELESS_MTU: usize = 70;
+
 /// How well a link works in one direction, from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Quality {
     /// Nothing arrives.
     Blocked,
     /// The link is too lossy or too slow for the guarantees.
-    Poor,
+    Poor {
+        percent_delivered: u8,
+    },
     Good,
+}
+
+impl Quality {
+    /// A link that may deliver something.
+    const UNRELIABLE: Self = Self::Poor { percent_delivered: 0 };
+
+    /// Returns the quality at which a link counts as good, given the cluster's `best` link. If all
+    /// links are equally poor, no member is worse off than any other, so none should be down.
+    pub(crate) fn required(best: Self) -> Self {
+        let Self::Poor { percent_delivered } = best else { return Self::Good };
+        Self::Poor { percent_delivered: (f64::from(percent_delivered) * MIN_DELIVERED) as u8 }
+    }
 }
 
 /// The time for which to evaluate the current faults.
@@ -68,7 +85,7 @@ impl World {
             }
             // Neither side can open a flow to the other, except by chance.
             if topology.is_behind_nat(from) && topology.is_behind_nat(to) {
-                quality = Quality::Poor;
+                quality = Quality::UNRELIABLE;
             }
         }
         let mut delivered = 1.0;
@@ -93,7 +110,10 @@ impl World {
             Some(limit) => fraction_within(latency, limit),
             None => 0.0,
         };
-        if delivered < MIN_DELIVERED { quality.min(Quality::Poor) } else { quality }
+        if delivered >= MIN_DELIVERED {
+            return quality;
+        }
+        quality.min(Quality::Poor { percent_delivered: (delivered * 100.0) as u8 })
     }
 
     /// Returns when a flapping link next changes its quality.
@@ -106,9 +126,9 @@ impl World {
 /// Returns the best quality that a link can have under `rule`.
 fn best_quality(rule: &Rule, when: When) -> Quality {
     if let Some(pulse) = rule.pulse {
-        let When::At(now) = when else { return Quality::Poor };
+        let When::At(now) = when else { return Quality::UNRELIABLE };
         if pulse.period <= MAX_DELAY {
-            return Quality::Poor;
+            return Quality::UNRELIABLE;
         }
         return if pulse.is_on(now) { Quality::Blocked } else { Quality::Good };
     }
@@ -116,7 +136,11 @@ fn best_quality(rule: &Rule, when: When) -> Quality {
     if link.clog || link.reject || [link.loss, link.corrupt, link.truncate].contains(&Some(1.0)) {
         return Quality::Blocked;
     }
-    if link.mtu.is_some_and(|mtu| mtu < MIN_MTU) { Quality::Poor } else { Quality::Good }
+    match link.mtu {
+        Some(..=USELESS_MTU) => Quality::Blocked,
+        Some(mtu) if mtu < MIN_MTU => Quality::UNRELIABLE,
+        _ => Quality::Good,
+    }
 }
 
 /// Returns the fraction of datagrams that are neither lost nor damaged.

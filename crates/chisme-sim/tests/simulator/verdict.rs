@@ -1,5 +1,5 @@
-//! Views are judged by one rule, and each expectation fails with broken settings. Every scenario
-//! runs with and without a latency between its zones.
+//! Views are judged by one rule, and each expectation fails with broken settings. Most scenarios
+//! run with and without a latency between its zones.
 
 use chisme_sim::outcome::{Outcome, Verdict};
 use chisme_sim::scenario::Scenario;
@@ -135,7 +135,7 @@ fn partition_that_is_shorter_than_the_limit_need_not_be_detected() {
     for summary in passing("expect.detection.max = '2100ms'", faults) {
         assert_eq!((summary.detection.count, summary.detection.undetected), (8, 2 * 3 * 6));
     }
-    assert_fails("expect.detection.max = '1900ms'", faults, "at least 2 s (36 never detected)");
+    assert_fails("expect.detection.max = '2s'", faults, "over 2 s (never detected)");
 }
 
 #[test]
@@ -226,7 +226,54 @@ fn late_candidacy_record_counts_towards_convergence() {
         for = '50s'
         link = { from = 'zone:a', to = 'rest', both_ways = true, is = { loss = 0.85 } }";
     let scenario = Scenario::parse("test", text).expect("valid");
+    let mut slowest: f64 = 0.0;
     for seed in 1..=10 {
-        assert_eq!(run(&scenario, &Point::new(), seed).verdict, Verdict::Passed, "seed {seed}");
+        let outcome = run(&scenario, &Point::new(), seed);
+        assert_eq!(outcome.verdict, Verdict::Passed, "seed {seed}");
+        slowest = slowest.max(outcome.figures.converged.expect("converged"));
+    }
+    assert!(slowest > 10.0, "no record arrived late enough to disturb the quiet phase");
+}
+
+#[test]
+fn member_with_much_worse_links_on_a_poor_network_is_unjudged() {
+    for summary in passing("network.loss = 0.31\nquiet = '0s'", &zone_link("loss = 0.95")) {
+        assert!(summary.unjudged_downs > 0, "{summary:?}");
+    }
+}
+
+#[test]
+fn observer_is_timed_only_while_it_runs() {
+    let blinks = "{ at = '6s', for = '1ms', again = { times = 5, pause = '1s' }, freeze = 'all' }";
+    for freeze in [blinks, "{ at = '6s', for = '60s', freeze = 'node[0]' }"] {
+        for summary in passing("config.max_freeze = '70s'", &format!("{CRASH}, {freeze}")) {
+            assert_eq!((summary.detection.count, summary.detection.undetected), (8, 0));
+            assert!(summary.detection.p50 > Some(3.0) && summary.detection.max < Some(8.0));
+            assert!(summary.first_detection.max < summary.last_detection.max);
+        }
+    }
+}
+
+#[test]
+fn freeze_becomes_a_failure_after_max_freeze() {
+    for (time, undetected) in [("10s", 0), ("10001ms", 8)] {
+        for summary in passing("", &format!("{{ for = '{time}', freeze = 'node[3]' }}")) {
+            assert_eq!(summary.detection.undetected, undetected, "{time}");
+        }
+    }
+}
+
+#[test]
+fn failure_that_nobody_suspects_misses_the_limit() {
+    let settings =
+        "config.probe_period = '5m'\nall_faults_happen = false\nexpect.first_suspicion.max = '5s'";
+    assert_fails(settings, CUT, "first_suspicion.max: no failure was ever detected");
+}
+
+#[test]
+fn duplicate_may_take_the_name_of_a_frozen_holder() {
+    let faults = "{ duplicate_name = 'node[3]' }, { at = '30s', for = '8s', freeze = 'node[3]' }";
+    for summary in passing("", faults) {
+        assert_eq!((summary.downs, summary.unjudged_downs), (8, 8));
     }
 }
