@@ -311,6 +311,7 @@ fn unknown_record_is_not_live() {
         record.tags.insert("zone", "b");
         faulty(&mut cluster.world, 3).unpublished_record = Some(record);
     };
+    assert_verdict(&run(CALM, &conceal), Verdict::NotLive, "current record of n3");
     let text = format!("{CALM}\n[config]\nrecord_bytes = 900");
     assert_eq!(run(&text, &|_| ()).verdict, Verdict::Passed);
     assert_verdict(

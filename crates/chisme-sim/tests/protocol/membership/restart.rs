@@ -219,6 +219,8 @@ why = "A member behind a NAT restarts, and freezes before it has contacted most 
 expected = "Once they resume, the frozen members find a path to it and refute its suspicions."
 source = "swarm seed 900006868"
 quiet_allows = ["address_change"]
+# No peer can probe the host behind the NAT, so each may report that member down early.
+expect.false_downs = 14
 nodes = { count = 15, seeds = "first(2)" }
 subnet = [
     { name = "lan", nodes = "node[0..14]" },
