@@ -10,7 +10,6 @@ from lab.testbed.process import Child
 from results import Results, percentile, show_seconds
 from systems import Cluster, loopback_address
 
-HOST_PROBE_PORT = 4746
 POLL_SECONDS = 0.25
 SETTLE_SECONDS = 5
 # Just under the default --max-freeze of 10 s.
@@ -28,19 +27,21 @@ def crash(system, fault, nodes, victims):
 
 
 def crash_times(system, fault, nodes, victims):
-    # Drop host probes, or the kernel's replies would reveal that a stopped node's host is alive.
-    LOCAL.set_rules([f"udp dport {HOST_PROBE_PORT} drop"])
     cluster = Cluster.form(system, nodes)
     signal = SIGKILL if fault == "kill" else SIGSTOP
     times = []
     for index in range(victims):
         # Spread the victims across the cluster, but spare node 1, which is the seed.
         number = 2 + (index * 7 + 3) % (nodes - 1)
+        if fault == "stop":
+            # Drop new connections, or the kernel would reveal that the victim's host is alive.
+            LOCAL.set_rules([f"ip daddr {loopback_address(number)} tcp flags == syn drop"])
         # Wait a random time so that crashes are not in phase with the probe period.
         time.sleep(random.uniform(1, 3))
         times.append(time_detection(cluster, cluster.nodes[number], signal))
         print(f"{fault} {index + 1} of {victims}: {show_seconds(times[-1])}")
         cluster.kill(number)
+        LOCAL.set_rules([])
         cluster.start(number)
         cluster.wait_until_complete()
     return times
@@ -128,8 +129,7 @@ def false_downs(system, fault, nodes, seconds):
 def freezes(system, nodes, rounds):
     """Counts how often a node frozen for 9 s is reported down, with and without packet loss.
 
-    Each round freezes two nodes. Every node has its own network namespace, because Linux does not
-    rate-limit ICMP errors on loopback.
+    Each round freezes two nodes. Every node has its own network namespace.
     """
     hosts = create_lan(range(1, nodes + 1))
     cluster = Cluster(system)

@@ -78,6 +78,8 @@ counters! {
     /// Probes other than the periodic ones. Most are retransmissions to members that had not
     /// answered.
     probes_repeated,
+    /// TCP probes of a silent member's host, including those sent for other members.
+    host_probes_sent,
     /// Probes that a member did not answer, either directly or through a relay.
     probes_failed,
     /// Lifelines that this node has opened.

@@ -93,13 +93,13 @@ fn refused_pings_detect_crash_without_lifelines() {
 }
 
 #[test]
-fn crash_without_icmp_waits_for_suspicion_timeout() {
+fn crash_without_icmp_is_confirmed_by_a_reset() {
     let mut net = cluster(5, Lifelines::On);
     net.sends_icmp = false;
     net.kill(1);
     let took = run_until_down(&mut net, 1);
-    assert!(took > Detector::default().suspicion_timeout.as_millis(), "{took} ms");
-    assert_eq!(net.counter("crashes_found"), 0);
+    assert!((500..1_000).contains(&took), "{took} ms");
+    assert_eq!(net.counter("suspicions"), 0);
 }
 
 #[test]

@@ -102,6 +102,8 @@ link! {
     /// Whether a firewall at the receiver rejects everything: it answers datagrams with ICMP port
     /// unreachable, and resets TCP connections.
     reject: bool, Reject => reject.then(|| SettingValue::text("rejected"));
+    /// Whether a firewall drops all ICMP errors.
+    drop_icmp: bool, DropIcmp => drop_icmp.then(|| SettingValue::text("no ICMP"));
 }
 
 /// Describes a link setting that has been given a value.

@@ -87,8 +87,7 @@ fn invalid_seeds_and_addresses_are_rejected() {
 fn check_refuses_what_the_agent_refuses() {
     let dir = temp_dir();
     for (more, quotes) in [
-        (&["--bind", "127.0.0.1:4746"][..], "--bind): this port must stay closed"),
-        (&["--allow", "::ffff:10.0.0.0/104"], "such as 10.0.0.0/8"),
+        (&["--allow", "::ffff:10.0.0.0/104"][..], "such as 10.0.0.0/8"),
         (&["--http", "127.0.0.1:4780", "--dns", "127.0.0.1:4780"], "--http and --dns"),
     ] {
         let settings = [&["--sname", "n1", "--cookie", "of the tests"], more].concat();

@@ -40,11 +40,11 @@ fn frozen_node_stays_suspect_for_8_seconds() {
 
 #[test]
 #[ignore = "needs root, ip, nft and dnsmasq"]
-fn frozen_node_behind_firewall_is_down_until_it_resumes() {
+fn frozen_node_without_tcp_is_down_until_it_resumes() {
     let net = Net::build(5);
     net.host(4).nft(
         "add table inet f; add chain inet f in { type filter hook input priority 0; }; \
-         add rule inet f in udp dport 4746 drop",
+         add rule inet f in tcp dport 4747 drop",
     );
     let dns = Dns::start(&net);
     let cluster = Cluster::complete_from_dns(&net, &dns, 5);

@@ -40,7 +40,7 @@ DIGEST, BUCKETS, PAGE, NEXT = range(4)
 PING, ACK, PING_REQ, INDIRECT_PING, INDIRECT_ACK, FORWARDED_ACK, GOSSIP = range(7)
 # `TO` and `FROM` are the two legs of a relayed message. `RELAYED` lists the datagram kinds that can
 # be relayed, indexed by variant tag.
-TO, FROM = range(2)
+TO, FROM, TO_SUSPECT = range(3)
 RELAYED = SWIM, PROBE, PROBE_ACK
 # The types of item in a Transfer datagram, followed by the kinds of content.
 NEW, REQUESTED, REQUEST, MESSAGE_ACK, CHECKPOINT, OFFER = range(6)
@@ -180,7 +180,7 @@ class Reader:
         return ipv4, ipv6
 
     def update(self):
-        member = Member(self.name(), self.endpoints(), self.u64(), self.number(16), self.byte(), self.byte())
+        member = Member(self.name(), self.endpoints(), self.u64(), self.number(16), self.number(32), self.byte())
         if member.status > LEFT or member.endpoints == (None, None):
             raise ValueError("bad update")
         if member.status == DOWN:
@@ -226,6 +226,10 @@ class Reader:
         bytes, kind and parsed body.
         """
         leg, other, start = self.number(32), self.take(8), self.at
+        if leg == TO_SUSPECT:
+            # Forward the probe without probing the host, which is optional.
+            body = READ[PROBE](self)
+            return TO, other, bytes([RELAYED.index(PROBE)]) + self.data[start:self.at], PROBE, body
         variant = self.number(32)
         if leg > FROM or variant >= len(RELAYED):
             raise ValueError("bad relay")
@@ -342,7 +346,7 @@ READ = {
 
 def read_sections(kind, data):
     """Returns the sender, the body and the digest of a datagram."""
-    read = {S_SENDER: lambda r: (r.name(), r.endpoints(), r.number(16), r.byte()), S_DIGEST: lambda r: r.number(64)}
+    read = {S_SENDER: lambda r: (r.name(), r.endpoints(), r.number(16), r.number(32)), S_DIGEST: lambda r: r.number(64)}
     if kind in READ:
         read[S_BODY] = READ[kind]
     found, reader = {}, Reader(data)
@@ -472,7 +476,7 @@ class Member:
     def row(self):
         """Encodes a Sync page row. Down members are never sent, so no down reason is encoded."""
         update = (text(self.name) + endpoints(self.endpoints) + u64(self.session) + varint(self.incarnation)
-                  + bytes([self.flags | bool(self.published.version), self.status]))
+                  + varint(self.flags | bool(self.published.version)) + bytes([self.status]))
         if self.status == LEFT:
             return update + varint(self.last) + bytes(2)
         return update + varint(self.published.version) + varint(self.published.checkpoint)

@@ -18,8 +18,8 @@ fn blocked_address_family_causes_no_false_down() {
     expect_no_down(&cluster);
 }
 
-/// Two middleboxes respond on behalf of a dead host: a router that rejects all UDP except gossip,
-/// and a service mesh that accepts every TCP connection. Neither must make the host look alive.
+/// A router rejects everything but gossip, on behalf of a dead host too. That must not make the
+/// host look alive.
 #[test]
 #[ignore = "needs root, ip and nft"]
 fn dead_host_is_detected_despite_middlebox_responses() {
@@ -30,16 +30,11 @@ fn dead_host_is_detected_despite_middlebox_responses() {
     Run::of(forward.args(["-qw", "net.ipv4.ip_forward=1"]).args(no_redirects)).expect_success();
     router.nft(
         "add table ip f; add chain ip f pass { type filter hook forward priority 0; }; \
-         add rule ip f pass udp dport != 4747 reject with icmp port-unreachable",
+         add rule ip f pass udp dport != 4747 reject with icmp port-unreachable; \
+         add rule ip f pass meta l4proto tcp reject with tcp reset",
     );
     for number in 1..=3 {
-        let host = net.host(number);
-        host.ip_command("route add 10.77.0.4 via 10.77.0.5");
-        // Redirect outgoing TCP to the local agent, which stands in for the mesh proxy.
-        host.nft(
-            "add table ip mesh; add chain ip mesh out { type nat hook output priority -100; }; \
-             add rule ip mesh out meta l4proto tcp redirect to :4747",
-        );
+        net.host(number).ip_command("route add 10.77.0.4 via 10.77.0.5");
     }
     let spec = |number: u8| {
         let spec = Spec::named(&format!("n{number}")).on(net.host(number));

@@ -7,4 +7,5 @@ mod firewalls;
 mod fixtures;
 mod multihoming;
 mod nat;
+mod one_port;
 mod service_addresses;

@@ -49,9 +49,7 @@ fn agent_runs_with_each_kubernetes_manifest() {
     let rules = policy["ingress"].as_array().expect("rules").iter();
     let allowed: BTreeSet<_> = rules.flat_map(|rule| ports(&rule["ports"], "port")).collect();
     let agent = &agents["template"]["spec"]["containers"][0];
-    let mut wanted = ports(&agent["ports"], "containerPort");
-    // The policy must also allow host probes, which go to a port that no container opens.
-    wanted.insert("\"UDP\" 4746".to_owned());
+    let wanted = ports(&agent["ports"], "containerPort");
     assert_eq!(allowed, wanted);
 }
 

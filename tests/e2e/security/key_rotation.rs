@@ -438,7 +438,6 @@ fn cookie_reaches_neither_health_checks_nor_errors() {
 #[cfg(target_os = "linux")]
 mod linux {
     use std::fs;
-    use std::net::UdpSocket;
 
     use super::RotatingAgents;
     use crate::harness::{Loopback, until};
@@ -448,11 +447,9 @@ mod linux {
     fn old_cookie_stays_if_a_member_is_lost() {
         let rotating = RotatingAgents::on(Loopback::with_own_addresses());
         let [first, _, lost] = rotating.agents.as_slice() else { panic!("three agents") };
-        // Bind the host probe port so that the kernel sends no ICMP reply and the host looks dead.
-        let _silent = UdpSocket::bind((rotating.loopback.ip(3), 4746)).expect("the port is free");
         lost.freeze();
         // The timeout is normally long enough for n3 to be declared down during the rotation.
-        let stopped = first.run(&["keys", "rotate", "--timeout", "12s"]);
+        let stopped = first.run(&["keys", "rotate", "--timeout", "16s"]);
         assert!(stopped.status == Some(1) && stopped.stdout.is_empty(), "{stopped}");
         assert!(
             stopped.stderr.contains("2 of 3 members accept the new key; missing: n3"),

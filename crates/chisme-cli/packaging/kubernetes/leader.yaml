@@ -31,6 +31,12 @@ spec:
   template:
     metadata:
       labels: { app: invoices }
+      annotations:
+        # A mesh proxy would answer the probes of a dead host.
+        traffic.sidecar.istio.io/excludeInboundPorts: "4747"
+        traffic.sidecar.istio.io/excludeOutboundPorts: "4747"
+        config.linkerd.io/skip-inbound-ports: "4747"
+        config.linkerd.io/skip-outbound-ports: "4747"
     spec:
       securityContext: { runAsNonRoot: true, fsGroup: 65532, seccompProfile: { type: RuntimeDefault } }
       # Spread the pods, because losing a node with two candidates would lose the majority.

@@ -1,6 +1,5 @@
 # Only the agents of agents.yaml or statefulset.yaml can reach each other's cluster port.
-# Prometheus, in the namespace `monitoring`, can reach the API. Nothing listens on UDP port 4746:
-# agents probe it to check whether the host of an unresponsive process is up.
+# Prometheus, in the namespace `monitoring`, can reach the API.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -11,6 +10,6 @@ spec:
   policyTypes: [Ingress]
   ingress:
     - from: [{ podSelector: { matchLabels: { app: chisme } } }]
-      ports: [{ protocol: UDP, port: 4746 }, { protocol: UDP, port: 4747 }, { protocol: TCP, port: 4747 }]
+      ports: [{ protocol: UDP, port: 4747 }, { protocol: TCP, port: 4747 }]
     - from: [{ namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: monitoring } } }]
       ports: [{ protocol: TCP, port: 4780 }]

@@ -40,6 +40,12 @@ spec:
   template:
     metadata:
       labels: { app: billing, chisme-cluster: billing }
+      annotations:
+        # A mesh proxy would answer the probes of a dead host.
+        traffic.sidecar.istio.io/excludeInboundPorts: "4747"
+        traffic.sidecar.istio.io/excludeOutboundPorts: "4747"
+        config.linkerd.io/skip-inbound-ports: "4747"
+        config.linkerd.io/skip-outbound-ports: "4747"
     spec:
       securityContext: { runAsNonRoot: true, fsGroup: 65532, seccompProfile: { type: RuntimeDefault } }
       initContainers:

@@ -21,6 +21,12 @@ spec:
     metadata:
       # The second label puts the agent behind the headless Service, where new pods find it.
       labels: { app: traefik, chisme-cluster: billing }
+      annotations:
+        # A mesh proxy would answer the probes of a dead host.
+        traffic.sidecar.istio.io/excludeInboundPorts: "4747"
+        traffic.sidecar.istio.io/excludeOutboundPorts: "4747"
+        config.linkerd.io/skip-inbound-ports: "4747"
+        config.linkerd.io/skip-outbound-ports: "4747"
     spec:
       automountServiceAccountToken: false # Traefik does not need the Kubernetes API
       securityContext: { runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: { type: RuntimeDefault } }

@@ -164,6 +164,7 @@ impl AgentState {
         let mut counters: BTreeMap<String, u64> = status.node.counters.iter().collect();
         counters.insert("not_sent".to_owned(), status.not_sent);
         counters.insert("not_received".to_owned(), status.not_received);
+        counters.insert("stale".to_owned(), status.stale);
         counters.insert("blocked".to_owned(), status.blocked);
 
         let mut report = StatusReport {
@@ -193,6 +194,7 @@ impl AgentState {
             counters,
         };
         report.problems = notices::problems(&report);
+        report.problems.extend(status.warnings.iter().map(ToString::to_string));
         report.problems.extend(notices::member_limit(&snapshot, &report, self.max_members));
         report.problems.extend(notices::unknown_records(&snapshot, &report));
         report.problems.extend(self.registry.problems());

@@ -36,6 +36,13 @@ pub(crate) enum Spread {
     No,
 }
 
+/// Whether a failed lifeline was ever established.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lifeline {
+    Closed,
+    NeverOpen,
+}
+
 /// The data and services that a component may use while it handles one input.
 pub(crate) struct Context<'a> {
     pub(crate) now: Instant,

@@ -4,14 +4,14 @@
 //! the member. A lifeline carries no gossip, and a closed lifeline alone proves nothing. The driver
 //! owns the sockets.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use crate::context::{Action, Carrier, Context, Timer};
-use crate::membership::{Entry, StatusChange};
+use crate::context::{Action, Carrier, Context, Lifeline, Timer};
+use crate::membership::{Entry, Peer, StatusChange};
 use crate::types::Id;
 use crate::wire::Body;
-use crate::{Instant, LifelineId, Output, Usage};
+use crate::{Config, Instant, LifelineId, Output, Usage, Warning};
 
 /// The maximum number of outgoing lifelines.
 const MAX_LIFELINES: usize = 3;
@@ -41,13 +41,19 @@ const MAX_RECONNECT_BACKOFF: Duration = Duration::from_secs(8);
 const MIN_PATH_BACKOFF: Duration = Duration::from_millis(200);
 const MAX_PATH_BACKOFF: Duration = Duration::from_secs(300);
 
-/// This node's outgoing lifelines.
+/// The number of consecutive failed connection attempts after which TCP counts as blocked. Fewer
+/// can be due to packet loss.
+const BLOCKED_AFTER_ATTEMPTS: u32 = 3;
+
+/// This node's outgoing lifelines, and what lifelines reveal about the network.
 #[derive(Debug, Default)]
 pub(crate) struct Lifelines {
     watched: Vec<Watched>,
     last: u64,
     /// Whether a rebalance is already scheduled with [`REBALANCE_DELAY_IN_CHURN`].
     is_postponed: bool,
+    /// The local address from which the latest lifeline of a remote member came, if it did.
+    proxy: Option<IpAddr>,
 }
 
 /// A member chosen as a lifeline target, whether or not it is currently connected.
@@ -61,11 +67,19 @@ struct Watched {
     at: Instant,
     /// The number of consecutive lifelines that failed or closed early.
     failures: u32,
+    /// The number of consecutive lifelines that could not be opened while the member was alive.
+    blocked: u32,
     /// The number of attempts deferred because the member had no path to an advertised address.
     waits: u32,
 }
 
 impl Watched {
+    /// Returns the member's address if TCP connections to it keep failing.
+    fn blocked_address(&self, now: Instant) -> Option<SocketAddr> {
+        let is_open = self.lifeline.is_some() && now - self.at >= STABLE_LIFELINE_THRESHOLD;
+        if is_open || self.blocked < BLOCKED_AFTER_ATTEMPTS { None } else { self.addr }
+    }
+
     /// Returns whether this lifeline targets `member` at an address that it still advertises. A
     /// connection to an abandoned address would stay open when the member exits.
     fn leads_to(&self, member: &Entry) -> bool {
@@ -76,6 +90,37 @@ impl Watched {
 impl Lifelines {
     pub(crate) fn usage(&self) -> Usage {
         Usage::new("lifelines", self.watched.len(), MAX_LIFELINES)
+    }
+
+    pub(crate) fn warnings(&self, config: &Config, now: Instant) -> Vec<Warning> {
+        if !config.lifelines {
+            return vec![Warning::LifelinesDisabled];
+        }
+        let mut warnings = Vec::new();
+        if !config.accepts_lifelines {
+            warnings.push(Warning::NotListening);
+        }
+        if let Some(to) = self.watched.iter().find_map(|one| one.blocked_address(now)) {
+            warnings.push(Warning::TcpBlocked { to });
+        }
+        if let Some(from) = self.proxy {
+            warnings.push(Warning::ProxyIntercepts { from });
+        }
+        warnings
+    }
+
+    /// Notes where an incoming lifeline came from. If a member on another host connects from an
+    /// address of this host, a proxy has forwarded the connection.
+    pub(crate) fn accepted(&mut self, peer: &Peer, cx: &Context<'_>) {
+        let mut addresses: Vec<SocketAddr> = peer.sender.endpoints.iter().collect();
+        if let Some(member) = cx.members.in_session(peer.hash, peer.session) {
+            addresses.extend(member.path());
+            addresses.extend(member.seen().map(|(addr, _)| addr));
+        }
+        if addresses.is_empty() || addresses.iter().any(|addr| is_local(addr.ip(), cx)) {
+            return;
+        }
+        self.proxy = Some(peer.from.ip()).filter(|from| is_local(*from, cx));
     }
 
     pub(crate) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
@@ -152,7 +197,7 @@ impl Lifelines {
     fn choose(&mut self, cx: &mut Context<'_>) {
         let mut old = std::mem::take(&mut self.watched);
         for entry in cx.members.up_after(cx.local.hash).take(MAX_LIFELINES) {
-            if !entry.accepts_lifelines {
+            if !entry.accepts_lifelines() {
                 continue;
             }
             let member = entry.id();
@@ -164,6 +209,7 @@ impl Lifelines {
                     addr: None,
                     at: cx.now,
                     failures: 0,
+                    blocked: 0,
                     waits: 0,
                 },
             };
@@ -189,11 +235,18 @@ impl Lifelines {
 
     /// Schedules a reconnect for a closed lifeline. Returns the remote member, or `None` if it is
     /// no longer a target.
-    pub(crate) fn ended(&mut self, lifeline: LifelineId, cx: &mut Context<'_>) -> Option<Id> {
+    pub(crate) fn ended(
+        &mut self,
+        lifeline: LifelineId,
+        end: Lifeline,
+        cx: &mut Context<'_>,
+    ) -> Option<Id> {
         let one = self.watched.iter_mut().find(|one| one.lifeline == Some(lifeline))?;
         cx.counters.lifelines_ended += 1;
         let has_lasted = cx.now.saturating_since(one.at) >= STABLE_LIFELINE_THRESHOLD;
         one.failures = if has_lasted { 0 } else { one.failures + 1 };
+        let is_alive = cx.members.get(&one.member).is_some_and(Entry::is_alive);
+        one.blocked = if end == Lifeline::NeverOpen && is_alive { one.blocked + 1 } else { 0 };
         let wait = MIN_RECONNECT_BACKOFF
             .saturating_mul(2_u32.saturating_pow(one.failures))
             .min(MAX_RECONNECT_BACKOFF);
@@ -202,4 +255,8 @@ impl Lifelines {
         cx.timers.set_earlier(Timer::Lifelines, one.at);
         Some(one.member)
     }
+}
+
+fn is_local(ip: IpAddr, cx: &Context<'_>) -> bool {
+    ip.is_loopback() || cx.config.addresses.contains(&ip)
 }

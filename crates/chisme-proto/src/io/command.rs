@@ -91,6 +91,8 @@ pub enum Command {
     /// Add these members as if a peer had reported them, without broadcasting the updates. Members
     /// that do not exist are detected as down in the usual way. The node skips itself, members for
     /// which it has newer information, and unusable endpoints.
+    ///
+    /// The members are taken to have this node's `max_freeze`.
     Assume(Vec<Identity>),
 }
 

@@ -1,6 +1,7 @@
 //! The inputs that a driver passes to a node.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 #[cfg(doc)]
 use super::Output;
@@ -8,6 +9,10 @@ use super::{Command, Contact, LifelineId, ProbeId};
 
 /// The maximum number of seed addresses that a node keeps. Further addresses are dropped.
 pub const MAX_SEEDS: usize = 256;
+
+/// How long a datagram may wait in the socket. After a pause, a driver must drop older datagrams
+/// instead of passing them to the node, because they may announce processes that have since exited.
+pub const MAX_DATAGRAM_AGE: Duration = Duration::from_secs(3);
 
 /// An input to a node: see [`Node::handle_input`](crate::Node::handle_input).
 #[derive(Debug)]
@@ -25,8 +30,10 @@ pub enum Input<'a> {
     /// A member's host refused a probe with ICMP "port unreachable": no process listens on the
     /// port.
     Refused(ProbeId),
-    /// The kernel of a member's host has answered [`Output::ProbeHost`].
+    /// The kernel of a member's host has accepted [`Output::ProbeHost`].
     HostAnswered(ProbeId),
+    /// [`Output::ProbeHost`] was answered with a TCP reset.
+    HostReset(ProbeId),
     /// A connection requested by [`Output::OpenLifeline`] has closed, or could not be opened.
     LifelineEnded {
         /// The id that was given in [`Output::OpenLifeline`].

@@ -7,10 +7,12 @@ mod event;
 mod input;
 mod output;
 mod reports;
+mod warning;
 
 pub use candidacy::{CandidacyCommand, CandidacyError, CandidacyId, Goal, Grant, OwnClaim, Right};
 pub use command::{Command, Contact, KeyChange, MAX_CONTACTS, Sibling};
 pub use event::{Connectivity, Event, MAX_REJECTION_SOURCES, MemberView, NodeStatus, StopReason};
-pub use input::{Input, MAX_SEEDS, SeedPort};
+pub use input::{Input, MAX_DATAGRAM_AGE, MAX_SEEDS, SeedPort};
 pub use output::{LifelineId, Output, ProbeId};
 pub use reports::{ContactReport, ContactResult, MemberKeys, Refusal};
+pub use warning::Warning;

@@ -13,6 +13,15 @@ use crate::{KeyId, PublishError, Received, RecordError, RequestId, StretchedCook
 pub struct ProbeId {
     pub(crate) index: Index,
     pub(crate) token: ProbeToken,
+    /// The member for which this node relays the probe, if any.
+    pub(crate) requester: Option<Index>,
+}
+
+impl ProbeId {
+    /// Returns the id of a probe that this node sends for itself.
+    pub(crate) const fn own(index: Index, token: ProbeToken) -> Self {
+        Self { index, token, requester: None }
+    }
 }
 
 /// The id of a lifeline: an idle TCP connection from this node to a member.
@@ -47,13 +56,12 @@ pub enum Output {
         /// The payload, at most [`MAX_DATAGRAM`](crate::MAX_DATAGRAM) bytes.
         bytes: Vec<u8>,
     },
-    /// Probe a member's host: send an empty datagram to its [`KERNEL_PORT`](crate::KERNEL_PORT),
-    /// and pass [`Input::HostAnswered`](crate::Input::HostAnswered) if the host itself replies
-    /// "port unreachable" within a second.
+    /// Probe a member's host: begin a TCP handshake with the member's port, and pass
+    /// [`Input::HostAnswered`](crate::Input::HostAnswered) if it is accepted within a second, or
+    /// [`Input::HostReset`](crate::Input::HostReset) if it is refused.
     ///
-    /// A reply from a router does not count, and neither does an open connection, because both are
-    /// possible even when the host is dead. A driver that cannot tell whether the host itself
-    /// replied should ignore this output.
+    /// Reset the connection instead of sending the last ACK. A frozen process accepts nothing, so
+    /// completed connections would fill its backlog.
     ProbeHost {
         /// The address of the member.
         member: SocketAddr,

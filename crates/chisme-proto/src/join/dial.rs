@@ -164,25 +164,6 @@ impl Join {
         }
     }
 
-    /// Replaces each handshake that is waiting for its Welcome, after a long pause. A Welcome that
-    /// has waited in a buffer does not show that its sender is still running.
-    pub(crate) fn resumed(&mut self, cx: &mut Context<'_>) {
-        let mut waiting = Vec::new();
-        for (&nonce, attempt) in &self.attempts {
-            if matches!(attempt.stage, Stage::Proof { .. }) {
-                waiting.push(nonce);
-            }
-        }
-        for old in waiting {
-            let Some(attempt) = self.attempts.remove(&old) else { continue };
-            cx.timers.clear(Timer::Dial(old));
-            let new = self.dial(attempt.addr, attempt.wanted_name, attempt.dial_reason, cx);
-            if let DialReason::Connect(id) = attempt.dial_reason {
-                self.request_attempt_replaced(id, old, new);
-            }
-        }
-    }
-
     /// Sends an attempt's next datagram, or fails the attempt if it has run out of retries.
     pub(crate) fn attempt_due(&mut self, nonce: Nonce, cx: &mut Context<'_>) {
         let Some(attempt) = self.attempts.get_mut(&nonce) else { return };

@@ -76,16 +76,9 @@ enum Claimant {
     /// A node that is joining through this node.
     Newcomer(Box<Newcomer>),
     /// A newer session reported by another member.
-    Report(Box<Report>),
+    Report(Box<Update>),
     /// This node itself, probing a rival that has a newer session.
     ThisNode(Contest),
-}
-
-/// An update about a newer session of a member that is still up.
-#[derive(Debug)]
-pub(crate) struct Report {
-    pub(crate) update: Update,
-    pub(crate) received_at: Instant,
 }
 
 /// The probe history of a rival process that uses this node's name.
@@ -102,7 +95,7 @@ struct Contest {
 pub(crate) enum NameWinner {
     Newcomer(Newcomer),
     /// A process reported by another member.
-    Reported(Report),
+    Reported(Update),
     /// This node, which must now start a session higher than its rival's.
     ThisNode {
         above: Session,
@@ -146,19 +139,19 @@ impl Join {
 
     /// Opens a conflict when gossip reports a newer session for a member that is still up.
     pub(crate) fn dispute_report(&mut self, update: &Update, cx: &mut Context<'_>) {
-        let report = Box::new(Report { update: update.clone(), received_at: cx.now });
         if let Some(conflict) = self.conflicts.open.get_mut(&update.hash())
             && let Claimant::Report(known) = &mut conflict.claimant
         {
             // A conflict is already open. Keep its claimant up to date, so that the name doesn't go
             // to a process that has since exited or been replaced.
-            let has_ended = update.session == known.update.session && !update.status().is_up();
-            if has_ended || update.session > known.update.session {
-                *known = report;
+            let has_ended = update.session == known.session && !update.status().is_up();
+            if has_ended || update.session > known.session {
+                **known = update.clone();
             }
             return;
         }
-        self.probe_holder(update.name.clone(), Claimant::Report(report), cx);
+        let claimant = Claimant::Report(Box::new(update.clone()));
+        self.probe_holder(update.name.clone(), claimant, cx);
     }
 
     fn probe_holder(&mut self, name: NodeName, claimant: Claimant, cx: &mut Context<'_>) {
@@ -250,7 +243,7 @@ impl Join {
                 return Some(NameWinner::ThisNode { above: process.session });
             }
             Claimant::Newcomer(newcomer) => NameWinner::Newcomer(*newcomer),
-            Claimant::Report(report) => NameWinner::Reported(*report),
+            Claimant::Report(update) => NameWinner::Reported(*update),
         };
         // If a different session now holds the name, the conflict was already resolved elsewhere.
         let holder = cx.members.in_session(hash, process.session)?;
@@ -289,11 +282,11 @@ impl Join {
                 cx.send(holder, process.session, Body::Notice(claimed));
                 self.refuse(&newcomer, Refusal::NameConflict { name, holder }, cx);
             }
-            Claimant::Report(report) => {
+            Claimant::Report(update) => {
                 // Tell the holder about the newer process. The holder then sends its own probes,
                 // and gives up the name if the newer process keeps answering them.
-                let Update { session, endpoints, .. } = report.update;
-                let conflict = Notice::Conflict { session, holder: endpoints };
+                let conflict =
+                    Notice::Conflict { session: update.session, holder: update.endpoints };
                 cx.send(holder, process.session, Body::Notice(conflict));
             }
         }

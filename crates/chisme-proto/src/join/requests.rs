@@ -105,15 +105,6 @@ impl Join {
         }
     }
 
-    /// Makes a connect request wait for the attempt `new` instead of `old`.
-    pub(super) fn request_attempt_replaced(&mut self, id: RequestId, old: Nonce, new: Nonce) {
-        if let Some(request) = self.requests.get_mut(&id)
-            && let Some(line) = request.waiting.remove(&old)
-        {
-            request.waiting.insert(new, line);
-        }
-    }
-
     /// Records the result of one attempt of a `connect` request.
     pub(super) fn request_attempt_ended(
         &mut self,

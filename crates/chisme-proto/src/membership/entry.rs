@@ -2,10 +2,11 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::AddressTable;
 use super::addresses::{AddressSet, Addresses};
-use crate::types::{ESTABLISHED_AFTER, Flags, Id, Index, NameHash, ShortId, Status};
+use crate::types::{ESTABLISHED_AFTER, Flags, Id, Index, NameHash, PackedFlags, ShortId, Status};
 use crate::wire::{Origin, Published, Update};
 use crate::{Endpoints, Instant, MemberState, NodeName, Reachability, Session};
 
@@ -52,11 +53,8 @@ pub(crate) struct Entry {
     /// The member's record for this session, if this node has received one.
     pub(crate) record: Option<Arc<Published>>,
     pub(super) record_state: RecordState,
-    /// Whether the process listens for lifelines.
-    pub(crate) accepts_lifelines: bool,
-    /// Whether the process had already been running for [`ESTABLISHED_AFTER`] at the time stored in
-    /// `since`.
-    pub(super) was_established: bool,
+    /// The flags that the member had at the time stored in `since`.
+    flags: PackedFlags,
     /// The state last reported to users, or `None` if they have never seen the member up.
     pub(super) shown: Option<MemberState>,
     /// When the member came up, went down or left. Suspicions do not reset it.
@@ -78,8 +76,7 @@ impl Entry {
             endpoints_state: EndpointsState::Current,
             record: None,
             record_state: RecordState::Known,
-            accepts_lifelines: false,
-            was_established: false,
+            flags: PackedFlags::default(),
             shown: None,
             since: Instant::default(),
         }
@@ -128,8 +125,8 @@ impl Entry {
 
     /// Applies the flags of a member that is new or has just come up.
     pub(super) fn set_flags(&mut self, flags: Flags) {
-        self.accepts_lifelines = flags.accepts_lifelines;
-        self.was_established |= flags.is_established;
+        let is_established = flags.is_established || self.flags.unpack().is_established;
+        self.flags = PackedFlags::new(Flags { is_established, ..flags });
         if flags.has_record && self.record.is_none() {
             self.record_state = RecordState::Unknown;
         }
@@ -138,14 +135,28 @@ impl Entry {
     fn flags(&self, now: Instant) -> Flags {
         Flags {
             has_record: !self.is_known_to_have_no_record(),
-            accepts_lifelines: self.accepts_lifelines,
             is_established: self.is_established(now),
+            ..self.flags.unpack()
         }
+    }
+
+    pub(super) fn set_established(&mut self, is_established: bool) {
+        self.flags = PackedFlags::new(Flags { is_established, ..self.flags.unpack() });
+    }
+
+    /// Returns whether the process listens on its TCP port.
+    pub(crate) fn accepts_lifelines(&self) -> bool {
+        self.flags.unpack().accepts_lifelines
+    }
+
+    /// Returns the `max_freeze` that the member has announced.
+    pub(crate) fn max_freeze(&self) -> Duration {
+        self.flags.unpack().max_freeze.duration()
     }
 
     /// Returns whether the process is known to have run for over [`ESTABLISHED_AFTER`].
     pub(crate) fn is_established(&self, now: Instant) -> bool {
-        self.was_established || now - self.since > ESTABLISHED_AFTER
+        self.flags.unpack().is_established || now - self.since > ESTABLISHED_AFTER
     }
 
     pub(crate) fn is_known_to_have_no_record(&self) -> bool {

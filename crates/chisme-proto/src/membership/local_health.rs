@@ -5,8 +5,7 @@
 //!
 //! - *Stopped*: a timer fired far too late. The pause does not count towards any timeout.
 //! - *Deaf*: no datagram arrived for 2.5 probe periods. Suspicion timeouts restart when traffic
-//!   resumes. For one probe period, datagrams do not bring members back, since they may have been
-//!   buffered.
+//!   resumes.
 //! - *Late*: two of the last three answers were slow. Suspicions are extended by that delay, and a
 //!   failed probe triggers no extra probes.
 
@@ -115,12 +114,6 @@ impl LocalHealth {
         if self.is_deaf(now) { Some(self.run_time(now)) } else { self.hears_since }
     }
 
-    /// Returns whether traffic has only just resumed after a silence. If so, incoming datagrams may
-    /// be stale from waiting in a buffer.
-    pub(crate) fn is_catching_up(&self, now: Instant) -> bool {
-        self.hears_since.is_some_and(|since| self.run_time(now) - since < self.probe_period)
-    }
-
     /// Estimates this node's receive lag, as the median of the last three probe response times.
     pub(crate) fn lateness(&self) -> Duration {
         let mut delays = self.delays;
@@ -188,13 +181,5 @@ mod tests {
         assert!(!health.is_deaf(at(2_499)) && health.is_deaf(at(2_500)));
         health.note_datagram(NameHash::default(), at(4_000));
         assert_eq!(health.last_deaf(at(4_999)), Some(health.run_time(at(4_000))));
-        assert!(health.is_catching_up(at(4_999)) && !health.is_catching_up(at(5_000)));
-    }
-
-    #[test]
-    fn first_datagram_is_never_stale() {
-        let mut health = healthy();
-        health.note_datagram(NameHash::default(), at(60_000));
-        assert!(!health.is_catching_up(at(60_000)));
     }
 }

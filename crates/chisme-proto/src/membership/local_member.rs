@@ -6,7 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 use super::local_health::LocalHealth;
 use super::{AddressTable, Entry};
 use crate::types::{
-    ESTABLISHED_AFTER, Flags, Incarnation, NameHash, Progress, ShortId, Status, is_usable,
+    ESTABLISHED_AFTER, Flags, Incarnation, MaxFreeze, NameHash, Progress, ShortId, Status,
+    is_usable,
 };
 use crate::wire::envelope::{MAX_BODY, MAX_DATAGRAM};
 use crate::wire::{Origin, SECTION_HEADER_LEN, Sender, Update};
@@ -44,6 +45,7 @@ pub(crate) struct LocalMember {
     /// This node's latest published record version and message checkpoint.
     pub(crate) progress: Progress,
     accepts_lifelines: bool,
+    pub(crate) max_freeze: MaxFreeze,
     /// The node's internal state. Users keep seeing `Joining` until `sync` has also finished.
     pub(crate) state: NodeState,
     pub(crate) state_since: Instant,
@@ -72,6 +74,7 @@ impl LocalMember {
             state: NodeState::Joining,
             state_since: now,
             accepts_lifelines: config.lifelines && config.accepts_lifelines,
+            max_freeze: MaxFreeze::new(config.detector.busy_timeout),
             sync: SyncState::AwaitsMembers,
             clock: Clock::new(session.unix_millis(), now),
             health: LocalHealth::new(&config.detector, now),
@@ -91,6 +94,7 @@ impl LocalMember {
             has_record: self.progress.version > 0,
             accepts_lifelines: self.accepts_lifelines,
             is_established: now - self.started > ESTABLISHED_AFTER,
+            max_freeze: self.max_freeze,
         }
     }
 

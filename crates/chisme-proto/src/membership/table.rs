@@ -360,7 +360,7 @@ impl Members {
         }
         let entry = self.at_mut(id.index)?;
         // Compute this first, because it depends on `since`, which may be reset below.
-        entry.was_established = !is_new_process && entry.is_established(now);
+        entry.set_established(!is_new_process && entry.is_established(now));
         entry.apply(id, status, endpoints);
         if changes_who_is_up || is_blank {
             entry.since = now;

@@ -56,19 +56,6 @@ impl Members {
         events
     }
 
-    /// Returns the number of up members whose first endpoint is a non-loopback address of this
-    /// node's host.
-    pub(crate) fn up_on_this_host(&self) -> usize {
-        let mut count = 0;
-        for entry in self.iter().filter(|entry| entry.is_up()) {
-            let Some(first) = entry.endpoints().iter().next() else { continue };
-            if !first.ip().is_loopback() && self.host_addresses.contains(&first.ip()) {
-                count += 1;
-            }
-        }
-        count
-    }
-
     fn is_on_this_host(&self, endpoints: &Endpoints) -> bool {
         let Some(first) = endpoints.iter().next() else { return false };
         first.ip().is_loopback() || self.host_addresses.contains(&first.ip())

@@ -91,7 +91,12 @@ impl Node {
             }
             let alive = Status::new(MemberState::Alive, 0);
             let update = Update::new(member.name.clone(), member.session, member.endpoints, alive);
-            let update = update.with_flags(Flags { accepts_lifelines: true, ..Flags::default() });
+            let max_freeze = self.local.max_freeze;
+            let update = update.with_flags(Flags {
+                accepts_lifelines: true,
+                max_freeze,
+                ..Flags::default()
+            });
             if !self.admits_assumed(&update) {
                 self.counters.updates_withheld += 1;
                 continue;

@@ -11,7 +11,7 @@ use crate::join::reconnect;
 use crate::membership::{Entry, Peer};
 use crate::types::{Id, LAST_INCARNATION, ShortId, Status};
 use crate::wire::{Body, DetectorMessage, Probe, ProbeAck, Relay};
-use crate::{MemberState, Rejection};
+use crate::{MemberState, ProbeId, Rejection};
 
 /// Where a message came from, which determines the route for its reply.
 #[derive(Clone, Copy, Debug)]
@@ -85,7 +85,20 @@ impl Node {
                 self.run(|components, cx| components.forward(message, sender, target, cx));
                 return Ok(());
             }
+            Relay::ToSuspect(target, probe) => {
+                self.run(|components, cx| components.forward_to_suspect(probe, sender, target, cx));
+                return Ok(());
+            }
             Relay::From(author, message) => (author, message),
+            Relay::HostAnswered(member, token) => {
+                if let Some(member) = self.members.by_short_id(member) {
+                    self.host_answered(
+                        ProbeId::own(member.id().index, token),
+                        Route::Relay(sender),
+                    );
+                }
+                return Ok(());
+            }
         };
         let origin = Origin { author, route: Route::Relay(sender), sender, source: peer.from };
         match message {
@@ -98,6 +111,21 @@ impl Node {
             DetectorMessage::ProbeAck(ack) => self.accept_probe_ack(ack, origin),
         }
         Ok(())
+    }
+
+    /// Handles the answer to a host probe, or passes it to the member that asked for the probe.
+    pub(super) fn host_answered(&mut self, probe: ProbeId, route: Route) {
+        if let Some(requester) = probe.requester {
+            let Some(requester) = self.members.at(requester).map(Entry::id) else { return };
+            let Some(member) = self.members.at(probe.index) else { return };
+            let body = Body::Relay(Relay::HostAnswered(member.short_id(), probe.token));
+            return self.send_now(&requester, &body, Transmission::Plain);
+        }
+        let busy = self.run(|components, cx| components.verifier.host_answered(probe, route, cx));
+        if let Some(member) = busy {
+            let event = self.members.set_busy(&member);
+            self.emit_events(event);
+        }
     }
 
     /// Like `admit_sender`, but also accepts a member that is marked down, so that its probes, acks
@@ -278,6 +306,14 @@ impl Components {
             // to start a new session.
             self.paths.probe_path(&id, cx);
         }
+    }
+
+    /// Relays a probe, and probes the target's host as well.
+    fn forward_to_suspect(&mut self, probe: Probe, from: Id, to: ShortId, cx: &mut Context<'_>) {
+        if let Some(target) = cx.members.by_short_id(to).filter(|target| target.is_up()) {
+            self.verifier.probe_host_for(from, target, probe.token, cx);
+        }
+        self.forward(DetectorMessage::Probe(probe), from, to, cx);
     }
 
     /// Relays a message from one member to another. foca packets are forwarded without being

@@ -21,7 +21,6 @@ impl Node {
             // avoid adding lookups to an already overloaded host.
             self.timers.set_earlier(Timer::Seeds, self.now);
             self.run(|components, cx| components.pubsub.resumed(cx));
-            self.run(|components, cx| components.join.resumed(cx));
         }
         // Use the default probe timeout as the warning threshold. With a short `down_after`, even
         // brief delays count as pauses, and a busy host would flood the log.
@@ -104,7 +103,7 @@ impl Node {
                 match winner {
                     None => {}
                     Some(NameWinner::Newcomer(newcomer)) => self.handle_proof(newcomer),
-                    Some(NameWinner::Reported(report)) => self.accept_reported_session(&report),
+                    Some(NameWinner::Reported(update)) => self.accept_reported_session(&update),
                     Some(NameWinner::ThisNode { above }) => self.supersede_session(above),
                 }
             }

@@ -3,9 +3,8 @@
 //! Admission checks each update before it changes the member table.
 
 use super::Node;
-use crate::context::{Action, Spread};
-use crate::detector::verifier::Evidence;
-use crate::join::Report;
+use crate::context::Spread;
+use crate::detector::verifier::{Evidence, is_premature};
 use crate::membership::admission::Verdict;
 use crate::membership::{Entry, Peer};
 use crate::types::Id;
@@ -40,9 +39,6 @@ impl Node {
                 && entry.accepts_endpoints(update)
             {
                 self.adopt_endpoints(entry.id(), update);
-            }
-            if self.verify_if_stale(update) {
-                continue;
             }
             self.handle_update(update, peer, Source::Broadcast, Spread::Yes);
         }
@@ -91,35 +87,6 @@ impl Node {
         if spread == Spread::Yes {
             self.run(|components, cx| components.broadcast.spread_member(&id, cx));
         }
-    }
-
-    /// Returns whether `update` must be withheld because it may be stale and would add a member
-    /// or bring one back. If so, tries to reach that member instead.
-    ///
-    /// Right after this node was deaf, a datagram may have waited in a buffer for so long that the
-    /// member's process has exited since. See the tests in `stale_datagrams`.
-    pub(super) fn verify_if_stale(&mut self, update: &Update) -> bool {
-        if !self.local.health.is_catching_up(self.now) {
-            return false;
-        }
-        self.verify_return(update) || self.verify_new_process(update)
-    }
-
-    /// Dials the process that `update` would add to the members, whether its name is unknown or
-    /// that of a departed member. Returns `true` in that case, and the caller must not apply the
-    /// update.
-    fn verify_new_process(&mut self, update: &Update) -> bool {
-        if !update.status().is_up() || update.hash() == self.local.hash {
-            return false;
-        }
-        let known = self.members.find(update.hash());
-        if known.is_some_and(|entry| entry.is_up() || entry.id().session >= update.session) {
-            return false;
-        }
-        let member = known.map(Entry::id);
-        let endpoints = self.run(|_, cx| cx.restrict(update.endpoints));
-        self.execute(Action::Dial { addrs: endpoints.iter().collect(), member });
-        true
     }
 
     /// Asks the verifier to probe a down member if `update` claims that it is up. Returns `true` in
@@ -176,6 +143,9 @@ impl Node {
                 {
                     Evidence::StaleReport(status.incarnation)
                 }
+                Some(cause) if is_premature(cause, entry, &self.config.detector) => {
+                    Evidence::StaleReport(status.incarnation)
+                }
                 Some(cause) => Evidence::Reported(status.incarnation, cause.clone()),
                 // A user removed the member, so the update carries no failure cause.
                 None => Evidence::Due,
@@ -212,12 +182,8 @@ impl Node {
     }
 
     /// Applies an update for a newer session, after the name's previous holder has failed to
-    /// answer. If the update may be stale, dials the newer process instead.
-    pub(super) fn accept_reported_session(&mut self, report: &Report) {
-        let update = &report.update;
-        if self.local.health.is_catching_up(report.received_at) && self.verify_new_process(update) {
-            return;
-        }
+    /// answer.
+    pub(super) fn accept_reported_session(&mut self, update: &Update) {
         let verdict = self.admission().check_unverified(update);
         if self.admit_or_verify(update, verdict) {
             self.accept_update(update, None, Spread::Yes);
@@ -248,8 +214,7 @@ impl Node {
         new_updates.retain(|update| update.hash() != self.local.hash);
         for update in &new_updates {
             // Probe before reviving a member, since the page's sender may not know about the
-            // failure yet. A new process is not dialled first, so that this node also learns of one
-            // that it cannot reach.
+            // failure yet.
             if self.verify_return(update) {
                 continue;
             }

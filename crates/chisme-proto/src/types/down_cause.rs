@@ -16,7 +16,7 @@ numbered! {
         /// A firewall that rejects all traffic has the same effect.
         ProcessExited = 1 "process_exited",
         /// The member's host answered, but the process stayed silent for longer than `max_freeze`.
-        /// A firewall that drops only the traffic to the member's port has the same effect.
+        /// A firewall that drops only UDP, or a TCP proxy for a dead host, has the same effect.
         Frozen = 2 "frozen",
         /// A newer process has joined under the member's name, and the old process no longer
         /// answers.
@@ -33,7 +33,8 @@ numbered! {
 pub struct DownCause {
     /// The evidence of the node that detected the failure.
     pub reason: DownReason,
-    /// How long that node had probed the member without an answer, in whole milliseconds. Zero for
+    /// How long that node had probed the member without an answer, in whole milliseconds. For
+    /// [`DownReason::NoResponse`], an answer of its host counts too. Zero for
     /// [`DownReason::Restarted`].
     pub silence: Duration,
     /// The member that detected the failure. This node then probed the failed member itself, and

@@ -13,11 +13,6 @@ pub const DEFAULT_PORT: u16 = 4747;
 /// The number of ports, starting at [`DEFAULT_PORT`], that the nodes on one host use by default.
 pub const PORT_SPAN: u16 = 16;
 
-/// The UDP port for host probes: see [`Output::ProbeHost`](crate::Output::ProbeHost). No node
-/// listens on it. If a firewall drops these probes, a process that pauses for a few seconds is
-/// declared down.
-pub const KERNEL_PORT: u16 = 4746;
-
 /// The maximum number of fallback addresses per member.
 pub(crate) const MAX_EXTRA_ENDPOINTS: usize = 4;
 

@@ -87,22 +87,73 @@ pub(crate) struct Flags {
     /// Whether the process is known to have run for over [`ESTABLISHED_AFTER`]. Each node measures
     /// that with its monotonic clock, so clock skew has no effect.
     pub(crate) is_established: bool,
+    pub(crate) max_freeze: MaxFreeze,
 }
 
 impl Flags {
-    pub(crate) const fn to_u8(self) -> u8 {
-        self.has_record as u8
-            | (self.accepts_lifelines as u8) << 1
-            | (self.is_established as u8) << 2
+    /// Encodes the flags for the wire. Bits 3 to 6 are reserved.
+    pub(crate) const fn to_u32(self) -> u32 {
+        self.has_record as u32
+            | (self.accepts_lifelines as u32) << 1
+            | (self.is_established as u32) << 2
+            | (self.max_freeze.steps as u32) << 7
     }
 
     /// Decodes the flags, ignoring unknown bits.
-    pub(crate) const fn from_u8(bits: u8) -> Self {
+    pub(crate) fn from_u32(bits: u32) -> Self {
         Self {
             has_record: bits & 1 != 0,
             accepts_lifelines: bits & 2 != 0,
             is_established: bits & 4 != 0,
+            max_freeze: MaxFreeze::from_steps(bits >> 7),
         }
+    }
+}
+
+/// [`Flags`] without the reserved bits, so that a member table entry fits in a cache line.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct PackedFlags(u16);
+
+impl PackedFlags {
+    pub(crate) const fn new(flags: Flags) -> Self {
+        Self(flags.max_freeze.steps << 3 | (flags.to_u32() & 0b111) as u16)
+    }
+
+    pub(crate) fn unpack(self) -> Flags {
+        let max_freeze = MaxFreeze { steps: self.0 >> 3 };
+        Flags { max_freeze, ..Flags::from_u32(u32::from(self.0 & 0b111)) }
+    }
+}
+
+/// How long a member asks its peers to wait while its process is frozen.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct MaxFreeze {
+    /// The time in units of [`Self::STEP`]. Zero stands for the default, which thus takes no space
+    /// in a datagram.
+    steps: u16,
+}
+
+impl MaxFreeze {
+    pub(crate) const DEFAULT: Duration = Duration::from_secs(10);
+    const STEP: Duration = Duration::from_millis(500);
+    /// One hour.
+    const MAX_STEPS: u32 = 7_200;
+
+    /// Rounds `time` up to half a second.
+    pub(crate) fn new(time: Duration) -> Self {
+        if time == Self::DEFAULT {
+            return Self::default();
+        }
+        let steps = time.as_nanos().div_ceil(Self::STEP.as_nanos()).max(1);
+        Self::from_steps(u32::try_from(steps).unwrap_or(u32::MAX))
+    }
+
+    fn from_steps(steps: u32) -> Self {
+        Self { steps: steps.min(Self::MAX_STEPS) as u16 }
+    }
+
+    pub(crate) fn duration(self) -> Duration {
+        if self.steps == 0 { Self::DEFAULT } else { Self::STEP * u32::from(self.steps) }
     }
 }
 
@@ -135,6 +186,24 @@ impl std::fmt::Display for VersionRange {
             write!(f, "{}", self.min)
         } else {
             write!(f, "{} to {}", self.min, self.max)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn max_freeze_is_rounded_up_and_limited_to_an_hour() {
+        for (millis, expected) in
+            [(500, 500), (501, 1_000), (10_000, 10_000), (9_000_000, 3_600_000)]
+        {
+            let max_freeze = MaxFreeze::new(Duration::from_millis(millis));
+            let sent = Flags { max_freeze, is_established: true, ..Flags::default() };
+            let stored = PackedFlags::new(Flags::from_u32(sent.to_u32())).unpack();
+            assert_eq!(stored, sent);
+            assert_eq!(stored.max_freeze.duration(), Duration::from_millis(expected));
         }
     }
 }

@@ -24,9 +24,9 @@ pub(crate) use digest::{
     BucketBits, BucketSet, Digest, Digests, Progress, SHORT_DIGESTS_LEN, ShortDigests,
 };
 pub use down_cause::{DownCause, DownReason};
-pub use endpoints::{DEFAULT_PORT, Endpoints, KERNEL_PORT, PORT_SPAN, Reachability, is_allowed};
+pub use endpoints::{DEFAULT_PORT, Endpoints, PORT_SPAN, Reachability, is_allowed};
 pub(crate) use endpoints::{MAX_EXTRA_ENDPOINTS, canonical, is_usable};
-pub(crate) use identity::{ESTABLISHED_AFTER, Flags};
+pub(crate) use identity::{ESTABLISHED_AFTER, Flags, MaxFreeze, PackedFlags};
 pub use identity::{Identity, Session, VersionRange};
 pub use ids::RequestId;
 pub(crate) use ids::{Id, Index, ProbeToken, ShortId};

@@ -127,10 +127,8 @@ impl Network {
                     self.send(Packet::OpenLifeline { from: n, to, lifeline, bytes });
                 }
                 Output::CloseLifeline(lifeline) => _ = self.lifelines.remove(&(n, lifeline)),
-                Output::ProbeHost { member, probe } => {
-                    if self.sends_icmp && self.firewall(from, member).is_none() {
-                        self.notify(n, Input::HostAnswered(probe));
-                    }
+                Output::ProbeHost { member, probe } if self.carries_tcp => {
+                    self.probe_host(n, member, probe)
                 }
                 Output::ResolveSeeds => {
                     if let Some(seeds) = self.seeds.clone() {
@@ -184,6 +182,15 @@ impl Network {
                     self.refuse(datagram.from, probe);
                 }
             }
+        }
+    }
+
+    fn probe_host(&mut self, from: u8, to: SocketAddr, probe: ProbeId) {
+        let Some(to) = self.node_at(to) else { return };
+        match self.firewalls.get(&(from, to)) {
+            Some(Firewall::Drops) => {}
+            None if !self.is_killed(to) => self.notify(from, Input::HostAnswered(probe)),
+            _ => self.notify(from, Input::HostReset(probe)),
         }
     }
 

@@ -152,6 +152,15 @@ const OTHERS_IN: u32 = 8;
 /// The RNG stream for [`OTHERS`]. Stream 1 is taken by subnet generation.
 const OTHERS_STREAM: u64 = 2;
 
+/// Firewalls and unequal settings, as `(n, template)`. Each is appended to the `[network]` table
+/// with probability `1/n`.
+const SURROUNDINGS: [(u32, &str); 3] = [
+    (3, "drop_icmp = true"),
+    (4, "[[override]]\nnodes = '<random(1)|half>'\nconfig = { down_after = '<2000..10000ms>' }"),
+    (4, "[[override]]\nnodes = '<random(1)|half>'\nconfig = { max_freeze = '<10000..60000ms>' }"),
+];
+const SURROUNDINGS_STREAM: u64 = 3;
+
 /// Generates the TOML text of a random scenario.
 struct Draw<'a> {
     rng: ChaCha8Rng,
@@ -212,6 +221,7 @@ impl<'a> Draw<'a> {
             faults.push(fault);
         }
         let faults = faults.concat();
+        let surroundings = self.surroundings(seed);
         // Allow practically unlimited false downs: lossy or impaired clusters only have to
         // converge.
         let max = 1_000 * count * count;
@@ -228,7 +238,7 @@ impl<'a> Draw<'a> {
              source = 'chance'\nseeds = '{seed}'\nliveness = '{LIVENESS}'\n{quiet}\n{expect}\n\
              {quiet_allows}\n{known_misses}\n\
              all_faults_happen = false\n[nodes]\ncount = {count}\n{nodes}\n{virtual_seed}\n\
-             [network]\n{network}\n{subnets}\n{faults}"
+             [network]\n{network}{surroundings}\n{subnets}\n{faults}"
         )
     }
 
@@ -252,8 +262,8 @@ impl<'a> Draw<'a> {
         self.millis(EARLIEST_FAULT_MILLIS..=latest)
     }
 
-    /// Occasionally picks a fault from [`OTHERS`]. This reseeds `self.rng`, so it must be the last
-    /// random choice.
+    /// Occasionally picks a fault from [`OTHERS`]. This reseeds `self.rng`, so it must follow the
+    /// choices that use the main stream.
     fn other_fault(&mut self, seed: u64) -> Option<String> {
         self.rng = ChaCha8Rng::seed_from_u64(seed);
         self.rng.set_stream(OTHERS_STREAM);
@@ -264,6 +274,19 @@ impl<'a> Draw<'a> {
         let fault = self.pick(&OTHERS).replace("PAIR", &format!("node[{one}]+node[{other}]"));
         let fault = self.fill(&fault);
         Some(format!("[[fault]]\n{fault}\nat = '{}'\n", self.begin()))
+    }
+
+    /// Picks some of [`SURROUNDINGS`]. This reseeds `self.rng`, too.
+    fn surroundings(&mut self, seed: u64) -> String {
+        self.rng = ChaCha8Rng::seed_from_u64(seed);
+        self.rng.set_stream(SURROUNDINGS_STREAM);
+        let mut text = String::new();
+        for (sides, template) in SURROUNDINGS {
+            if self.coin(sides) {
+                text += &(self.fill(template) + "\n");
+            }
+        }
+        text
     }
 
     fn cut(&mut self) -> String {

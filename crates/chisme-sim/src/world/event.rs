@@ -14,6 +14,8 @@ pub(crate) enum Scheduled {
     Refused(PendingProbe),
     /// A reply to a host probe arrives from the target's kernel.
     HostAnswered(PendingProbe),
+    /// A TCP reset arrives in response to a host probe.
+    HostReset(PendingProbe),
     OpenLifeline(Opening),
     LifelineEnded(LifelineEnd),
     Wake(usize),

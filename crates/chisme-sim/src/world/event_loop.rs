@@ -45,8 +45,9 @@ impl World {
     fn execute(&mut self, event: Scheduled) {
         match event {
             Scheduled::Arrive(datagram, probe) => self.arrive(datagram, probe),
-            Scheduled::Refused(probe) => self.refused(probe),
-            Scheduled::HostAnswered(probe) => self.host_probe_answered(probe),
+            Scheduled::Refused(probe) => self.probe_answered(probe, Input::Refused),
+            Scheduled::HostAnswered(probe) => self.probe_answered(probe, Input::HostAnswered),
+            Scheduled::HostReset(probe) => self.probe_answered(probe, Input::HostReset),
             Scheduled::OpenLifeline(opening) => self.lifeline_opens(opening),
             Scheduled::LifelineEnded(end) => self.lifeline_ended(end),
             Scheduled::Wake(index) => self.wake(index),
@@ -97,7 +98,7 @@ impl World {
     /// sockets.
     fn send_port_unreachable(&mut self, index: usize, len: usize, probe: Option<PendingProbe>) {
         let Some(probe) = probe.filter(|_| self.kernel_answers(index)) else { return };
-        if !self.hosts[index].icmp_limit.allow(probe.host, self.now) {
+        if !self.sends_icmp(index, probe.host, self.now) {
             return;
         }
         if let Fate::Arrives(delivery) = self.network.fate(index, probe.host, len, self.now) {
@@ -106,11 +107,12 @@ impl World {
         }
     }
 
-    fn refused(&mut self, PendingProbe { host, run, probe }: PendingProbe) {
+    fn probe_answered(&mut self, pending: PendingProbe, answer: fn(ProbeId) -> Input<'static>) {
+        let PendingProbe { host, run, probe } = pending;
         let machine = &self.hosts[host];
         let reads = machine.process.as_ref().is_some_and(|process| process.reads());
         if reads && machine.run == run {
-            self.feed(host, Input::Refused(probe));
+            self.feed(host, answer(probe));
         }
     }
 
@@ -158,7 +160,7 @@ impl World {
         if process.reads() && process.busy_until <= self.now {
             process.older_than_timer =
                 process.older_than_timer.map(|older| older.saturating_sub(1));
-            process.inbox.pop_front()
+            process.inbox.pop_front().map(|(_, datagram)| datagram)
         } else {
             None
         }

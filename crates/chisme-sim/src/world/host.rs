@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chisme_proto::{
-    ClusterName, Config, Cookie, Endpoints, Identity, Instant, KeyRing, LifelineId, MemberState,
-    Node, NodeName, NodeState, Session, SharedRecords, StretchedCookie,
+    ClusterName, Config, Cookie, Endpoints, Identity, Instant, KeyRing, LifelineId,
+    MAX_DATAGRAM_AGE, MemberState, Node, NodeName, NodeState, Session, SharedRecords,
+    StretchedCookie,
 };
 
 use rand::RngExt;
@@ -191,8 +192,8 @@ pub(crate) struct Process {
     /// When the current freeze or stall began.
     pub(crate) stopped_reading: Instant,
     pub(crate) is_leaving: bool,
-    /// Datagrams queued in the socket buffer.
-    pub(crate) inbox: VecDeque<Datagram>,
+    /// Datagrams queued in the socket buffer, with their arrival times.
+    pub(crate) inbox: VecDeque<(Instant, Datagram)>,
     /// The number of queued datagrams that must still be read before an overdue timer may fire.
     pub(crate) older_than_timer: Option<usize>,
     /// When the process will finish handling the current datagram.
@@ -325,7 +326,7 @@ impl Host {
             return Some(datagram);
         }
         if process.inbox.len() < self.socket_buffer {
-            process.inbox.push_back(datagram);
+            process.inbox.push_back((now, datagram));
         } else {
             self.overflowed += 1;
         }
@@ -343,6 +344,14 @@ impl Process {
     /// production, they are read before the timer fires.
     pub(crate) fn has_older_datagrams(&mut self) -> bool {
         *self.older_than_timer.get_or_insert(self.inbox.len()) > 0
+    }
+
+    /// Drops the datagrams that have waited too long, as the production driver does after a pause.
+    pub(super) fn drop_stale_datagrams(&mut self, now: Instant) {
+        if self.reads() && now - self.stopped_reading > MAX_DATAGRAM_AGE {
+            self.inbox.retain(|(arrived, _)| now - *arrived <= MAX_DATAGRAM_AGE);
+            self.older_than_timer = None;
+        }
     }
 
     pub(super) fn has_timer_due(&self, now: Instant) -> bool {

@@ -1,29 +1,35 @@
-//! Simulates host probes, which a machine's kernel answers even while its process is frozen.
+//! Simulates what a kernel sends without its process: answers to host probes, and ICMP errors.
 
 use std::net::SocketAddr;
 
-use chisme_proto::{Input, Instant, ProbeId};
+use chisme_proto::{Instant, ProbeId};
 
 use super::World;
 use super::event::{PendingProbe, Scheduled};
 use super::network::Fate;
+use crate::conditions::Tcp;
 
 impl World {
-    /// Probes the kernel of the machine at `member`. A firewall rejection counts as an answer,
-    /// because it looks the same as a closed port.
+    /// Sends a SYN to the port at `member`.
     pub(super) fn probe_host(&mut self, index: usize, member: SocketAddr, probe: ProbeId) {
         let receiver = self.tcp_route(index, member).machine;
-        if receiver >= self.hosts.len() {
+        let Some(host) = self.hosts.get(receiver) else { return };
+        let listens = host.process.is_some() && host.setup.config.lifelines;
+        let is_on = host.process.is_some() || self.kernel_answers(receiver);
+        let tcp = self.network.tcp(index, receiver, self.now);
+        if !is_on || tcp == Some(Tcp::Block) {
             return;
         }
-        let latency = match self.network.fate_of_segment(index, receiver, self.now) {
-            Fate::Arrives(delivery) => delivery.after,
-            Fate::Rejected(after) => after,
-            Fate::Lost | Fate::Held(_) => return,
-        };
-        let Some(answered) = self.icmp_arrival(receiver, index, self.now + latency) else { return };
+        let there = self.network.fate_of_segment(index, receiver, self.now);
+        let back = self.network.fate_of_segment(receiver, index, self.now);
+        let (Fate::Arrives(there), Fate::Arrives(back)) = (there, back) else { return };
         let probe = PendingProbe { host: index, run: self.hosts[index].run, probe };
-        self.schedule(answered, Scheduled::HostAnswered(probe));
+        let answer = if listens && tcp != Some(Tcp::Reset) {
+            Scheduled::HostAnswered(probe)
+        } else {
+            Scheduled::HostReset(probe)
+        };
+        self.schedule(self.now + there.after + back.after, answer);
     }
 
     /// Returns the time at which an ICMP error sent by machine `from` reaches `to`, or `None` if
@@ -38,7 +44,7 @@ impl World {
         if self.hosts.get(from)?.process.is_none() && !self.kernel_answers(from) {
             return None;
         }
-        if !self.hosts[from].icmp_limit.allow(to, sent) {
+        if !self.sends_icmp(from, to, sent) {
             return None;
         }
         match self.network.fate_of_segment(from, to, sent) {
@@ -47,11 +53,8 @@ impl World {
         }
     }
 
-    pub(super) fn host_probe_answered(&mut self, PendingProbe { host, run, probe }: PendingProbe) {
-        let machine = &self.hosts[host];
-        let reads = machine.process.as_ref().is_some_and(|process| process.reads());
-        if reads && machine.run == run {
-            self.feed(host, Input::HostAnswered(probe));
-        }
+    /// Returns whether an ICMP error passes the firewalls and the kernel's rate limit.
+    pub(super) fn sends_icmp(&mut self, from: usize, to: usize, now: Instant) -> bool {
+        !self.network.drops_icmp(from, to, now) && self.hosts[from].icmp_limit.allow(to, now)
     }
 }

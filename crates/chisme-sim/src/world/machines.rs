@@ -143,6 +143,7 @@ impl World {
         if process.frozen > 0 {
             return;
         }
+        process.drop_stale_datagrams(self.now);
         let seeds_came = std::mem::take(&mut process.seeds_came);
         let ended = std::mem::take(&mut process.ended_lifelines);
         self.notify(|observer, world| observer.frozen(world, index, false));
@@ -170,6 +171,7 @@ impl World {
     pub(crate) fn unstall(&mut self, index: usize) {
         if let Some(process) = &mut self.hosts[index].process {
             process.stalled = process.stalled.saturating_sub(1);
+            process.drop_stale_datagrams(self.now);
             self.read_now(index);
             self.read_later(index);
         }

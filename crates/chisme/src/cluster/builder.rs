@@ -6,8 +6,8 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use chisme_proto::{
-    ClusterName, Config, Cookie, DEFAULT_PORT, Detector, Encryption, IpNet, KERNEL_PORT, NameError,
-    NodeName, Record, SeedCadence, Service, Session, Sibling, VersionRange,
+    ClusterName, Config, Cookie, DEFAULT_PORT, Detector, Encryption, IpNet, NameError, NodeName,
+    Record, SeedCadence, Service, Session, Sibling, VersionRange,
 };
 use tokio::sync::watch;
 
@@ -223,7 +223,7 @@ impl Builder {
     ///
     /// The node keeps lifelines to three members, and accepts incoming lifelines on the same port
     /// number as UDP. If another program has that TCP port, the node logs a warning, and tells its
-    /// peers not to connect.
+    /// peers not to connect. Without a TCP port, a pause of this process counts as a dead host.
     pub const fn lifelines(mut self, lifelines: bool) -> Self {
         self.lifelines = lifelines;
         self
@@ -344,8 +344,11 @@ impl Builder {
         self
     }
 
-    /// Sets how long a process may be frozen while its host answers, before it is reported down.
+    /// Sets how long this process may be frozen while its host answers, before it is reported down.
     /// Default 10 s, or [`down_after`](Self::down_after) if that is longer.
+    ///
+    /// The node announces the value, rounded up to 500 ms. Its peers honour it, but wait at least
+    /// for their own `down_after`. It needs [`lifelines`](Self::lifelines).
     ///
     /// [`start`](Self::start) fails if the value is below `down_after` or above one hour.
     pub fn max_freeze(mut self, time: Duration) -> Self {
@@ -435,17 +438,11 @@ impl Builder {
     }
 }
 
-/// Validates the bind addresses: at most one per address family, and none on [`KERNEL_PORT`].
+/// Validates the bind addresses: at most one per address family.
 pub(super) fn check_bind(requested: &[SocketAddr]) -> Result<(), StartError> {
     for family in [SocketAddr::is_ipv4, SocketAddr::is_ipv6] {
         if let Some(&second) = requested.iter().filter(|addr| family(addr)).nth(1) {
             return Err(StartError::TooManyAddresses(second));
-        }
-    }
-    for &addr in requested {
-        if addr.port() == KERNEL_PORT {
-            let why = "this port must stay closed, because peers use it to probe the host";
-            return Err(StartError::Bind { addr, error: io::Error::other(why) });
         }
     }
     Ok(())

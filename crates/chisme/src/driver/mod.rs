@@ -7,11 +7,13 @@
 //! back.
 
 mod grants;
-mod icmp_waits;
+mod probe_waits;
 mod publishing;
 mod requests;
 mod seed_warnings;
 pub(crate) mod service_guards;
+mod stale;
+mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -28,11 +30,13 @@ use tokio::task::JoinSet;
 use tracing::Instrument;
 
 use self::grants::Grants;
-use self::icmp_waits::IcmpWaits;
+use self::probe_waits::ProbeWaits;
 pub(crate) use self::publishing::Publisher;
 pub(crate) use self::requests::{Release, Request};
 use self::seed_warnings::SeedWarnings;
 use self::service_guards::ServiceGuards;
+use self::stale::StaleFilter;
+use self::warnings::Warnings;
 use crate::net::lifelines::{FirstBytes, LifelineEvent, Lifelines, probe};
 use crate::net::transport::{Addresses, MAX_RECEIVE_BYTES, Received, Transport};
 use crate::platform::Platform;
@@ -53,9 +57,9 @@ const MAX_READ_TIME: Duration = Duration::from_millis(5);
 /// new socket are dropped.
 const MAX_PROBE_SOCKETS: usize = 64;
 
-/// The maximum number of probes awaiting an ICMP error. Applies separately to process probes and
-/// host probes.
-const MAX_ICMP_WAITS: usize = 48;
+/// The maximum number of probes awaiting a kernel's answer. Applies separately to process probes
+/// and host probes.
+const MAX_PROBE_WAITS: usize = 48;
 
 /// How long to wait for a seed's TCP greeting. Short enough that a probe finishes before the next
 /// probe starts and before the dial times out.
@@ -88,9 +92,9 @@ pub(crate) struct Driver {
 pub(crate) struct State {
     /// Process probes awaiting an ICMP "port unreachable". Each has its own socket, because only
     /// connected sockets receive ICMP errors.
-    awaiting_refusal: IcmpWaits<MAX_ICMP_WAITS>,
+    awaiting_refusal: ProbeWaits<MAX_PROBE_WAITS>,
     /// Pending host probes. Kept separate, so that process probes cannot evict them.
-    host_probes: IcmpWaits<MAX_ICMP_WAITS>,
+    host_probes: ProbeWaits<MAX_PROBE_WAITS>,
     /// Tasks awaiting a reply on a temporary socket. See [`Output::TransmitFromNewSocket`].
     awaiting_reply: JoinSet<Option<(SocketAddr, Vec<u8>)>>,
     /// Pending TCP probes, at most one per seed being dialled.
@@ -123,6 +127,9 @@ pub(crate) struct State {
     dropped_blocked: u64,
     not_sent: u64,
     not_received: u64,
+    stale_filter: StaleFilter,
+    dropped_stale: u64,
+    warnings: Warnings,
     version: u64,
     seed_warnings: SeedWarnings,
     #[cfg(feature = "metrics")]
@@ -137,7 +144,7 @@ enum Wake {
     Release(Release),
     /// `stop` was called, or the last handle was dropped.
     Stop,
-    /// An ICMP probe or a seed probe has finished. Holds the resulting input for the node, if any.
+    /// A probe has finished. Holds the resulting input for the node, if any.
     Probed(Option<Input<'static>>),
     /// A task in `awaiting_reply` has finished. Holds the sender's address and the reply, or `None`
     /// if no reply arrived.
@@ -160,6 +167,7 @@ impl Driver {
         }
         self.drain_outputs();
         self.report_gauges();
+        self.state.stale_filter.note_read(self.platform.now());
         loop {
             self.lifelines.set_greeting(self.node.greeting());
             let wake = self.wait(&stop).await;
@@ -226,13 +234,15 @@ impl Driver {
             self.publish();
             debug_assert!(!has_events || self.snapshot_is_complete(), "events report each change");
             self.check_seed_warnings();
+            self.state.warnings.log_new(&self.node, self.platform.now());
         }
     }
 
     async fn wait(&mut self, stop: &latest::Receiver<()>) -> Wake {
         let node_due = self.next_timeout();
         let warning_due = self.state.seed_warnings.due();
-        let due = [node_due, warning_due].into_iter().flatten().min();
+        let read_due = self.state.stale_filter.due().map(tokio::time::Instant::from_std);
+        let due = [node_due, warning_due, read_due].into_iter().flatten().min();
         let timer = async {
             match due {
                 Some(due) => self.alarm.wait(due).await,
@@ -286,13 +296,21 @@ impl Driver {
     /// whose acks are still in the socket buffer.
     async fn read_arrived(&mut self, buffer: &mut [u8]) -> bool {
         let mut begun = self.platform.now();
+        self.state.stale_filter.begin_batch(begun);
         for n in 0..MAX_DATAGRAMS {
-            let Received { from, len, segment_len } = match self.transport.try_receive(buffer) {
+            let result = self.transport.try_receive(buffer);
+            self.state.stale_filter.note_read(self.platform.now());
+            let Received { from, len, segment_len, age } = match result {
                 Ok(received) => received,
                 Err(error) => return error.kind() == ErrorKind::WouldBlock,
             };
             if self.state.blocked.contains(&from) {
                 self.state.dropped_blocked += 1;
+                continue;
+            }
+            if self.state.stale_filter.is_stale(age) {
+                self.state.dropped_stale += 1;
+                self.transport.end_of_datagram();
                 continue;
             }
             let mut rest = &buffer[..len];
@@ -433,11 +451,15 @@ impl Driver {
             && self.state.awaiting_refusal.has_room()
             && let Some(refused) = self.transport.send_probe(&bytes, to)
         {
-            self.state.awaiting_refusal.spawn(to, refused, Input::Refused(probe));
+            let answer = async move { refused.await.then_some(Input::Refused(probe)) };
+            self.state.awaiting_refusal.spawn(to, answer);
             return;
         }
-        if !self.transport.send(&bytes, to) {
+        if let Err(error) = self.transport.send(&bytes, to) {
             self.state.not_sent += 1;
+            if self.node.depends_on(to) {
+                self.state.warnings.send_failed(to, &error, self.platform.now());
+            }
         }
     }
 
@@ -465,7 +487,13 @@ impl Driver {
             return;
         }
         let responds = self.transport.probe_host(member);
-        self.state.host_probes.spawn(member, responds, Input::HostAnswered(probe));
+        self.state.host_probes.spawn(member, async move {
+            match responds.await.map_err(|error| error.kind()) {
+                Ok(()) => Some(Input::HostAnswered(probe)),
+                Err(ErrorKind::ConnectionRefused) => Some(Input::HostReset(probe)),
+                Err(_) => None,
+            }
+        });
     }
 
     /// Probes an unresponsive seed over TCP, to find out whether a node is running there.

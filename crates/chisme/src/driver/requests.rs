@@ -237,6 +237,8 @@ impl Driver {
             seeds: self.seeds.status(),
             unanswered: self.unanswered(),
             keys,
+            warnings: self.state.warnings.current(&self.node, self.platform.now()),
+            stale: self.state.dropped_stale,
             not_sent: self.state.not_sent,
             not_received: self.state.not_received,
             blocked: self.state.dropped_blocked,

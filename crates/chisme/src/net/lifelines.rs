@@ -82,7 +82,7 @@ impl Lifelines {
                 }
                 Err(error) => {
                     is_listening = false;
-                    tracing::warn!(%addr, %error, "cannot listen for TCP; peers will take longer to detect a crash of this process");
+                    tracing::warn!(%addr, %error, "cannot listen for TCP; peers will take a crash or a pause of this process for a dead host");
                 }
             }
         }

@@ -1,7 +1,6 @@
 //! Sockets and network interfaces. This module treats datagrams as opaque bytes.
 
 pub(crate) mod address_watch;
-mod icmp;
 mod interfaces;
 pub(crate) mod lifelines;
 pub(crate) mod os_transport;

@@ -4,9 +4,9 @@ use std::io;
 use std::net::SocketAddr;
 
 use super::interfaces::{self, GuessedEndpoints};
+use super::tcp;
 use super::transport::{Addresses, Connecting, Connection, Listener, Received, Transport};
 use super::udp::{self, Sockets};
-use super::{icmp, tcp};
 use crate::system::BoxFuture;
 
 /// A [`Transport`] backed by real UDP and TCP sockets.
@@ -42,7 +42,7 @@ impl Transport for OsTransport {
         self.sockets.end_of_datagram();
     }
 
-    fn send(&mut self, bytes: &[u8], to: SocketAddr) -> bool {
+    fn send(&mut self, bytes: &[u8], to: SocketAddr) -> io::Result<()> {
         self.sockets.send(bytes, to)
     }
 
@@ -62,8 +62,8 @@ impl Transport for OsTransport {
         Some(Box::pin(async { udp::receive_reply(socket.ok()?).await }))
     }
 
-    fn probe_host(&self, member: SocketAddr) -> BoxFuture<'static, bool> {
-        Box::pin(icmp::host_responds(self.sockets.source_for(member), member))
+    fn probe_host(&self, member: SocketAddr) -> BoxFuture<'static, io::Result<()>> {
+        Box::pin(tcp::probe_host(self.sockets.source_for(member), member))
     }
 
     fn connect(&self, to: SocketAddr) -> Connecting {

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use chisme_proto::Endpoints;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -28,8 +29,8 @@ pub(crate) trait Transport: Send + Sync {
     /// Marks the received datagrams as handled, so that later sends do not count as replies.
     fn end_of_datagram(&mut self) {}
 
-    /// Sends one datagram. Returns false if the network did not accept it.
-    fn send(&mut self, bytes: &[u8], to: SocketAddr) -> bool;
+    /// Sends one datagram.
+    fn send(&mut self, bytes: &[u8], to: SocketAddr) -> io::Result<()>;
 
     /// Sends a datagram and returns a future that resolves to true on an ICMP "port unreachable".
     /// Returns `None` if nothing was sent.
@@ -47,10 +48,9 @@ pub(crate) trait Transport: Send + Sync {
         None
     }
 
-    /// Probes a member's host. The returned future resolves to `true` if the host's kernel
-    /// responds.
-    fn probe_host(&self, _member: SocketAddr) -> BoxFuture<'static, bool> {
-        Box::pin(async { false })
+    /// Begins a TCP handshake with a member's port. Fails with `ConnectionRefused` on a reset.
+    fn probe_host(&self, _member: SocketAddr) -> BoxFuture<'static, io::Result<()>> {
+        Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
     }
 
     /// Returns a future that opens a TCP connection. Nothing is sent until the future is polled.
@@ -85,11 +85,13 @@ pub(crate) struct Received {
     pub(crate) len: usize,
     /// The length of each datagram. Only the last one may be shorter.
     pub(crate) segment_len: usize,
+    /// How long the datagrams have waited in the socket, if that is known.
+    pub(crate) age: Option<Duration>,
 }
 
 impl Received {
     pub(crate) const fn one(from: SocketAddr, len: usize) -> Self {
-        Self { from, len, segment_len: len }
+        Self { from, len, segment_len: len, age: None }
     }
 }
 

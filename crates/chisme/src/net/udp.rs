@@ -2,7 +2,7 @@
 
 use std::io::{self, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use socket2::{Domain, Protocol, SockRef, Socket as RawSocket, Type};
@@ -127,20 +127,20 @@ impl Sockets {
         }
     }
 
-    /// Sends one datagram. Returns false if the kernel did not accept it.
-    pub(crate) fn send(&mut self, bytes: &[u8], to: SocketAddr) -> bool {
+    /// Sends one datagram.
+    pub(crate) fn send(&mut self, bytes: &[u8], to: SocketAddr) -> io::Result<()> {
         let source = self.sources.towards(to);
-        let Some(socket) = self.towards(to) else { return false };
-        if socket.send(bytes, to, source) {
-            return true;
-        }
-        if source.is_none() {
-            return false;
+        let Some(socket) = self.towards(to) else {
+            return Err(io::Error::other("this node has bound no address of that family"));
+        };
+        let result = socket.send(bytes, to, source);
+        if result.is_ok() || source.is_none() {
+            return result;
         }
         // The host may no longer have the cached source address, so retry without it.
-        let is_sent = socket.send(bytes, to, None);
+        let result = socket.send(bytes, to, None);
         self.sources.forget(to);
-        is_sent
+        result
     }
 }
 
@@ -200,7 +200,7 @@ impl Socket {
         Ok(Self { udp, ancillary, local, dual_stack })
     }
 
-    fn send(&self, contents: &[u8], to: SocketAddr, src_ip: Option<IpAddr>) -> bool {
+    fn send(&self, contents: &[u8], to: SocketAddr, src_ip: Option<IpAddr>) -> io::Result<()> {
         let destination = match to {
             SocketAddr::V4(v4) if self.dual_stack => {
                 SocketAddr::new(v4.ip().to_ipv6_mapped().into(), v4.port())
@@ -210,10 +210,10 @@ impl Socket {
         // Write to the socket directly. tokio refuses to send until its reactor has reported the
         // socket as writable.
         let Some(ancillary) = &self.ancillary else {
-            return SockRef::from(&self.udp).send_to(contents, &destination.into()).is_ok();
+            return SockRef::from(&self.udp).send_to(contents, &destination.into()).map(drop);
         };
         let datagram = Transmit { destination, ecn: None, contents, segment_size: None, src_ip };
-        ancillary.try_send((&self.udp).into(), &datagram).is_ok()
+        ancillary.try_send((&self.udp).into(), &datagram)
     }
 
     /// Reads without blocking. On a wildcard socket, also returns the local address that the
@@ -221,13 +221,14 @@ impl Socket {
     fn try_receive(&self, buffer: &mut [u8]) -> io::Result<(Received, Option<IpAddr>)> {
         for _ in 0..MAX_ERRORS {
             match self.try_read(buffer) {
-                Ok(RecvMeta { addr, len, stride, dst_ip, .. }) => {
+                Ok(RecvMeta { addr, len, stride, dst_ip, timestamp, .. }) => {
                     let from = SocketAddr::new(addr.ip().to_canonical(), addr.port());
                     let mut at = None;
                     if self.local.ip().is_unspecified() {
                         at = dst_ip.map(|ip| ip.to_canonical());
                     }
-                    return Ok((Received { from, len, segment_len: stride.max(1) }, at));
+                    let age = timestamp.and_then(|arrived| (UNIX_EPOCH + arrived).elapsed().ok());
+                    return Ok((Received { from, len, segment_len: stride.max(1), age }, at));
                 }
                 // Skip errors that affect only one datagram, such as an ICMP error from an earlier
                 // send.

@@ -1,4 +1,4 @@
-//! Runs a node on a turmoil host. turmoil has no ICMP, so the node opens no lifelines.
+//! Runs a node on a turmoil host. The node uses only UDP there.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -21,7 +21,7 @@ impl Host {
     /// pass the same `rng_seed` as to turmoil's builder.
     ///
     /// The node resolves seeds as turmoil host names, and is subject to turmoil's partitions, holds
-    /// and crashes. turmoil has no ICMP, so a crash looks like a dead host and takes about 4 s to
+    /// and crashes. It uses no TCP, so a crash looks like a dead host and takes about 4 s to
     /// detect. turmoil's default latency of up to 100 ms is supported. The node stops when its
     /// host's future returns.
     ///
@@ -129,7 +129,7 @@ impl Transport for TurmoilSocket {
         Ok(Received::one(from, len))
     }
 
-    fn send(&mut self, bytes: &[u8], to: SocketAddr) -> bool {
-        self.udp.try_send_to(bytes, to).is_ok()
+    fn send(&mut self, bytes: &[u8], to: SocketAddr) -> io::Result<()> {
+        self.udp.try_send_to(bytes, to).map(drop)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use chisme_proto::{KeyId, KeyRole, NodeStatus};
+use chisme_proto::{KeyId, KeyRole, NodeStatus, Warning};
 
 use crate::seed::SeedStatus;
 
@@ -19,6 +19,10 @@ pub struct Status {
     pub unanswered: usize,
     /// The accepted keys, starting with the key that this node seals with.
     pub keys: Vec<KeyUse>,
+    /// The conditions that currently weaken failure detection. Empty if none is known.
+    pub warnings: Vec<Warning>,
+    /// The number of datagrams dropped because they had waited in the socket during a pause.
+    pub stale: u64,
     /// The number of datagrams that the kernel did not accept.
     pub not_sent: u64,
     /// The number of socket errors while reading. After each, the node pauses reading for 10 ms.

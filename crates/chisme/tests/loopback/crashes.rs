@@ -76,11 +76,12 @@ async fn crash_is_detected_without_lifelines() {
 }
 
 /// Starts a two-node cluster. The first node declares a member down after 2 s of silence, or after
-/// `max_freeze` if the member's kernel still responds.
+/// the member's `max_freeze` if its kernel still responds.
 async fn pair(on: &str, max_freeze: Duration) -> (Cluster, Cluster) {
-    let a = node("a@h", on).down_after(Duration::from_secs(2)).max_freeze(max_freeze);
+    let a = node("a@h", on).down_after(Duration::from_secs(2));
     let a = a.start().await.expect("start the node");
-    let b = started("b@h", on).await;
+    let b = node("b@h", on).down_after(Duration::from_secs(2)).max_freeze(max_freeze);
+    let b = b.start().await.expect("start the node");
     join(&b, &a).await;
     (a, b)
 }
@@ -164,7 +165,7 @@ async fn unauthenticated_connections_are_closed() {
     }
 }
 
-/// Linux only, because these tests need ICMP host probes or multiple loopback addresses.
+/// Linux only, because these tests need half-open connections or multiple loopback addresses.
 #[cfg(target_os = "linux")]
 mod linux {
     use std::io;

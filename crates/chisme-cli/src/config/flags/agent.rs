@@ -121,7 +121,8 @@ pub(crate) struct AgentArgs {
     )]
     pub(crate) dns_server: Vec<SocketAddr>,
     /// Keep idle TCP connections (lifelines) to three members, and accept lifelines on the same
-    /// port number as UDP. A closed lifeline reveals a process crash immediately.
+    /// port number as UDP. A closed lifeline reveals a process crash immediately. With false, a
+    /// pause of this agent counts as a dead host.
     #[arg(long, value_name = "BOOL", action = ArgAction::Set, default_value_t = true, help_heading = "Network")]
     pub(crate) lifelines: bool,
 
@@ -130,8 +131,8 @@ pub(crate) struct AgentArgs {
     /// pauses of a host, and cost more traffic. Use the same value on all nodes.
     #[arg(long, value_name = "DURATION", value_parser = values::down_after, default_value = "4s", help_heading = "Members")]
     pub(crate) down_after: Duration,
-    /// How long a process may be frozen while its host answers, from --down-after to 1h. [default:
-    /// 10s, or --down-after if that is longer]
+    /// How long this agent may be frozen while its host answers, from --down-after to 1h. All peers
+    /// honour this value. [default: 10s, or --down-after if that is longer]
     #[arg(long, value_name = "DURATION", value_parser = values::max_freeze, help_heading = "Members")]
     pub(crate) max_freeze: Option<Duration>,
     /// Maximum number of other members; further nodes are rejected. Use the same value on all

@@ -1,142 +1,142 @@
-//! Host probes, which use ICMP replies to tell a frozen process from a dead host.
+//! Host probes, which tell a frozen process from a dead host.
 //!
 //! A process can freeze for seconds because of garbage collection, swapping or CPU starvation. Its
-//! kernel still answers a datagram sent to a closed port, whereas a dead host stays silent.
-//!
-//! Linux limits ICMP errors to one per second per destination, with a burst of six
-//! (`icmp_ratelimit`). A node therefore probes often until the host answers, and rarely afterwards.
+//! kernel still answers a TCP SYN to the member's port, whereas a dead host stays silent. Once the
+//! process has exited, the kernel answers with a reset.
 
-use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
-use std::time::Duration;
+use std::net::SocketAddr;
 
-use super::state::{Evidence, Host, HostAnswer, State, Verification};
-use crate::context::Context;
-use crate::limit::OncePer;
+use super::Verifier;
+use super::retransmission::Route;
+use super::state::{Evidence, HOST_SILENCE_TIMEOUT, Host, State, Verification};
+use crate::context::{Context, Lifeline};
+use crate::limit::Rate;
 use crate::membership::Entry;
-use crate::{Detector, DownReason, Output, ProbeId, Usage};
+use crate::types::{Id, ProbeToken};
+use crate::{DownReason, Output, ProbeId};
 
-/// The refill interval of Linux's per-destination ICMP rate limit.
-const ICMP_INTERVAL: Duration = Duration::from_secs(1);
+/// The limit on the host probes that a node sends for other members.
+pub(super) const RELAYED_HOST_PROBES: Rate = Rate { per_second: 256, burst: 256 };
 
-/// The delay before probing a host again after it answers. This is longer than [`ICMP_INTERVAL`]
-/// because lost replies also count against the host's ICMP rate limit.
-const RECHECK_INTERVAL: Duration = Duration::from_millis(1_500);
-
-/// How long a recheck may go unanswered before a frozen member's host is considered silent.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The maximum number of hosts probed per interval.
-const MAX_PROBED_HOSTS: usize = 256;
-
-#[derive(Debug)]
-pub(super) struct HostProbes {
-    probed: OncePer<IpAddr>,
-    /// Each host's latest answer. Expired entries are pruned lazily.
-    answers: BTreeMap<IpAddr, HostAnswer>,
-}
-
-impl HostProbes {
-    pub(super) const fn new(settings: &Detector) -> Self {
-        Self {
-            probed: OncePer::new(settings.suspect_probe_interval, MAX_PROBED_HOSTS),
-            answers: BTreeMap::new(),
-        }
-    }
-
-    pub(super) fn usage(&self) -> [Usage; 2] {
-        [
-            self.probed.usage("hosts_probed"),
-            Usage::new("host_answers", self.answers.len(), MAX_PROBED_HOSTS),
-        ]
-    }
-
-    /// Probes a suspect's host if a probe is due. The answer applies to all suspects on that host.
-    pub(super) fn probe(
+impl Verifier {
+    /// Probes a suspect's host for `requester`, which gets no answer from that host itself.
+    pub(crate) fn probe_host_for(
         &mut self,
-        verification: &Verification,
+        requester: Id,
         suspect: &Entry,
+        token: ProbeToken,
         cx: &mut Context<'_>,
     ) {
-        if cx.config.detector.busy_timeout.is_zero() || !needs_answer(verification, cx) {
-            return;
-        }
-        let Some(member) = address_of(suspect, cx) else { return };
-        if self.fresh_answer(suspect, cx).is_none() && self.probed.allow(member.ip(), cx.now) {
-            let probe = ProbeId { index: suspect.id().index, token: verification.probes.token };
-            cx.output(Output::ProbeHost { member, probe });
+        if self.relayed_host_probes.allow(cx.now) {
+            let probe =
+                ProbeId { index: suspect.id().index, token, requester: Some(requester.index) };
+            probe_host(suspect, probe, cx);
         }
     }
 
-    pub(super) fn note_answer(&mut self, host: IpAddr, cx: &Context<'_>) {
-        let at = cx.run_time();
-        self.answers.retain(|_, answer| at < answer.fresh_until);
-        if self.answers.len() == MAX_PROBED_HOSTS {
-            self.answers.pop_first();
-        }
-        // Scale the intervals by the number of nodes on this host, since the remote host applies
-        // one ICMP rate limit to all of them.
-        let nodes = u32::try_from(1 + cx.members.up_on_this_host()).unwrap_or(u32::MAX);
-        let fresh_until = at + ICMP_INTERVAL * nodes;
-        let recheck = at + RECHECK_INTERVAL * nodes;
-        self.answers.insert(host, HostAnswer { at, fresh_until, recheck });
-    }
-
-    /// Returns the cached answer from a suspect's host, if it is still fresh. An answer stays fresh
-    /// for as long as the host's ICMP rate limit might suppress the reply to a new probe.
-    pub(super) fn fresh_answer(&self, suspect: &Entry, cx: &Context<'_>) -> Option<HostAnswer> {
-        let answer = self.answers.get(&host_of(suspect, cx)?)?;
-        (cx.run_time() < answer.fresh_until).then_some(*answer)
-    }
-
-    /// Derives evidence about a suspect from its host's cached answer or continued silence.
-    pub(super) fn evidence(
-        &self,
-        verification: &Verification,
-        suspect: &Entry,
-        cx: &Context<'_>,
-    ) -> Option<Evidence> {
-        if verification.state == State::Frozen {
-            if is_replaced(suspect, cx) {
-                return Some(Evidence::AddressTaken);
-            }
-            let deadline = verification.host_answer?.recheck + SILENCE_TIMEOUT;
-            return (deadline <= cx.run_time()).then_some(Evidence::HostFellSilent);
-        }
-        // Reuse the host's recent answer if there is one. Probing the host every time the member
-        // pauses would exhaust the host's ICMP rate limit. See the test
-        // `repeated_pauses_do_not_exhaust_host_probes`.
-        if !needs_answer(verification, cx) {
+    /// Handles an accepted host probe. Returns the member if it is now frozen.
+    pub(crate) fn host_answered(
+        &mut self,
+        probe: ProbeId,
+        route: Route,
+        cx: &mut Context<'_>,
+    ) -> Option<Id> {
+        let id = self.probed_member(probe)?;
+        if is_replaced(cx.members.get(&id)?, cx) {
             return None;
         }
-        let is_fresh = self.fresh_answer(suspect, cx).is_some();
-        (is_fresh && !is_replaced(suspect, cx)).then_some(Evidence::HostAnswered)
+        if let Route::Relay(relay) = route {
+            // A relay adds nothing while the host answers directly.
+            let verification = self.verifications.get(&id.index)?;
+            if verification.state == State::Frozen && !needs_relayed_answer(verification, cx) {
+                return None;
+            }
+            self.relays.insert(id.index, relay);
+        }
+        self.handle(id, Evidence::HostAnswered(route), cx);
+        (self.verifications.get(&id.index)?.state == State::Frozen).then_some(id)
     }
+
+    /// Handles a TCP reset in answer to a host probe.
+    pub(crate) fn host_reset(&mut self, probe: ProbeId, cx: &mut Context<'_>) {
+        if let Some(id) = self.probed_member(probe) {
+            self.handle(id, Evidence::HostReset, cx);
+        }
+    }
+
+    /// Returns the member that `probe` was sent to, if its verification still runs.
+    fn probed_member(&self, probe: ProbeId) -> Option<Id> {
+        let verification = self.verifications.get(&probe.index)?;
+        (verification.probes.token == probe.token).then_some(verification.id)
+    }
+}
+
+pub(super) fn probe_host(suspect: &Entry, probe: ProbeId, cx: &mut Context<'_>) {
+    // If the member does not listen, its TCP port may belong to another program.
+    if cx.config.detector.busy_timeout.is_zero() || !suspect.accepts_lifelines() {
+        return;
+    }
+    if let Some(member) = address_of(suspect, cx) {
+        cx.counters.host_probes_sent += 1;
+        cx.output(Output::ProbeHost { member, probe });
+    }
+}
+
+/// Returns the evidence, if any, that a frozen member is no longer merely frozen.
+pub(super) fn evidence(
+    verification: &Verification,
+    suspect: &Entry,
+    cx: &Context<'_>,
+) -> Option<Evidence> {
+    if verification.state != State::Frozen {
+        return None;
+    }
+    if is_replaced(suspect, cx) {
+        return Some(Evidence::AddressTaken);
+    }
+    let deadline = verification.host_answer?.at + HOST_SILENCE_TIMEOUT;
+    (deadline <= cx.run_time()).then_some(Evidence::HostFellSilent)
 }
 
 /// Returns whether an answer from the host could affect the verification.
-fn needs_answer(verification: &Verification, cx: &Context<'_>) -> bool {
+pub(super) fn needs_answer(verification: &Verification, cx: &Context<'_>) -> bool {
     match &verification.state {
-        State::Suspecting(host) => *host == Host::Silent,
-        State::Frozen => verification.host_answer.is_none_or(|last| last.recheck <= cx.run_time()),
+        State::Suspecting(Host::Silent) | State::Frozen => true,
+        // The reporter got no ICMP error, so don't wait for one at each hop of the broadcast.
+        State::Confirming(cause)
+            if cause.reason == DownReason::ProcessExited
+                && cause.silence >= cx.config.detector.probe_timeout =>
+        {
+            true
+        }
         // A live member usually answers the first probe, so don't probe its host until that probe
         // has been retransmitted.
         State::Confirming(cause) => {
-            cause.reason == DownReason::NoResponse && verification.probes.sent > 1
+            cause.reason != DownReason::Frozen && verification.probes.sent > 1
+        }
+        // A firewall can close the lifeline and send resets too, so give the member time to answer.
+        // See the `reset-and-loss` scenario.
+        State::Disconnected(Lifeline::Closed) => {
+            cx.run_time() - verification.since >= cx.config.detector.probe_timeout
         }
         _ => false,
     }
 }
 
-/// Returns a member's IP address. Returns `None` if the member is behind a NAT, because the NAT
-/// would keep answering probes after the host died.
-pub(super) fn host_of(member: &Entry, cx: &Context<'_>) -> Option<IpAddr> {
-    address_of(member, cx).map(|address| address.ip())
+/// Returns whether relays should probe the host too, because it does not answer this node.
+pub(super) fn needs_relayed_answer(verification: &Verification, cx: &Context<'_>) -> bool {
+    match &verification.state {
+        State::Frozen => {
+            verification.host_answer.is_some_and(|answer| answer.route != Route::Direct)
+        }
+        State::Disconnected(_) => false,
+        _ => needs_answer(verification, cx),
+    }
 }
 
 /// Returns whether another process has taken over the member's address, in which case an answer
 /// from the host does not mean that the member is frozen.
-pub(super) fn is_replaced(member: &Entry, cx: &Context<'_>) -> bool {
+fn is_replaced(member: &Entry, cx: &Context<'_>) -> bool {
     let Some(address) = address_of(member, cx) else { return false };
     if cx.local.endpoints.contains(address) {
         return true;
@@ -145,6 +145,8 @@ pub(super) fn is_replaced(member: &Entry, cx: &Context<'_>) -> bool {
     others.any(|other| other.id() != member.id() && other.endpoints().contains(address))
 }
 
+/// Returns the address to probe, or `None` if the member is reached through a NAT, whose TCP port
+/// is not the member's.
 fn address_of(member: &Entry, cx: &Context<'_>) -> Option<SocketAddr> {
     cx.local.address_of(member).filter(|address| member.endpoints().contains(*address))
 }

@@ -25,18 +25,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::context::{Action, Context, Timer};
+use crate::limit::TokenBucket;
 use crate::membership::{Entry, RunTime, StatusChange};
 use crate::types::{Id, Index, NameHash, Status};
 use crate::wire::ProbeAck;
-use crate::{Detector as Settings, DownCause, DownReason, MemberState, ProbeId, Usage};
-use host_probe::HostProbes;
+use crate::{Detector as Settings, DownCause, DownReason, Instant, MemberState, ProbeId, Usage};
 use latency::LatencyCheck;
 use ping::OpenPing;
 use retransmission::Retransmission;
 use rtt::{MemberRoundTrips, RoundTrips};
 use state::{Next, Pace, State, Verification};
 
-pub(crate) use state::{Evidence, Lifeline};
+pub(crate) use retransmission::Route;
+pub(crate) use state::{Evidence, is_premature};
 
 /// The number of active verifications at which the verifier starts skipping routine probes and
 /// recovery checks.
@@ -52,13 +53,6 @@ const PROBES_PER_FAILURE: usize = 2;
 
 /// The number of unverified members to probe at once when making room in the member table.
 const UNVERIFIED_BATCH: usize = 64;
-
-/// The route by which an answer arrived.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Route {
-    Direct,
-    Relay(Id),
-}
 
 /// An answer that matched an outstanding probe.
 #[derive(Clone, Copy, Debug)]
@@ -78,15 +72,17 @@ pub(crate) struct Verifier {
     round_trips: RoundTrips,
     pub(crate) member_rtts: MemberRoundTrips,
     latency: LatencyCheck,
-    host_probes: HostProbes,
     /// The relay that most recently delivered an answer.
     last_relay: Option<Id>,
+    /// For each member whose last answer, or its host's, came through a relay, that relay.
+    relays: BTreeMap<Index, Id>,
+    relayed_host_probes: TokenBucket,
     /// The ring position at which `probe_out_of_turn` resumes.
     last_extra_probe: Option<NameHash>,
 }
 
 impl Verifier {
-    pub(crate) fn new(settings: &Settings) -> Self {
+    pub(crate) fn new(settings: &Settings, now: Instant) -> Self {
         Self {
             verifications: BTreeMap::new(),
             due: BTreeSet::new(),
@@ -95,16 +91,19 @@ impl Verifier {
             round_trips: RoundTrips::new(settings),
             member_rtts: MemberRoundTrips::default(),
             latency: LatencyCheck::default(),
-            host_probes: HostProbes::new(settings),
             last_relay: None,
+            relays: BTreeMap::new(),
+            relayed_host_probes: TokenBucket::new(host_probe::RELAYED_HOST_PROBES, now),
             last_extra_probe: None,
         }
     }
 
     /// Reports resource usage. `slots` is the capacity of the member table.
-    pub(crate) fn usage(&self, slots: usize) -> [Usage; 3] {
-        let [probed, answered] = self.host_probes.usage();
-        [Usage::new("verifications", self.verifications.len(), slots), probed, answered]
+    pub(crate) fn usage(&self, slots: usize) -> [Usage; 2] {
+        [
+            Usage::new("verifications", self.verifications.len(), slots),
+            Usage::new("relays", self.relays.len(), slots),
+        ]
     }
 
     /// Feeds evidence into a member's verification, starting one if needed.
@@ -120,7 +119,7 @@ impl Verifier {
         }
         let mut verification = match self.remove(id.index) {
             Some(known) => known,
-            None => idle(id, cx),
+            None => idle(member, cx),
         };
         self.advance(&mut verification, member, evidence, cx);
         self.insert(verification);
@@ -133,6 +132,9 @@ impl Verifier {
         let index = change.id.index;
         let to_exceed = self.verifications.get(&index).and_then(|known| known.to_exceed);
         let is_refuted = to_exceed.is_some_and(|accused| change.status.incarnation > accused);
+        if change.is_new_process {
+            self.relays.remove(&index);
+        }
         if change.changes_who_is_up {
             self.remove(index);
         } else if is_refuted && let Some(verification) = self.remove(index) {
@@ -159,7 +161,7 @@ impl Verifier {
             return None;
         }
         let mut verification = self.remove(id.index)?;
-        let mut answer = self.note_answer(&mut verification.probes, route, cx);
+        let mut answer = self.note_answer(id, &mut verification.probes, route, cx);
         let alive = Action::Apply(id, Status::new(MemberState::Alive, ack.incarnation));
         match verification.to_exceed {
             None => {
@@ -210,28 +212,6 @@ impl Verifier {
         self.handle(id, Evidence::ProbeRefused, cx);
     }
 
-    /// Handles the answer to a host probe. Returns the members on that host that are now frozen.
-    pub(crate) fn host_answered(&mut self, probe: ProbeId, cx: &mut Context<'_>) -> Vec<Id> {
-        let members = cx.members;
-        let host = members.at(probe.index).and_then(|member| host_probe::host_of(member, cx));
-        let Some(host) = host else { return Vec::new() };
-        self.host_probes.note_answer(host, cx);
-        let verifying: Vec<Id> = self.verifications.values().map(|known| known.id).collect();
-        let mut frozen = Vec::new();
-        for id in verifying {
-            let Some(member) = members.get(&id) else { continue };
-            let is_on_host = host_probe::host_of(member, cx) == Some(host);
-            if !is_on_host || host_probe::is_replaced(member, cx) {
-                continue;
-            }
-            self.handle(id, Evidence::HostAnswered, cx);
-            if self.verifications.get(&id.index).is_some_and(|known| known.state == State::Frozen) {
-                frozen.push(id);
-            }
-        }
-        frozen
-    }
-
     /// Probes this node's ring successors, up to and including the first that is not suspect. This
     /// ensures that some node resolves every suspicion, even if the accuser dies.
     pub(crate) fn probe_successor(&mut self, cx: &mut Context<'_>) {
@@ -275,7 +255,7 @@ impl Verifier {
         {
             let Some(mut verification) = self.remove(index) else { break };
             let Some(member) = cx.members.get(&verification.id) else { continue };
-            if let Some(evidence) = self.host_probes.evidence(&verification, member, cx) {
+            if let Some(evidence) = host_probe::evidence(&verification, member, cx) {
                 self.advance(&mut verification, member, evidence, cx);
             }
             if self.deadline(&verification, cx).is_some_and(|deadline| deadline <= now) {
@@ -294,6 +274,9 @@ impl Verifier {
     pub(crate) fn restart(&mut self, cx: &Context<'_>) {
         for verification in self.verifications.values_mut() {
             verification.since = cx.run_time();
+            if let Some(answer) = &mut verification.host_answer {
+                answer.first = verification.since;
+            }
         }
     }
 
@@ -308,6 +291,7 @@ impl Verifier {
     pub(crate) fn forget(&mut self, index: Index) {
         self.member_rtts.forget(index);
         self.latency.forget(index);
+        self.relays.remove(&index);
         self.remove(index);
     }
 
@@ -324,9 +308,7 @@ impl Verifier {
             verification.to_exceed = verification.to_exceed.max(Some(incarnation));
         }
         match evidence {
-            Evidence::HostAnswered => {
-                verification.host_answer = self.host_probes.fresh_answer(member, cx)
-            }
+            Evidence::HostAnswered(route) => verification.note_host_answer(route, cx),
             Evidence::AddressTaken | Evidence::ProbeRefused => verification.host_answer = None,
             _ => {}
         }
@@ -338,7 +320,7 @@ impl Verifier {
             Next::Enter(state) => return self.enter(verification, member, state, cx),
             Next::Detected(reason) => {
                 cx.counters.crashes_found += u64::from(reason == DownReason::ProcessExited);
-                DownCause::new(reason, cx.run_time() - verification.probes.first_sent)
+                DownCause::new(reason, verification.silence(reason, cx))
             }
             Next::Confirmed(cause) => cause,
         };
@@ -407,13 +389,18 @@ impl Verifier {
     /// Records when a probe was answered, and through which relay, if any.
     fn note_answer(
         &mut self,
+        id: Id,
         probes: &mut Retransmission,
         route: Route,
         cx: &Context<'_>,
     ) -> Answer {
         let mut answer = Answer { delay: None };
+        self.relays.remove(&id.index);
         match route {
-            Route::Relay(relay) => self.last_relay = Some(relay),
+            Route::Relay(relay) => {
+                self.last_relay = Some(relay);
+                self.relays.insert(id.index, relay);
+            }
             Route::Direct if probes.last_answer.is_none() => {
                 answer.delay = Some(cx.run_time() - probes.first_sent)
             }
@@ -421,6 +408,12 @@ impl Verifier {
         }
         probes.last_answer = Some(cx.run_time());
         answer
+    }
+
+    /// Returns the relay through which a member last answered, if that relay is still up.
+    fn relay_of(&self, id: Id, cx: &Context<'_>) -> Option<Id> {
+        let relay = cx.members.get(self.relays.get(&id.index)?)?;
+        relay.is_up().then(|| relay.id())
     }
 
     /// Updates the round-trip time estimates from an answer.
@@ -511,11 +504,12 @@ fn refuted(verification: &Verification, cx: &mut Context<'_>) {
     }
 }
 
-fn idle(id: Id, cx: &mut Context<'_>) -> Verification {
+fn idle(member: &Entry, cx: &mut Context<'_>) -> Verification {
     let now = cx.run_time();
     let probes = Retransmission::new(cx);
     Verification {
-        id,
+        id: member.id(),
+        max_freeze: state::max_freeze(member, &cx.config.detector),
         state: State::Idle,
         started: now,
         since: now,

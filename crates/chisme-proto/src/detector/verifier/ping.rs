@@ -9,7 +9,7 @@ use super::state::{Evidence, State};
 use super::{Answer, Route, Verifier};
 use crate::context::{Context, Ping, Transmission};
 use crate::types::Id;
-use crate::wire::DetectorMessage;
+use crate::wire::{DetectorMessage, Relay};
 
 /// A foca Ping that has not been acknowledged yet.
 #[derive(Debug)]
@@ -62,7 +62,7 @@ impl Verifier {
     ) -> Option<Answer> {
         let mut ping = self.ping.take_if(|ping| ping.to == id && ping.number == number)?;
         self.set_timer(cx);
-        let answer = self.note_answer(&mut ping.copies, route, cx);
+        let answer = self.note_answer(id, &mut ping.copies, route, cx);
         if let Some(delay) = answer.delay {
             self.latency.check(id, delay, cx);
         }
@@ -82,13 +82,14 @@ impl Verifier {
             return None;
         }
         let mut verification = self.remove(id.index)?;
-        let answer = self.note_answer(&mut verification.probes, route, cx);
+        let answer = self.note_answer(id, &mut verification.probes, route, cx);
         self.insert(verification);
         Some(answer)
     }
 
     /// Sends the outstanding Ping if a transmission is due.
     pub(super) fn retransmit_ping(&mut self, cx: &mut Context<'_>) {
+        let relay = self.ping.as_ref().and_then(|ping| self.relay_of(ping.to, cx));
         let Some(OpenPing { to, message, copies, .. }) = &mut self.ping else { return };
         if copies.due > cx.run_time() {
             return;
@@ -100,9 +101,14 @@ impl Verifier {
         let transmission =
             if copies.sent == 0 { Transmission::WithDigest } else { Transmission::Plain };
         copies.send(*to, message, transmission, cx);
+        if let Some(relay) = relay {
+            let request = Relay::To(target.short_id(), message.clone());
+            copies.send_through_known_relay(*to, relay, request, cx);
+        }
         if copies.should_relay(cx) {
             let count = cx.config.detector.indirect_probes.into();
-            copies.send_through_relays(target, message, count, self.last_relay, cx);
+            let request = Relay::To(target.short_id(), message.clone());
+            copies.send_through_relays(target, request, count, self.last_relay, cx);
         }
         copies.due = cx.run_time() + self.round_trips.wait_after(copies.sent);
     }

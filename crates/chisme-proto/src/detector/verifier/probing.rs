@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use super::Verifier;
+use super::host_probe::{needs_answer, needs_relayed_answer, probe_host};
 use super::state::{State, Verification};
-use crate::DownReason;
 use crate::context::{Context, Transmission};
 use crate::membership::Entry;
-use crate::wire::{DetectorMessage, Probe};
+use crate::wire::{DetectorMessage, Probe, Relay};
+use crate::{DownReason, ProbeId};
 
 /// The interval between the first few probes after a lifeline closes. When a process exits, the
 /// kernel may close its TCP connection slightly before its UDP port, so a probe that was not
@@ -48,16 +49,32 @@ impl Verifier {
     ) {
         let transmission = transmission(verification, target);
         let token = verification.probes.token;
-        let message = DetectorMessage::Probe(Probe { token, to_exceed: verification.to_exceed });
+        let probe = Probe { token, to_exceed: verification.to_exceed };
+        let message = DetectorMessage::Probe(probe);
         if verification.probes.sent == 0 && verification.state != State::Waiting {
             self.latency.probe_sent(verification.id, token, cx.run_time());
         }
         verification.probes.send(verification.id, &message, transmission, cx);
+        let request = if needs_relayed_answer(verification, cx) {
+            Relay::ToSuspect(target.short_id(), probe)
+        } else {
+            Relay::To(target.short_id(), message)
+        };
+        if let Some(relay) = self.relay_of(verification.id, cx) {
+            verification.probes.send_through_known_relay(
+                verification.id,
+                relay,
+                request.clone(),
+                cx,
+            );
+        }
         if uses_relays(verification, cx) {
             let count = self.relay_count(verification, cx);
-            verification.probes.send_through_relays(target, &message, count, self.last_relay, cx);
+            verification.probes.send_through_relays(target, request, count, self.last_relay, cx);
         }
-        self.host_probes.probe(verification, target, cx);
+        if needs_answer(verification, cx) {
+            probe_host(target, ProbeId::own(target.id().index, token), cx);
+        }
     }
 
     /// Returns the time until the next probe.
@@ -96,17 +113,14 @@ impl Verifier {
         let settings = &cx.config.detector;
         let now = cx.run_time();
         let is_frozen = verification.state == State::Frozen;
-        let is_early = !is_frozen && now - verification.since < settings.base_suspicion() * 4;
+        let silent_since = verification.host_answer.map_or(verification.since, |answer| answer.at);
+        let is_early = !is_frozen && now - silent_since < settings.base_suspicion() * 4;
         if is_early || self.is_last_call(verification, cx) {
             return settings.suspect_probe_interval * self.load();
         }
         let mut interval = SLOW_PROBE_INTERVAL;
         if !is_frozen {
             interval *= self.load();
-        } else if verification.host_answer.is_some_and(|last| last.recheck + interval <= now) {
-            // The host's answer is overdue. Retry faster, so that packet loss is not mistaken for a
-            // dead host.
-            interval /= 4;
         }
         let Some(deadline) = self.deadline(verification, cx) else { return interval };
         interval.min(deadline - (now + settings.probe_timeout))

@@ -14,6 +14,13 @@ use crate::wire::{Body, DetectorMessage, Relay};
 /// accompanies the second transmission.
 const COPIES_PER_PATH_SEARCH: u32 = 4;
 
+/// The route by which an answer arrived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Route {
+    Direct,
+    Relay(Id),
+}
+
 /// The retransmission state of one probe.
 #[derive(Debug)]
 pub(super) struct Retransmission {
@@ -59,7 +66,7 @@ impl Retransmission {
         if target.path() != target.advertised_path() {
             return Transmission::Plain;
         }
-        Transmission::Watched(ProbeId { index: target.id().index, token: self.token })
+        Transmission::Watched(ProbeId::own(target.id().index, self.token))
     }
 
     /// Sends the probe directly to its target.
@@ -85,6 +92,22 @@ impl Retransmission {
         }
     }
 
+    /// Sends the latest transmission through the relay by which its target last answered.
+    pub(super) fn send_through_known_relay(
+        &self,
+        to: Id,
+        relay: Id,
+        request: Relay,
+        cx: &mut Context<'_>,
+    ) {
+        cx.send_now(relay, Body::Relay(request), Transmission::Plain);
+        // The relay's answer ends the probe before its second transmission, so search for a direct
+        // path now.
+        if self.sent == 1 {
+            cx.act(Action::FindPath(to));
+        }
+    }
+
     /// Returns whether to relay the latest transmission as well. Once the probe timeout has passed,
     /// even-numbered transmissions are relayed.
     pub(super) fn should_relay(&self, cx: &Context<'_>) -> bool {
@@ -104,7 +127,7 @@ impl Retransmission {
     pub(super) fn send_through_relays(
         &mut self,
         target: &Entry,
-        message: &DetectorMessage,
+        request: Relay,
         count: usize,
         worked: Option<Id>,
         cx: &mut Context<'_>,
@@ -128,7 +151,7 @@ impl Retransmission {
                 relays.push(relay);
             }
         }
-        let body = Body::Relay(Relay::To(target.short_id(), message.clone()));
+        let body = Body::Relay(request);
         for relay in relays {
             cx.send_now(relay.id(), body.clone(), Transmission::Plain);
         }

@@ -6,11 +6,11 @@
 
 use std::time::Duration;
 
-use super::retransmission::Retransmission;
-use crate::context::Context;
-use crate::membership::RunTime;
+use super::retransmission::{Retransmission, Route};
+use crate::context::{Context, Lifeline};
+use crate::membership::{Entry, RunTime};
 use crate::types::{Id, Incarnation};
-use crate::{DownCause, DownReason};
+use crate::{Detector, DownCause, DownReason};
 
 /// How long to wait for a relayed answer, as a multiple of the direct answer time.
 const RELAYED_ANSWER_TIMES: u32 = 3;
@@ -19,6 +19,10 @@ const RELAYED_ANSWER_TIMES: u32 = 3;
 /// value of 1, a live member is declared down in a quarter of the runs of the `short-split-loss`
 /// scenario.
 const UNEXPECTED_REPORT_ANSWER_TIMES: u32 = 3;
+
+/// How long a frozen member's host may be silent before it is probed quickly again. It then gets at
+/// least as long again to answer, so that packet loss is not mistaken for a dead host.
+pub(super) const HOST_SILENCE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum State {
@@ -31,7 +35,7 @@ pub(super) enum State {
     Probing,
     /// The lifeline to the member closed, or could not be opened.
     Disconnected(Lifeline),
-    /// The member has no open lifeline and its host refuses probes.
+    /// The member has no open lifeline and its host refuses or resets probes.
     Refused(Lifeline),
     /// The member failed to answer this node's probe.
     Suspecting(Host),
@@ -39,18 +43,11 @@ pub(super) enum State {
     Frozen,
     /// Another node reported the member down, and this node is checking the report.
     Confirming(DownCause),
-    /// Another node reported that the member is unresponsive, but the member's host still answers
-    /// this node's probes.
+    /// Another node reported that the member is unresponsive or has exited, but the member's port
+    /// still accepts host probes.
     Contested,
     /// The member is down, but has shown a sign of life.
     Returning,
-}
-
-/// Whether a failed lifeline was ever established.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lifeline {
-    Closed,
-    NeverOpen,
 }
 
 /// How a suspect's host responds to probes. A frozen process keeps its port open, so a refusal
@@ -73,16 +70,20 @@ pub(crate) enum Evidence {
     LifelineEnded(Lifeline),
     /// The host reported that nothing is listening on the member's port.
     ProbeRefused,
-    /// Another node cannot reach the member either, and asked this node to relay a probe.
+    /// Another node cannot reach the member directly either, and asked this node to relay a probe.
     RelayRequested,
-    HostAnswered,
-    /// The host has been silent for longer than ICMP rate limiting can explain.
+    /// The host accepted a TCP handshake on the member's port, from this node or from a relay.
+    HostAnswered(Route),
+    /// The host, or a firewall, answered a host probe with a TCP reset.
+    HostReset,
+    /// The host has stopped answering.
     HostFellSilent,
     /// Another process now has the member's address, so an answer from the host no longer means
     /// that the member is frozen.
     AddressTaken,
-    /// An anti-entropy page lists the member as down at this incarnation. The entry may be left
-    /// over from a partition.
+    /// The member is reported down at this incarnation, but this node must wait for its own
+    /// timeout. The report is [premature](is_premature), or comes from an anti-entropy page and may
+    /// be left over from a partition.
     StaleReport(Incarnation),
     /// Another node has just detected or confirmed that the member is down at this incarnation.
     Reported(Incarnation, DownCause),
@@ -119,6 +120,8 @@ pub(super) struct Verification {
     /// The incarnation at which the member is suspect or down. It is included in probes so that the
     /// member can refute that status with a higher incarnation.
     pub(super) to_exceed: Option<Incarnation>,
+    /// How long the member may stay suspect while its host answers.
+    pub(super) max_freeze: Duration,
     pub(super) host_answer: Option<HostAnswer>,
     pub(super) probes: Retransmission,
 }
@@ -126,11 +129,11 @@ pub(super) struct Verification {
 /// The latest answer from a suspect's host.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HostAnswer {
+    /// When the host first answered. A freeze is timed from then, so that an earlier partition does
+    /// not shorten it, and a lifeline that closes later does not extend it.
+    pub(super) first: RunTime,
     pub(super) at: RunTime,
-    /// The time until which new suspicions reuse this answer instead of probing the host.
-    pub(super) fresh_until: RunTime,
-    /// When to probe a frozen member's host again.
-    pub(super) recheck: RunTime,
+    pub(super) route: Route,
 }
 
 /// The measurements on which deadlines depend.
@@ -149,7 +152,7 @@ impl State {
     pub(super) fn next(&self, evidence: Evidence, cx: &Context<'_>) -> Next {
         use DownReason::{NoResponse, ProcessExited};
         use Evidence::{
-            AddressTaken, Due, HostAnswered, HostFellSilent, LifelineEnded, PingFailed,
+            AddressTaken, Due, HostAnswered, HostFellSilent, HostReset, LifelineEnded, PingFailed,
             ProbeRefused, RelayRequested, Reported, SignOfLife, StaleReport, Suspected, Timeout,
         };
         use State::{
@@ -171,6 +174,8 @@ impl State {
                 Disconnected(Lifeline::Closed)
             }
             (Disconnected(lifeline), ProbeRefused) => Refused(*lifeline),
+            // A reset takes the place of a refusal where ICMP is dropped or rate-limited.
+            (Disconnected(Lifeline::Closed), HostReset) => Refused(Lifeline::Closed),
             (Probing | Suspecting(_) | Frozen, ProbeRefused) if !cx.config.lifelines => {
                 Refused(Lifeline::NeverOpen)
             }
@@ -183,7 +188,7 @@ impl State {
             }
 
             // Transitions for a frozen process.
-            (Suspecting(Host::Silent), HostAnswered) => Frozen,
+            (Suspecting(Host::Silent), HostAnswered(_)) => Frozen,
             (Suspecting(Host::Silent) | Frozen, ProbeRefused) => Suspecting(Host::Refuses),
             (Frozen, AddressTaken | HostFellSilent) => Suspecting(Host::Silent),
             (Frozen, Timeout) => return Next::Detected(DownReason::Frozen),
@@ -193,7 +198,7 @@ impl State {
             (Frozen | Contested, Reported(_, cause)) if cause.reason == NoResponse => {
                 return Next::Stay;
             }
-            (Confirming(cause), HostAnswered) if cause.reason == NoResponse => Contested,
+            (Confirming(cause), HostAnswered(_)) if cause.reason != DownReason::Frozen => Contested,
 
             // Transitions for a failure reported by another node.
             (Refused(_), Reported(_, cause)) => return Next::Confirmed(cause),
@@ -201,7 +206,7 @@ impl State {
                 Idle | Waiting | Probing | Disconnected(_) | Suspecting(_) | Frozen | Contested,
                 Reported(_, cause),
             ) => Confirming(cause),
-            (Confirming(cause), ProbeRefused) if cause.reason == ProcessExited => {
+            (Confirming(cause), ProbeRefused | HostReset) if cause.reason == ProcessExited => {
                 return Next::Confirmed(cause.clone());
             }
             (Confirming(cause), Timeout) => return Next::Confirmed(cause.clone()),
@@ -237,6 +242,22 @@ impl Verification {
         self.probes.due = self.since;
     }
 
+    pub(super) fn note_host_answer(&mut self, route: Route, cx: &Context<'_>) {
+        let at = cx.run_time();
+        let first = self.host_answer.map_or(at, |earlier| earlier.first);
+        self.host_answer = Some(HostAnswer { first, at, route });
+    }
+
+    /// Returns for how long this node has seen the evidence for `reason`.
+    pub(super) fn silence(&self, reason: DownReason, cx: &Context<'_>) -> Duration {
+        let since = match (reason, self.host_answer) {
+            (DownReason::NoResponse, Some(answer)) => answer.at,
+            (DownReason::Frozen, Some(answer)) => answer.first.min(self.probes.first_sent),
+            _ => self.probes.first_sent,
+        };
+        cx.run_time() - since
+    }
+
     /// Returns when the current state times out, or `None` for `Idle` and `Waiting`.
     pub(super) fn deadline(&self, pace: Pace, cx: &Context<'_>) -> Option<RunTime> {
         let Pace { answer_time, slowest_answer_time, load } = pace;
@@ -250,14 +271,15 @@ impl Verification {
                 self.since + settings.probe_timeout.min(answer_time * RELAYED_ANSWER_TIMES)
             }
             State::Suspecting(_) => {
-                let end = self.end_of_suspicion(settings.suspicion_timeout, cx);
+                let end = self.end_of_suspicion(self.since, settings.suspicion_timeout, cx);
                 let Some(answer) = self.host_answer else { return Some(end) };
                 // The host answered earlier, so wait until it has been silent for a full
                 // `down_after`, but no longer than a frozen member would be given.
-                end.max(answer.at + settings.down_after()).min(self.end_of_freeze(cx))
+                let silence = settings.down_after().max(HOST_SILENCE_TIMEOUT * 2);
+                end.max(answer.at + silence).min(self.end_of_freeze(cx))
             }
             State::Frozen => self.end_of_freeze(cx),
-            // If the process really exited, an ICMP refusal confirms it well before this deadline.
+            // If the process really exited, a refusal or reset confirms it before this deadline.
             State::Confirming(cause) if cause.reason == DownReason::ProcessExited => {
                 self.since + settings.probe_timeout
             }
@@ -278,15 +300,15 @@ impl Verification {
     }
 
     fn end_of_freeze(&self, cx: &Context<'_>) -> RunTime {
-        let settings = &cx.config.detector;
-        self.end_of_suspicion(settings.busy_timeout.max(settings.suspicion_timeout), cx)
+        let since = self.host_answer.map_or(self.since, |answer| answer.first);
+        self.end_of_suspicion(since, self.max_freeze, cx)
     }
 
     /// Returns when a suspicion expires: after `timeout`, or later if the member is slow or the
     /// fault may be local.
-    fn end_of_suspicion(&self, timeout: Duration, cx: &Context<'_>) -> RunTime {
+    fn end_of_suspicion(&self, since: RunTime, timeout: Duration, cx: &Context<'_>) -> RunTime {
         let health = &cx.local.health;
-        let mut start = self.since;
+        let mut start = since;
         // If the member's ack was late, its refutation will be late too, so start the timeout from
         // the ack. Without this, a member that takes 2.4 s to read from its socket is declared
         // down.
@@ -304,6 +326,24 @@ impl Verification {
         let longest = timeout.max(cx.config.detector.longest_suspicion());
         // Extend the timeout by this node's own receive lag. Without this, members that take 1.9 s
         // to read from their sockets declare each other down.
-        (start + timeout + health.lateness()).min(self.since + longest)
+        (start + timeout + health.lateness()).min(since + longest)
+    }
+}
+
+/// Returns how long `member` may be frozen: as long as it has announced, but at least this node's
+/// `down_after`.
+pub(super) fn max_freeze(member: &Entry, settings: &Detector) -> Duration {
+    member.max_freeze().max(settings.down_after())
+}
+
+/// Returns whether a reporter has waited less than this node would, because it has a shorter
+/// `down_after`. Otherwise the least patient node would decide for the whole cluster.
+pub(crate) fn is_premature(cause: &DownCause, member: &Entry, settings: &Detector) -> bool {
+    // Allow for one interval of jitter, so that equal settings do not look shorter.
+    let probing = settings.probe_period.saturating_sub(settings.suspect_probe_interval);
+    match cause.reason {
+        DownReason::NoResponse => cause.silence < probing + settings.suspicion_timeout,
+        DownReason::Frozen => cause.silence < max_freeze(member, settings),
+        DownReason::ProcessExited | DownReason::Restarted => false,
     }
 }

@@ -206,7 +206,8 @@ fn contested(page: &SyncPage, cx: &mut Context<'_>) -> Vec<SyncRow> {
     let mut downs = Vec::new();
     for SyncRow { update, .. } in &page.rows {
         let Some(entry) = cx.members.find(update.hash()) else { continue };
-        if entry.id().session != update.session {
+        // If a newer process is down, so is the older one that the page lists.
+        if entry.id().session < update.session {
             continue;
         }
         if entry.state() != MemberState::Down || !update.status().is_up() {

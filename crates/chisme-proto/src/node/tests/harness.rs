@@ -10,7 +10,7 @@ use crate::types::{Flags, Status};
 use crate::wire::envelope::{self, Header, Salt, Sequence};
 use crate::wire::tests::golden::ring;
 use crate::wire::{Body, Kind, Sender, Update, write_updates};
-use crate::{Endpoints, Session};
+use crate::{DownCause, DownReason, Endpoints, Session};
 
 /// The last octet of the source address of forged datagrams.
 const FORGER: u8 = 99;
@@ -69,7 +69,8 @@ impl Network {
     /// Forges an update from node `by` that tells node `to` the status of node `about`.
     pub(super) fn report(&mut self, (by, to): (u8, u8), about: u8, status: Status) {
         let update = Update::new(name(about), session(about), Endpoints::one(addr(about)), status);
-        let body = write_updates(&[update]);
+        let cause = DownCause::new(DownReason::NoResponse, std::time::Duration::from_millis(3_100));
+        let body = write_updates(&[update.with_cause(cause)]);
         self.forge(by, to, &Body::Updates(body.into()));
     }
 }

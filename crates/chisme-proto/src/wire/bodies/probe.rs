@@ -67,13 +67,17 @@ pub(crate) enum Relay {
     To(ShortId, DetectorMessage),
     /// A message that the relay has forwarded from the given member.
     From(ShortId, DetectorMessage),
+    /// Like `To`, but also asks the relay to probe the member's host.
+    ToSuspect(ShortId, Probe),
+    /// Answers `ToSuspect`: the given member's host has accepted the relay's probe.
+    HostAnswered(ShortId, ProbeToken),
 }
 
 impl Relay {
     /// Returns whether the message still fits a datagram when a relay with a longer name forwards
     /// it.
     pub(crate) fn is_valid(&self) -> bool {
-        let (Self::To(_, message) | Self::From(_, message)) = self;
+        let (Self::To(_, message) | Self::From(_, message)) = self else { return true };
         match message {
             DetectorMessage::Swim(packet) => packet.len() <= MAX_SWIM_PACKET,
             DetectorMessage::Probe(_) | DetectorMessage::ProbeAck(_) => true,

@@ -57,7 +57,7 @@ fn endpoints() -> impl Strategy<Value = Endpoints> {
 }
 
 fn flags() -> impl Strategy<Value = Flags> {
-    any::<u8>().prop_map(Flags::from_u8)
+    prop_oneof![0..8_u32, 0..1_u32 << 20].prop_map(Flags::from_u32)
 }
 
 fn a_status() -> impl Strategy<Value = Status> {
@@ -302,7 +302,7 @@ proptest! {
         let Endpoints { v4, v6, .. } = update.endpoints;
         let session = update.session.to_u64().to_be_bytes();
         let name = update.name.as_str().to_owned();
-        let front = (name, v4, v6, session, update.incarnation, update.flags.to_u8());
+        let front = (name, v4, v6, session, update.incarnation, update.flags.to_u32());
         if let Some(cause) = update.cause() {
             let millis = u32::try_from(cause.silence.as_millis()).expect("the silence fits in a u32");
             let reporter = cause.reported_by.as_ref().map(|name| name.as_str().to_owned());

@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 
-use crate::types::Flags;
+use crate::types::{Flags, MaxFreeze};
 use crate::wire::envelope::{self, Header, Opened, Salt, Sequence};
 use crate::wire::{
     Body, Challenge, Echo, EchoReply, Hello, HelloAck, Introduction, KeyOrder, KeysBody, Kind,
@@ -208,14 +208,16 @@ fn sender_flags() {
     let has_record = Flags { has_record: true, ..Flags::default() };
     let listens = Flags { accepts_lifelines: true, ..Flags::default() };
     let established = Flags { is_established: true, ..Flags::default() };
+    let max_freeze = MaxFreeze::new(std::time::Duration::from_secs(60));
     for (name, flags) in [
         ("flags: has record", has_record),
         ("flags: accepts lifelines", listens),
         ("flags: established", established),
+        ("flags: max_freeze of 60 s", Flags { max_freeze, ..listens }),
     ] {
         check_body(name, &Sender { flags, ..sender() }, &Body::LeavingAck);
     }
-    assert_eq!(Flags::from_u8(0xf9), has_record, "unknown flags are ignored");
+    assert_eq!(Flags::from_u32(0x79), has_record, "unknown flags are ignored");
 }
 
 #[test]

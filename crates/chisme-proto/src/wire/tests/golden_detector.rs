@@ -66,6 +66,14 @@ fn each_message_directly_and_through_a_relay() {
 }
 
 #[test]
+fn host_probe_through_a_relay() {
+    let member = short_id("n2@host", SESSION);
+    let probe = Probe { token: TOKEN, to_exceed: Some(251) };
+    check_body("relay to suspect", &Body::Relay(Relay::ToSuspect(member, probe)));
+    check_body("relay: host answered", &Body::Relay(Relay::HostAnswered(member, TOKEN)));
+}
+
+#[test]
 fn updates_without_a_cause() {
     for (name, status) in [
         ("updates: alive", Status::new(MemberState::Alive, 3)),

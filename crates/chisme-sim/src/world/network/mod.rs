@@ -254,6 +254,17 @@ impl Network {
         None
     }
 
+    /// Returns whether a link drops ICMP errors, and counts that as an effect of the matching rule.
+    pub(crate) fn drops_icmp(&mut self, from: usize, to: usize, now: Instant) -> bool {
+        for rule in &mut self.rules {
+            if rule.link.drop_icmp && rule.is_about(from, to, now) {
+                rule.effects.add(Setting::DropIcmp, true);
+                return true;
+            }
+        }
+        false
+    }
+
     fn fate_of(
         &mut self,
         draw: Draw,

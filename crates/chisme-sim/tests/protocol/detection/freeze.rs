@@ -90,11 +90,10 @@ fn one_broken_link_does_not_cut_a_freeze_short_for_others() {
     }
 }
 
-/// A probe that only a relay can deliver starts its timeout before it reaches the member, so the
-/// limit is lower than the usual 3 s. The freezes begin at different points of the probe period.
+/// The freezes begin at different points of the probe period.
 #[test]
 #[ignore = "slow: a long simulation"]
-fn member_reached_through_relays_may_freeze_for_2300_ms() {
+fn member_reached_through_relays_may_freeze_for_ten_seconds() {
     for nodes in [3, 8] {
         for seed in few_seeds(4, 20) {
             let mut cluster = formed(nodes, seed);
@@ -104,7 +103,7 @@ fn member_reached_through_relays_may_freeze_for_2300_ms() {
             for round in 0..20 {
                 cluster.run_for(secs(5) + millis(50) * round);
                 cluster.freeze("n1");
-                cluster.run_for(millis(2_300));
+                cluster.run_for(secs(10));
                 cluster.thaw("n1");
             }
             cluster.run_for(secs(5));
@@ -222,4 +221,46 @@ fn cluster_recovers_after_half_is_frozen() {
         cluster.run_for(secs(60));
         cluster.assert_complete();
     }
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn host_probes_of_one_frozen_member_among_1000_are_bounded() {
+    let mut cluster = Simulation::builder().nodes(1_000).acquainted();
+    cluster.run_for(secs(3));
+    cluster.freeze("n1");
+    let mut total = 0;
+    let mut peak = 0;
+    for _ in 0..15 {
+        cluster.run_for(secs(1));
+        let sent: u64 =
+            cluster.running().iter().map(|node| cluster.counters(node).host_probes_sent).sum();
+        peak = peak.max(sent - total);
+        total = sent;
+    }
+    println!("{total} host probes, at most {peak} in one second");
+    assert!((1..=100).contains(&peak));
+}
+
+#[test]
+fn closed_lifelines_do_not_extend_a_freeze() {
+    let mut cluster = formed(4, 1);
+    cluster.freeze("n1");
+    for _ in 0..2 {
+        cluster.run_for(secs(4));
+        let reset =
+            cluster.begin_fault("link = { from = 'all', to = 'all', is = { tcp = 'reset' } }");
+        cluster.end_fault(reset);
+    }
+    cluster.expect_view_within(secs(6), "n0", &["n0", "n2", "n3"]);
+}
+
+#[test]
+fn resets_on_one_link_mislead_only_the_node_that_gets_them() {
+    let mut cluster = formed(4, 1);
+    let since = cluster.now();
+    cluster.freeze("n1");
+    cluster.begin_fault("link = { from = 'node[2]', to = 'node[1]', is = { tcp = 'reset' } }");
+    cluster.run_for(secs(8));
+    assert_eq!(cluster.count("down n1", since), 1);
 }

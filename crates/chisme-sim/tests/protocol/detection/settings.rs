@@ -244,3 +244,33 @@ fn long_round_trips_add_little_idle_traffic() {
     let rate = (cluster.datagrams_sent() - before) as f64 / 8.0 / 100.0;
     assert!(rate < 2.5, "{rate} datagrams per node and second");
 }
+
+#[test]
+fn frozen_member_gets_its_own_max_freeze_but_at_least_down_after() {
+    let patient = Detector::new(secs(4), Some(secs(60))).expect("in range");
+    for (own, expected) in [(secs(20), secs(20)), (secs(1), secs(4))] {
+        let mut cluster = formed(4, &patient, 1);
+        cluster.setup("n4").config.detector = Detector::new(secs(1), Some(own)).expect("in range");
+        cluster.start("n4");
+        cluster.run_for(secs(5));
+        cluster.freeze("n4");
+        let took = cluster.expect_view_within(expected + secs(4), "n0", &["n0", "n1", "n2", "n3"]);
+        assert!(took > expected, "{took:?}");
+    }
+}
+
+#[test]
+fn impatient_peer_does_not_decide_for_others_during_a_freeze() {
+    let mut cluster = formed(4, &Detector::new(secs(4), Some(secs(60))).expect("in range"), 1);
+    cluster.setup("n4").config.detector = detector(millis(500));
+    cluster.start("n4");
+    cluster.run_for(secs(5));
+    let since = cluster.now();
+    cluster.freeze("n1");
+    cluster.run_for(secs(20));
+    cluster.isolate("n1");
+    cluster.run_for(millis(2_600));
+    cluster.heal();
+    cluster.run_for(secs(5));
+    assert_eq!(cluster.count("down n1", since), 1);
+}

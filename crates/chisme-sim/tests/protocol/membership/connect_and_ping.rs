@@ -28,7 +28,7 @@ fn nodes_without_seeds_send_nothing() {
 }
 
 #[test]
-fn connect_completes_after_a_freeze_during_the_handshake() {
+fn node_joins_after_a_freeze_during_the_handshake() {
     let mut cluster = unseeded(2, 1);
     // n0 answers the Proof only after it has probed n1's previous process for half a second.
     connect(&mut cluster, "n1", &["n0"]);
@@ -40,9 +40,9 @@ fn connect_completes_after_a_freeze_during_the_handshake() {
     cluster.freeze("n1");
     cluster.run_for(secs(30));
     cluster.thaw("n1");
-    cluster.expect_within(secs(1), "an answer", |c| c.report("n1", request).is_some());
-    let report = cluster.report("n1", request).expect("the report has arrived");
-    assert!(matches!(report[0].result, ContactResult::Joined(_) | ContactResult::AlreadyKnown(_)));
+    // The Welcome counts as lost, so the request may report that there was no answer.
+    cluster.expect_within(secs(5), "a report", |c| c.report("n1", request).is_some());
+    cluster.expect_complete_within(secs(5));
 }
 
 #[test]

@@ -193,6 +193,8 @@ fn resumed_node_does_not_give_a_name_to_an_exited_process() {
         source = "A failure of the swarm."
         config.down_after = "30s"
         nodes.count = 8
+        # n1 reports the earlier session of n5 down when it resumes.
+        expect.false_downs = 1
         network.latency = { min = "7ms", max = "54ms" }
         fault = [
             { at = "5s", for = "23s", cut = { bridge = "node[4]" } },

@@ -1,7 +1,7 @@
 //! Datagrams that are still queued on a link or in a buffer when their sender crashes must not
 //! revive the sender.
 
-use chisme_sim::{FaultId, Simulation, few_seeds, millis, secs, seeds};
+use chisme_sim::{FaultId, Simulation, few_seeds, micros, millis, secs, seeds};
 
 fn formed(seed: u64) -> Simulation {
     let mut cluster = Simulation::of(8, seed);
@@ -189,6 +189,24 @@ fn node_that_freezes_while_joining_reports_no_dead_process() {
             cluster.expect_complete_within(secs(60));
             assert!(!cluster.changes("n1", since).contains(&format!("up {dead}")));
         }
+    }
+}
+
+#[test]
+fn seed_that_freezes_during_a_handshake_reports_no_dead_newcomer() {
+    for seed in 1..=24 {
+        let mut cluster = Simulation::of(3, seed);
+        cluster.expect_complete_within(secs(5));
+        cluster.start("n3");
+        cluster.run_for(micros(400 * seed));
+        cluster.freeze("n0");
+        cluster.run_for(secs(2));
+        cluster.kill("n3");
+        cluster.run_for(millis(3_100));
+        let since = cluster.now();
+        cluster.thaw("n0");
+        cluster.run_for(secs(5));
+        assert_eq!(cluster.count("up n3", since), 0, "seed {seed}");
     }
 }
 

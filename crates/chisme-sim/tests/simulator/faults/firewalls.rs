@@ -42,17 +42,11 @@ fn rejecting_firewall_resets_lifelines_and_refuses_probes() {
 }
 
 #[test]
-fn rejecting_firewall_answers_the_host_probe() {
-    // An MTU of 60 bytes drops everything but the small host probe. The firewall answers that probe
-    // with an ICMP error, so n0 concludes that n1's host is up and its process is frozen.
+fn firewall_that_drops_icmp_hides_refusals() {
     let mut cluster = cluster_of_two(2);
-    cluster.begin_fault(
-        "link = { from = 'node[0]', to = 'node[1]', is = { reject = true, mtu = 60 } }",
-    );
-    cluster.expect_within(secs(5), "n0 holds n1 busy", |cluster| {
-        cluster.member("n0", "n1").is_some_and(|member| member.is_busy)
-    });
-    assert_eq!(refused(&cluster.counters("n0")), 0);
+    cluster.begin_fault("link = { from = 'all', to = 'all', is = { drop_icmp = true } }");
+    cluster.kill("n1");
+    assert_eq!(growth(&mut cluster, "n0", secs(10), refused), 0);
 }
 
 #[test]

@@ -5,10 +5,9 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-use quinn_udp::UdpSocketState;
 use rustix::io::Errno;
 use rustix::net::netlink::SocketAddrNetlink;
-use rustix::net::sockopt::{Ipv4PathMtuDiscovery, set_ip_mtu_discover};
+use rustix::net::sockopt::{Ipv4PathMtuDiscovery, set_ip_mtu_discover, set_tcp_quickack};
 use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, bind, recv, socket_with};
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
@@ -17,7 +16,6 @@ use rustix::time::{
 use socket2::SockRef;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
-use tokio::net::UdpSocket;
 
 /// The maximum number of netlink notifications to discard per call.
 const MAX_NOTIFICATIONS: usize = 1_024;
@@ -89,27 +87,10 @@ impl AddressNotifications {
     }
 }
 
-/// A UDP socket's ICMP error queue.
-pub(crate) struct IcmpErrors<'a> {
-    socket: &'a UdpSocket,
-    state: UdpSocketState,
-}
-
-impl<'a> IcmpErrors<'a> {
-    /// Enables error queueing for datagrams sent from now on.
-    pub(crate) fn enable(socket: &'a UdpSocket) -> io::Result<Self> {
-        let state = UdpSocketState::new(socket.into())?;
-        state.enable_transport_errors(socket.into())?;
-        Ok(Self { socket, state })
-    }
-
-    /// Dequeues the next error, if any, and returns the address of the host that sent it.
-    pub(crate) fn next_sender(&self) -> io::Result<Option<IpAddr>> {
-        let Some(error) = self.state.recv_transport_error(self.socket.into())? else {
-            return Ok(None);
-        };
-        Ok(error.addr.map(|sender| sender.ip()))
-    }
+/// Makes the kernel hold back the last ACK of the handshake.
+pub(crate) fn delay_acks(socket: &SockRef<'_>) {
+    // Best effort: the probe still works if its handshake completes.
+    _ = set_tcp_quickack(&**socket, false);
 }
 
 /// Lets routers fragment IPv4 datagrams that exceed the next link's MTU.

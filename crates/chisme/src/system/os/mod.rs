@@ -2,7 +2,7 @@
 //!
 //! | module | compiled for | provides |
 //! |---|---|---|
-//! | `linux` | Linux | optional kernel features: timerfd, netlink, the sender of an ICMP error |
+//! | `linux` | Linux | optional kernel features: timerfd, netlink, half-open connections |
 //! | `portable` | other systems | the same items, which report that the feature is missing |
 //! | `unix`, `windows` | each family | signals, uptime, host name, name servers, socket errors |
 //!
@@ -34,7 +34,7 @@ pub(crate) use family::{
     PORT_UNREACHABLE, allow_rebinding, concerns_one_datagram, host_name, lacks_ancillary_data,
 };
 pub(crate) use kernel::{
-    AddressNotifications, IcmpErrors, KernelTimer, allow_fragments, can_call_system_resolver,
+    AddressNotifications, KernelTimer, allow_fragments, can_call_system_resolver, delay_acks,
     temporary_addresses,
 };
 

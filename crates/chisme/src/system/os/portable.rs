@@ -6,7 +6,6 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use socket2::SockRef;
-use tokio::net::UdpSocket;
 
 /// A stub for platforms without timerfd support. The node uses tokio's timer instead.
 #[derive(Debug)]
@@ -44,19 +43,8 @@ impl AddressNotifications {
     }
 }
 
-/// A stub for platforms without an ICMP error queue. On these platforms, the node cannot tell a
-/// frozen process from a dead host.
-pub(crate) enum IcmpErrors {}
-
-impl IcmpErrors {
-    pub(crate) fn enable(_socket: &UdpSocket) -> io::Result<Self> {
-        Err(ErrorKind::Unsupported.into())
-    }
-
-    pub(crate) fn next_sender(&self) -> io::Result<Option<IpAddr>> {
-        match *self {}
-    }
-}
+/// Does nothing. Each host probe then takes a place in the member's accept queue.
+pub(crate) fn delay_acks(_socket: &SockRef<'_>) {}
 
 /// Does nothing. On a link with a small MTU, the node probes for a smaller datagram size instead.
 pub(crate) fn allow_fragments(_socket: &SockRef<'_>) {}

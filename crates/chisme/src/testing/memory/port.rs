@@ -133,25 +133,30 @@ impl Transport for Port {
         let has_arrived =
             self.in_flight.front().is_some_and(|first| first.arrives <= Instant::now());
         let arrived = if has_arrived { self.in_flight.pop_front() } else { None };
-        let Datagram { from, bytes, .. } = arrived.ok_or(io::ErrorKind::WouldBlock)?;
+        let Datagram { from, bytes, arrives } = arrived.ok_or(io::ErrorKind::WouldBlock)?;
         buffer[..bytes.len()].copy_from_slice(&bytes);
-        Ok(Received::one(from, bytes.len()))
+        Ok(Received { age: Some(arrives.elapsed()), ..Received::one(from, bytes.len()) })
     }
 
-    fn send(&mut self, bytes: &[u8], to: SocketAddr) -> bool {
+    fn send(&mut self, bytes: &[u8], to: SocketAddr) -> io::Result<()> {
         self.transmit(bytes, to);
-        true
+        Ok(())
     }
 
     fn send_probe(&mut self, bytes: &[u8], to: SocketAddr) -> Option<BoxFuture<'static, bool>> {
         Some(after(self.round_trip(to), self.transmit(bytes, to)))
     }
 
-    fn probe_host(&self, member: SocketAddr) -> BoxFuture<'static, bool> {
+    fn probe_host(&self, member: SocketAddr) -> BoxFuture<'static, io::Result<()>> {
         let round_trip = self.round_trip(member);
         let mut state = self.state.lock();
-        let (here, there) = (self.addr.ip(), member.ip());
-        after(round_trip, state.delivers(here, there) && state.delivers(there, here))
+        let returns = state.delivers(member.ip(), self.addr.ip());
+        let answer = match state.route(self.addr.ip(), member) {
+            Destination::Port(_) if returns => Ok(()),
+            Destination::ClosedPort if returns => Err(io::ErrorKind::ConnectionRefused.into()),
+            _ => Err(io::ErrorKind::TimedOut.into()),
+        };
+        after(round_trip, answer)
     }
 
     fn connect(&self, to: SocketAddr) -> Connecting {
@@ -189,7 +194,7 @@ impl Transport for Port {
     }
 }
 
-fn after(round_trip: Duration, answer: bool) -> BoxFuture<'static, bool> {
+fn after<T: Send + 'static>(round_trip: Duration, answer: T) -> BoxFuture<'static, T> {
     Box::pin(async move {
         sleep(round_trip).await;
         answer

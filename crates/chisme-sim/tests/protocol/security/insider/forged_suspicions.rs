@@ -27,10 +27,12 @@ fn report_n4_incarnation(
     report: Report,
 ) {
     // A `Down` update is encoded as the state (2), the reason, how long the member was silent in
-    // milliseconds, and the reporter (0 for none).
+    // milliseconds, and the reporter (0 for none). The varint 251, 28, 12 is 3,100.
     let (kind, body) = match report {
         Report::GossipedSuspicion => (SWIM, forger.gossip(cluster, "n0", &[("n4", incarnation)])),
-        Report::NoResponse => (UPDATES, update_about_n4(cluster, incarnation, &[2, 0, 200, 0])),
+        Report::NoResponse => {
+            (UPDATES, update_about_n4(cluster, incarnation, &[2, 0, 251, 28, 12, 0]))
+        }
         Report::ProcessExited => (UPDATES, update_about_n4(cluster, incarnation, &[2, 1, 5, 0])),
     };
     let receiver = cluster.session("n0").to_u64().to_be_bytes();

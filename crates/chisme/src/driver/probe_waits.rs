@@ -1,4 +1,4 @@
-//! The tasks that wait for an ICMP error after a probe. Each holds a socket.
+//! The tasks that wait for a kernel's answer to a probe. Each holds a socket.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -6,31 +6,29 @@ use std::net::SocketAddr;
 use chisme_proto::Input;
 use tokio::task::{AbortHandle, JoinSet};
 
-/// A set of up to `LIMIT` tasks, each waiting for the ICMP response to a probe.
+/// A set of up to `LIMIT` tasks, each waiting for an ICMP error or a TCP handshake.
 ///
 /// When the set is full, a new probe evicts an older one. Otherwise, probes to dead hosts could use
 /// up all the sockets, and a process that is merely frozen would be reported down.
 #[derive(Default)]
-pub(super) struct IcmpWaits<const LIMIT: usize> {
+pub(super) struct ProbeWaits<const LIMIT: usize> {
     tasks: JoinSet<Option<Input<'static>>>,
     /// The destination and abort handle of each pending probe, oldest first.
     pending: Vec<(SocketAddr, AbortHandle)>,
 }
 
-impl<const LIMIT: usize> IcmpWaits<LIMIT> {
+impl<const LIMIT: usize> ProbeWaits<LIMIT> {
     /// Returns whether another probe may open a socket. Allows up to `2 * LIMIT` tasks because the
     /// count includes aborted tasks, which keep their sockets until the runtime drops them.
     pub(super) fn has_room(&self) -> bool {
         self.tasks.len() < 2 * LIMIT
     }
 
-    /// Spawns a task that awaits `is_answered`. If the result is true, [`next`](Self::next) yields
-    /// `input`.
+    /// Spawns a task that awaits `answer`, which [`next`](Self::next) then yields.
     pub(super) fn spawn(
         &mut self,
         to: SocketAddr,
-        is_answered: impl Future<Output = bool> + Send + 'static,
-        input: Input<'static>,
+        answer: impl Future<Output = Option<Input<'static>>> + Send + 'static,
     ) {
         self.pending.retain(|(_, task)| !task.is_finished());
         if self.pending.len() == LIMIT {
@@ -39,7 +37,7 @@ impl<const LIMIT: usize> IcmpWaits<LIMIT> {
             let (_, task) = self.pending.remove(self.oldest_repetition().unwrap_or(0));
             task.abort();
         }
-        let task = self.tasks.spawn(async move { is_answered.await.then_some(input) });
+        let task = self.tasks.spawn(answer);
         self.pending.push((to, task));
     }
 
@@ -72,17 +70,17 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn probes_of_a_dead_host_do_not_crowd_out_a_distant_answer() {
         let [dead, distant] = [1, 2].map(|n| SocketAddr::from(([192, 0, 2, n], 4747)));
-        let mut waits = IcmpWaits::<4>::default();
+        let mut waits = ProbeWaits::<4>::default();
         let mut answers = 0;
         for round in 0..100 {
             assert!(waits.has_room());
-            waits.spawn(dead, pending(), Input::Timeout);
+            waits.spawn(dead, pending());
             if round == 20 {
                 let answer = async {
                     sleep(Duration::from_millis(500)).await;
-                    true
+                    Some(Input::Timeout)
                 };
-                waits.spawn(distant, answer, Input::Timeout);
+                waits.spawn(distant, answer);
             }
             answers += usize::from(timeout(Duration::from_millis(10), waits.next()).await.is_ok());
         }

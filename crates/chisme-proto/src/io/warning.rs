@@ -1,0 +1,57 @@
+//! Conditions under which the guarantees about failure detection do not hold.
+
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+
+/// A lasting condition that weakens failure detection. `Display` gives the effect and the remedy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Warning {
+    /// Lifelines are disabled on this node.
+    LifelinesDisabled,
+    /// This node could not open its TCP port.
+    NotListening,
+    /// TCP connections to a member keep failing, although the member is alive.
+    TcpBlocked {
+        /// The member's address.
+        to: SocketAddr,
+    },
+    /// Connections from other hosts arrive through a proxy on this host, such as a mesh sidecar.
+    ProxyIntercepts {
+        /// The local address from which the proxy connects.
+        from: IpAddr,
+    },
+    /// The kernel keeps refusing to send datagrams.
+    SendFails {
+        /// The destination of the latest failure.
+        to: SocketAddr,
+        /// The kernel's error message.
+        error: String,
+    },
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::LifelinesDisabled => f.write_str(
+                "lifelines are disabled, so a pause of this process looks like a dead host, and a crash takes seconds to detect: enable lifelines",
+            ),
+            Self::NotListening => f.write_str(
+                "this node cannot listen on its TCP port, so its pauses and crashes look like a dead host: free the port and restart the node",
+            ),
+            Self::TcpBlocked { to } => write!(
+                f,
+                "TCP to the member at {to} is blocked, so pauses and crashes look like dead hosts: open TCP port {} between all members",
+                to.port()
+            ),
+            Self::ProxyIntercepts { from } => write!(
+                f,
+                "a proxy intercepts this node's TCP port (members connect from {from}), so a dead host looks frozen and is detected late: exclude the port from the service mesh, inbound and outbound"
+            ),
+            Self::SendFails { to, error } => write!(
+                f,
+                "cannot send to {to}: {error}. Members may be reported down: check this host's routes, firewall and neighbour table size"
+            ),
+        }
+    }
+}
