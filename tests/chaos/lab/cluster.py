@@ -43,6 +43,7 @@ class Cluster:
     async def start(self) -> None:
         await self.network.create(self.nodes)
         for host in self.hosts:
+            host.install_firewall()
             await host.start()
 
     def record_logs(self) -> None:

@@ -36,6 +36,8 @@ LEADER_PORT = 4800
 LEADER_COOKIE = "the cookie of the leader programs"
 SEEDS = [address for node in (1, 2, 3) for address in possible_addresses(node)]
 POLL_SECONDS = 0.03
+# The agents' flags in a run with mixed settings. All keep the time limits of the guarantees.
+MIXED_SETTINGS = [[], ["--down-after=2s"], ["--max-freeze=15s"], ["--down-after=6s"]]
 
 
 class Host:
@@ -54,6 +56,10 @@ class Host:
 
         self._nodes = nodes
         self._programs = options.programs
+        self._drops_icmp = options.drops_icmp()
+        self._settings = []
+        if options.mixes_settings():
+            self._settings = MIXED_SETTINGS[node % len(MIXED_SETTINGS)]
         self._recorder = recorder
         self._namespace = namespace(node)
         self.clock = Clock(clock_library, options.folder / f"clock-offset-{node}")
@@ -77,6 +83,18 @@ class Host:
         self.status_file = self._folder / "status"
         self.program_log = self._folder / "program.log"
         self.leader_log = self._folder / "leader.log"
+
+    def install_firewall(self) -> None:
+        """Admits only the gossip ports from other hosts. The lab's clients may use any port."""
+        rules = ["iifname lo accept", f"ip saddr 10.0.{self.node}.1 accept"]
+        if self._drops_icmp:
+            rules.append("meta l4proto icmp drop")
+        rules += [
+            "ct state established,related accept",
+            f"meta l4proto {{ tcp, udp }} th dport {{ {AGENT_PORT}, {LEADER_PORT} }} accept",
+            "drop",
+        ]
+        self._namespace.set_rules(rules)
 
     def is_running(self) -> bool:
         return self.process.run > 0 and self._agent.process.returncode is None
@@ -182,6 +200,7 @@ class Host:
             f"--cookie-file={self.cookie_file}",
             f"--config={self.config_file}",
             f"--dns=0.0.0.0:{DNS_PORT}",
+            *self._settings,
             *(f"--connect={seed}" for seed in SEEDS),
             program=self._programs.old_chisme if self.node % 2 == 0 else None,
         )

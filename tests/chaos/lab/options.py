@@ -34,6 +34,12 @@ class Options:
     # Where the history and each host's logs and cookie are stored.
     folder: Path
 
+    def drops_icmp(self) -> bool:
+        return self.seed % 2 == 1
+
+    def mixes_settings(self) -> bool:
+        return self.seed % 3 == 1
+
     def must_exercise_all(self) -> bool:
         has_all_faults = set(self.faults) == set(Fault) and 0 < self.single_share < 1
         return has_all_faults and self.seconds >= LONG_RUN_SECONDS
