@@ -92,6 +92,8 @@ pub enum Report {
     SeedProbed(u8, u8),
     /// A seed's DNS name does not exist.
     MissingSeeds,
+    /// A host probe was answered with a TCP reset.
+    HostReset,
 }
 
 /// The node under test, and the state needed to check its invariants.
@@ -340,6 +342,7 @@ impl Member {
         Some(match *report {
             Report::Refused => Input::Refused(self.last_probe?),
             Report::HostAnswered => Input::HostAnswered(self.last_probe?),
+            Report::HostReset => Input::HostReset(self.last_probe?),
             Report::LifelineEnded(was_open) => {
                 Input::LifelineEnded { lifeline: self.last_lifeline?, was_open }
             }

@@ -66,6 +66,8 @@ fn playground_explains_wrong_views() {
     let faults = json!([
         { "at": 5_000_000, "kind": "cut", "nodes": [1, 2] },
         { "at": 12_000_000, "kind": "freeze", "nodes": [6] },
+        // No node has noticed this yet, so some views are wrong.
+        { "at": 24_500_000, "kind": "pause", "nodes": [3] },
     ]);
     let mut all = Playground::open_at_25_seconds(&faults);
     all.page.expect("n6 (frozen) down. Reason");
