@@ -387,8 +387,21 @@ fn cookie_that_is_only_accepted_cannot_change_keys() {
     cluster.connect("thief", &["n0"]);
     cluster.expect_complete_within(secs(5));
     let before = keys_of(&cluster, "n0");
-    order(&mut cluster, "thief", KeyChange::Only(before[1]));
-    assert_eq!(keys_of(&cluster, "n0"), before);
+    let change = KeyChange::Only(before[1]);
+    cluster.command("thief", Command::ChangeKeys { request: RequestId(1), change });
+    // This thief also knows the new cookie. Stop at its first refusal of a redial, which is sealed
+    // with that cookie and so has the right to revoke it.
+    for _ in 0..3_000 {
+        cluster.run_for(chisme_sim::millis(10));
+        let mut events = cluster.events_of("n0").iter();
+        if events.any(|(_, event)| matches!(event, chisme_proto::Event::Refused { .. })) {
+            break;
+        }
+        assert_eq!(keys_of(&cluster, "n0"), before);
+    }
+    assert!(cluster.elapsed() > secs(10));
+    let refused = ("rejected_key_change_refused".to_owned(), 1);
+    assert!(cluster.counters("n0").iter().any(|counter| counter == refused));
 }
 
 #[test]
