@@ -94,6 +94,8 @@ pub enum Report {
     MissingSeeds,
     /// A host probe was answered with a TCP reset.
     HostReset,
+    /// The driver has dropped datagrams after a pause.
+    StaleDatagrams,
 }
 
 /// The node under test, and the state needed to check its invariants.
@@ -343,6 +345,7 @@ impl Member {
             Report::Refused => Input::Refused(self.last_probe?),
             Report::HostAnswered => Input::HostAnswered(self.last_probe?),
             Report::HostReset => Input::HostReset(self.last_probe?),
+            Report::StaleDatagrams => Input::StaleDatagrams,
             Report::LifelineEnded(was_open) => {
                 Input::LifelineEnded { lifeline: self.last_lifeline?, was_open }
             }

@@ -27,6 +27,8 @@ pub enum Input<'a> {
         /// [`MAX_DATAGRAM`](crate::MAX_DATAGRAM) bytes.
         bytes: &'a [u8],
     },
+    /// The driver has dropped datagrams that were older than [`MAX_DATAGRAM_AGE`].
+    StaleDatagrams,
     /// A member's host refused a probe with ICMP "port unreachable": no process listens on the
     /// port.
     Refused(ProbeId),

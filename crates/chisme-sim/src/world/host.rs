@@ -347,11 +347,14 @@ impl Process {
     }
 
     /// Drops the datagrams that have waited too long, as the production driver does after a pause.
-    pub(super) fn drop_stale_datagrams(&mut self, now: Instant) {
+    /// Returns whether there were any.
+    pub(super) fn drop_stale_datagrams(&mut self, now: Instant) -> bool {
+        let waiting = self.inbox.len();
         if self.reads() && now - self.stopped_reading > MAX_DATAGRAM_AGE {
             self.inbox.retain(|(arrived, _)| now - *arrived <= MAX_DATAGRAM_AGE);
             self.older_than_timer = None;
         }
+        self.inbox.len() < waiting
     }
 
     pub(super) fn has_timer_due(&self, now: Instant) -> bool {

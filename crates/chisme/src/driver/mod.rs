@@ -297,6 +297,7 @@ impl Driver {
     async fn read_arrived(&mut self, buffer: &mut [u8]) -> bool {
         let mut begun = self.platform.now();
         self.state.stale_filter.begin_batch(begun);
+        let dropped_before = self.state.dropped_stale;
         for n in 0..MAX_DATAGRAMS {
             let result = self.transport.try_receive(buffer);
             self.state.stale_filter.note_read(self.platform.now());
@@ -309,8 +310,11 @@ impl Driver {
                 continue;
             }
             if self.state.stale_filter.is_stale(age) {
-                self.state.dropped_stale += 1;
                 self.transport.end_of_datagram();
+                if self.state.dropped_stale == dropped_before {
+                    self.input(Input::StaleDatagrams);
+                }
+                self.state.dropped_stale += 1;
                 continue;
             }
             let mut rest = &buffer[..len];

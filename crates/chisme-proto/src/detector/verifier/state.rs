@@ -274,9 +274,11 @@ impl Verification {
                 let end = self.end_of_suspicion(self.since, settings.suspicion_timeout, cx);
                 let Some(answer) = self.host_answer else { return Some(end) };
                 // The host answered earlier, so wait until it has been silent for a full
-                // `down_after`, but no longer than a frozen member would be given.
+                // `down_after`, but no longer than a frozen member would be given. The host needs
+                // time to answer again, or a freeze would be reported as "no response".
                 let silence = settings.down_after().max(HOST_SILENCE_TIMEOUT * 2);
-                end.max(answer.at + silence).min(self.end_of_freeze(cx))
+                let latest = self.end_of_freeze(cx).max(self.since + answer_time);
+                end.max(answer.at + silence).min(latest)
             }
             State::Frozen => self.end_of_freeze(cx),
             // If the process really exited, a refusal or reset confirms it before this deadline.
