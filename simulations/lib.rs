@@ -34,6 +34,7 @@ pub const BUILT_IN: &[(&str, &str)] = scenarios![
     "membership/address-reuse",
     "membership/clock-step-back",
     "membership/clocks-corrected",
+    "membership/month-on-kubernetes",
     "membership/name-twice",
     "membership/replaced-while-frozen",
     "membership/restart-new-address",

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::Context;
 use chisme::ServiceStatus;
@@ -102,7 +103,10 @@ async fn run_client_command(command: Command, target: &Target) -> anyhow::Result
         }
         Command::Subscribe(args) => messages::subscribe(&agent, &args).await,
         Command::Ping { name } => members::ping(&agent, &name).await,
-        Command::Forget { name } => exit_status(agent.forget(&name).await),
+        Command::Forget { name: Some(name), .. } => exit_status(agent.forget(&name).await),
+        Command::Forget { name: None, down_for } => {
+            members::forget_all(&agent, down_for.unwrap_or(Duration::MAX)).await
+        }
         Command::Leave => exit_status(agent.leave().await),
         Command::Refresh => exit_status(agent.refresh().await),
         Command::Status { json } => status::status(&agent, json).await,

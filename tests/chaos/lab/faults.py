@@ -65,7 +65,13 @@ async def kill(context: Context) -> None:
 
 
 async def leave(context: Context) -> None:
-    """Restarts agents gracefully, one after the other."""
+    """Restarts agents gracefully, one after the other, or most of them at once."""
+    if context.is_first or context.rng.random() < 0.3:
+        hosts = context.take_hosts(len(context.cluster.hosts) - 2)
+        downtime = context.rng.choice([0, 1, 4])
+        await asyncio.gather(*(_restart(context, host, SIGTERM, downtime) for host in hosts))
+        await asyncio.sleep(AFTERMATH)
+        return
     for _ in range(context.rng.choice([1, 3, 5])):
         downtime = context.rng.choice([0, 0, 1, 4])
         for host in context.take_hosts(1):

@@ -40,6 +40,9 @@ class Options:
     def mixes_settings(self) -> bool:
         return self.seed % 3 == 1
 
+    def is_old_cluster(self) -> bool:
+        return self.seed % 4 in (1, 2) and self.seconds >= LONG_RUN_SECONDS
+
     def must_exercise_all(self) -> bool:
         has_all_faults = set(self.faults) == set(Fault) and 0 < self.single_share < 1
         return has_all_faults and self.seconds >= LONG_RUN_SECONDS

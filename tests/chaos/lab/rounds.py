@@ -8,6 +8,7 @@ import random
 from signal import SIGKILL
 
 from history.entries import Fault, RoundBegan, RunBegan
+from lab.ageing import age
 from lab.checkpoint import WARM_UP, checkpoint, repair, warm_up
 from lab.cluster import Cluster, fork
 from lab.faults import RECIPES, Context
@@ -48,6 +49,8 @@ async def _run_with_clients(options: Options) -> None:
 async def _play(cluster: Cluster, options: Options, rng: random.Random) -> None:
     await asyncio.wait_for(cluster.start(), ROUND_TIMEOUT)
     await asyncio.wait_for(warm_up(cluster), ROUND_TIMEOUT)
+    if options.is_old_cluster():
+        await asyncio.wait_for(age(cluster, options), ROUND_TIMEOUT)
     await asyncio.wait_for(_play_faultless_round(cluster), ROUND_TIMEOUT)
     # Inject each fault on its own once before repeating any single-fault round.
     untried = sorted({fault for fault in options.faults if RECIPES[fault].single_weight}, key=str)

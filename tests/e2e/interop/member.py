@@ -32,6 +32,7 @@ from dataclasses import dataclass, field, replace
 # The datagram kinds, followed by the section types (`S_*`).
 HELLO, HELLO_ACK, PROOF, WELCOME, REFUSED, SWIM, ECHO, ECHO_REPLY, LEAVING, LEAVING_ACK, INTRODUCE = range(1, 12)
 TRANSFER, PROBE, PROBE_ACK, RELAY, UPDATES = range(15, 20)
+REDIAL, REDIAL_ACK = 21, 22
 SYNC = 0x40
 S_SENDER, S_BODY, S_DIGEST, S_PADDING = range(1, 5)
 # Variants of a Sync body.
@@ -188,7 +189,7 @@ class Reader:
             if reason > RESTARTED:
                 raise ValueError("bad reason")
         if member.status == LEFT:
-            member.last = self.number(62)
+            member.last, member.last_record = self.number(62), self.number(62)
         return member
 
     def count(self):
@@ -336,8 +337,11 @@ READ = {
     UPDATES: lambda r: [r.update() for _ in range(r.count())],
     # token, destination address, incarnation to refute
     ECHO: lambda r: (r.number(64), r.option(r.address), r.option(lambda: r.number(16))),
-    LEAVING: lambda r: r.number(62),
-    LEAVING_ACK: lambda r: None,
+    # last message, last record version, a member that does not answer
+    LEAVING: lambda r: (r.number(62), r.number(62), r.option(r.hash)),
+    LEAVING_ACK: lambda r: r.byte() == 2 and (r.number(62), r.number(62)),
+    # nonce, time
+    REDIAL: lambda r: (r.number(64), r.take(8)),
     INTRODUCE: lambda r: (r.name(), r.endpoints()),
     TRANSFER: lambda r: r.many(r.item),
     SYNC: Reader.sync,
@@ -357,9 +361,9 @@ def read_sections(kind, data):
             found[section_type] = read[section_type](payload)
             if payload.rest():
                 raise ValueError(f"section {section_type} is too long")
-    if S_SENDER not in found or (kind in READ and S_BODY not in found):
+    if (kind != REDIAL and S_SENDER not in found) or (kind in READ and S_BODY not in found):
         raise ValueError("a section is missing")
-    return found[S_SENDER], found.get(S_BODY), found.get(S_DIGEST)
+    return found.get(S_SENDER), found.get(S_BODY), found.get(S_DIGEST)
 
 
 def derive_key(cookie, cluster):
@@ -438,6 +442,7 @@ class Member:
     status: int = ALIVE
     since: float = 0.0  # local time of the last status update
     last: int = 0       # the number of its last message, if it has left
+    last_record: int = 0
     published: Published = field(default_factory=Published, repr=False)
 
     def __post_init__(self):
@@ -478,7 +483,7 @@ class Member:
         update = (text(self.name) + endpoints(self.endpoints) + u64(self.session) + varint(self.incarnation)
                   + varint(self.flags | bool(self.published.version)) + bytes([self.status]))
         if self.status == LEFT:
-            return update + varint(self.last) + bytes(2)
+            return update + varint(self.last) + varint(self.last_record) + bytes(2)
         return update + varint(self.published.version) + varint(self.published.checkpoint)
 
 
@@ -787,7 +792,7 @@ class Node:
         self.sent += 1
         sender = text(self.me.name) + endpoints(self.me.endpoints) + varint(self.me.incarnation) + bytes([self.me.flags])
         data = (ENVELOPE.pack(1, kind, self.key_id, self.me.session, session, self.sent)
-                + section(S_SENDER, sender) + section(S_BODY, body))
+                + (b"" if kind == REDIAL_ACK else section(S_SENDER, sender)) + section(S_BODY, body))
         if kind in (HELLO, PROOF):
             data += section(S_PADDING, bytes(max(0, PADDED - TAG - 3 - len(data))))
         try:
@@ -930,11 +935,14 @@ class Node:
         tag = data[-TAG:]
         if key_id != self.key_id or not hmac.compare_digest(tag, hmac.digest(self.key, data[:-TAG], "sha256")[:TAG]):
             return self.log("rejected: key or tag")
-        if receiver != (0 if kind == HELLO else self.me.session) or session == self.me.session:
+        if receiver != (0 if kind in (HELLO, REDIAL) else self.me.session) or session == self.me.session:
             return self.log("rejected: not for us", kind)
         if kind > REFUSED and version != 1:
             return self.log("rejected: version")
-        (name, where, incarnation, flags), body, digest = read_sections(kind, data[ENVELOPE.size:-TAG])
+        sender, body, digest = read_sections(kind, data[ENVELOPE.size:-TAG])
+        if kind == REDIAL:
+            return self.send(REDIAL_ACK, varint(body[0]), session, source)
+        name, where, incarnation, flags = sender
         peer = Member(name, where if any(where) else (source, None), session, incarnation, flags)
 
         if kind == HELLO:
@@ -989,8 +997,8 @@ class Node:
                 self.refute(suspected)
             self.send(ECHO_REPLY, varint(token), peer.session, source)
         elif kind == LEAVING:
-            self.apply(replace(peer, status=LEFT, last=body), peer)
-            self.send(LEAVING_ACK, b"", peer.session, source)
+            self.apply(replace(peer, status=LEFT, last=body[0], last_record=body[1]), peer)
+            self.send(LEAVING_ACK, varint(0), peer.session, source)
         elif kind == LEAVING_ACK:
             self.acknowledged.add(peer.name)
         elif kind == INTRODUCE:
@@ -1241,7 +1249,8 @@ class Node:
                 again = time.monotonic() + 0.15
                 for member in others:
                     if member.name not in self.acknowledged:
-                        self.send_to(member, LEAVING, varint(self.me.published.last))
+                        last = varint(self.me.published.last) + varint(self.me.published.version)
+                        self.send_to(member, LEAVING, last + option(None))
             self.read(0.02)
 
 

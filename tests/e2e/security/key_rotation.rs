@@ -385,6 +385,21 @@ fn cookie_file_shared_by_two_clusters_is_not_replaced() {
 }
 
 #[test]
+fn members_that_have_been_down_for_long_are_forgotten_together() {
+    let mut rotating = RotatingAgents::start();
+    rotating.agents[1].crash();
+    rotating.agents[2].crash();
+    let first = &rotating.agents[0];
+    until("both agents are down", || first.view().is_empty());
+    assert_eq!(first.run(&["forget", "--down-for", "1h"]).expect_success(), "");
+    let stopped = first.run(&["keys", "rotate", "--timeout", "1s"]);
+    assert!(stopped.stderr.contains("chisme forget --down-for"), "{stopped}");
+    let forgotten = first.run(&["forget", "--down-for", "0s"]).expect_success();
+    assert_eq!(forgotten, "n2@chisme.test\nn3@chisme.test\n");
+    first.run(&["keys", "rotate"]).expect_success();
+}
+
+#[test]
 #[ignore = "slow: waits for real timeouts"]
 fn forgotten_member_does_not_block_a_rotation() {
     let mut rotating = RotatingAgents::start();

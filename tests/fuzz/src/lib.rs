@@ -257,8 +257,8 @@ impl Member {
 
     fn seal(&mut self, from: u8, kind: u8, sections: &[u8]) -> Vec<u8> {
         self.sequence += 1;
-        // Every datagram kind except `Hello` is addressed to the receiver's session.
-        let receiver = if kind == Kind::Hello as u8 {
+        // Every datagram kind except `Hello` and `Redial` is addressed to the receiver's session.
+        let receiver = if kind == Kind::Hello as u8 || kind == Kind::Redial as u8 {
             Session::from_u64(0)
         } else {
             self.node.local().session

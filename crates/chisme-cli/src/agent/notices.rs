@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, SystemTime};
 
 use chisme::status::Rejection;
-use chisme::{Encryption, Event, Snapshot};
+use chisme::{Encryption, Event, NodeState, Snapshot};
 
 use crate::api::events::EventKind;
 use crate::api::formats::rfc3339;
@@ -26,7 +26,7 @@ const MEMBER_LIMIT_TEXT: &str =
 /// Returns operator-facing descriptions of the agent's current problems.
 pub(super) fn problems(report: &StatusReport) -> Vec<String> {
     let mut problems = Vec::new();
-    if report.health.state == chisme::NodeState::CutOff {
+    if report.health.state == NodeState::CutOff {
         problems.push(CUT_OFF_TEXT.to_owned());
     }
     if report.health.is_refused {
@@ -100,8 +100,8 @@ pub(crate) struct NoticeText {
     pub(crate) text: String,
     /// How many occurrences the event reports.
     pub(crate) count: u64,
-    /// Whether the event suggests that a peer has a different cookie or encryption setting.
-    pub(crate) is_mismatch: bool,
+    /// Why datagrams were rejected, if that is what the event reports.
+    pub(crate) rejection: Option<Rejection>,
 }
 
 impl Notices {
@@ -110,7 +110,7 @@ impl Notices {
         let mut notices = Self::default();
         for text in texts {
             let kind = EventKind::Other("not_restored".to_owned());
-            notices.add_text(NoticeText { kind, text, count: 1, is_mismatch: false }, at);
+            notices.add_text(NoticeText { kind, text, count: 1, rejection: None }, at);
         }
         notices
     }
@@ -148,12 +148,17 @@ impl Notices {
     }
 
     /// Returns the notices from the last minute about peers that use a different cookie or
-    /// encryption setting.
-    pub(crate) fn mismatches(&self, now: SystemTime) -> Vec<String> {
+    /// encryption setting. Once this node is ready, an unknown key is the sender's problem.
+    pub(crate) fn mismatches(&self, state: NodeState, now: SystemTime) -> Vec<String> {
         let mut texts = Vec::new();
         for entry in &self.entries {
             let is_recent = now.duration_since(entry.at).is_ok_and(|age| age < MISMATCH_WINDOW);
-            if is_recent && entry.described.is_mismatch {
+            let is_mismatch = match entry.described.rejection {
+                Some(Rejection::UnknownKey) => state == NodeState::Joining,
+                Some(Rejection::BadTag | Rejection::Unencrypted) => true,
+                _ => false,
+            };
+            if is_recent && is_mismatch {
                 texts.push(entry.described.text.clone());
             }
         }
@@ -179,7 +184,7 @@ impl Notices {
 /// membership changes.
 pub(crate) fn describe(event: &Event) -> Option<NoticeText> {
     let mut count = 1;
-    let mut is_mismatch = false;
+    let mut rejection = None;
     let (kind, text) = match event {
         Event::CutOff => (EventKind::CutOff, CUT_OFF_TEXT.to_owned()),
         Event::Reconnected => {
@@ -214,7 +219,7 @@ pub(crate) fn describe(event: &Event) -> Option<NoticeText> {
         Event::Rejected { from, reason, count: rejected } => {
             count = *rejected;
             let is_wrong_key = matches!(reason, Rejection::UnknownKey | Rejection::BadTag);
-            is_mismatch = is_wrong_key || *reason == Rejection::Unencrypted;
+            rejection = Some(*reason);
             let ip = from.ip();
             let text = if is_wrong_key {
                 format!("datagrams from {ip} failed authentication ({reason}): {WRONG_KEY_HINT}")
@@ -231,7 +236,7 @@ pub(crate) fn describe(event: &Event) -> Option<NoticeText> {
         }
         _ => return None,
     };
-    Some(NoticeText { kind, text, count, is_mismatch })
+    Some(NoticeText { kind, text, count, rejection })
 }
 
 #[cfg(test)]
@@ -256,6 +261,16 @@ mod tests {
             list[1].text,
             "datagrams from 10.0.0.7 failed authentication (unknown_key): different cookie or cluster name?"
         );
+    }
+
+    #[test]
+    fn unknown_key_is_a_problem_only_until_the_node_is_ready() {
+        let mut notices = Notices::default();
+        let now = SystemTime::UNIX_EPOCH;
+        notices.add(&rejected(7, Rejection::UnknownKey), now);
+        assert_eq!(notices.mismatches(NodeState::Joining, now).len(), 1);
+        assert!(notices.mismatches(NodeState::First, now).is_empty());
+        assert_eq!(notices.list().len(), 1);
     }
 
     #[test]

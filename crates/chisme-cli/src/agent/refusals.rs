@@ -123,7 +123,7 @@ impl Refusals {
             tracing::warn!("{text}");
         }
         let kind = EventKind::Other("request_refused".to_owned());
-        let notice = NoticeText { kind, text, count: 1, is_mismatch: false };
+        let notice = NoticeText { kind, text, count: 1, rejection: None };
         history.notices.add_text(notice, SystemTime::now());
     }
 

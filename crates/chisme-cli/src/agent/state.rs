@@ -204,7 +204,7 @@ impl AgentState {
             report.problems.extend(file.read().await.problems);
         }
         let notices = self.notices.lock();
-        report.problems.extend(notices.mismatches(SystemTime::now()));
+        report.problems.extend(notices.mismatches(report.health.state, SystemTime::now()));
         report.notices = notices.list();
         report.notices.extend(self.refusals.notices());
         report.notices.sort_by(|one, other| one.at.cmp(&other.at));

@@ -38,6 +38,8 @@ pub(crate) enum Action {
     /// Dial addresses to compare membership views. If `member` is set, the dials count toward the
     /// rate limit on unsolicited datagrams to that member.
     Dial { addrs: Vec<SocketAddr>, member: Option<Id> },
+    /// Check with one small datagram whether a node is at an address, and dial it if so.
+    Redial(SocketAddr),
     /// Add, change or remove a candidacy in this node's record.
     Announce(Subject, Option<Participant>),
     /// Stop waiting for the member list because this node knows every member that a peer knows.

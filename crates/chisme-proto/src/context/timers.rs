@@ -29,9 +29,9 @@ pub(crate) enum Timer {
     Verifier,
     /// Resolve the seeds.
     Seeds,
-    /// Dial a random missing member.
+    /// Redial a member that has just gone missing.
     Reconnect,
-    /// Dial the next missing member on the ring.
+    /// Redial the next missing member in turn.
     ReconnectSweep,
     /// Start an anti-entropy round with a random member.
     AntiEntropy,
@@ -43,6 +43,10 @@ pub(crate) enum Timer {
     AwaitedRecords,
     /// Drop the expired records of departed members.
     Retention,
+    /// Stop waiting for the last records of members that have left.
+    LastRecords,
+    /// Remove the tombstones that are too old or too many.
+    Tombstones,
     /// Stop waiting for the member list while joining.
     MemberList,
     /// Request missing records and messages.
@@ -88,11 +92,21 @@ struct SetTimer {
 }
 
 impl Timer {
-    /// Returns whether the timer belongs to the failure detector.
-    pub(crate) const fn is_detector_timer(self) -> bool {
+    /// Returns whether a leaving node ignores the timer. Such a node detects no failures, looks for
+    /// no members, and publishes no further record.
+    pub(crate) const fn ends_with_leave(self) -> bool {
         matches!(
             self,
-            Self::Probe | Self::Relays | Self::Gossip | Self::Verifier | Self::AddressTests
+            Self::Probe
+                | Self::Relays
+                | Self::Gossip
+                | Self::Verifier
+                | Self::AddressTests
+                | Self::Lifelines
+                | Self::AntiEntropy
+                | Self::Reconnect
+                | Self::ReconnectSweep
+                | Self::Record
         )
     }
 

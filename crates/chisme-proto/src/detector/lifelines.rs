@@ -8,13 +8,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use crate::context::{Action, Carrier, Context, Lifeline, Timer};
-use crate::membership::{Entry, Peer, StatusChange};
+use crate::membership::{Entry, LIFELINES_PER_NODE, Peer, StatusChange};
 use crate::types::Id;
 use crate::wire::Body;
 use crate::{Config, Instant, LifelineId, Output, Usage, Warning};
-
-/// The maximum number of outgoing lifelines.
-const MAX_LIFELINES: usize = 3;
 
 /// How long to wait before choosing new lifeline targets, so that a burst of membership changes
 /// causes only one rebalance.
@@ -89,7 +86,7 @@ impl Watched {
 
 impl Lifelines {
     pub(crate) fn usage(&self) -> Usage {
-        Usage::new("lifelines", self.watched.len(), MAX_LIFELINES)
+        Usage::new("lifelines", self.watched.len(), LIFELINES_PER_NODE)
     }
 
     pub(crate) fn warnings(&self, config: &Config, now: Instant) -> Vec<Warning> {
@@ -196,7 +193,7 @@ impl Lifelines {
     /// do not accept lifelines. Closes the lifelines to former targets.
     fn choose(&mut self, cx: &mut Context<'_>) {
         let mut old = std::mem::take(&mut self.watched);
-        for entry in cx.members.up_after(cx.local.hash).take(MAX_LIFELINES) {
+        for entry in cx.members.up_after(cx.local.hash).take(LIFELINES_PER_NODE) {
             if !entry.accepts_lifelines() {
                 continue;
             }

@@ -143,7 +143,9 @@ impl Broadcast {
         }
         let receivers = self.start_forwarding(cx);
         let mut updates = self.pending.take(cx);
-        if std::mem::take(&mut self.has_own_update) && cx.local.endpoints.are_usable() {
+        // A leaving node always says so, or a neighbour could take it for a member that stays.
+        let has_own_update = std::mem::take(&mut self.has_own_update) || cx.local.leaving.is_some();
+        if has_own_update && cx.local.endpoints.are_usable() {
             updates.insert(0, cx.local.update(cx.now));
         }
         for list in pack(&updates, cx.local.room()).take(SEND_BUDGET.burst as usize) {

@@ -178,6 +178,11 @@ impl Transfer {
     ) {
         let mut fetch = self.end(&id).unwrap_or_else(|| Fetch::new(source, cx.now));
         fetch.note_spread(spread);
+        if !cx.members.in_session(id.origin.hash, id.origin.session).is_some_and(Entry::is_up) {
+            // The publisher has departed, and the earlier source may have gone with it.
+            fetch.source = source;
+            fetch.tries = 0;
+        }
         self.keep(id, fetch, cx);
     }
 
@@ -188,11 +193,12 @@ impl Transfer {
 
     /// Defers a request until this node has finished fetching the record itself.
     ///
-    /// News of a join spreads faster than the new member's record, so requests often arrive early.
+    /// A join or a leave spreads faster than the member's record, so requests often arrive early.
     /// Dropping them would add a retry delay at every hop.
     pub(crate) fn answer_later(&mut self, request: Request, member: Id) {
-        let mut fetches = self.fetches.range_mut(versions_of(request.id.origin));
-        let Some((_, fetch)) = fetches.next() else { return };
+        let whole = self.fetches.range(versions_of(request.id.origin)).next();
+        let id = whole.map_or(request.id, |(id, _)| *id);
+        let Some(fetch) = self.fetches.get_mut(&id) else { return };
         fetch.waiting.retain(|waiting| waiting.member != member);
         if fetch.waiting.len() < MAX_WAITING {
             fetch.waiting.push(Waiting { member, request });
@@ -284,7 +290,7 @@ impl Transfer {
                 Holder::Random => None,
             };
             let holder = match holder {
-                Some(holder) if holder.is_up() => Some(holder),
+                Some(holder) if holder.may_be_running(cx.now) => Some(holder),
                 _ => *random.get_or_insert_with(|| cx.members.random_preferring_path(cx.rng)),
             };
             fetch.tries += 1;

@@ -168,9 +168,9 @@ pub enum Output {
         /// The new grant, or `None` if the candidacy has no majority.
         grant: Option<Grant>,
     },
-    /// The node has dropped the records of some departed members. There is no corresponding
-    /// [`Event`].
-    RecordsDropped,
+    /// The node has forgotten a departed member, or has dropped or received its record. There is no
+    /// corresponding [`Event`].
+    DepartedChanged,
     /// The node has stopped. It sends nothing more and ignores all inputs.
     Stopped(StopReason),
 }

@@ -1,158 +1,241 @@
-//! Reconnects to members that are down, which heals partitions.
+//! Redials missing members, which heals partitions.
 //!
-//! If a member answers the handshake, the verifier probes it, and the member refutes its down
-//! status with a higher incarnation. This merges the two sides of a partition. Random dials become
-//! less frequent the longer a member is missing.
+//! A redial is one small datagram. If a node answers, the handshake follows, the verifier probes
+//! the member, and the member refutes its down status. This merges the two sides of a partition.
 //!
-//! As in the probe schedule, random choice makes the usual case fast, and a [`Sweep`] in ring order
-//! bounds the worst case.
+//! Two timers spend a fixed budget, however many members are missing. Random redials of members
+//! that have just gone missing make the usual case fast, and a sweep bounds the worst case.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use rand::RngExt;
-use rand::seq::IndexedRandom;
+use rand::seq::{IndexedRandom, SliceRandom};
 
-use crate::context::{Action, Context, Timer};
+use crate::context::{Action, Carrier, Context, Timer};
 use crate::membership::{Entry, Peer, RESTART_WINDOW, StatusChange};
-use crate::types::{Id, NameHash};
-use crate::wire::{Body, Introduction};
-use crate::{Endpoints, Instant, MemberState};
+use crate::types::Id;
+use crate::wire::{Body, Introduction, Nonce, Redial};
+use crate::{Endpoints, Instant, MemberState, NodeState, Session, Usage};
 
-/// The lower bound on the interval between random reconnect attempts.
-const MIN_RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
-const MAX_RECONNECT_INTERVAL: Duration = Duration::from_secs(20);
+/// The interval between random redials, and the shortest interval of the sweep. The sweep then adds
+/// at most 40 % to a node's idle traffic.
+const REDIAL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The divisor for the reconnect backoff: the interval between attempts is the duration of the
-/// member's absence divided by this value. Without the backoff, one dead member in a five-node
-/// cluster increases idle traffic sevenfold.
-const ABSENCE_PER_INTERVAL: u32 = 100;
+/// How long a down member gets random redials. This covers a partition of a minute.
+const RECENT_FAILURE: Duration = Duration::from_secs(70);
 
-/// The expected number of random reconnect attempts per interval, across the whole cluster.
-const DIALS_PER_CLUSTER: u32 = 3;
+/// The expected number of nodes in the cluster that send a random redial in each interval.
+const REDIALS_PER_CLUSTER: u32 = 3;
 
-/// The period within which the cluster dials every down member. Any of them may be the only
-/// survivor on the other side of a partition, and the two sides must merge within 60 s of the
-/// network recovering.
-const SWEEP_PERIOD: Duration = Duration::from_secs(45);
+/// The shortest duration of a sweep.
+const MIN_SWEEP_TIME: Duration = Duration::from_secs(10);
 
-/// Dials this node's share of the down members, round-robin.
-///
-/// With random dials alone, the partition in the `heal-among-the-dead` scenario takes 297 s to
-/// heal, or 1,109 s with only two survivors.
+/// The number of members in every sweep: those that went missing last. Such a sweep leaves time to
+/// merge within 60 s.
+const LATEST_PER_SWEEP: usize = 52;
+
+/// The number of further members in a sweep, taken in turn. The whole sweep ends within the 90 s
+/// for which a restarted node waits for its former peers.
+const OLDER_PER_SWEEP: usize = 30;
+
+/// The least number of alternative addresses in a sweep. Half are those of the latest members.
+const MIN_ALTERNATIVES: usize = 4;
+
+/// How much larger the sweep's budget is for a node that reaches no member. Such a node sends no
+/// probes, and has no peer to share the work with.
+const BUDGET_FACTOR_ALONE: u32 = 5;
+
+/// The number of redials whose answers are still accepted.
+const MAX_PENDING: usize = 64;
+
 #[derive(Debug, Default)]
-pub(crate) struct Sweep {
-    /// The member that was dialled last.
-    last: Option<NameHash>,
+pub(crate) struct Reconnect {
+    /// The rest of the current sweep.
+    sweep: VecDeque<Target>,
+    sweep_len: u32,
+    /// The budget factor that the sweep was planned for.
+    sweep_budget: u32,
+    /// How many of the older members have had their turn.
+    older_swept: usize,
+    /// The latest redials, oldest first.
+    pending: VecDeque<(Nonce, SocketAddr)>,
 }
 
-impl Sweep {
-    /// Dials the next member, pacing the timer so that a full pass takes [`SWEEP_PERIOD`].
-    pub(crate) fn due(&mut self, cx: &mut Context<'_>) {
-        let share = own_share(cx);
-        let after_last = share.iter().find(|entry| Some(entry.hash()) > self.last);
+/// One way to reach a missing member.
+#[derive(Clone, Copy, Debug)]
+struct Target {
+    member: Id,
+    addr: SocketAddr,
+    by: Carrier,
+}
+
+impl Reconnect {
+    pub(crate) fn usage(&self) -> Usage {
+        Usage::new("redials", self.pending.len(), MAX_PENDING)
+    }
+
+    /// Redials a random member that has just gone missing, with a probability that falls as the
+    /// cluster grows.
+    pub(crate) fn redial_recent(&mut self, cx: &mut Context<'_>) {
+        let recent: Vec<&Entry> = cx.members.gone().filter(|one| is_recent(one, cx.now)).collect();
         // With nothing to dial, leave the timer unset until `on_change` restarts it.
-        let Some(next) = after_last.or(share.first()) else { return };
-        self.last = Some(next.hash());
-        dial(next, cx);
-        let count = u32::try_from(share.len()).unwrap_or(u32::MAX);
-        cx.timers.set(Timer::ReconnectSweep, cx.now + SWEEP_PERIOD / count);
+        let Some(member) = recent.choose(cx.rng) else { return };
+        schedule_random_redial(cx);
+        let nodes = u32::try_from(cx.members.up() + 1).unwrap_or(u32::MAX);
+        if cx.rng.random_range(0..nodes) >= REDIALS_PER_CLUSTER {
+            return;
+        }
+        let targets = targets_of(member, cx);
+        let Some((usual, alternatives)) = targets.split_first() else { return };
+        self.redial(usual.addr, usual.by, cx);
+        if let Some(alternative) = alternatives.choose(cx.rng) {
+            self.redial(alternative.addr, alternative.by, cx);
+        }
+    }
+
+    /// Redials the next member of the sweep. With random redials alone, the partition in the
+    /// `heal-among-the-dead` scenario takes up to 1,109 s to heal.
+    ///
+    /// `vacant_seeds` returns the seed addresses at which a member has left and no member is up.
+    pub(crate) fn sweep(
+        &mut self,
+        vacant_seeds: impl Fn(&Context<'_>) -> BTreeSet<SocketAddr>,
+        cx: &mut Context<'_>,
+    ) {
+        self.sweep.retain(|target| cx.members.get(&target.member).is_some_and(|one| !one.is_up()));
+        if self.sweep.is_empty() || self.sweep_budget != budget_factor(cx) {
+            self.plan_sweep(&vacant_seeds(cx), cx);
+        }
+        let Some(next) = self.sweep.pop_front() else { return };
+        self.redial(next.addr, next.by, cx);
+        let interval = (MIN_SWEEP_TIME / self.sweep_len).max(REDIAL_INTERVAL / self.sweep_budget);
+        cx.timers.set(Timer::ReconnectSweep, cx.now + interval);
+    }
+
+    /// Plans to redial the latest missing members, some older ones, and as many alternative
+    /// addresses as leave the sweep short.
+    fn plan_sweep(&mut self, vacant_seeds: &BTreeSet<SocketAddr>, cx: &mut Context<'_>) {
+        self.sweep.clear();
+        self.sweep_budget = budget_factor(cx);
+        let latest = LATEST_PER_SWEEP * self.sweep_budget as usize;
+        let mut members = own_share(vacant_seeds, cx);
+        members.sort_by_key(|entry| (entry.status.is_forgotten, Reverse(entry.since)));
+        if members.len() > latest + OLDER_PER_SWEEP {
+            let older = &mut members[latest..];
+            older.rotate_left(self.older_swept % older.len());
+            self.older_swept += OLDER_PER_SWEEP;
+            members.truncate(latest + OLDER_PER_SWEEP);
+        }
+        let mut alternatives = Vec::new();
+        for member in members {
+            let mut targets = targets_of(member, cx).into_iter();
+            self.sweep.extend(targets.next());
+            alternatives.extend(targets);
+        }
+        if let Some(others) = alternatives.get_mut(MIN_ALTERNATIVES / 2..) {
+            others.shuffle(cx.rng);
+        }
+        alternatives
+            .truncate(LATEST_PER_SWEEP.saturating_sub(self.sweep.len()).max(MIN_ALTERNATIVES));
+        self.sweep.extend(alternatives);
+        self.sweep_len = u32::try_from(self.sweep.len()).unwrap_or(u32::MAX);
+    }
+
+    pub(crate) fn redial(&mut self, to: SocketAddr, by: Carrier, cx: &mut Context<'_>) {
+        let nonce = Nonce(cx.rng.random());
+        if self.pending.len() == MAX_PENDING {
+            self.pending.pop_front();
+        }
+        self.pending.push_back((nonce, to));
+        cx.counters.heal_attempts += 1;
+        let sent_at = cx.local.clock.unix_millis(cx.now).to_be_bytes();
+        let body = Body::Redial(Redial { nonce, sent_at });
+        cx.act(Action::Send { to, session: Session::NONE, body, by });
+    }
+
+    /// Starts the handshake with an address that has answered a redial, unless the answer is from a
+    /// member that is up.
+    pub(crate) fn handle_ack(&mut self, from: Session, nonce: Nonce, cx: &mut Context<'_>) {
+        let Some(index) = self.pending.iter().position(|(sent, _)| *sent == nonce) else { return };
+        let Some((_, addr)) = self.pending.remove(index) else { return };
+        if !cx.members.iter().any(|member| member.is_up() && member.id().session == from) {
+            cx.act(Action::Dial { addrs: vec![addr], member: None });
+        }
     }
 }
 
-/// Returns the down members that this node is responsible for dialling, sorted by name hash.
+/// Schedules redials after a membership change.
+pub(crate) fn on_change(change: &StatusChange, cx: &mut Context<'_>) {
+    if cx.members.tombstones() > 0 {
+        // This node's share of the missing members may have grown.
+        cx.timers.set_earlier(Timer::ReconnectSweep, cx.now + MIN_SWEEP_TIME);
+    }
+    if !change.status.is_up() && cx.timers.at(Timer::Reconnect).is_none() {
+        schedule_random_redial(cx);
+    }
+}
+
+fn schedule_random_redial(cx: &mut Context<'_>) {
+    let at = cx.now + cx.jittered(REDIAL_INTERVAL);
+    cx.timers.set(Timer::Reconnect, at);
+}
+
+fn is_recent(missing: &Entry, now: Instant) -> bool {
+    if missing.state() == MemberState::Down {
+        return now - missing.since < RECENT_FAILURE;
+    }
+    missing.was_listed() && missing.has_left_within(RESTART_WINDOW, now)
+}
+
+fn budget_factor(cx: &Context<'_>) -> u32 {
+    let is_alone = cx.members.up() == 0 || cx.local.state == NodeState::CutOff;
+    if is_alone { BUDGET_FACTOR_ALONE } else { 1 }
+}
+
+/// Returns the missing members that this node is responsible for.
 ///
 /// Each down member is assigned to the nearest ring predecessor that saw it go down. Members that
-/// joined later are skipped because they have never heard of it.
-fn own_share<'a>(cx: &Context<'a>) -> Vec<&'a Entry> {
+/// joined later are skipped because they have never heard of it. The reason of the failure does not
+/// matter, because a firewall that rejects packets makes a partition look like an exit.
+fn own_share<'a>(vacant_seeds: &BTreeSet<SocketAddr>, cx: &Context<'a>) -> Vec<&'a Entry> {
     let mut share = Vec::new();
     // Track the earliest time at which any live member between this node and `entry` came up. If
     // `entry` went down before then, none of those members saw it fail, so this node must dial it.
     let mut witnessed_since = cx.now;
     for entry in cx.members.after(cx.local.hash) {
-        if entry.is_up() {
-            witnessed_since = witnessed_since.min(entry.since);
-        } else if entry.state() == MemberState::Down && entry.since <= witnessed_since {
+        let is_own = match entry.state() {
+            MemberState::Alive | MemberState::Suspect => {
+                witnessed_since = witnessed_since.min(entry.since);
+                false
+            }
+            MemberState::Down => entry.since <= witnessed_since,
+            // A seed may restart without knowing any peers. Without these redials, the cluster
+            // takes 21 to 35 s to find it again.
+            MemberState::Left => vacant_seeds.iter().any(|addr| entry.is_at(*addr)),
+        };
+        if is_own {
             share.push(entry);
         }
     }
-    share.sort_unstable_by_key(|entry| entry.hash());
     share
 }
 
-/// Schedules reconnect attempts after a membership change.
-pub(crate) fn on_change(change: &StatusChange, cx: &mut Context<'_>) {
-    if change.changes_who_is_up && cx.members.tombstones() > 0 {
-        // Bring the sweep forward because this node's share of down members may have grown.
-        cx.timers.set_earlier(Timer::ReconnectSweep, cx.now + SWEEP_PERIOD / 4);
-    }
-    if change.status.is_up() {
-        return;
-    }
-    let is_soon =
-        cx.timers.at(Timer::Reconnect).is_some_and(|at| at <= cx.now + 2 * MIN_RECONNECT_INTERVAL);
-    if !is_soon {
-        set_timer(MIN_RECONNECT_INTERVAL, cx);
-    }
-}
-
-/// Dials a random missing member, with a probability that falls as the cluster grows.
-///
-/// `vacant_seeds` are the seed addresses at which a member has left and no other member is up.
-pub(crate) fn due(vacant_seeds: &BTreeSet<SocketAddr>, cx: &mut Context<'_>) {
-    let now = cx.now;
-    let members = cx.members;
-    let missing: Vec<&Entry> =
-        members.gone().filter(|entry| should_reconnect(entry, vacant_seeds, now)).collect();
-    let Some(shortest) = missing.iter().map(|entry| interval_for(entry, now)).min() else {
-        // There is nothing to dial. `on_change` reschedules the timer when a member goes missing.
-        if cx.members.tombstones() > 0 {
-            // The same timer expires old tombstones, so keep it running.
-            cx.timers.set(Timer::Reconnect, cx.now + cx.config.forget_after);
+/// Returns the ways to reach a member, the usual one first.
+fn targets_of(missing: &Entry, cx: &Context<'_>) -> Vec<Target> {
+    let mut targets = Vec::new();
+    for addr in cx.dial_addresses(missing) {
+        if cx.allows(addr) && !cx.local.endpoints.contains(addr) {
+            targets.push(Target { member: missing.id(), addr, by: Carrier::Datagram });
         }
-        return;
-    };
-    set_timer(shortest, cx);
-    let nodes = u32::try_from(cx.members.up() + 1).unwrap_or(u32::MAX);
-    if cx.rng.random_range(0..nodes) >= DIALS_PER_CLUSTER {
-        return;
     }
-    // Favour recent failures so that long-dead members do not delay healing a new partition.
-    let chosen = missing.choose_weighted(cx.rng, |entry| {
-        MAX_RECONNECT_INTERVAL.as_millis() / interval_for(entry, now).as_millis()
-    });
-    if let Ok(entry) = chosen {
-        dial(entry, cx);
+    // A NAT or load balancer may have pinned the usual source port to a dead backend.
+    if let Some(&usual) = targets.first() {
+        targets.push(Target { by: Carrier::NewSocket, ..usual });
     }
-}
-
-fn dial(missing: &Entry, cx: &mut Context<'_>) {
-    cx.counters.heal_attempts += 1;
-    cx.act(Action::Dial { addrs: cx.dial_addresses(missing), member: None });
-}
-
-fn should_reconnect(entry: &Entry, vacant_seeds: &BTreeSet<SocketAddr>, now: Instant) -> bool {
-    match entry.state() {
-        MemberState::Down => true,
-        MemberState::Left if now - entry.since < RESTART_WINDOW => true,
-        // Keep dialling a seed that has left, because it may restart without knowing any peers.
-        // Without these dials, the cluster takes 21 to 35 s to find it again.
-        MemberState::Left => {
-            entry.endpoints().all().chain(entry.path()).any(|addr| vacant_seeds.contains(&addr))
-        }
-        MemberState::Alive | MemberState::Suspect => false,
-    }
-}
-
-fn interval_for(missing: &Entry, now: Instant) -> Duration {
-    let interval = (now - missing.since) / ABSENCE_PER_INTERVAL;
-    interval.clamp(MIN_RECONNECT_INTERVAL, MAX_RECONNECT_INTERVAL)
-}
-
-fn set_timer(interval: Duration, cx: &mut Context<'_>) {
-    let at = cx.now + cx.jittered(interval);
-    cx.timers.set(Timer::Reconnect, at);
+    targets
 }
 
 /// Sends this node's working address for `target` to the member `to`, which cannot reach `target`.

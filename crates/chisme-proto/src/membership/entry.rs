@@ -163,6 +163,11 @@ impl Entry {
         self.record.is_none() && self.record_state == RecordState::Known
     }
 
+    /// Returns whether this node has ever listed a member of this name.
+    pub(crate) const fn was_listed(&self) -> bool {
+        self.shown.is_some()
+    }
+
     pub(crate) fn is_record_awaited(&self) -> bool {
         self.record_state == RecordState::Awaited
     }

@@ -10,7 +10,7 @@ use crate::types::{
     is_usable,
 };
 use crate::wire::envelope::{MAX_BODY, MAX_DATAGRAM};
-use crate::wire::{Origin, SECTION_HEADER_LEN, Sender, Update};
+use crate::wire::{LastPublished, Origin, SECTION_HEADER_LEN, Sender, Update};
 use crate::{Config, Endpoints, Identity, Instant, MemberState, NodeName, NodeState, Session};
 
 /// The progress of a joining node's initial sync.
@@ -44,6 +44,8 @@ pub(crate) struct LocalMember {
     pub(crate) started: Instant,
     /// This node's latest published record version and message checkpoint.
     pub(crate) progress: Progress,
+    /// What this node last published, once it is leaving.
+    pub(crate) leaving: Option<LastPublished>,
     accepts_lifelines: bool,
     pub(crate) max_freeze: MaxFreeze,
     /// The node's internal state. Users keep seeing `Joining` until `sync` has also finished.
@@ -71,6 +73,7 @@ impl LocalMember {
             address_table: AddressTable::default(),
             started: now,
             progress: Progress::default(),
+            leaving: None,
             state: NodeState::Joining,
             state_since: now,
             accepts_lifelines: config.lifelines && config.accepts_lifelines,
@@ -82,10 +85,12 @@ impl LocalMember {
         }
     }
 
-    /// Returns an update that announces this node as alive.
+    /// Returns an update that announces this node as alive, or as left once it is leaving.
     pub(crate) fn update(&self, now: Instant) -> Update {
-        let alive = Status::new(MemberState::Alive, self.incarnation);
-        Update::new(self.name.clone(), self.session, self.endpoints, alive)
+        let state = if self.leaving.is_some() { MemberState::Left } else { MemberState::Alive };
+        let status = Status::new(state, self.incarnation);
+        Update::new(self.name.clone(), self.session, self.endpoints, status)
+            .with_last_published(self.leaving.unwrap_or_default())
             .with_flags(self.flags(now))
     }
 

@@ -9,6 +9,7 @@
 //! - `view`, `events`: member views and membership events for the application.
 //! - `records`, `awaited`: record storage, and members whose records have not arrived yet.
 //! - `tombstones`: members that are down or have left.
+//! - `leaves`: the last records of members that have left.
 //! - `neighbours`: the gossip overlay.
 //! - `churn`: detection of mass joins and leaves.
 //! - `local_member`, `local_health`: this node's identity, health and wall clock.
@@ -23,6 +24,7 @@ mod churn;
 mod entry;
 mod events;
 mod hash_order;
+mod leaves;
 mod local_health;
 mod local_member;
 mod neighbours;
@@ -38,8 +40,10 @@ pub(crate) use address_table::AddressTable;
 pub(crate) use awaited::RECORD_TIMEOUT;
 pub(crate) use churn::Churn;
 pub(crate) use entry::Entry;
+pub(crate) use leaves::LEAVE_TIMEOUT;
 pub(crate) use local_health::RunTime;
 pub(crate) use local_member::{LocalMember, SyncState};
+pub(crate) use neighbours::LIFELINES_PER_NODE;
 pub(crate) use peer::Peer;
 pub(crate) use table::{Details, Members, StatusChange};
-pub(crate) use tombstones::RESTART_WINDOW;
+pub(crate) use tombstones::{MIN_TOMBSTONE_AGE, RESTART_WINDOW};

@@ -3,6 +3,9 @@
 use super::Members;
 use crate::types::{Id, NameHash};
 
+/// The number of ring successors to which a node keeps a lifeline.
+pub(crate) const LIFELINES_PER_NODE: usize = 3;
+
 /// A node forwards broadcasts to every up member if no more than this many other members are up.
 const FULL_MESH_THRESHOLD: usize = 7;
 /// `MIN_NEIGHBOURS` and `MAX_NEIGHBOURS` bound the broadcast fanout. The average fanout is six. The

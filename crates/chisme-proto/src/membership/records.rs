@@ -60,7 +60,11 @@ impl Members {
                 if published.is_some() { RecordState::Known } else { RecordState::Unknown };
             entry.record = published;
         });
-        self.publish(id.index, old_view)
+        let mut events = self.publish(id.index, old_view);
+        if self.get(id).is_some_and(|entry| self.missing_last_record(entry).is_none()) {
+            events.extend(self.show_leave(*id));
+        }
+        events
     }
 
     /// Returns whether users still see a member as down because its record has not arrived yet.

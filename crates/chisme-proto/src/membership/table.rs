@@ -15,8 +15,8 @@ use super::entry::RecordState;
 use super::hash_order::{List, Order, Position, grow};
 use super::{Churn, Entry};
 use crate::types::{BucketSet, Digests, Flags, Id, Index, NameHash, Progress, ShortId, Status};
-use crate::wire::Update;
-use crate::{DownCause, Endpoints, Event, Instant, MemberState, NodeName, Session};
+use crate::wire::{LastPublished, Update};
+use crate::{DownCause, Endpoints, Event, Instant, MemberState, MemberView, NodeName, Session};
 
 /// The maximum number of random members to draw when looking for one with a validated path.
 const MAX_PATH_DRAWS: usize = 4;
@@ -32,8 +32,8 @@ pub(crate) struct Details {
     pub(crate) endpoints: Option<Endpoints>,
     /// The cause of the failure, if the new status is Down.
     pub(crate) cause: Option<DownCause>,
-    /// The sequence number of the member's last message, if it has left.
-    pub(crate) last_number: Option<u64>,
+    /// What the member last published, if it has left.
+    pub(crate) last: Option<LastPublished>,
     /// The member's flags. Applied only if the process is new or was not up.
     pub(crate) flags: Option<Flags>,
     /// The member that relayed the status. It is likely to have the record of the member that the
@@ -86,6 +86,10 @@ pub(crate) struct Members {
     /// The message checkpoint of each member that has published messages. Stored here to keep
     /// `Entry` small.
     checkpoints: BTreeMap<Index, u64>,
+    /// The last record version of each member that has left.
+    pub(super) last_records: BTreeMap<Index, u64>,
+    /// What users still see of the members whose `Left` event is delayed.
+    pub(super) views_before_leave: BTreeMap<Index, MemberView>,
     /// A counter incremented for each new tombstone, used to order tombstones by age.
     pub(super) tombstone_clock: u64,
     pub(super) awaited: Awaited,
@@ -195,8 +199,11 @@ impl Members {
 
     /// Builds an update that describes a member's current status.
     pub(crate) fn update_about(&self, entry: &Entry, now: Instant) -> Update {
-        let last_number = self.progress(entry).checkpoint;
-        let update = entry.update_with(entry.status, now).with_last_number(last_number);
+        let last = LastPublished {
+            message: self.progress(entry).checkpoint,
+            record: self.last_records.get(&entry.index).copied().unwrap_or(0),
+        };
+        let update = entry.update_with(entry.status, now).with_last_published(last);
         match self.cause(entry) {
             Some(cause) => update.with_cause(cause.clone()),
             None => update,
@@ -318,13 +325,15 @@ impl Members {
         &mut self,
         id: Id,
         status: Status,
-        Details { endpoints, cause, last_number, flags, .. }: Details,
+        Details { endpoints, cause, last, flags, .. }: Details,
         now: Instant,
     ) -> Option<StatusChange> {
-        let entry = self.at(id.index)?;
-        if !entry.accepts(id.session, status) {
+        if !self.at(id.index)?.accepts(id.session, status) {
             return None;
         }
+        // The next process of a name ends the wait for its predecessor's last record.
+        let mut events = self.show_leave(id);
+        let entry = self.at(id.index)?;
         let old_session = entry.session;
         let old_endpoints = entry.endpoints();
         let previous = entry.short_id();
@@ -353,6 +362,7 @@ impl Members {
         self.uncount(id.index);
         if is_new_process {
             self.checkpoints.remove(&id.index);
+            self.last_records.remove(&id.index);
         }
         let changes_who_is_up = old_session != id.session || was_up != status.is_up();
         if changes_who_is_up {
@@ -362,7 +372,7 @@ impl Members {
         // Compute this first, because it depends on `since`, which may be reset below.
         entry.set_established(!is_new_process && entry.is_established(now));
         entry.apply(id, status, endpoints);
-        if changes_who_is_up || is_blank {
+        if changes_who_is_up || is_blank || status.state == MemberState::Left {
             entry.since = now;
         }
         if let Some(flags) = flags
@@ -372,18 +382,20 @@ impl Members {
         }
         let lacks_record = entry.record_state == RecordState::Unknown;
         self.count(id.index);
-        if let Some(number) = last_number {
-            self.raise_checkpoint(&id, number);
+        if let Some(last) = last {
+            self.raise_checkpoint(&id, last.message);
+            self.last_records.insert(id.index, last.record);
+            self.delay_leave(id.index, old_view.as_ref());
         }
         self.peak = self.peak.max(self.up);
         let entry = self.at(id.index)?;
         let status = entry.status;
         let has_moved = entry.endpoints() != old_endpoints;
-        let events = if changes_who_is_up && status.is_up() && lacks_record {
-            self.await_record(id.index, old_view, now)
+        if changes_who_is_up && status.is_up() && lacks_record {
+            events.extend(self.await_record(id.index, old_view, now));
         } else {
-            self.publish(id.index, old_view)
-        };
+            events.extend(self.publish(id.index, old_view));
+        }
         Some(StatusChange {
             id,
             status,
@@ -459,6 +471,7 @@ impl Members {
         self.tombstones.remove(&index);
         self.causes.remove(&index);
         self.checkpoints.remove(&index);
+        self.last_records.remove(&index);
         self.free.push(index.next());
     }
 

@@ -15,6 +15,9 @@ impl Members {
         if entry.is_record_awaited() {
             return self.awaited.view_before(entry.index);
         }
+        if let Some(view) = self.views_before_leave.get(&entry.index) {
+            return Some(view.clone());
+        }
         let state = entry.shown?;
         let record = match &entry.record {
             Some(known) => Arc::clone(&known.record),
@@ -75,6 +78,9 @@ impl Members {
     /// Makes a member's current state visible to users. Returns the events for the change from
     /// `old_view`.
     pub(super) fn publish(&mut self, index: Index, old_view: Option<MemberView>) -> Vec<Event> {
+        if self.views_before_leave.contains_key(&index) {
+            return Vec::new();
+        }
         let Some(entry) = self.at_mut(index) else { return Vec::new() };
         if entry.is_record_awaited() {
             return Vec::new();

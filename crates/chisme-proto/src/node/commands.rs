@@ -60,19 +60,6 @@ impl Node {
         }
     }
 
-    fn leave(&mut self) {
-        if self.phase == Phase::Running {
-            self.flush_record();
-            self.run(|components, cx| components.leases.stop(cx));
-            self.phase = Phase::Leaving;
-            self.run(|components, cx| {
-                components.pubsub.stop(cx);
-                components.broadcast.forward_items(cx);
-                components.leave.start(components.pubsub.last_number(), cx);
-            });
-        }
-    }
-
     fn edit_record(&mut self, request: RequestId, edit: RecordEdit) {
         let old = self.components.metadata.own();
         let result = self.run(|components, cx| components.metadata.edit(edit, cx));

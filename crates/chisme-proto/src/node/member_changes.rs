@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 
 use super::{Components, Node};
-use crate::context::{Context, Spread};
+use crate::context::{Context, Spread, Timer};
 use crate::join::reconnect;
-use crate::membership::{Details, StatusChange};
+use crate::membership::{Details, MIN_TOMBSTONE_AGE, StatusChange};
 use crate::path::candidates::Socket;
 use crate::types::{Id, Incarnation, Status};
 use crate::wire::Update;
@@ -27,7 +27,7 @@ impl Node {
         let details = Details {
             endpoints: Some(update.endpoints),
             cause: update.cause().cloned(),
-            last_number: update.last_number(),
+            last: update.last_published(),
             flags: Some(update.flags),
             reporter,
         };
@@ -67,7 +67,11 @@ impl Node {
         if change.has_moved || change.changes_who_is_up {
             self.check_new_addresses(id);
         }
-        self.forget_tombstones();
+        if !status.is_up() {
+            self.fetch_last_record(id, reporter);
+            self.timers.set_earlier(Timer::Tombstones, self.now + MIN_TOMBSTONE_AGE);
+            self.limit_tombstones();
+        }
     }
 
     /// Counts a member admitted beyond `max_members` and logs a warning the first time.
@@ -141,6 +145,11 @@ impl Node {
 impl Components {
     /// Notifies the components of a member's status change.
     fn on_change(&mut self, change: &StatusChange, spread: Spread, cx: &mut Context<'_>) {
+        if change.is_new_process
+            && let Some(member) = cx.members.get(&change.id)
+        {
+            self.security.windows.note_member(member.hash(), change.id.session);
+        }
         self.schedule.start(cx);
         self.swim.on_change(change, spread, cx);
         self.verifier.on_change(change, cx);
@@ -167,31 +176,32 @@ impl Components {
 /// Tombstone removal.
 impl Node {
     /// Evicts tombstones until their number is within the limit.
-    pub(super) fn forget_tombstones(&mut self) {
+    fn limit_tombstones(&mut self) {
         while self.members.tombstones() > self.members.max_tombstones() {
             let Some(id) = self.members.tombstone_to_forget() else { return };
             self.remove_tombstone(id);
         }
     }
 
-    /// Removes tombstones older than `forget_after`.
-    pub(super) fn forget_old_tombstones(&mut self) {
-        let mut old = Vec::new();
-        for entry in self.members.gone() {
-            let age = self.now.saturating_since(entry.since);
-            if age >= self.config.forget_after {
-                old.push(entry.id());
-            }
-        }
-        for id in old {
+    /// Removes the tombstones that are too old or too many.
+    pub(super) fn expire_tombstones(&mut self) {
+        let forget_after = self.config.forget_after;
+        for id in self.members.expired_tombstones(forget_after, self.now) {
             self.remove_tombstone(id);
+        }
+        if let Some(next) = self.members.next_expiry(forget_after, self.now) {
+            // Handle members that departed together in one pass.
+            self.timers
+                .set(Timer::Tombstones, next.max(self.now + self.config.detector.probe_period));
         }
     }
 
     fn remove_tombstone(&mut self, id: Id) {
         let Some(entry) = self.members.get(&id) else { return };
         let hash = entry.hash();
+        self.show_leave(id);
         self.members.remove(id.index);
+        self.output(Output::DepartedChanged);
         self.components.verifier.forget(id.index);
         self.components.address_tests.end(id.index);
         self.components.security.windows.forget(hash);

@@ -49,7 +49,7 @@ impl Node {
             let publisher = self.members.in_session(origin.hash, origin.session);
             publisher.and_then(|publisher| publisher.record.as_deref())
         };
-        let Some(current) = current else {
+        let Some(current) = current.filter(|current| current.version >= request.id.number) else {
             self.components.transfer.answer_later(request, from);
             return Vec::new();
         };
@@ -109,6 +109,8 @@ impl Node {
     pub(super) fn add_delta(&mut self, id: ContentId, content: Content, from: Id) {
         self.components.record_history.add_delta(id, content.bytes, self.now);
         self.fetch_record(id.origin, id.number, from, content.spread);
+        self.answer_waiting(content.waiting);
+        self.continue_to_last_record(id.origin, from);
     }
 
     pub(super) fn add_record(&mut self, id: ContentId, content: Content, from: Id) {
@@ -120,6 +122,21 @@ impl Node {
         }
         self.broadcast_items(items);
         self.apply_deltas(id.origin, from, spread);
+        self.answer_waiting(waiting);
+        self.continue_to_last_record(id.origin, from);
+    }
+
+    /// Keeps fetching if the publisher has left, and a later version is still missing.
+    fn continue_to_last_record(&mut self, origin: Origin, from: Id) {
+        if let Some(publisher) = self.members.in_session(origin.hash, origin.session)
+            && publisher.record.is_some()
+        {
+            self.fetch_last_record(publisher.id(), from);
+        }
+    }
+
+    /// Answers the requests that arrived while this node was fetching a record or delta.
+    fn answer_waiting(&mut self, waiting: Vec<Waiting>) {
         for Waiting { member, request } in waiting {
             let items = self.answer_record_request(request, member);
             self.run(|components, cx| components.transfer.send(member, &items, cx));
@@ -172,6 +189,7 @@ impl Node {
         }
         if !entry.is_up() {
             self.timers.set_earlier(Timer::Retention, self.now);
+            self.output(Output::DepartedChanged);
         }
         self.set_record(publisher, Some(published));
         self.components.anti_entropy.note_change(self.now);
@@ -266,7 +284,7 @@ impl Node {
     fn drop_record(&mut self, member: Id) {
         self.set_record(member, None);
         if !self.members.get(&member).is_some_and(Entry::is_up) {
-            self.output(Output::RecordsDropped);
+            self.output(Output::DepartedChanged);
         }
     }
 }

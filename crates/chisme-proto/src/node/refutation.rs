@@ -2,7 +2,7 @@
 
 use rand::RngExt;
 
-use super::Node;
+use super::{Node, Phase};
 use crate::types::{Incarnation, LAST_INCARNATION, Status};
 use crate::wire::Update;
 use crate::{MemberState, Session};
@@ -37,6 +37,9 @@ impl Node {
     /// Refutes a suspicion or down report by raising this node's incarnation above `accused`,
     /// unless it is already higher.
     pub(super) fn refute(&mut self, accused: Incarnation) {
+        if self.phase != Phase::Running {
+            return;
+        }
         if accused >= LAST_INCARNATION {
             // The incarnation counter is exhausted, so refute with a new session instead.
             return self.start_session_above(self.local.session);
@@ -69,6 +72,9 @@ impl Node {
     }
 
     pub(super) fn start_session_above(&mut self, known: Session) {
+        if self.phase != Phase::Running {
+            return;
+        }
         self.local.session = known.above(self.rng.random());
         self.local.incarnation = 0;
         self.local.progress.checkpoint = 0;

@@ -2,7 +2,7 @@
 
 use super::{Components, Node, Phase};
 use crate::context::{LONG_STALL_THRESHOLD, Timer};
-use crate::join::{NameWinner, reconnect};
+use crate::join::NameWinner;
 use crate::{Detector, Output};
 
 impl Node {
@@ -35,9 +35,7 @@ impl Node {
 
     pub(super) fn handle_timeouts(&mut self) {
         while let Some(timer) = self.timers.pop_due(self.now) {
-            if self.phase == Phase::Leaving && timer.is_detector_timer() {
-                // A leaving node no longer processes probe replies, so it must not run failure
-                // detection.
+            if self.phase == Phase::Leaving && timer.ends_with_leave() {
                 continue;
             }
             self.fire(timer);
@@ -57,11 +55,12 @@ impl Node {
             Timer::ForwardItems => {
                 self.run(|components, cx| components.broadcast.forward_items(cx))
             }
-            Timer::Reconnect => {
-                self.run(|components, cx| reconnect::due(&components.join.vacant_seeds(cx), cx));
-                self.forget_old_tombstones();
-            }
-            Timer::ReconnectSweep => self.run(|components, cx| components.sweep.due(cx)),
+            Timer::Reconnect => self.run(|components, cx| components.reconnect.redial_recent(cx)),
+            Timer::ReconnectSweep => self.run(|components, cx| {
+                components.reconnect.sweep(|cx| components.join.vacant_seeds(cx), cx);
+            }),
+            Timer::Tombstones => self.expire_tombstones(),
+            Timer::LastRecords => self.show_overdue_leaves(),
             Timer::AntiEntropy => {
                 self.run(|components, cx| components.anti_entropy.due(cx));
                 self.apply_mtu();
@@ -81,7 +80,7 @@ impl Node {
             Timer::Missed => self.run(|components, cx| components.pubsub.missed_due(cx)),
             // This timer only wakes the node, so that `update_state` runs.
             Timer::FormerPeers => {}
-            Timer::Leave => self.run(|components, cx| components.leave.due(cx)),
+            Timer::Leave => self.run(|components, cx| components.leave.next_round(cx)),
             Timer::AddressTests => self.run_address_tests(),
             Timer::Leases => self.run(|components, cx| components.leases.due(cx)),
             Timer::Lifelines => self.run(|components, cx| components.lifelines.due(cx)),

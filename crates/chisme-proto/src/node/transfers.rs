@@ -17,7 +17,7 @@ const MAX_ANSWER_FRAGMENTS: usize = 256;
 impl Node {
     pub(super) fn handle_transfer(&mut self, peer: &Peer, items: Vec<Item>) {
         let sender = self.members.in_session(peer.hash, peer.session);
-        let Some(sender) = sender.filter(|sender| sender.is_up()) else {
+        let Some(sender) = sender.filter(|sender| sender.may_be_running(self.now)) else {
             self.counters.transfers_refused += 1;
             return;
         };
@@ -143,7 +143,9 @@ impl Node {
     /// forwarded.
     fn acknowledge(&self, id: &ContentId, sender: Origin, replies: &mut Vec<Item>) {
         let ack = Item::Ack(id.number);
+        // A leaving node is no safe place for a message.
         if id.origin == sender
+            && self.local.leaving.is_none()
             && self.components.pubsub.content(id).is_some()
             && replies.last() != Some(&ack)
         {

@@ -28,7 +28,7 @@ impl Node {
                 self.handle_update_about_self(update);
             }
         }
-        let Some(sender) = self.admit_sender(peer) else {
+        let Some(sender) = self.admit_gossip_sender(peer) else {
             self.counters.updates_withheld += updates.len() as u64;
             return Ok(());
         };
@@ -191,7 +191,7 @@ impl Node {
     }
 
     pub(super) fn handle_sync(&mut self, peer: &Peer, body: SyncBody) {
-        let Some(from) = self.admit_sender(peer) else { return };
+        let Some(from) = self.admit_gossip_sender(peer) else { return };
         let mut has_changed = false;
         if let SyncBody::Page(page) = &body {
             let before = self.members.digests_of_others().all;

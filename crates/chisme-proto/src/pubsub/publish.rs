@@ -256,7 +256,8 @@ impl PubSub {
         }
     }
 
-    /// Fails all pending publishes, because a leaving node no longer processes acknowledgements.
+    /// Fails all pending publishes, because a leaving node cannot wait for
+    /// acknowledgements.
     pub(crate) fn stop(&mut self, cx: &mut Context<'_>) {
         self.fail_in_flight(cx);
         for Waiting { request, .. } in std::mem::take(&mut self.outbox.waiting) {

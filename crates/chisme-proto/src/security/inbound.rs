@@ -7,17 +7,29 @@ use std::net::SocketAddr;
 
 use zeroize::Zeroizing;
 
-use super::rate_limits::AnswerClass;
+use super::rate_limits::{AnswerClass, class_at};
 use super::{PADDED_HANDSHAKE_LEN, Security};
 use crate::context::Context;
 use crate::crypto::{Key, TAG_LEN};
 use crate::membership::Peer;
 use crate::types::{NameHash, is_usable};
 use crate::wire::envelope::{self, Header, Opened, Sequence};
-use crate::wire::{self, Body, Challenge, Hello, Kind, Notice, RefusalBody};
+use crate::wire::{self, Body, Challenge, Kind, Nonce, Notice, RefusalBody};
 use crate::{KeyId, Output, Rejection, Session};
 
 /// An authenticated datagram addressed to this node.
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly all datagrams are named, and none is stored")]
+pub(crate) enum Inbound<'a> {
+    Named(Datagram<'a>),
+    /// A Redial that is no known replay, and within the rate limit for answers.
+    Redial(Session, Nonce),
+    RedialAck(Session, Nonce),
+    /// The kind is unknown, or the answer would exceed a rate limit.
+    Ignored,
+}
+
+/// A datagram that names its sender.
 #[derive(Debug)]
 pub(crate) struct Datagram<'a> {
     pub(crate) peer: Peer,
@@ -33,15 +45,14 @@ pub(crate) struct Datagram<'a> {
 }
 
 impl Security {
-    /// Authenticates and parses a datagram, decrypting it into `plain` if necessary. Returns
-    /// `Ok(None)` for an unknown datagram kind.
+    /// Authenticates and parses a datagram, decrypting it into `plain` if necessary.
     pub(crate) fn open<'a>(
         &mut self,
         from: SocketAddr,
         bytes: &'a [u8],
         plain: &'a mut Vec<u8>,
         cx: &mut Context<'_>,
-    ) -> Result<Option<Datagram<'a>>, Rejection> {
+    ) -> Result<Inbound<'a>, Rejection> {
         let opened = envelope::open(&self.keys, bytes, plain);
         if opened == Err(Rejection::UnknownKey) {
             self.refuse_revoked_key(from, bytes, cx);
@@ -54,7 +65,7 @@ impl Security {
         }
         let Some(kind) = Kind::from_u8(header.kind) else {
             cx.counters.unknown_kinds += 1;
-            return Ok(None);
+            return Ok(Inbound::Ignored);
         };
         if !is_for_this_node(&header, kind, cx) {
             return Err(Rejection::NotForUs);
@@ -62,6 +73,14 @@ impl Security {
         let speaks = cx.config.versions.min..=cx.config.versions.max;
         if !kind.is_frozen() && !speaks.contains(&header.version) {
             return Err(Rejection::WrongVersion);
+        }
+        if kind.is_anonymous() {
+            let body = wire::parse_anonymous(kind, body).map_err(|_| Rejection::Malformed)?;
+            let inbound = self.check_anonymous(&body, from, header.sender, tag_of(bytes), cx)?;
+            if matches!(inbound, Inbound::Redial(..)) {
+                self.keys.note_use(key, cx.now);
+            }
+            return Ok(inbound);
         }
         let mut parsed = wire::parse(kind, body).map_err(|_| Rejection::Malformed)?;
         if matches!(kind, Kind::Hello | Kind::Proof) && bytes.len() < PADDED_HANDSHAKE_LEN {
@@ -80,7 +99,7 @@ impl Security {
         parsed.sender.endpoints = cx.restrict(parsed.sender.endpoints);
         cx.counters.unencrypted += u64::from(!is_encrypted);
         cx.counters.unknown_sections += u64::from(parsed.unknown_sections);
-        Ok(Some(Datagram {
+        Ok(Inbound::Named(Datagram {
             peer: Peer {
                 from,
                 hash: NameHash::of(&parsed.sender.name),
@@ -97,45 +116,76 @@ impl Security {
         }))
     }
 
+    /// Limits the answers to Redials like those to Hellos. A RedialAck needs no check, because its
+    /// nonce is valid only once.
+    fn check_anonymous(
+        &mut self,
+        body: &Body<'_>,
+        from: SocketAddr,
+        sender: Session,
+        tag: [u8; TAG_LEN],
+        cx: &mut Context<'_>,
+    ) -> Result<Inbound<'static>, Rejection> {
+        let redial = match body {
+            Body::Redial(redial) if is_usable(from) => redial,
+            Body::RedialAck(nonce) => return Ok(Inbound::RedialAck(sender, *nonce)),
+            _ => return Err(Rejection::Malformed),
+        };
+        let sent_at = u64::from_be_bytes(redial.sent_at);
+        let class = class_at(cx.local.clock.unix_millis(cx.now), sent_at);
+        if !self.answers.is_first(class, tag, cx.now) {
+            return Err(Rejection::Replayed);
+        }
+        if sender == cx.local.session || !self.may_answer(class, from, cx) {
+            return Ok(Inbound::Ignored);
+        }
+        Ok(Inbound::Redial(sender, redial.nonce))
+    }
+
     /// Answers a Hello that was sealed with a revoked key, so that its sender learns why it cannot
-    /// join.
+    /// join. A Redial is answered, so that such a Hello follows.
     fn refuse_revoked_key(&mut self, to: SocketAddr, bytes: &[u8], cx: &mut Context<'_>) {
-        let Some((key, caller, hello)) = self.open_revoked_hello(bytes) else { return };
-        // The Hello may be a replay, so answer it only once.
+        let Some((key, caller, body)) = self.answer_to_revoked(bytes, cx) else { return };
+        // The datagram may be a replay, so answer it only once.
         if !self.answers.is_first(AnswerClass::Outdated, tag_of(bytes), cx.now) {
             return;
         }
         if !self.may_answer(AnswerClass::Outdated, to, cx) {
             return;
         }
-        let body = Body::Refused(RefusalBody {
-            nonce: hello.nonce,
-            challenge: Challenge([0; 16]),
-            code: RefusalBody::REVOKED_KEY,
-            versions: cx.config.versions,
-            addr: None,
-        });
         let (header, mut bytes) = self.encode_unsealed(caller, &body, None, cx);
         self.seal_in_place(&key, &header, &mut bytes, cx);
         cx.output(Output::Transmit { to, bytes, probe: None });
     }
 
-    /// Opens a Hello sealed with a revoked key. Returns the key, the sender's session and the
-    /// Hello.
-    fn open_revoked_hello(&self, bytes: &[u8]) -> Option<(Key, Session, Hello)> {
+    /// Opens a Hello or Redial sealed with a revoked key. Returns the key, the sender's session and
+    /// the answer.
+    fn answer_to_revoked(
+        &self,
+        bytes: &[u8],
+        cx: &Context<'_>,
+    ) -> Option<(Key, Session, Body<'static>)> {
         let key = self.keys.find_revoked(envelope::key_id(bytes).ok()?)?;
         let mut plain = Zeroizing::new(Vec::new());
         let opened = envelope::open_with(key, bytes, &mut plain).ok()?;
         if !opened.is_encrypted && self.keys.requires_encryption() {
             return None;
         }
-        if opened.header.kind != Kind::Hello as u8 || bytes.len() < PADDED_HANDSHAKE_LEN {
-            return None;
-        }
-        match wire::parse(Kind::Hello, opened.body).ok()?.body {
-            Body::Hello(hello) => Some((key.clone(), opened.header.sender, hello)),
-            _ => None,
-        }
+        let kind = Kind::from_u8(opened.header.kind)?;
+        let answer = match wire::parse_anonymous(kind, opened.body).ok()? {
+            Body::Redial(redial) => Body::RedialAck(redial.nonce),
+            Body::Hello(hello) if bytes.len() >= PADDED_HANDSHAKE_LEN => {
+                Body::Refused(RefusalBody {
+                    nonce: hello.nonce,
+                    challenge: Challenge([0; 16]),
+                    code: RefusalBody::REVOKED_KEY,
+                    versions: cx.config.versions,
+                    addr: None,
+                })
+            }
+            _ => return None,
+        };
+        Some((key.clone(), opened.header.sender, answer))
     }
 }
 
@@ -145,7 +195,7 @@ fn tag_of(bytes: &[u8]) -> [u8; TAG_LEN] {
 }
 
 fn is_for_this_node(header: &Header, kind: Kind, cx: &Context<'_>) -> bool {
-    if kind == Kind::Hello {
+    if matches!(kind, Kind::Hello | Kind::Redial) {
         return header.receiver == Session::NONE;
     }
     // Reject our own datagrams, except for the HelloAck that we receive after dialling one of our

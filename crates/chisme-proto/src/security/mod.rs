@@ -28,7 +28,7 @@ use rate_limits::Answers;
 use rejections::Rejections;
 use replay::Windows;
 
-pub(crate) use inbound::Datagram;
+pub(crate) use inbound::{Datagram, Inbound};
 
 /// The size to which `Hello` and `Proof` datagrams are padded. To prevent amplification attacks, a
 /// `HelloAck` never exceeds this size.

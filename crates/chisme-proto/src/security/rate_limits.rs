@@ -95,8 +95,8 @@ pub(super) fn class_of(hello: &Hello, unix_millis: u64) -> AnswerClass {
     class_at(unix_millis, hello.sent_at)
 }
 
-/// Classifies a Hello by comparing its timestamp with the local wall clock.
-fn class_at(unix_millis: u64, sent_at: u64) -> AnswerClass {
+/// Classifies a Hello or Redial by comparing its timestamp with the local wall clock.
+pub(super) fn class_at(unix_millis: u64, sent_at: u64) -> AnswerClass {
     let is_recent = u128::from(unix_millis.abs_diff(sent_at)) <= RECENT_HELLO_AGE.as_millis();
     if is_recent { AnswerClass::RecentHello } else { AnswerClass::OldHello }
 }

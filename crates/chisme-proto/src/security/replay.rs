@@ -3,7 +3,7 @@
 //! Each name has up to two windows, for its current and previous sessions, created on first
 //! contact. A Hello isn't bound to a receiver, so `rate_limits` deduplicates Hellos by tag instead.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use super::Security;
 use super::inbound::Datagram;
@@ -48,7 +48,13 @@ impl Security {
             }
             return self.check_tag(AnswerClass::Outdated, datagram, cx);
         }
-        self.windows.set_live(cx.members.up() + 1);
+        // Tombstones keep their windows, too.
+        self.windows.set_live(cx.members.up().max(cx.members.tombstones() / 2) + 1);
+        if self.windows.is_first_contact_below_floor(peer.hash, peer.session)
+            && cx.members.in_session(peer.hash, peer.session).is_some()
+        {
+            self.windows.open_for_member(peer.hash, peer.session);
+        }
         let mut verdict = self.windows.accept(peer.hash, peer.session, *sequence, is_proved);
         if verdict == Verdict::OverLimit {
             // Evict the windows of non-members and retry. Otherwise, nodes that were refused
@@ -125,6 +131,9 @@ pub(crate) struct Windows {
     /// The newest session ever evicted. To prevent replays from evicted sessions, an unknown sender
     /// must complete a handshake unless its session is newer than this.
     floor: Option<Session>,
+    /// The members whose session was not above `floor` when they entered the member table. Only
+    /// their windows can have been evicted, because a member keeps its window.
+    maybe_evicted: BTreeSet<NameHash>,
     /// The peak number of live members.
     most_live: usize,
 }
@@ -213,6 +222,28 @@ impl Windows {
         verdict
     }
 
+    /// Notes that a session has entered the member table.
+    pub(crate) fn note_member(&mut self, name: NameHash, session: Session) {
+        if Some(session) <= self.floor {
+            self.maybe_evicted.insert(name);
+        } else {
+            self.maybe_evicted.remove(&name);
+        }
+    }
+
+    fn is_first_contact_below_floor(&self, name: NameHash, session: Session) -> bool {
+        Some(session) <= self.floor && self.senders.get(name).is_none()
+    }
+
+    /// Opens an empty window for a member that cannot have had one. Otherwise, the long-running
+    /// members of an old cluster would need a handshake before their first datagram to each other.
+    fn open_for_member(&mut self, name: NameHash, session: Session) {
+        if self.len() < self.room() && !self.maybe_evicted.contains(&name) {
+            let newest = SessionWindow { session, window: Window::default() };
+            self.senders.insert(name, NameWindows { newest, older: None });
+        }
+    }
+
     /// Resets a window to a sequence number confirmed by a handshake, undoing the effect of any
     /// forged number.
     pub(crate) fn confirm(&mut self, name: NameHash, session: Session, sequence: Sequence) {
@@ -231,6 +262,7 @@ impl Windows {
     /// Removes a name's windows and raises `floor` so that replays from its sessions are still
     /// rejected.
     pub(crate) fn forget(&mut self, name: NameHash) {
+        self.maybe_evicted.remove(&name);
         if let Some(sender) = self.senders.remove(name) {
             self.floor = self.floor.max(Some(sender.newest.session));
         }

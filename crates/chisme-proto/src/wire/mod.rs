@@ -24,13 +24,14 @@ pub use bodies::Kind;
 pub(crate) use bodies::anti_entropy::{SyncBody, SyncPage, SyncRow};
 pub(crate) use bodies::echo::{Echo, EchoReply, Introduction, Token};
 pub(crate) use bodies::handshake::{
-    Challenge, Hello, HelloAck, Nonce, Notice, Proof, RefusalBody, SeedRejection, Welcome,
+    Challenge, Hello, HelloAck, Nonce, Notice, Proof, Redial, RefusalBody, SeedRejection, Welcome,
 };
 pub(crate) use bodies::keys::{KeyOrder, KeysBody};
 pub(crate) use bodies::lease::{
     CLAIMS_PER_PAGE, Holder, LeaseBody, LeaseMessage, MAX_CLAIMS, Purpose, ReleaseTerm,
     RosterDigest, RosterPage, RosterRequest, Vote, VoteRequest, Work,
 };
+pub(crate) use bodies::leave::{LastPublished, Leaving, LeavingAck};
 pub use bodies::probe::SwimMessage;
 pub(crate) use bodies::probe::{DetectorMessage, MAX_SWIM_PACKET, Probe, ProbeAck, Relay};
 pub(crate) use bodies::transfer::{
@@ -43,6 +44,6 @@ pub(crate) use content::record_from_bytes;
 pub(crate) use content::{Published, message_from_bytes, message_to_bytes, record_to_bytes};
 pub(crate) use delta::{apply_delta, delta_between, delta_leads_to};
 pub(crate) use sections::{
-    SECTION_HEADER_LEN, Sender, attach_digest, attach_revoked, pack, pad_to, parse,
+    SECTION_HEADER_LEN, Sender, attach_digest, attach_revoked, pack, pad_to, parse, parse_anonymous,
 };
 pub use shared_records::SharedRecords;

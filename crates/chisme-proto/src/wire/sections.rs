@@ -37,7 +37,9 @@ pub(crate) struct Sender {
 impl Body<'_> {
     /// Appends the Sender and Body sections to a buffer from `envelope::start`.
     pub(crate) fn append_to(&self, sender: &Sender, datagram: &mut Vec<u8>) {
-        section(tag::SENDER, datagram, |out| encode(sender, out));
+        if !self.kind().is_anonymous() {
+            section(tag::SENDER, datagram, |out| encode(sender, out));
+        }
         section(tag::BODY, datagram, |out| {
             if let Self::Swim(bytes) | Self::Updates(bytes) = self {
                 out.reserve(bytes.len() + PACKET_OVERHEAD);
@@ -105,10 +107,7 @@ pub(crate) fn parse<'a>(kind: Kind, datagram: &'a [u8]) -> Result<Parsed<'a>, Ma
     let mut unknown_sections = 0;
     let mut rest = datagram;
     while !rest.is_empty() {
-        let (&[tag, high, low], after) = rest.split_first_chunk().ok_or(Malformed)?;
-        let len = usize::from(u16::from_be_bytes([high, low]));
-        let (payload, after) = after.split_at_checked(len).ok_or(Malformed)?;
-        rest = after;
+        let (tag, payload) = next_section(&mut rest)?;
         match tag {
             tag::SENDER => put(&mut sender, decode_all(payload)?)?,
             tag::BODY => put(&mut body, Body::parse(kind, payload)?)?,
@@ -125,6 +124,26 @@ pub(crate) fn parse<'a>(kind: Kind, datagram: &'a [u8]) -> Result<Parsed<'a>, Ma
         revoked: revoked.unwrap_or_default(),
         unknown_sections,
     })
+}
+
+/// Parses the body of a datagram that has no Sender section. Other sections are skipped.
+pub(crate) fn parse_anonymous(kind: Kind, mut datagram: &[u8]) -> Result<Body<'_>, Malformed> {
+    let mut body = None;
+    while !datagram.is_empty() {
+        if let (tag::BODY, payload) = next_section(&mut datagram)? {
+            put(&mut body, Body::parse(kind, payload)?)?;
+        }
+    }
+    body.ok_or(Malformed)
+}
+
+/// Removes the first section from `rest`, and returns its type and payload.
+fn next_section<'a>(rest: &mut &'a [u8]) -> Result<(u8, &'a [u8]), Malformed> {
+    let (&[tag, high, low], after) = rest.split_first_chunk().ok_or(Malformed)?;
+    let len = usize::from(u16::from_be_bytes([high, low]));
+    let (payload, after) = after.split_at_checked(len).ok_or(Malformed)?;
+    *rest = after;
+    Ok((tag, payload))
 }
 
 /// Stores a section's value, failing if the section is a duplicate.

@@ -64,6 +64,8 @@ pub(crate) struct Faults {
     cluster: u64,
     /// The zone names. Node `i` is in zone `zones[i % zones.len()]`.
     pub(crate) zones: Vec<String>,
+    /// The number of machines that groups refer to, if not all. It excludes former members.
+    pub(crate) machines: Option<usize>,
     /// The RNG that picks the members of random groups.
     groups: ChaCha8Rng,
     /// The RNG that picks the order in which a swizzle fault clogs and releases its nodes.
@@ -101,6 +103,7 @@ impl Faults {
         Self {
             cluster: CLUSTERS.fetch_add(1, Ordering::Relaxed),
             zones: Vec::new(),
+            machines: None,
             groups: random_stream(seed, GROUPS),
             orders: random_stream(seed, ORDERS),
             agenda: BTreeMap::new(),
@@ -121,7 +124,7 @@ impl Faults {
         if let Some(lasts) = timed.lasts {
             self.add(begin + lasts, Action::End(number));
         }
-        let count = world.hosts.len();
+        let count = self.machines.unwrap_or(world.hosts.len());
         self.all.push(Ongoing::resolve(timed, count, &self.zones, &mut self.groups));
         FaultId { cluster: self.cluster, number }
     }

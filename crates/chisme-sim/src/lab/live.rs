@@ -89,7 +89,7 @@ impl Live {
         let mut live = Self { cluster, start: Instant::default(), ended: None };
         live.attempt(|cluster| {
             form(cluster, &scenario);
-            if !scenario.nodes.age.is_zero() {
+            if !scenario.nodes.age.is_zero() || scenario.nodes.former_members > 0 {
                 // Discard the warm-up traffic, which could fill the recorder and leave no room for
                 // the datagrams sent during the faults.
                 recorder(cluster).flights.clear();

@@ -190,6 +190,10 @@ pub(super) fn form(cluster: &mut Simulation, scenario: &Scenario) -> Option<Rule
     if has_formed {
         figures(cluster).formed = Some(seconds(cluster.now()) - seconds(started));
     }
+    if nodes.former_members > 0 {
+        cluster.faults.machines = Some(nodes.count);
+        cluster.add_former_members(nodes.former_members);
+    }
     if !nodes.age.is_zero() {
         cluster.run_for(nodes.age);
     }

@@ -212,7 +212,7 @@ impl<T: FnMut(&str), R: FnMut(&Scenario) -> Option<Outcome>> Search<'_, T, R> {
             let (Some(table), Some(key)) = (steps.next(), steps.next()) else { continue };
             let droppable = match table {
                 "network" | "config" => true,
-                "nodes" => ["spread", "zones", "seeds", "age"].contains(&key),
+                "nodes" => ["spread", "zones", "seeds", "age", "former_members"].contains(&key),
                 "expect" => key != "false_downs",
                 _ => false,
             };

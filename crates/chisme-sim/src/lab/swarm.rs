@@ -161,6 +161,20 @@ const SURROUNDINGS: [(u32, &str); 3] = [
 ];
 const SURROUNDINGS_STREAM: u64 = 3;
 
+/// One in this many scenarios begins with an old cluster, whose tombstone table may be full.
+const OLD_CLUSTER_IN: u32 = 16;
+const OLD_CLUSTER: &str = "former_members = <20..400>";
+
+/// In one in this many scenarios, all nodes that no other process fault targets, except `n0`, leave
+/// or are replaced at once.
+const EXODUS_IN: u32 = 8;
+const EXODUS: [&str; 3] = [
+    "leave = { nodes = 'NODES' }",
+    "rolling_restart = { nodes = 'NODES', every = '<1..20ms>' }",
+    "reuse_address = 'NODES'",
+];
+const TURNOVER_STREAM: u64 = 4;
+
 /// Generates the TOML text of a random scenario.
 struct Draw<'a> {
     rng: ChaCha8Rng,
@@ -220,6 +234,8 @@ impl<'a> Draw<'a> {
             faults.pop();
             faults.push(fault);
         }
+        let history =
+            if subnets.is_empty() { self.turnover(seed, &mut faults) } else { String::new() };
         let faults = faults.concat();
         let surroundings = self.surroundings(seed);
         // Allow practically unlimited false downs: lossy or impaired clusters only have to
@@ -237,7 +253,7 @@ impl<'a> Draw<'a> {
              expected = 'No invariant is violated, and the views converge.'\n\
              source = 'chance'\nseeds = '{seed}'\nliveness = '{LIVENESS}'\n{quiet}\n{expect}\n\
              {quiet_allows}\n{known_misses}\n\
-             all_faults_happen = false\n[nodes]\ncount = {count}\n{nodes}\n{virtual_seed}\n\
+             all_faults_happen = false\n[nodes]\ncount = {count}\n{nodes}\n{virtual_seed}\n{history}\n\
              [network]\n{network}{surroundings}\n{subnets}\n{faults}"
         )
     }
@@ -274,6 +290,22 @@ impl<'a> Draw<'a> {
         let fault = self.pick(&OTHERS).replace("PAIR", &format!("node[{one}]+node[{other}]"));
         let fault = self.fill(&fault);
         Some(format!("[[fault]]\n{fault}\nat = '{}'\n", self.begin()))
+    }
+
+    /// Occasionally replaces the last fault by one of [`EXODUS`], and occasionally returns the
+    /// setting for an old cluster. This reseeds `self.rng`, too.
+    fn turnover(&mut self, seed: u64, faults: &mut Vec<String>) -> String {
+        self.rng = ChaCha8Rng::seed_from_u64(seed);
+        self.rng.set_stream(TURNOVER_STREAM);
+        let is_old = self.coin(OLD_CLUSTER_IN);
+        let has_exodus = self.coin(if is_old { 2 } else { EXODUS_IN });
+        if has_exodus && !self.free.is_empty() {
+            let nodes: Vec<String> = self.free.iter().map(|node| format!("node[{node}]")).collect();
+            let fault = self.pick(&EXODUS).replace("NODES", &nodes.join("+"));
+            faults.pop();
+            faults.push(format!("[[fault]]\n{}\nat = '{}'\n", self.fill(&fault), self.begin()));
+        }
+        if is_old { self.fill(OLD_CLUSTER) } else { String::new() }
     }
 
     /// Picks some of [`SURROUNDINGS`]. This reseeds `self.rng`, too.

@@ -14,6 +14,9 @@ use crate::world::{Member, Observer, ProcessState, Sent, World};
 const TOMBSTONES: usize = 256;
 const WINDOWS: usize = 1_024;
 
+/// The additional room for the tombstones of the last minute.
+const YOUNG_TOMBSTONES: usize = 1_024;
+
 /// The number of replay windows allowed per live member in larger clusters.
 const WINDOWS_PER_MEMBER: usize = 4;
 
@@ -71,10 +74,12 @@ impl Sizes {
     /// Checks that a node's table sizes and error counters are within their limits.
     fn holds(&mut self, status: &NodeStatus, room: usize) -> Result<(), String> {
         self.most_live = self.most_live.max(status.live);
-        let windows = WINDOWS.max(WINDOWS_PER_MEMBER * self.most_live);
+        let tombstones = TOMBSTONES.max(self.most_live) + YOUNG_TOMBSTONES + self.most_live;
+        // Each tombstone may keep its window.
+        let windows = WINDOWS.max(WINDOWS_PER_MEMBER * self.most_live) + status.tombstones;
         for (what, is, max) in [
             ("members", status.live as u64, room as u64 + 1),
-            ("tombstones", status.tombstones as u64, TOMBSTONES.max(self.most_live) as u64),
+            ("tombstones", status.tombstones as u64, tombstones as u64),
             ("replay windows", status.windows as u64, windows as u64),
             ("outputs dropped", status.counters.outputs_dropped, 0),
             ("errors of foca", status.counters.swim_errors, 0),
@@ -247,8 +252,8 @@ mod tests {
         let mut holds = |status: &NodeStatus| sizes.holds(status, 1_000);
         holds(&status(1_001, 1_001, 1_024)).expect("at the limit");
         assert!(holds(&status(1_002, 0, 0)).is_err(), "too many members");
-        holds(&status(10, 1_002, 0)).expect("tombstones of former members");
-        assert!(holds(&status(10, 1_003, 0)).is_err(), "too many tombstones");
+        holds(&status(10, 3_028, 0)).expect("tombstones of former members");
+        assert!(holds(&status(10, 3_029, 0)).is_err(), "too many tombstones");
         holds(&status(10, 0, 4_008)).expect("windows of former members");
         assert!(holds(&status(10, 0, 4_009)).is_err(), "too many windows");
         let mut dropped = status(10, 0, 0);

@@ -201,6 +201,8 @@ pub struct Nodes {
     /// How long the formed cluster runs before the fault schedule starts.
     #[serde(deserialize_with = "span")]
     pub age: Duration,
+    /// How many further members join and depart before `age` begins.
+    pub former_members: usize,
 }
 
 impl Default for Nodes {
@@ -214,6 +216,7 @@ impl Default for Nodes {
             virtual_seed: false,
             formed_within: one_minute(),
             age: Duration::ZERO,
+            former_members: 0,
         }
     }
 }

@@ -100,6 +100,7 @@ pub(super) fn swarm(scenario: &Scenario) -> Checked {
 pub(super) fn nodes(scenario: &Scenario) -> Checked {
     let nodes = &scenario.nodes;
     within("nodes.count", nodes.count, 2..=20_000)?;
+    within("nodes.former_members", nodes.former_members, 0..=5_000)?;
     if nodes.age > MAX_AGE {
         let age = humantime::format_duration(nodes.age);
         let longest = humantime::format_duration(MAX_AGE);

@@ -6,6 +6,7 @@
 
 mod assertions;
 mod builder;
+mod history;
 mod random_seeds;
 mod state;
 

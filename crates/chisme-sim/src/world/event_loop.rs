@@ -302,7 +302,7 @@ impl World {
                 self.notify(|observer, world| observer.published(world, index, request, result));
             }
             // Nothing to refresh, because tests read records directly from the node.
-            Output::RecordsDropped => {}
+            Output::DepartedChanged => {}
             Output::Stopped(reason) => {
                 log.stopped = Some((now, reason));
                 self.end_process(index, ProcessState::Left);

@@ -253,7 +253,7 @@ impl World {
 
     /// Creates a machine with the next free label (`x0`, `x1`, ...). Copies the setup of `other`,
     /// except for its name and addresses.
-    fn another_like(&mut self, other: usize) -> usize {
+    pub(crate) fn another_like(&mut self, other: usize) -> usize {
         let label = (0..).map(|n| format!("x{n}")).find(|label| !self.labels.contains_key(label));
         let index = self.machine(&label.expect("there are fewer machines than numbers"));
         let Setup { name, addresses, advertised, .. } = self.hosts[index].setup.clone();

@@ -42,10 +42,10 @@ const MANY: usize = 40;
 const HASHES: [(&str, u64, u64); 6] = [
     ("auth-hostile", 1, 0x74df_9a65_a72d_4fe1),
     ("clock-step-back", 2, 0x674f_d22b_041e_1bac),
-    ("dns-faults", 1, 0xe2bb_1eef_00bc_08cc),
-    ("replay-after-restart", 1, 0xca13_06a5_442e_7573),
-    ("split-half-heal", 2, 0xd6a6_3e27_e60f_06b5),
-    ("swizzle-clog", 1, 0xc7f8_7c45_0369_5b46),
+    ("dns-faults", 1, 0x9d23_7bb9_454e_0a0f),
+    ("replay-after-restart", 1, 0x4048_7881_fcfe_ce1b),
+    ("split-half-heal", 2, 0x9682_cb99_2ce0_4c5e),
+    ("swizzle-clog", 1, 0xc16e_3d41_6cd0_caf8),
 ];
 
 /// Returns the paths of the scenario files in the subdirectories of `simulations`, keyed by

@@ -290,6 +290,9 @@ impl Cluster {
     /// Peers report `Left`, not `Down`. The port is released when the call returns. If the node is
     /// stuck, the call logs a warning and returns after 2 s.
     ///
+    /// Peers receive the tags and services as they were before this call, so the `Left` event can
+    /// carry state for a successor.
+    ///
     /// As soon as the leave begins, the node drops out of its own member and instance lists, so it
     /// owns no keys.
     ///

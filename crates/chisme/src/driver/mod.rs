@@ -13,6 +13,7 @@ mod requests;
 mod seed_warnings;
 pub(crate) mod service_guards;
 mod stale;
+mod strangers;
 mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +37,7 @@ pub(crate) use self::requests::{Release, Request};
 use self::seed_warnings::SeedWarnings;
 use self::service_guards::ServiceGuards;
 use self::stale::StaleFilter;
+use self::strangers::Strangers;
 use self::warnings::Warnings;
 use crate::net::lifelines::{FirstBytes, LifelineEvent, Lifelines, probe};
 use crate::net::transport::{Addresses, MAX_RECEIVE_BYTES, Received, Transport};
@@ -107,8 +109,8 @@ pub(crate) struct State {
     /// Events that are waiting to be published.
     events: Vec<Queued>,
     batch_record_memory: usize,
-    /// Whether the snapshot still holds records that the node has dropped.
-    has_dropped_records: bool,
+    /// Whether the snapshot has outdated entries for departed members.
+    has_departed_changed: bool,
     /// The task that is saving a cookie. Only one runs at a time, so that the newest cookie is
     /// written last.
     saving: JoinSet<Option<KeyId>>,
@@ -130,6 +132,7 @@ pub(crate) struct State {
     stale_filter: StaleFilter,
     dropped_stale: u64,
     warnings: Warnings,
+    strangers: Strangers,
     version: u64,
     seed_warnings: SeedWarnings,
     #[cfg(feature = "metrics")]
@@ -347,7 +350,7 @@ impl Driver {
         let connectivity = self.node.reach();
         self.clock.set_heard(connectivity.last_heard);
         self.drain_outputs();
-        if std::mem::take(&mut self.state.has_dropped_records) {
+        if std::mem::take(&mut self.state.has_departed_changed) {
             self.publish_departed();
         }
         if (self.state.node_state, self.state.not_ready)
@@ -410,7 +413,7 @@ impl Driver {
                     self.state.grants.begun(candidacy, result);
                 }
                 Output::Granted { candidacy, grant } => self.state.grants.publish(candidacy, grant),
-                Output::RecordsDropped => self.state.has_dropped_records = true,
+                Output::DepartedChanged => self.state.has_departed_changed = true,
                 Output::Received(missed @ chisme_proto::Received::Missed) => {
                     // Joining a cluster can cause a `Missed` notification. Send it before
                     // publishing the snapshot so that a task that waits for the join and then

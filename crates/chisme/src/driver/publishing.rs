@@ -86,7 +86,9 @@ impl Driver {
             self.report_gauges();
         }
         for queued in events {
-            crate::telemetry::log::event(&queued.event);
+            if !self.state.strangers.is_repeat(&queued.event) || connectivity.not_ready.is_some() {
+                crate::telemetry::log::event(&queued.event);
+            }
             #[cfg(feature = "metrics")]
             crate::telemetry::metrics::event(&queued.event);
             self.publisher.events.send(&Arc::new(queued));
@@ -101,7 +103,7 @@ impl Driver {
         self.report_gauges();
     }
 
-    /// Refreshes the snapshot after the node has dropped the records of departed members.
+    /// Refreshes the snapshot after departed members have changed without an event.
     pub(super) fn publish_departed(&mut self) {
         self.publish();
         self.publisher

@@ -151,3 +151,17 @@ async fn stopped_node_reports_stopped_and_ends_its_watches() {
         assert_eq!(ended.watch_members().next().await, None);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn down_member_is_forgotten_in_a_quiet_cluster() {
+    let network = Network::new(1);
+    let builder = database(&network, HOSTS[0]).record_retention(secs(60)).forget_after(secs(300));
+    let observer = builder.start().await.expect("start the node");
+    let _other = start(&network, HOSTS[1]).await;
+    sleep(secs(5)).await;
+    network.kill(HOSTS[1]);
+    sleep(secs(299)).await;
+    assert_eq!(observer.snapshot().departed().len(), 1);
+    sleep(secs(3)).await;
+    assert_eq!((observer.health().down, observer.snapshot().departed().len()), (0, 0));
+}

@@ -1,12 +1,13 @@
-//! `chisme members`, `chisme nodes` and `chisme ping`: list and ping the members.
+//! `chisme members`, `chisme nodes`, `chisme ping` and `chisme forget`.
 
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
-use chisme::NodeName;
+use anyhow::Context;
+use chisme::{MemberState, NodeName};
 use chisme_terminal::{complain, out, stdout_has_colours};
 
-use crate::client::connection::Client;
+use crate::client::connection::{Client, ClientError};
 use crate::client::tables::member_table;
 
 /// Runs `chisme members`.
@@ -43,6 +44,42 @@ pub(crate) async fn ping(agent: &Client, name: &NodeName) -> anyhow::Result<Exit
             Ok(ExitCode::FAILURE)
         }
     }
+}
+
+/// Runs `chisme forget --down-for`, and prints the names of the removed members.
+pub(crate) async fn forget_all(agent: &Client, down_for: Duration) -> anyhow::Result<ExitCode> {
+    let now = agent_time(agent, agent.status().await?.uptime_s).await?;
+    let mut kept = 0;
+    for member in agent.members().await? {
+        if member.state != MemberState::Down {
+            continue;
+        }
+        if now.duration_since(member.since).unwrap_or_default() < down_for {
+            kept += 1;
+            continue;
+        }
+        match agent.forget(&member.name).await {
+            Ok(()) => out(&format!("{}\n", member.name))?,
+            // The member has returned or expired in the meantime.
+            Err(ClientError::Invalid(_)) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    if kept > 0 {
+        complain(&format!("members that went down more recently were kept: {kept}"));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the current time on the agent's clock, for comparison with `Member::since`.
+///
+/// The agent's clock advances monotonically from its start time, so it diverges from the system
+/// clock if the system clock is stepped.
+pub(super) async fn agent_time(client: &Client, uptime_s: u64) -> anyhow::Result<SystemTime> {
+    let members = client.members().await?;
+    let local = members.iter().find(|member| member.is_local);
+    let started = local.context("the agent does not list itself")?.since;
+    Ok(started + Duration::from_secs(uptime_s))
 }
 
 fn round_trip(rtt: Duration) -> String {

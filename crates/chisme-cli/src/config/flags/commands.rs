@@ -1,6 +1,7 @@
 //! Defines the `chisme` subcommands and their help texts.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use chisme::NodeName;
 use chisme::seed::Seed;
@@ -247,11 +248,16 @@ pub(crate) enum Command {
     ///
     /// The member must be down. All members then treat it as left, so `chisme keys rotate` does not
     /// wait for it. Otherwise a down member is removed after --forget-after (72 hours by default).
-    #[command(after_help = "Example:\n  chisme forget node2@myhost")]
+    #[command(
+        after_help = "Examples:\n  chisme forget node2@myhost\n  chisme forget --down-for 1h"
+    )]
     Forget {
         /// Down member to remove, as name@host.
-        #[arg(value_name = "NAME")]
-        name: NodeName,
+        #[arg(value_name = "NAME", required_unless_present = "down_for")]
+        name: Option<NodeName>,
+        /// Remove all members that have been down for at least this long.
+        #[arg(long, value_name = "DURATION", value_parser = values::duration, conflicts_with = "name")]
+        down_for: Option<Duration>,
     },
     /// Leave the cluster and stop the agent.
     #[command(after_help = "Example:\n  chisme leave --node node1")]

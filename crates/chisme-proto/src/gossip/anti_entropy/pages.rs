@@ -70,7 +70,9 @@ impl AntiEntropy {
             return;
         }
         for n in 1..=PAGE_WINDOW {
-            let mut rows = rows(buckets, above, NameHash::MAX, MAX_PAGE_ROWS + 1, cx, |_| true);
+            let mut rows = rows(buckets, above, NameHash::MAX, MAX_PAGE_ROWS + 1, cx, |row| {
+                !is_hearsay(row, cx)
+            });
             let fit =
                 pack(&rows, room_for_rows(&buckets, longest, cx)).next().map_or(0, <[_]>::len);
             let is_last = fit == rows.len();
@@ -287,7 +289,8 @@ fn own_row(
         return None;
     }
     let update = cx.local.update(cx.now);
-    Some(SyncRow { update, progress: cx.local.progress })
+    let progress = if update.status().is_up() { cx.local.progress } else { Progress::default() };
+    Some(SyncRow { update, progress })
 }
 
 /// Returns the local rows in the page's range that are missing or outdated in `page`.
@@ -300,8 +303,18 @@ fn lacking(page: &SyncPage, cx: &Context<'_>) -> Vec<SyncRow> {
         .get(&ours.update.hash())
     {
         Some(theirs) => is_newer(ours, theirs),
-        None => true,
+        None => !is_hearsay(ours, cx),
     })
+}
+
+/// Returns whether `row` is the leave of a member that this node has never listed. Such a row is
+/// sent only to correct a peer. Otherwise, nodes would keep reminding each other of the leaves that
+/// they have evicted.
+fn is_hearsay(row: &SyncRow, cx: &Context<'_>) -> bool {
+    if row.update.status().is_up() {
+        return false;
+    }
+    cx.members.find(row.update.hash()).is_some_and(|entry| !entry.was_listed())
 }
 
 /// Returns whether `ours` has newer information about the member than `theirs`.

@@ -16,6 +16,18 @@ pub(crate) struct Nonce(pub(crate) u64);
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct Challenge(pub(crate) [u8; 16]);
 
+/// Asks whether any node of the cluster is at an address. A RedialAck returns the nonce.
+///
+/// Neither datagram names its sender, so their sizes do not depend on the names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
+#[bincode(crate = "crate::wire::codec")]
+pub(crate) struct Redial {
+    pub(crate) nonce: Nonce,
+    /// The send time in Unix milliseconds, big endian, used to recognize possible replays. Its
+    /// fixed width makes a Redial at least as long as an encrypted RedialAck.
+    pub(crate) sent_at: [u8; 8],
+}
+
 /// The first handshake message, sent by the initiator.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]

@@ -6,17 +6,19 @@ use super::{Malformed, decode_all, encode};
 use crate::types::numbered;
 use anti_entropy::SyncBody;
 use echo::{Echo, EchoReply, Introduction};
-use handshake::{Hello, HelloAck, Notice, Proof, RefusalBody, Welcome};
+use handshake::{Hello, HelloAck, Nonce, Notice, Proof, Redial, RefusalBody, Welcome};
 use keys::KeysBody;
 use lease::LeaseBody;
+use leave::{Leaving, LeavingAck};
 use probe::{DetectorMessage, Probe, ProbeAck, Relay};
-use transfer::{Item, MAX_NUMBER};
+use transfer::Item;
 
 pub(super) mod anti_entropy;
 pub(super) mod echo;
 pub(super) mod handshake;
 pub(super) mod keys;
 pub(super) mod lease;
+pub(super) mod leave;
 pub(super) mod probe;
 pub(super) mod transfer;
 pub(super) mod update;
@@ -69,6 +71,10 @@ numbered! {
         Updates = 19 "updates",
         /// Requests, grants or releases a vote, for leader election and key ownership.
         Lease = 20 "lease",
+        /// Checks whether a node is at the address of a missing member.
+        Redial = 21 "redial",
+        /// Answers a Redial.
+        RedialAck = 22 "redial_ack",
         /// Compares views for anti-entropy.
         Sync = 0x40 "sync",
     }
@@ -78,6 +84,11 @@ impl Kind {
     /// Returns whether this kind has the same format in every protocol version.
     pub(crate) const fn is_frozen(self) -> bool {
         matches!(self, Self::Hello | Self::HelloAck | Self::Proof | Self::Welcome | Self::Refused)
+    }
+
+    /// Returns whether datagrams of this kind have no Sender section.
+    pub(crate) const fn is_anonymous(self) -> bool {
+        matches!(self, Self::Redial | Self::RedialAck)
     }
 }
 
@@ -99,15 +110,16 @@ pub(crate) enum Body<'a> {
     Updates(Cow<'a, [u8]>),
     Echo(Echo),
     EchoReply(EchoReply),
-    /// Carries the sender's last pub/sub message number, or 0 if it never published.
-    Leaving(u64),
-    LeavingAck,
+    Leaving(Leaving),
+    LeavingAck(LeavingAck),
     Introduce(Introduction),
     Notice(Notice),
     Lifeline,
     Keys(KeysBody),
     Transfer(Vec<Item>),
     Lease(LeaseBody),
+    Redial(Redial),
+    RedialAck(Nonce),
     Sync(SyncBody),
 }
 
@@ -137,13 +149,15 @@ impl<'a> Body<'a> {
             Self::Echo(_) => Kind::Echo,
             Self::EchoReply(_) => Kind::EchoReply,
             Self::Leaving(_) => Kind::Leaving,
-            Self::LeavingAck => Kind::LeavingAck,
+            Self::LeavingAck(_) => Kind::LeavingAck,
             Self::Introduce(_) => Kind::Introduce,
             Self::Notice(_) => Kind::Notice,
             Self::Lifeline => Kind::Lifeline,
             Self::Keys(_) => Kind::Keys,
             Self::Transfer(_) => Kind::Transfer,
             Self::Lease(_) => Kind::Lease,
+            Self::Redial(_) => Kind::Redial,
+            Self::RedialAck(_) => Kind::RedialAck,
             Self::Sync(_) => Kind::Sync,
         }
     }
@@ -161,13 +175,16 @@ impl<'a> Body<'a> {
             Self::Relay(relay) => encode(relay, out),
             Self::Echo(echo) => encode(echo, out),
             Self::EchoReply(reply) => encode(reply, out),
-            Self::Leaving(last_number) => encode(last_number, out),
-            Self::LeavingAck | Self::Lifeline => {}
+            Self::Leaving(leaving) => encode(leaving, out),
+            Self::LeavingAck(ack) => encode(ack, out),
+            Self::Lifeline => {}
             Self::Introduce(introduction) => encode(introduction, out),
             Self::Notice(notice) => encode(notice, out),
             Self::Keys(body) => encode(body, out),
             Self::Transfer(items) => encode(items, out),
             Self::Lease(body) => encode(body, out),
+            Self::Redial(redial) => encode(redial, out),
+            Self::RedialAck(nonce) => encode(nonce, out),
             Self::Sync(body) => encode(body, out),
         }
     }
@@ -187,19 +204,22 @@ impl<'a> Body<'a> {
             Kind::Echo => Self::Echo(decode_all(payload)?),
             Kind::EchoReply => Self::EchoReply(decode_all(payload)?),
             Kind::Leaving => Self::Leaving(decode_all(payload)?),
-            Kind::LeavingAck if payload.is_empty() => Self::LeavingAck,
+            Kind::LeavingAck => Self::LeavingAck(decode_all(payload)?),
             Kind::Lifeline if payload.is_empty() => Self::Lifeline,
-            Kind::LeavingAck | Kind::Lifeline => return Err(Malformed),
+            Kind::Lifeline => return Err(Malformed),
             Kind::Introduce => Self::Introduce(decode_all(payload)?),
             Kind::Notice => Self::Notice(decode_all(payload)?),
             Kind::Keys => Self::Keys(decode_all(payload)?),
             Kind::Transfer => Self::Transfer(decode_all(payload)?),
             Kind::Lease => Self::Lease(decode_all(payload)?),
+            Kind::Redial => Self::Redial(decode_all(payload)?),
+            Kind::RedialAck => Self::RedialAck(decode_all(payload)?),
             Kind::Sync => Self::Sync(decode_all(payload)?),
         };
         let is_valid = match &body {
             Self::Relay(relay) => relay.is_valid(),
-            Self::Leaving(last_number) => *last_number < MAX_NUMBER,
+            Self::Leaving(Leaving { last, .. })
+            | Self::LeavingAck(LeavingAck::AlsoLeaving(last)) => last.is_valid(),
             Self::Transfer(items) => items.iter().all(Item::is_valid),
             Self::Lease(body) => body.is_valid(),
             Self::Sync(body) => body.is_valid(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bincode::{BorrowDecode, Encode};
 use bytes::Buf;
 
-use super::transfer::MAX_NUMBER;
+use super::leave::LastPublished;
 use crate::types::{Flags, Incarnation, NameHash, Status};
 use crate::wire::{Malformed, decode_prefix, encode};
 use crate::{DownCause, DownReason, Endpoints, MemberState, NodeName, Session};
@@ -34,8 +34,7 @@ pub(crate) enum UpdateState {
     /// failure itself.
     Down(Box<DownCause>),
     Forgotten,
-    /// Carries the member's last pub/sub message number, or 0 if it never published.
-    Left(u64),
+    Left(LastPublished),
 }
 
 impl Update {
@@ -54,7 +53,7 @@ impl Update {
             MemberState::Down => {
                 UpdateState::Down(Box::new(DownCause::new(DownReason::NoResponse, Duration::ZERO)))
             }
-            MemberState::Left => UpdateState::Left(0),
+            MemberState::Left => UpdateState::Left(LastPublished::default()),
         };
         let flags = Flags::default();
         Self { name, endpoints, session, incarnation: status.incarnation, flags, state }
@@ -73,18 +72,18 @@ impl Update {
         self
     }
 
-    /// Sets the member's last message number if this is a `Left` update.
-    pub(crate) const fn with_last_number(mut self, number: u64) -> Self {
+    /// Sets what the member last published if this is a `Left` update.
+    pub(crate) const fn with_last_published(mut self, last: LastPublished) -> Self {
         if let UpdateState::Left(known) = &mut self.state {
-            *known = number;
+            *known = last;
         }
         self
     }
 
-    /// Returns the member's last message number if this is a `Left` update.
-    pub(crate) const fn last_number(&self) -> Option<u64> {
+    /// Returns what the member last published if this is a `Left` update.
+    pub(crate) const fn last_published(&self) -> Option<LastPublished> {
         match self.state {
-            UpdateState::Left(number) => Some(number),
+            UpdateState::Left(last) => Some(last),
             _ => None,
         }
     }
@@ -110,9 +109,9 @@ impl Update {
         NameHash::of(&self.name)
     }
 
-    /// Returns whether the endpoints are usable and the message number is in range.
+    /// Returns whether the endpoints are usable and the numbers are in range.
     pub(crate) fn is_valid(&self) -> bool {
-        self.endpoints.are_usable() && self.last_number().is_none_or(|number| number < MAX_NUMBER)
+        self.endpoints.are_usable() && self.last_published().is_none_or(LastPublished::is_valid)
     }
 }
 

@@ -15,9 +15,10 @@ use crate::wire::codec::Encode;
 use crate::wire::envelope::{HEADER_LEN, MAX_BODY};
 use crate::wire::{
     Body, Challenge, Checkpoint, ContentId, DetectorMessage, EchoReply, Fragment, FragmentSet,
-    Hello, HelloAck, Introduction, Item, KeyOrder, KeysBody, Kind, MAX_SWIM_PACKET, MIN_UPDATE_LEN,
-    Nonce, Notice, Origin, Probe, ProbeAck, Proof, RefusalBody, Relay, Request, Sender, Token,
-    Update, Welcome, decode_all, encode, pad_to, parse, parse_updates, write_updates,
+    Hello, HelloAck, Introduction, Item, KeyOrder, KeysBody, Kind, LastPublished, Leaving,
+    LeavingAck, MAX_SWIM_PACKET, MIN_UPDATE_LEN, Nonce, Notice, Origin, Probe, ProbeAck, Proof,
+    RefusalBody, Relay, Request, Sender, Token, Update, Welcome, decode_all, encode, pad_to, parse,
+    parse_updates, write_updates,
 };
 use crate::{
     DownCause, DownReason, Endpoints, KeyId, KeyReport, MemberState, NodeName, RequestId, Session,
@@ -166,8 +167,11 @@ impl Parts {
             Body::Updates(write_updates(&self.updates).into()),
             Body::Echo(token.into()),
             Body::EchoReply(EchoReply { token }),
-            Body::Leaving(number.into()),
-            Body::LeavingAck,
+            Body::Leaving(Leaving {
+                last: LastPublished { message: number.into(), record: 1 },
+                silent: None,
+            }),
+            Body::LeavingAck(LeavingAck::Fetching),
             Body::Lifeline,
             Body::Keys(KeysBody::Change { request, order: KeyOrder::Report }),
             Body::Keys(KeysBody::Change { request, order: KeyOrder::Accept(cookie.clone()) }),
@@ -231,6 +235,10 @@ fn written(sender: &Sender, body: &Body<'_>) -> Vec<u8> {
 /// round-trips and that its encoding is no longer than `bytes`.
 pub(super) fn parse_as_each_kind(bytes: &[u8]) {
     for kind in (0..=u8::MAX).filter_map(Kind::from_u8) {
+        if kind.is_anonymous() {
+            _ = crate::wire::parse_anonymous(kind, bytes);
+            continue;
+        }
         let Ok(parsed) = parse(kind, bytes) else { continue };
         let again = written(&parsed.sender, &parsed.body);
         assert!(again.len() <= bytes.len(), "{kind:?}");
@@ -314,8 +322,10 @@ proptest! {
                 MemberState::Down => 3,
                 MemberState::Left => 4,
             };
-            match update.last_number() {
-                Some(number) => same_in_wincode(varint, &update, &(front, state, number)),
+            match update.last_published() {
+                Some(last) => {
+                    same_in_wincode(varint, &update, &(front, state, last.message, last.record));
+                }
                 None => same_in_wincode(varint, &update, &(front, state)),
             }
         }
@@ -357,7 +367,7 @@ proptest! {
     #[test]
     fn padding_has_requested_length_and_is_skipped(parts in parts(), total in 448_usize..1_232) {
         let mut datagram = crate::wire::envelope::start();
-        Body::Leaving(0).append_to(&parts.sender, &mut datagram);
+        Body::Leaving(Leaving::default()).append_to(&parts.sender, &mut datagram);
         pad_to(total, &mut datagram);
         assert_eq!(datagram.len(), total - 16);
         let parsed = parse(Kind::Leaving, &datagram[HEADER_LEN..]).expect("we wrote it");

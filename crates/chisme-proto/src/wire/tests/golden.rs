@@ -5,11 +5,12 @@
 
 use std::net::SocketAddr;
 
-use crate::types::{Flags, MaxFreeze};
+use crate::types::{Flags, MaxFreeze, NameHash};
 use crate::wire::envelope::{self, Header, Opened, Salt, Sequence};
 use crate::wire::{
     Body, Challenge, Echo, EchoReply, Hello, HelloAck, Introduction, KeyOrder, KeysBody, Kind,
-    Nonce, Notice, Proof, RefusalBody, Sender, Token, Welcome, pad_to, parse,
+    LastPublished, Leaving, LeavingAck, Nonce, Notice, Proof, Redial, RefusalBody, Sender, Token,
+    Welcome, pad_to, parse, parse_anonymous,
 };
 use crate::{
     ClusterName, Cookie, Endpoints, KeyReport, KeyRing, NodeName, RequestId, Session,
@@ -102,7 +103,7 @@ fn check_body(name: &str, sender: &Sender, body: &Body<'_>) {
 
 pub(super) fn check_body_in(fixture: &str, name: &str, sender: &Sender, body: &Body<'_>) {
     let receiver = match body {
-        Body::Hello(_) => Session::from_u64(0),
+        Body::Hello(_) | Body::Redial(_) => Session::from_u64(0),
         _ => Session::from_u64(0x1112_1314_1516_1718),
     };
     let datagram = seal(sender, receiver, body);
@@ -113,6 +114,9 @@ pub(super) fn check_body_in(fixture: &str, name: &str, sender: &Sender, body: &B
     let Opened { header, body: bytes, .. } = opened;
     let kind = Kind::from_u8(header.kind).expect("a kind");
     assert_eq!((kind, header.receiver), (body.kind(), receiver));
+    if kind.is_anonymous() {
+        return assert_eq!(&parse_anonymous(kind, bytes).expect("well formed"), body);
+    }
     let parsed = parse(kind, bytes).expect("well formed");
     assert_eq!((&parsed.sender, &parsed.body), (sender, body));
     assert_eq!(parsed.unknown_sections, 0);
@@ -215,7 +219,7 @@ fn sender_flags() {
         ("flags: established", established),
         ("flags: max_freeze of 60 s", Flags { max_freeze, ..listens }),
     ] {
-        check_body(name, &Sender { flags, ..sender() }, &Body::LeavingAck);
+        check_body(name, &Sender { flags, ..sender() }, &Body::Lifeline);
     }
     assert_eq!(Flags::from_u32(0x79), has_record, "unknown flags are ignored");
 }
@@ -236,9 +240,24 @@ fn echo_and_its_reply() {
 
 #[test]
 fn leaving_and_its_acknowledgement() {
-    check_body("leaving", &sender(), &Body::Leaving(300));
-    check_body("leaving ack", &sender(), &Body::LeavingAck);
+    let last = LastPublished { message: 300, record: 7 };
+    let silent = Some(NameHash::of(&name("n2@host")));
+    check_body("leaving", &sender(), &Body::Leaving(Leaving { last, silent }));
+    check_body("leaving ack", &sender(), &Body::LeavingAck(LeavingAck::Complete));
+    check_body("leaving ack: fetching", &sender(), &Body::LeavingAck(LeavingAck::Fetching));
+    check_body(
+        "leaving ack: also leaving",
+        &sender(),
+        &Body::LeavingAck(LeavingAck::AlsoLeaving(last)),
+    );
     check_body("lifeline", &sender(), &Body::Lifeline);
+}
+
+#[test]
+fn redial_and_its_acknowledgement() {
+    let redial = Redial { nonce: NONCE, sent_at: SENT_AT.to_be_bytes() };
+    check_body("redial", &sender(), &Body::Redial(redial));
+    check_body("redial ack", &sender(), &Body::RedialAck(NONCE));
 }
 
 #[test]
@@ -310,7 +329,7 @@ fn encrypted_leaving(ring: &KeyRing) -> Vec<u8> {
         sequence: Sequence(0x0a0b),
     };
     let mut datagram = envelope::start();
-    Body::Leaving(0).append_to(&sender(), &mut datagram);
+    Body::Leaving(Leaving::default()).append_to(&sender(), &mut datagram);
     envelope::seal(ring.primary(), Some(Salt([7; 8])), &header, &mut datagram);
     datagram
 }
@@ -318,10 +337,10 @@ fn encrypted_leaving(ring: &KeyRing) -> Vec<u8> {
 #[test]
 fn unknown_section_is_skipped() {
     let mut datagram = envelope::start();
-    Body::Leaving(0).append_to(&sender(), &mut datagram);
+    Body::Leaving(Leaving::default()).append_to(&sender(), &mut datagram);
     datagram.extend_from_slice(&[200, 0, 2, 0xff, 0xff]);
     let parsed = parse(Kind::Leaving, &datagram[30..]).expect("well formed");
-    assert_eq!((parsed.body, parsed.unknown_sections), (Body::Leaving(0), 1));
+    assert_eq!((parsed.body, parsed.unknown_sections), (Body::Leaving(Leaving::default()), 1));
 }
 
 #[test]

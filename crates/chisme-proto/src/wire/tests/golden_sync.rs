@@ -138,9 +138,9 @@ fn page_with_invalid_row_is_malformed() {
 
     let mut datagram = page_with(row("n2@host", 0, MemberState::Left));
     assert!(parse(Kind::Sync, &datagram).is_ok());
-    // Three one-byte fields follow the state: the last message number, the version and the
-    // checkpoint.
-    let state = datagram.len() - 4;
+    // Four one-byte fields follow the state: the last message number and record version, and the
+    // row's version and checkpoint.
+    let state = datagram.len() - 5;
     assert_eq!(datagram[state], 4);
     datagram[state] = 5;
     assert!(parse(Kind::Sync, &datagram).is_err(), "Left is the last state");

@@ -8,7 +8,7 @@ use chisme_sim::{Simulation, millis, secs, seeds};
 /// Length of the IPv4 and UDP headers, in bytes.
 const HEADERS: u64 = 28;
 
-fn sent(counters: &Counters) -> u64 {
+pub(super) fn sent(counters: &Counters) -> u64 {
     counters.bytes_sent + HEADERS * counters.datagrams_sent
 }
 

@@ -2,7 +2,7 @@
 
 use chisme_sim::{Simulation, millis, secs, seeds};
 
-/// Maximum number of tombstones in a small cluster.
+/// Maximum number of tombstones older than a minute in a small cluster.
 const TOMBSTONES: usize = 256;
 
 /// Maximum number of replay windows in a small cluster.
@@ -29,7 +29,8 @@ fn short_lived_members_leave_bounded_state() {
             cluster.run_for(secs(3));
             for label in ["n0", "n1", "n2", "n3"] {
                 let status = cluster.status(label);
-                let allowed = TOMBSTONES.max(status.live);
+                // Twelve waves cover the last minute.
+                let allowed = TOMBSTONES + 12 * labels.len();
                 assert!(status.tombstones <= allowed, "wave {wave}, {label}: {status:?}");
                 assert!(status.windows <= WINDOWS, "wave {wave}, {label}: {status:?}");
             }
@@ -39,6 +40,8 @@ fn short_lived_members_leave_bounded_state() {
         let since = cluster.now();
         cluster.run_for(secs(60));
         cluster.assert_quiet(since, &[]);
+        cluster.run_for(secs(2));
+        assert_eq!(cluster.status("n0").tombstones, TOMBSTONES);
     }
 }
 

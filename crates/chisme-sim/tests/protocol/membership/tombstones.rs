@@ -86,6 +86,8 @@ fn tombstones_stay_bounded_after_merges() {
             cluster.run_for(secs(30));
             cluster.heal();
             cluster.expect_complete_within(secs(60));
+            // The limit applies to tombstones that are a minute old.
+            cluster.run_for(secs(62));
             let remembered = cluster.members("n3").len() - cluster.up_view("n3").len();
             // The number of tombstones may exceed `remembered`, because n3 also keeps tombstones
             // for members that it never saw alive.

@@ -6,18 +6,19 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use chisme::{Member, MemberState};
 
 use super::warnings::names;
 use crate::api::keys::MemberKeysRow;
+use crate::client::commands::members::agent_time;
 use crate::client::connection::{Client, ClientError};
 
 /// How long a member that has left is still expected to return, since it may just be restarting.
 const RESTART_TIME: Duration = Duration::from_secs(60);
 
 /// The advice shown when members are missing and no key has been replaced yet.
-pub(super) const MISSING_ADVICE: &str = "bring them back and retry. If a member is gone for good, run `chisme forget NAME` if it is down, or wait a minute if it has left. Or add --without-missing; the missing members then need the new cookie to rejoin";
+pub(super) const MISSING_ADVICE: &str = "bring them back and retry. If down members are gone for good, run `chisme forget NAME`, or `chisme forget --down-for 10m` for all that have been down that long. If a member has left, wait a minute. Or add --without-missing; the missing members then need the new cookie to rejoin";
 
 /// Tracks the expected members during one command.
 pub(super) struct Roster {
@@ -117,17 +118,6 @@ impl Roster {
         }
         !member.is_forgotten && member.since >= self.left_after
     }
-}
-
-/// Returns the current time on the agent's clock, for comparison with `Member::since`.
-///
-/// The agent's clock advances monotonically from its start time, so it diverges from the system
-/// clock if the system clock is stepped.
-async fn agent_time(client: &Client, uptime_s: u64) -> anyhow::Result<SystemTime> {
-    let members = client.members().await?;
-    let local = members.iter().find(|member| member.is_local);
-    let started = local.context("the agent does not list itself")?.since;
-    Ok(started + Duration::from_secs(uptime_s))
 }
 
 #[cfg(test)]

@@ -40,8 +40,8 @@ fn forged_sequence_number_isolates_nobody() {
             for (name, forger) in &mut forgers {
                 if *name != label {
                     forger.sequence = ahead;
-                    let sender = forger.sender.clone();
-                    let forged = forger.seal(LEAVING_ACK, &receiver, &sender);
+                    let body = [forger.sender.clone(), section(BODY, &[0])].concat();
+                    let forged = forger.seal(LEAVING_ACK, &receiver, &body);
                     cluster.inject(forger.from, &label, &forged);
                 }
             }

@@ -13,7 +13,7 @@ use super::forger::{
 fn valid_forged_datagram_is_accepted() {
     let (mut cluster, mut forger, _) = cluster_with_forger(1);
     let session = cluster.session("n0").to_u64().to_be_bytes();
-    let body = [forger.sender.clone(), section(BODY, &[])].concat();
+    let body = [forger.sender.clone(), section(BODY, &[0])].concat();
     // Stop the real process, whose datagrams would be rejected as replays after the forged one.
     cluster.crash("mad");
     cluster.run_for(millis(20));
