@@ -108,7 +108,9 @@ def _doubts(history: History, node: int) -> Iterator[MemberEvent]:
                 case MemberEvent(kind="cut_off" | "reconnected"):
                     yield entry
                 case MemberEvent(kind="down"):
-                    down.add(entry.peer)
+                    # An old cluster's dead are forgotten, which causes `left` without a leave.
+                    if entry.peer in history.nodes:
+                        down.add(entry.peer)
                     yield entry
                 case MemberEvent(kind="up" | "left") if entry.peer in down:
                     down.remove(entry.peer)

@@ -19,7 +19,7 @@ use crate::types::{Id, NameHash};
 use crate::wire::{
     Body, ContentId, Item, Leaving, LeavingAck, Origin, Update, pack, write_updates,
 };
-use crate::{Instant, StopReason};
+use crate::{Instant, MemberState, StopReason};
 
 /// The number of ring predecessors that are notified in each round. If too few members answer, the
 /// round adds as many others.
@@ -51,6 +51,14 @@ impl Leave {
     pub(crate) fn start(&mut self, cx: &mut Context<'_>) {
         self.since = cx.now;
         cx.timers.set(Timer::Leave, cx.now + ROUND_INTERVAL);
+        if cx.members.up() >= HEIRS {
+            return;
+        }
+        // A partition may just have healed. Don't wait for answers, as most down members are dead.
+        let down = cx.members.gone().filter(|member| member.state() == MemberState::Down);
+        for member in latest(down) {
+            self.notify(member, None, cx);
+        }
     }
 
     /// Stops the node if the handover is complete, and otherwise notifies the members that have
@@ -145,9 +153,7 @@ impl Leave {
         if answered == 0 {
             // The silent members may have left already, and only other leaving members know.
             let leaving = cx.members.gone().filter(|member| member.may_be_running(cx.now));
-            let mut leaving: Vec<&Entry> = leaving.collect();
-            leaving.sort_by_key(|member| Reverse(member.since));
-            receivers.extend(leaving.into_iter().take(FANOUT));
+            receivers.extend(latest(leaving));
         }
         receivers
     }
@@ -185,6 +191,14 @@ impl Leave {
 /// Returns the members that are up, going backwards on the ring.
 fn predecessors<'a>(cx: &Context<'a>) -> impl Iterator<Item = &'a Entry> + use<'a> {
     cx.members.up_after(cx.local.hash).rev()
+}
+
+/// Returns up to [`FANOUT`] members, beginning with the one that departed last.
+fn latest<'a>(departed: impl Iterator<Item = &'a Entry>) -> Vec<&'a Entry> {
+    let mut departed: Vec<&Entry> = departed.collect();
+    departed.sort_by_key(|member| Reverse(member.since));
+    departed.truncate(FANOUT);
+    departed
 }
 
 fn recent_leaves<'a>(members: impl Iterator<Item = &'a Entry>, now: Instant) -> Vec<&'a Entry> {

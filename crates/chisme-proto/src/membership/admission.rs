@@ -38,7 +38,7 @@ pub(crate) enum SenderVerdict {
     Member(Id),
     /// The sender is a new process. The rest of its datagram is ignored unless the update is
     /// accepted.
-    Update(Update, Verdict),
+    Update(Box<Update>, Verdict),
     /// The sender's session has been superseded. The datagram is ignored and answered with a
     /// Notice.
     StaleSession,
@@ -85,7 +85,7 @@ impl Admission<'_> {
                 .with_flags(peer.sender.flags);
         let verdict =
             if peer.is_proved { self.check(&update) } else { self.check_unverified(&update) };
-        SenderVerdict::Update(update, verdict)
+        SenderVerdict::Update(Box::new(update), verdict)
     }
 
     /// Checks a new update that one member sent about another. Increments `updates_withheld` if the

@@ -49,11 +49,13 @@ pub(crate) async fn ping(agent: &Client, name: &NodeName) -> anyhow::Result<Exit
 /// Runs `chisme forget --down-for`, and prints the names of the removed members.
 pub(crate) async fn forget_all(agent: &Client, down_for: Duration) -> anyhow::Result<ExitCode> {
     let now = agent_time(agent, agent.status().await?.uptime_s).await?;
+    let mut down = agent.members().await?;
+    down.retain(|member| member.state == MemberState::Down);
+    if down.is_empty() {
+        complain("this agent lists no member as down: if an older agent does, run this there");
+    }
     let mut kept = 0;
-    for member in agent.members().await? {
-        if member.state != MemberState::Down {
-            continue;
-        }
+    for member in down {
         if now.duration_since(member.since).unwrap_or_default() < down_for {
             kept += 1;
             continue;

@@ -120,9 +120,9 @@ pub(crate) async fn forget(
             tracing::info!("forgetting {name}: requested from {}", connection.source);
             Json(()).into_response()
         }
-        Ok(false) => {
-            invalid(format!("{name} is not down: only a member that is down can be forgotten"))
-        }
+        Ok(false) => invalid(format!(
+            "{name} is not down in this agent's list: only an agent that lists it as down can forget it"
+        )),
         Err(stopped) => or_stopped::<()>(Err(stopped)),
     }
 }

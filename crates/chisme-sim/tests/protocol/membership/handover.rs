@@ -120,3 +120,34 @@ fn whole_cluster_stops_before_the_timeout() {
         assert_eq!(cluster.count_kind("down", since), 0);
     }
 }
+
+#[test]
+fn leave_right_after_a_partition_reaches_members_that_seemed_down() {
+    for seed in seeds(3) {
+        let mut cluster = formed(5, seed);
+        cluster.isolate("n4");
+        cluster.run_for(secs(60));
+        cluster.heal();
+        cluster.leave("n4");
+        cluster.run_for(secs(2));
+        for label in cluster.running() {
+            let member = cluster.member(&label, "n4").expect("a tombstone");
+            assert_eq!(member.state, MemberState::Left, "at {label}");
+        }
+    }
+}
+
+#[test]
+fn member_that_was_cut_off_during_a_scale_down_gets_the_last_records() {
+    for seed in seeds(6) {
+        let mut cluster = formed(12, seed);
+        cluster.isolate("n1");
+        for number in 2..12 {
+            leave_with_offsets(&mut cluster, &format!("n{number}"), 1_000);
+        }
+        cluster.run_for(millis(1_500));
+        cluster.heal();
+        cluster.run_for(secs(60));
+        assert_eq!(cluster.members("n1").into_iter().filter(has_offsets).count(), 10);
+    }
+}
