@@ -169,11 +169,14 @@ impl Leave {
         if holders.any(|holder| self.answer_of(holder).is_none()) {
             return false;
         }
-        let heirs = self.answers.iter().filter(|(member, answer)| {
-            **answer == Some(LeavingAck::Complete)
-                && cx.members.in_session(member.hash, member.session).is_some_and(Entry::is_up)
-        });
-        heirs.count() >= HEIRS.min(cx.members.up())
+        let mut heirs = 0;
+        for (origin, answer) in &self.answers {
+            let Some(member) = cx.members.in_session(origin.hash, origin.session) else { continue };
+            if member.is_up() && *answer == Some(LeavingAck::Complete) {
+                heirs += 1;
+            }
+        }
+        heirs >= HEIRS.min(cx.members.up())
     }
 
     /// Returns whether other leaving members may still need an answer. If hardly any member stays,
