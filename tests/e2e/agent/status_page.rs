@@ -24,9 +24,11 @@ fn page_shows_a_partition_while_it_lasts() {
         alerts.as_str().expect("a string").contains(text)
     };
     let stranger = spec(4).cookie("a cookie of another cluster").start();
-    until("the page marks the wrong cookie", || {
-        has_alert(&mut browser, "10.77.0.4 failed authentication (unknown_key): different cookie")
+    until("the page counts the stranger's datagrams", || {
+        let rejected = browser.eval("document.getElementById('rejected').textContent");
+        rejected.as_str().expect("a string").contains("unknown key")
     });
+    assert!(!has_alert(&mut browser, "10.77.0.4"), "a stranger is no problem of a ready node");
     drop(stranger);
     net.partition(&[1], &[2, 3]);
     let is_marked = |browser: &mut Browser| has_alert(browser, "no member answers this node");
