@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use crate::membership::Peer;
+use crate::membership::readiness::Evidence;
 use crate::types::{Id, Incarnation, Status};
 use crate::wire::{Body, ContentId, Item};
 use crate::{DownCause, LifelineId, Output, Participant, ProbeId, Session, StopReason, Subject};
@@ -42,8 +43,8 @@ pub(crate) enum Action {
     Redial(SocketAddr),
     /// Add, change or remove a candidacy in this node's record.
     Announce(Subject, Option<Participant>),
-    /// Stop waiting for the member list because this node knows every member that a peer knows.
-    MemberListComplete,
+    /// Pass evidence to the readiness state machine.
+    Readiness(Evidence),
     /// Tell MTU discovery whether full-size datagrams are arriving.
     Mtu(MtuSignal),
     /// Drop out of the cluster because this node lost a name conflict.

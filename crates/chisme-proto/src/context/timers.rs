@@ -47,8 +47,8 @@ pub(crate) enum Timer {
     LastRecords,
     /// Remove the tombstones that are too old or too many.
     Tombstones,
-    /// Stop waiting for the member list while joining.
-    MemberList,
+    /// Handle the deadline of the readiness state machine.
+    Readiness,
     /// Request missing records and messages.
     Fetch,
     /// Retransmit or time out this node's pending publishes.
@@ -62,8 +62,6 @@ pub(crate) enum Timer {
     Unannounced,
     /// Deliver a deferred `Missed` to subscribers.
     Missed,
-    /// Stop waiting for the peers that this node had before it restarted.
-    FormerPeers,
     /// Retry or time out a dial.
     Dial(Nonce),
     /// Probe the current holder of a conflicting name again, or resolve the conflict.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 #[cfg(doc)]
 use super::Output;
-use super::{Command, Contact, LifelineId, ProbeId};
+use super::{Command, Contact, LifelineId, ProbeId, SeedPort};
 
 /// The maximum number of seed addresses that a node keeps. Further addresses are dropped.
 pub const MAX_SEEDS: usize = 256;
@@ -64,16 +64,4 @@ pub enum Input<'a> {
     },
     /// The deadline from [`Node::poll_timeout`](crate::Node::poll_timeout) has passed.
     Timeout,
-}
-
-/// The result of a TCP connection attempt to a seed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SeedPort {
-    /// A node has accepted the connection, and sent this greeting.
-    Node(crate::Greeting),
-    /// The host is up and has refused the connection.
-    Closed,
-    /// The host did not answer, or the answer came from something other than a node, such as a
-    /// proxy.
-    Silent,
 }

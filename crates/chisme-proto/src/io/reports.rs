@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::SocketAddr;
 
-use crate::{KeyReport, NameKind, NodeName, VersionRange};
+use crate::{Greeting, KeyReport, NameKind, NodeName, VersionRange};
 
 /// The report about one address that was dialled.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +33,33 @@ pub enum ContactResult {
     /// No authenticated answer arrived. Either no node is running at the address, or the node there
     /// uses a different cookie or cluster name.
     NoAnswer,
+    /// The handshake got no answer, and the host refuses TCP connections to the port.
+    PortClosed,
+    /// The handshake got no answer, and no node sends a greeting over TCP.
+    NoGreeting,
+    /// A node sends this greeting over TCP, but ignores the handshake.
+    Ignored(Greeting),
+}
+
+impl ContactResult {
+    /// Returns the result for an address that has not answered the handshake.
+    pub(crate) const fn unanswered(port: SeedPort) -> Self {
+        match port {
+            SeedPort::Node(greeting) => Self::Ignored(greeting),
+            SeedPort::Closed => Self::PortClosed,
+            SeedPort::Silent => Self::NoGreeting,
+        }
+    }
+
+    /// Returns whether the handshake has timed out.
+    pub const fn is_unanswered(&self) -> bool {
+        matches!(self, Self::NoAnswer | Self::PortClosed | Self::NoGreeting | Self::Ignored(_))
+    }
+
+    /// Returns whether the address leads to another member, new or already known.
+    pub const fn is_member(&self) -> bool {
+        matches!(self, Self::Joined(_) | Self::AlreadyKnown(_))
+    }
 }
 
 impl fmt::Display for ContactResult {
@@ -46,11 +73,23 @@ impl fmt::Display for ContactResult {
             }
             Self::Refused(reason) => write!(f, "refused: {reason}"),
             Self::NotAllowed => f.write_str("outside of the networks that this node allows"),
-            Self::NoAnswer => {
+            Self::NoAnswer | Self::PortClosed | Self::NoGreeting | Self::Ignored(_) => {
                 f.write_str("no answer: no node there, UDP blocked, a different cookie or cluster name, or encryption required")
             }
         }
     }
+}
+
+/// The result of a TCP connection attempt to a seed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SeedPort {
+    /// A node has accepted the connection, and sent this greeting.
+    Node(Greeting),
+    /// The host is up and has refused the connection.
+    Closed,
+    /// The host did not answer, or the answer came from something other than a node, such as a
+    /// proxy.
+    Silent,
 }
 
 /// Why a node refuses to let another node join.

@@ -7,13 +7,16 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::findings::is_searching;
+use super::seeds::is_searching;
 use super::{Join, refusals};
 use crate::context::{Action, Carrier, Context, Timer};
 use crate::membership::Peer;
+use crate::membership::readiness::Evidence;
 use crate::types::is_usable;
 use crate::wire::{Body, Challenge, Hello, HelloAck, Nonce, Proof, RefusalBody, Welcome};
-use crate::{ContactResult, Detector, Instant, NodeName, Output, Refusal, RequestId, Session};
+use crate::{
+    ContactResult, Detector, Instant, NodeName, Output, Refusal, RequestId, SeedPort, Session,
+};
 
 /// The timeout after each Hello. The attempt fails when the last timeout expires.
 const HELLO_WAITS_MS: [u64; 5] = [200, 300, 500, 1000, 1000];
@@ -50,6 +53,8 @@ pub(super) struct Attempt {
     started: Instant,
     /// The number of times that the address was redialled from a new source port.
     new_port_retries: u8,
+    /// What the TCP probe has found, if the address was probed.
+    pub(super) port: Option<SeedPort>,
 }
 
 /// The reason for a dial.
@@ -103,6 +108,7 @@ impl Join {
             tries: 0,
             started: cx.now,
             new_port_retries: 0,
+            port: None,
         };
         self.attempts.insert(nonce, attempt);
         self.attempt_due(nonce, cx);
@@ -174,7 +180,11 @@ impl Join {
             (Stage::Hello, DialReason::Reconnect | DialReason::NextPort) => &RECONNECT_WAITS_MS,
         };
         let Some(&wait) = waits.get(attempt.tries) else {
-            return self.end_attempt(nonce, ContactResult::NoAnswer, cx);
+            let result = match (&attempt.stage, attempt.port) {
+                (Stage::Hello, Some(port)) => ContactResult::unanswered(port),
+                _ => ContactResult::NoAnswer,
+            };
+            return self.end_attempt(nonce, result, cx);
         };
         attempt.tries += 1;
         if attempt.tries == 1 {
@@ -282,7 +292,7 @@ impl Join {
         if let Some(reason) = refusals::incompatibility(peer, ack.versions, cx) {
             let refusal = refusals::to_wire(&reason, ack.nonce, ack.challenge, cx);
             cx.send(peer.from, peer.session, Body::Refused(refusal));
-            self.was_refused = true;
+            cx.act(Action::Readiness(Evidence::Refused));
             refusals::report_refusal_sent(peer.from, reason.clone(), cx);
             return self.end_attempt(ack.nonce, ContactResult::Refused(reason), cx);
         }
@@ -345,7 +355,7 @@ impl Join {
             let claimant = cx.local.endpoints.of_family(holder).unwrap_or(peer.from);
             self.conflicts.report(cx.local.name.clone(), holder, claimant, cx);
         }
-        self.was_refused = true;
+        cx.act(Action::Readiness(Evidence::Refused));
         refusals::report_refusal_received(peer.from, reason.clone(), cx);
         self.end_attempt(body.nonce, ContactResult::Refused(reason), cx);
         is_key_revoked
@@ -355,7 +365,7 @@ impl Join {
         let Some(attempt) = self.attempts.remove(&nonce) else { return };
         cx.timers.clear(Timer::Dial(nonce));
         match attempt.dial_reason {
-            DialReason::Seed => self.seeds.dial_ended(attempt.addr, &result, cx),
+            DialReason::Seed => self.seeds.dial_ended(attempt.addr, result, cx),
             DialReason::Reconnect | DialReason::NextPort => {}
             DialReason::Connect(id) => self.request_attempt_ended(id, nonce, &attempt, result, cx),
         }

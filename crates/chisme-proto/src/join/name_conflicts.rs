@@ -41,15 +41,6 @@ pub(super) struct Conflicts {
     reported: OncePer<NameHash>,
 }
 
-/// Whether this node has ever lost its name to another process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum OwnName {
-    Kept,
-    Lost,
-    /// This node took its name back after the other process stopped answering.
-    Reclaimed,
-}
-
 /// An unresolved name conflict. `process` keeps the name if it answers a probe, and otherwise
 /// `claimant` gets it.
 #[derive(Debug)]
@@ -237,9 +228,7 @@ impl Join {
                 return None;
             }
             Claimant::ThisNode(_) => {
-                if self.own_name == OwnName::Lost {
-                    self.own_name = OwnName::Reclaimed;
-                }
+                self.has_lost_name = false;
                 return Some(NameWinner::ThisNode { above: process.session });
             }
             Claimant::Newcomer(newcomer) => NameWinner::Newcomer(*newcomer),
@@ -308,7 +297,7 @@ impl Join {
         if let Some(&addr) = process.addrs.first() {
             self.conflicts.report(name.clone(), addr, cx.local.address_for(addr), cx);
         }
-        if missed == 0 && cx.now - since >= NAME_LOST_AFTER && self.own_name != OwnName::Lost {
+        if missed == 0 && cx.now - since >= NAME_LOST_AFTER && !self.has_lost_name {
             self.lose_name(cx);
         }
         let token = Token(cx.rng.random());
@@ -322,13 +311,12 @@ impl Join {
         tracing::warn!(
             "another process has the name of this node; this node joins again when the name is free"
         );
-        self.own_name = OwnName::Lost;
-        self.was_refused = true;
+        self.has_lost_name = true;
         cx.act(Action::YieldName);
     }
 
     /// Returns whether this node has yielded its name to another process and must stay silent.
-    pub(crate) fn has_lost_name(&self) -> bool {
-        self.own_name == OwnName::Lost
+    pub(crate) const fn has_lost_name(&self) -> bool {
+        self.has_lost_name
     }
 }

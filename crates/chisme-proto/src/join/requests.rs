@@ -114,7 +114,7 @@ impl Join {
         result: ContactResult,
         cx: &mut Context<'_>,
     ) {
-        let is_found = matches!(result, ContactResult::Joined(_) | ContactResult::AlreadyKnown(_));
+        let is_found = result.is_member();
         let Some(request) = self.requests.get_mut(&id) else { return };
         if let Some(line) = request.waiting.remove(&nonce) {
             request.reports[line].result = Some(result);

@@ -4,6 +4,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use super::local_health::LocalHealth;
+use super::readiness::Readiness;
 use super::{AddressTable, Entry};
 use crate::types::{
     ESTABLISHED_AFTER, Flags, Incarnation, MaxFreeze, NameHash, Progress, ShortId, Status,
@@ -12,17 +13,6 @@ use crate::types::{
 use crate::wire::envelope::{MAX_BODY, MAX_DATAGRAM};
 use crate::wire::{LastPublished, Origin, SECTION_HEADER_LEN, Sender, Update};
 use crate::{Config, Endpoints, Identity, Instant, MemberState, NodeName, NodeState, Session};
-
-/// The progress of a joining node's initial sync.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SyncState {
-    /// Waiting for a complete member list from a peer.
-    AwaitsMembers,
-    /// Waiting for the members' records. Holds the time at which the member list became complete.
-    AwaitsRecords(Instant),
-    /// The sync is complete. It is repeated only if this node loses its name.
-    Done,
-}
 
 /// This node's identity and state, readable by all components.
 #[derive(Debug)]
@@ -48,10 +38,10 @@ pub(crate) struct LocalMember {
     pub(crate) leaving: Option<LastPublished>,
     accepts_lifelines: bool,
     pub(crate) max_freeze: MaxFreeze,
-    /// The node's internal state. Users keep seeing `Joining` until `sync` has also finished.
+    /// The node's role in the protocol. Users keep seeing `Joining` until the node is ready.
     pub(crate) state: NodeState,
     pub(crate) state_since: Instant,
-    pub(crate) sync: SyncState,
+    pub(crate) readiness: Readiness,
     pub(crate) clock: Clock,
     pub(crate) health: LocalHealth,
     /// The maximum datagram size that this node sends and requests, as discovered by `path::mtu`.
@@ -78,7 +68,7 @@ impl LocalMember {
             state_since: now,
             accepts_lifelines: config.lifelines && config.accepts_lifelines,
             max_freeze: MaxFreeze::new(config.detector.busy_timeout),
-            sync: SyncState::AwaitsMembers,
+            readiness: Readiness::new(now),
             clock: Clock::new(session.unix_millis(), now),
             health: LocalHealth::new(&config.detector, now),
             mtu: MAX_DATAGRAM,
@@ -101,10 +91,6 @@ impl LocalMember {
             is_established: now - self.started > ESTABLISHED_AFTER,
             max_freeze: self.max_freeze,
         }
-    }
-
-    pub(crate) fn awaits_member_list(&self) -> bool {
-        self.sync == SyncState::AwaitsMembers
     }
 
     pub(crate) const fn origin(&self) -> Origin {

@@ -13,6 +13,7 @@
 //! - `neighbours`: the gossip overlay.
 //! - `churn`: detection of mass joins and leaves.
 //! - `local_member`, `local_health`: this node's identity, health and wall clock.
+//! - `readiness`: whether this node has joined its cluster.
 //! - `peer`: the sender of a datagram.
 
 mod address_changes;
@@ -29,6 +30,7 @@ mod local_health;
 mod local_member;
 mod neighbours;
 mod peer;
+pub(crate) mod readiness;
 mod records;
 mod table;
 #[cfg(test)]
@@ -42,7 +44,7 @@ pub(crate) use churn::Churn;
 pub(crate) use entry::Entry;
 pub(crate) use leaves::LEAVE_TIMEOUT;
 pub(crate) use local_health::RunTime;
-pub(crate) use local_member::{LocalMember, SyncState};
+pub(crate) use local_member::LocalMember;
 pub(crate) use neighbours::LIFELINES_PER_NODE;
 pub(crate) use peer::Peer;
 pub(crate) use table::{Details, Members, StatusChange};

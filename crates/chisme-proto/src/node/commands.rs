@@ -3,6 +3,7 @@
 use super::{Node, Phase};
 use crate::context::Spread;
 use crate::membership::Churn;
+use crate::membership::readiness;
 use crate::types::{Flags, NameHash, Status};
 use crate::wire::Update;
 use crate::{
@@ -98,7 +99,7 @@ impl Node {
         }
         // Reset the churn detector because these were not real joins.
         self.members.churn = Churn::default();
-        self.stop_awaiting_members();
+        self.update_readiness(readiness::Evidence::ListComplete);
         self.run(|components, cx| components.anti_entropy.postpone_round(cx));
     }
 

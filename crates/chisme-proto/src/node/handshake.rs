@@ -6,6 +6,7 @@ use super::{Components, Node, Phase};
 use crate::context::{Carrier, Context, Newcomer};
 use crate::join::NextStep;
 use crate::membership::Peer;
+use crate::membership::readiness::Evidence;
 use crate::types::Id;
 use crate::wire::{Body, Hello, HelloAck, RefusalBody, Welcome};
 
@@ -41,8 +42,8 @@ impl Node {
         let admitted = self.run(|components, cx| components.join.handle_proof(newcomer, cx));
         let Some(Newcomer { peer, proof }) = admitted else { return };
         self.note_observed(proof.to);
-        let is_ready = self.not_ready().is_none();
-        let rejection = self.components.join.rejection(&self.config, self.now);
+        let is_ready = self.local.readiness.not_ready().is_none();
+        let rejection = self.local.readiness.rejection(self.now);
         let welcome = Body::Welcome(Welcome { nonce: proof.nonce, is_ready, rejection });
         self.send(peer.from, peer.session, &welcome, Carrier::Datagram);
         // Don't start a sync here. The newcomer starts a two-way sync when it gets the `Welcome`.
@@ -55,9 +56,9 @@ impl Node {
         // Admit the peer and start a sync to fetch its member list.
         if let Some(id) = self.admit_proven(peer) {
             if welcome.is_ready {
-                self.accepted_by_ready_node();
+                self.update_readiness(Evidence::Accepted);
             } else if let Some(rejection) = welcome.rejection {
-                self.components.join.share_rejection(rejection, self.now);
+                self.update_readiness(Evidence::PeerRejected(rejection));
             }
             self.run(|components, cx| components.anti_entropy.compare(id, cx));
         }

@@ -4,6 +4,7 @@
 use super::{Node, Phase};
 use crate::MemberState;
 use crate::context::{Carrier, Spread, Timer};
+use crate::membership::readiness::Evidence;
 use crate::membership::{Details, Entry, LEAVE_TIMEOUT, Peer};
 use crate::types::{Id, Status};
 use crate::wire::{Body, LastPublished, Leaving, LeavingAck};
@@ -16,6 +17,7 @@ impl Node {
         self.flush_record();
         self.run(|components, cx| components.leases.stop(cx));
         self.phase = Phase::Leaving;
+        self.update_readiness(Evidence::Stopping);
         self.local.leaving = Some(LastPublished {
             message: self.components.pubsub.last_number(),
             record: self.local.progress.version,

@@ -3,6 +3,7 @@
 use super::{Components, Node, Phase};
 use crate::context::{LONG_STALL_THRESHOLD, Timer};
 use crate::join::NameWinner;
+use crate::membership::readiness::Evidence;
 use crate::{Detector, Output};
 
 impl Node {
@@ -71,15 +72,13 @@ impl Node {
             Timer::Record => self.publish_record(),
             Timer::AwaitedRecords => self.end_overdue_waits(),
             Timer::Retention => self.drop_expired_records(),
-            Timer::MemberList => self.stop_awaiting_members(),
+            Timer::Readiness => self.update_readiness(Evidence::Timeout),
             Timer::Fetch => self.run(Components::send_requests),
             Timer::Publish => self.run(|components, cx| components.pubsub.publish_due(cx)),
             Timer::Checkpoint => self.announce_checkpoint(),
             Timer::Unannounced => self.announce_for_senders(),
             Timer::Gaps => self.run(|components, cx| components.pubsub.gaps_due(cx)),
             Timer::Missed => self.run(|components, cx| components.pubsub.missed_due(cx)),
-            // This timer only wakes the node, so that `update_state` runs.
-            Timer::FormerPeers => {}
             Timer::Leave => self.run(|components, cx| components.leave.next_round(cx)),
             Timer::AddressTests => self.run_address_tests(),
             Timer::Leases => self.run(|components, cx| components.leases.due(cx)),

@@ -73,7 +73,7 @@ impl PubSub {
 
     /// Handles this node's transition from `old` to `cx.local.state`.
     pub(crate) fn on_state(&mut self, old: NodeState, cx: &mut Context<'_>) {
-        if cx.local.state == NodeState::Joined && old != NodeState::CutOff {
+        if cx.local.state.has_joined() && !old.has_joined() {
             self.streams.joined(cx.now);
         }
         if old == NodeState::CutOff || cx.local.state == NodeState::CutOff {

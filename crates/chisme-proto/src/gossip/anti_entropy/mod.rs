@@ -195,7 +195,7 @@ impl AntiEntropy {
             _ if cx.members.churn.slows_down(cx.now) => {
                 (self.wait * 2).clamp(BUSY_ROUND_INTERVAL, longest_in_churn(cx))
             }
-            0 if cx.local.awaits_member_list() => MIN_ROUND_INTERVAL,
+            0 if cx.local.readiness.awaits_member_list() => MIN_ROUND_INTERVAL,
             0 => (self.wait * 2).min(MAX_ROUND_INTERVAL),
             1..=MAX_QUICK_ROUNDS => MIN_ROUND_INTERVAL,
             _ => BUSY_ROUND_INTERVAL,
@@ -204,7 +204,7 @@ impl AntiEntropy {
         let Some(to) = cx.members.random_preferring_path(cx.rng).map(Entry::id) else { return };
         cx.act(Action::Mtu(MtuSignal::RoundStarted));
         cx.counters.sync_rounds += 1;
-        if differed || cx.local.awaits_member_list() {
+        if differed || cx.local.readiness.awaits_member_list() {
             self.compare(to, cx);
         } else {
             let digest = cx.cluster_digest().to_u64();

@@ -11,6 +11,7 @@ use super::{AntiEntropy, PAGE_RATE_PER_ADDRESS};
 use crate::MemberState;
 use crate::context::{Action, Context, MtuSignal, Timer};
 use crate::membership::Entry;
+use crate::membership::readiness::Evidence;
 use crate::types::{BucketSet, Id, Index, NameHash, Progress, Status};
 use crate::wire::envelope::{MAX_BODY, MIN_DATAGRAM};
 use crate::wire::{Body, MIN_UPDATE_LEN, SyncBody, SyncPage, SyncRow, encoded_len, pack};
@@ -163,7 +164,7 @@ impl AntiEntropy {
         // contested members have yet to answer a probe.
         self.is_gap_free &= cx.members.has_room_for_unverified() && contested.is_empty();
         if self.is_gap_free && page.complete && page.up_to == NameHash::MAX {
-            cx.act(Action::MemberListComplete);
+            cx.act(Action::Readiness(Evidence::ListComplete));
         }
     }
 
