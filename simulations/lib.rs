@@ -37,6 +37,7 @@ pub const BUILT_IN: &[(&str, &str)] = scenarios![
     "membership/month-on-kubernetes",
     "membership/name-twice",
     "membership/replaced-while-frozen",
+    "membership/restart-in-outage",
     "membership/restart-new-address",
     "membership/rolling-restart",
     "membership/scale-down",

@@ -118,7 +118,7 @@ fn main() -> anyhow::Result<()> {
 }
 
 fn configure(n: usize, setup: &mut Setup) {
-    setup.name = format!("n{n}@crowd.test").parse().expect("a long name");
+    setup.name = format!("n{n}@crowd.test").parse().expect("a name");
     setup.set_real_time();
 }
 

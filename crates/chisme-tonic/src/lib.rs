@@ -13,6 +13,9 @@
 //! [preference](chisme::Builder::prefer). Without any instance, a request fails immediately with
 //! `Unavailable`. A draining instance receives no new requests, and finishes those in flight.
 //!
+//! At startup, requests wait until the node is [ready](Cluster::ready). After 20 s, or the
+//! request's own timeout if that is shorter, they fail with `Unavailable` and the reason.
+//!
 //! If an instance crashes, its in-flight requests fail with `Unavailable`. If it is frozen or
 //! partitioned, they fail the same way after a few seconds, as soon as its member is down. Retry
 //! the requests that are idempotent. If an instance refuses the connection, the channel retries on
@@ -34,6 +37,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use chisme::select::{self, Candidate};
 use chisme::{Cluster, Instance, Member, NodeName, ServiceWatch};
@@ -45,6 +49,9 @@ use tower::Service;
 use tower::buffer::error::Closed;
 
 use crate::connections::{Connection, Connections, poll_once};
+
+/// How long a request waits for the node to become ready. This is gRPC's default connect timeout.
+const READY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A gRPC channel to all instances of a service. Clones share the connections.
 #[derive(Clone)]
@@ -116,6 +123,8 @@ struct Targets {
     endpoint: Box<dyn Fn(SocketAddr) -> Result<Endpoint, Error> + Send>,
     connections: Connections,
     found: Vec<Target>,
+    /// Whether the watch has answered. Until then, an empty `found` means "unknown".
+    is_known: bool,
 }
 
 /// An instance with its connection, or with the error that prevented creating one.
@@ -201,6 +210,7 @@ pub fn channel_with_connector(
         endpoint: Box::new(endpoint),
         connections: Connections::new(cluster.events(), Box::new(connect)),
         found: Vec::new(),
+        is_known: false,
     };
     ServiceChannel {
         service: service.into(),
@@ -215,6 +225,7 @@ impl Targets {
     /// instances that the caller waited for.
     fn current(&mut self) -> &[Target] {
         while let Poll::Ready(found) = poll_once(self.instances.next()) {
+            self.is_known = true;
             let Some(found) = found else {
                 // The node has stopped, so drop the targets rather than let them go stale.
                 self.found.clear();
@@ -270,16 +281,31 @@ impl ServiceChannel {
         Self { route, ..self.clone() }
     }
 
-    /// Returns each running instance with a channel pinned to it, for fan-out calls. Does not
-    /// block.
-    pub fn all(&self) -> Vec<(Instance, Self)> {
+    /// Returns each running instance with a channel pinned to it, for fan-out calls.
+    ///
+    /// # Errors
+    /// `Unavailable` if the node has just started, and is not ready within 20 s.
+    pub async fn all(&self) -> Result<Vec<(Instance, Self)>, Status> {
+        self.wait_for_first_list(READY_TIMEOUT).await?;
         let mut targets = self.targets.lock().unwrap_or_else(PoisonError::into_inner);
         let mut all = Vec::new();
         for Target { instance, .. } in targets.current() {
             let route = Route::Instance(instance.member.name.clone(), instance.service.id.clone());
             all.push((instance.clone(), self.route(route)));
         }
-        all
+        Ok(all)
+    }
+
+    async fn wait_for_first_list(&self, timeout: Duration) -> Result<(), Status> {
+        let ready = {
+            let targets = self.targets.lock().unwrap_or_else(PoisonError::into_inner);
+            if targets.is_known {
+                return Ok(());
+            }
+            targets.instances.wait_until_ready(timeout)
+        };
+        ready.await.map_err(|error| Status::unavailable(error.to_string()))?;
+        Ok(())
     }
 
     /// Chooses an instance for `route`, skipping those in `refused`.
@@ -300,6 +326,22 @@ impl ServiceChannel {
         };
         Some((chosen.instance.clone(), chosen.connection.clone()))
     }
+}
+
+/// Parses the header that `tonic::Request::set_timeout` sets.
+fn grpc_timeout(headers: &http::HeaderMap) -> Option<Duration> {
+    let text = headers.get("grpc-timeout")?.to_str().ok()?;
+    let (number, unit) = text.split_at(text.len().checked_sub(1)?);
+    let unit = match unit {
+        "H" => Duration::from_secs(3_600),
+        "M" => Duration::from_secs(60),
+        "S" => Duration::from_secs(1),
+        "m" => Duration::from_millis(1),
+        "u" => Duration::from_micros(1),
+        "n" => Duration::from_nanos(1),
+        _ => return None,
+    };
+    unit.checked_mul(number.parse().ok()?)
 }
 
 /// Iterates over `error` and its sources, outermost first.
@@ -378,6 +420,8 @@ impl Service<http::Request<Body>> for ServiceChannel {
         let this = self.clone();
         Box::pin(async move {
             let (head, body) = request.into_parts();
+            let timeout = grpc_timeout(&head.headers).unwrap_or(READY_TIMEOUT);
+            this.wait_for_first_list(timeout.min(READY_TIMEOUT)).await?;
             let body = Arc::new(Mutex::new(body));
             let mut refused = Vec::new();
             let route = head.extensions.get().unwrap_or(&this.route);

@@ -52,6 +52,7 @@ async fn call(client: &mut HealthClient<ServiceChannel>) -> Result<(), Status> {
 async fn request_without_an_instance_fails_at_once() {
     let client = node("client@h", &Cookie::random()).await;
     let mut health = HealthClient::new(chisme_tonic::channel(&client, "health"));
+    client.ready().await.expect("the node runs");
     // Pause the clock so that time elapses only if the call waits for a timer.
     tokio::time::pause();
     let begun = Instant::now();
@@ -82,8 +83,9 @@ async fn routed_request_reaches_its_instance_and_no_other() {
         let route = Route::Member(name.parse().expect("a name"));
         assert_eq!(call(&mut HealthClient::new(channel.route(route))).await.is_ok(), works);
     }
-    assert_eq!(channel.all().len(), 2);
-    for (instance, channel) in channel.all() {
+    let all = channel.all().await.expect("the node is ready");
+    assert_eq!(all.len(), 2);
+    for (instance, channel) in all {
         assert_eq!(call(&mut HealthClient::new(channel)).await.is_ok(), instance.member.is_local);
     }
 }
@@ -239,4 +241,26 @@ async fn connections_can_be_encrypted() {
     // A server that expects TLS does not answer in plain text.
     let mut plain = HealthClient::new(chisme_tonic::channel(&cluster, "health"));
     call(&mut plain).await.expect_err("the channel is not encrypted");
+}
+
+#[tokio::test]
+async fn first_request_waits_until_the_node_is_ready() {
+    let cookie = Cookie::random();
+    let server = node("server@h", &cookie).await;
+    let _serving = serve(&server, Server::builder()).await;
+    let builder = Cluster::builder("client@h").cookie(cookie).had_peers(true);
+    let addr = "127.0.0.1:0".parse().expect("an address");
+    let client = builder.bind(addr).start().await.expect("start the node");
+    let mut health = HealthClient::new(chisme_tonic::channel(&client, "health"));
+
+    let mut impatient = tonic::Request::new(HealthCheckRequest::default());
+    impatient.set_timeout(Duration::from_millis(50));
+    let error = health.check(impatient).await.expect_err("the node has not joined");
+    assert_eq!(error.code(), Code::Unavailable);
+    assert!(error.message().contains("not ready after 50ms"), "{error}");
+
+    let seed = server.local_addrs()[0].to_string();
+    let (answer, joined) = tokio::join!(call(&mut health), client.connect(&seed));
+    joined.expect("the node joins");
+    answer.expect("the request has waited");
 }

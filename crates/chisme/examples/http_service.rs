@@ -77,6 +77,10 @@ async fn customer(
     RawQuery(query): RawQuery,
     uri: Uri,
 ) -> Response {
+    // A node that is still joining would take every customer for its own.
+    if let Err(why) = cluster.readiness() {
+        return (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response();
+    }
     let instances = cluster.running_instances(SERVICE);
     let owner = select::owner(&instances, &id).filter(|owner| !owner.member.is_local);
     // Redirect at most once, because nodes may briefly disagree on the owner.

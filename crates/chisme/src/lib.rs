@@ -79,9 +79,9 @@ pub mod status;
 pub use chisme_proto::{
     CandidacyError, Change, Cookie, CookieError, DEFAULT_PORT, DownCause, DownReason, Encryption,
     Endpoints, IpNet, MAX_CANDIDACIES, MAX_PARTICIPANTS, MAX_RECORD_BYTES, MemberState, Message,
-    NameError, NameKind, NodeName, NodeState, NotReady, PublishError, QuorumConflict, Reachability,
-    Received, Record, RecordError, Service, ServiceStatus, Services, Session, StopReason, Subject,
-    Tags, TagsIter, Term, UnknownName,
+    NameError, NodeName, NodeState, NotReady, PublishError, QuorumConflict, Reachability, Received,
+    Record, RecordError, Service, ServiceStatus, Services, Session, StopReason, Subject, Tags,
+    TagsIter, Term, UnknownName,
 };
 pub use cluster::builder::{Builder, StartError};
 pub use cluster::event_stream::Events;

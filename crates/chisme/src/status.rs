@@ -1,7 +1,8 @@
 //! Diagnostics: node counters, and the reasons why a peer was unreachable or rejected.
 
 pub use chisme_proto::{
-    ContactReport, ContactResult, Counters, NodeStatus, Refusal, Rejection, VersionRange, Warning,
+    ContactReport, ContactResult, Counters, Greeting, NodeStatus, Refusal, Rejection, VersionRange,
+    Warning,
 };
 
 pub use crate::cluster::handle::ConnectReport;

@@ -46,13 +46,13 @@ fn status_shows_whether_a_seed_has_answered() {
     let seed = || one.status()["seeds"][0].clone();
     until("the seed is looked up", || seed()["last"] == "found");
     assert!(seed()["answered"].is_null());
-    assert_eq!(one.status()["unanswered"], 1);
+    until("the dial has ended", || seed()["findings"][0]["result"] == "port_closed");
     let status = one.run(&["status"]).expect_success();
     assert!(status.contains("no seed answers"), "{status}");
     let two = Spec::named("n2").no_seeds().bind(&loopback.at(2)).start_ready();
     one.expect_view(&[&two.name]);
     assert!(seed()["answered"].is_string());
-    assert_eq!(one.status()["unanswered"], 0);
+    assert_eq!(seed()["findings"][0]["result"], "joined");
 }
 
 #[test]

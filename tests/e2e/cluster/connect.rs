@@ -62,7 +62,7 @@ fn several_agents_require_node_flag() {
 }
 
 #[test]
-fn short_and_long_names_never_connect() {
+fn short_and_long_names_connect() {
     let loopback = Loopback::new();
     let short = Spec::short("node1").no_seeds().bind(&loopback.at(1)).start_ready();
     let name = status_name(&short);
@@ -74,16 +74,8 @@ fn short_and_long_names_never_connect() {
     let long = long.no_seeds().bind(&loopback.at(2)).start_ready();
     assert_eq!(status_name(&long), name);
 
-    let run = long.run(&["connect", &loopback.at(1)]);
-    assert_eq!((run.stdout.as_str(), run.status), ("false\n", Some(1)), "{run}");
-    assert!(run.stderr.contains("short") && run.stderr.contains("long"), "{run}");
-    until("both sides log the reason", || {
-        [&short, &long].iter().all(|agent| {
-            let log = agent.log();
-            log.contains("short") && log.contains("long")
-        })
-    });
-    assert!(short.view().is_empty() && long.view().is_empty());
+    assert_eq!(long.run(&["connect", &loopback.at(1)]).expect_success(), "true\n");
+    short.expect_view(&[name]);
 }
 
 fn status_name(agent: &Agent) -> String {
@@ -138,7 +130,7 @@ fn node_logs_likely_reason_for_silent_seeds() {
     // seed does not answer.
     other.expect_log(&["no seed answers", "different cookie or cluster name"]);
     let status = other.run(&["status"]).expect_success();
-    assert!(status.contains("has answered") && !status.contains("secrets"), "{status}");
+    assert!(status.contains("ignores the handshake") && !status.contains("secrets"), "{status}");
 }
 
 #[test]

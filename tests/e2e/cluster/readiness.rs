@@ -1,7 +1,7 @@
 //! An agent is ready when it has joined, or when it has evidence that it is the first node.
 
 use std::io::Read;
-use std::net::{TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream, UdpSocket};
 
 use crate::harness::http::Api;
 use crate::harness::{Agent, Loopback, Spec, holds_for, secs, temp_dir, until};
@@ -39,6 +39,29 @@ fn seed_with_a_closed_port_does_not_block_readiness() {
     let spec = Spec::named("n1").bind(&loopback.at(1)).seeds(&[&loopback.at(9)]);
     let agent = spec.args(&["--require-seeds", "true"]).start_ready();
     until("the agent is ready", || readiness(&agent).0);
+    let problems = agent.status()["problems"].to_string();
+    assert!(
+        problems.contains("port closed") && !problems.contains("different cookie"),
+        "{problems}"
+    );
+    agent.expect_log(&["WARN", "port closed", &loopback.at(9)]);
+    assert!(agent.run(&["connect", &loopback.at(9)]).stderr.contains("port closed"));
+}
+
+#[test]
+fn only_the_default_seed_lets_an_agent_start_without_dns() {
+    let loopback = Loopback::new();
+    let _dead = UdpSocket::bind(loopback.at(9)).expect("bind the socket");
+    let [named, default] = [1, 2].map(|host| {
+        let spec = Spec::named(&format!("n{host}")).bind(&loopback.at(host));
+        spec.args(&["--dns-server", &loopback.at(9)])
+    });
+    let named = named.seeds(&["malla.local"]).start_ready();
+    let default = default.start_ready();
+    until("the agent with the default seed is ready", || readiness(&default).0);
+    assert_eq!(default.status()["seeds"][0]["source"], "malla.local");
+    until("the lookup has timed out", || named.status()["seeds"][0]["last"] == "timeout");
+    assert!(!readiness(&named).0);
 }
 
 #[test]
@@ -50,9 +73,13 @@ fn agent_with_another_cookie_is_not_ready_and_says_why() {
     until("the reason mentions the cookie", || {
         let (is_ready, reason) = readiness(&stranger);
         assert!(!is_ready, "{reason}");
-        reason.contains("check the cookie")
+        reason.contains("different cookie")
     });
-    assert!(stranger.run(&["status"]).expect_success().contains("accepts TCP but does not answer"));
+    assert!(
+        stranger.run(&["status"]).expect_success().contains("greets but ignores the handshake")
+    );
+    let wait = stranger.run(&["wait", "--timeout", "1s"]);
+    assert_eq!(wait.status, Some(1), "{wait}");
 }
 
 #[test]
@@ -71,7 +98,7 @@ fn two_agents_with_the_same_wrong_cookie_stay_unready() {
         until("the reason mentions the cookie", || {
             let (is_ready, reason) = readiness(agent);
             assert!(!is_ready, "{reason}");
-            reason.contains("check the cookie")
+            reason.contains("different cookie")
         });
         assert_eq!(Api::of(agent.dir()).get("/v1/instances/web").status, 503);
         assert_eq!(agent.run(&["wait", "--members", "2", "--timeout", "1s"]).status, Some(1));

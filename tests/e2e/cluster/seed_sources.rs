@@ -22,8 +22,9 @@ fn agent_waits_for_its_seed_file() {
     let first = start(&loopback, 1, "none");
     let second = start(&loopback, 2, &format!("file:{}", path.display()));
     expect_failure(&second, "No such file");
-    fs::write(&path, "<html>\n").expect("write the file");
-    expect_failure(&second, "is not a seed");
+    fs::write(&path, "# a comment\npassword=hunter2\n").expect("write the file");
+    expect_failure(&second, "line 2 is not a seed");
+    assert!(!second.status().to_string().contains("hunter2"));
     fs::write(&path, format!("# the first agent\n{}\n", loopback.at(1))).expect("write the file");
     second.expect_view(&[&first.name]);
 }
@@ -79,5 +80,23 @@ fn api_refuses_files_and_commands() {
         let body = format!(r#"{{"peer": "{peer}"}}"#);
         let answer = Api::of(agent.dir()).send("POST", "/v1/connect", "", &body);
         assert!(answer.status >= 400 && answer.json()["error"].to_string().contains("not a seed"));
+    }
+}
+
+#[test]
+fn command_may_leave_a_process_running() {
+    let loopback = Loopback::new();
+    let dir = temp_dir();
+    let first = start(&loopback, 1, "none");
+    // The background process writes to the command's stderr until the directory is removed.
+    let command = format!(
+        "exec:while echo alive >&2 && touch {}/alive; do sleep 0.1; done & echo {}",
+        dir.path().display(),
+        loopback.at(1)
+    );
+    let second = start(&loopback, 2, &command);
+    second.expect_view(&[&first.name]);
+    for _ in 0..3 {
+        until("the process still runs", || fs::remove_file(dir.path().join("alive")).is_ok());
     }
 }

@@ -264,12 +264,12 @@ while True: print(server.accept()[0].close(), flush=True)
         let net = Net::build(2);
         let dns = Dns::start(&net);
         dns.publish(&[("web.chisme.test", &[net.host(1).ip()])]);
-        // Add an unreachable second name server so that looking up an unknown name takes 5 s.
+        // The first name server is unreachable, so each lookup takes 5 s.
         net.partition(&[1], &[2]);
         let silent = format!("{}:53", net.host(2).ip());
         let spec = Spec::named("n1").on(net.host(1)).no_seeds();
         let agent =
-            spec.args(&["--dns-server", &dns.addr(), "--dns-server", &silent]).start_ready();
+            spec.args(&["--dns-server", &silent, "--dns-server", &dns.addr()]).start_ready();
         let server = Program::start(net.host(1).command("python3").args(["-c", COUNTING_SERVER]));
         let healthy = check("tcp://web.chisme.test:9000");
         put(&agent, "/v1/services/web", &json!({ "port": 80, "check": healthy }));

@@ -83,7 +83,9 @@ fn expect_plain_datagrams_to_be_rejected(loopback: &Loopback) {
     until("n2 has retried", || strict.counter("rejected_unencrypted") > 1);
     assert!(strict.view().is_empty() && plain.view().is_empty());
     assert_eq!(plain.counter("datagrams_received"), 0, "nothing was answered");
-    assert!(plain.run(&["status"]).expect_success().contains("the seeds require encryption"));
+    until("the status names encryption as a cause", || {
+        plain.run(&["status"]).expect_success().contains("required encryption")
+    });
 
     drop(plain);
     let encrypting = second.args(&["--encrypt", "true"]).start_ready();

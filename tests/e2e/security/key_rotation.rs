@@ -316,7 +316,9 @@ fn agent_that_has_not_joined_refuses_a_rotation() {
     let rotating = RotatingAgents { loopback, dir, agents: Vec::new() };
     write(&rotating.file(2), &"0d".repeat(32));
     let alone = rotating.spec(2).start_ready();
-    until("the agent has resolved its seed", || alone.status()["unanswered"] == 1);
+    until("the agent has resolved its seed", || {
+        alone.status()["seeds"][0]["findings"][0].is_object()
+    });
     let failed = alone.run(&["keys", "rotate"]);
     assert!(failed.status == Some(1) && failed.stderr.contains("no seed answers"), "{failed}");
     alone.run(&["keys", "rotate", "--without-missing"]).expect_success();

@@ -32,9 +32,6 @@ pub(crate) struct Retention {
     pub(crate) stale_timeout: Duration,
     /// How long a down member's services are listed as failing.
     pub(crate) down_retention: Duration,
-    /// Whether the agent had peers before it restarted. If so, listings are incomplete until the
-    /// agent meets a peer or the stale timeout expires.
-    pub(crate) had_peers: bool,
 }
 
 /// The reason the catalog cannot answer a query.
@@ -57,8 +54,8 @@ pub(crate) enum Unavailable {
 pub(crate) struct Listing {
     /// The cluster snapshot, including down members that are still retained.
     pub(crate) snapshot: Arc<Snapshot>,
-    /// False if the agent has restarted and is still waiting to meet its former peers. The listed
-    /// instances are valid, but there may be more.
+    /// False if the agent has restarted within the stale timeout, and has not met its former peers.
+    /// The listed instances are valid, but there may be more.
     pub(crate) is_complete: bool,
     /// The time until a retention period ends, which changes the listing without any event.
     pub(crate) expires_in: Option<Duration>,
@@ -172,6 +169,7 @@ impl Catalog {
     pub(crate) fn listing(&self) -> Result<Listing, Unavailable> {
         // Check readiness first because a snapshot taken while joining may lack members.
         self.cluster.readiness().map_err(Unavailable::NotReady)?;
+        let misses_peers = self.cluster.misses_former_peers();
         let snapshot = self.cluster.snapshot();
         // Check again because a node that has just stopped is missing from its own snapshot.
         self.cluster.readiness().map_err(Unavailable::NotReady)?;
@@ -180,11 +178,9 @@ impl Catalog {
         history.follow_state(state, since);
         let now = self.cluster.now();
         let is_recent = elapsed(snapshot.local().since, now) < self.retention.stale_timeout;
-        let has_met_nobody = snapshot.live() == 1 && snapshot.departed().is_empty();
-        let misses_peers = self.retention.had_peers && is_recent && has_met_nobody;
         let snapshot = history.listing(snapshot, self.retention, now);
         let expires_in = history.expiry().map(|expiry| elapsed(now, expiry));
-        Ok(Listing { snapshot, is_complete: !misses_peers, expires_in })
+        Ok(Listing { snapshot, is_complete: !(misses_peers && is_recent), expires_in })
     }
 }
 
@@ -337,7 +333,6 @@ mod tests {
     const RETENTION: Retention = Retention {
         stale_timeout: Duration::from_secs(300),
         down_retention: Duration::from_secs(3_600),
-        had_peers: false,
     };
 
     /// Returns an empty history, and a snapshot whose only service is on a member that went down at

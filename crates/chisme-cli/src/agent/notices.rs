@@ -4,10 +4,11 @@ use std::collections::VecDeque;
 use std::time::{Duration, SystemTime};
 
 use chisme::status::Rejection;
-use chisme::{Encryption, Event, NodeState, Snapshot};
+use chisme::{Event, NodeState, Snapshot};
 
 use crate::api::events::EventKind;
 use crate::api::formats::rfc3339;
+use crate::api::members::describe_contacts;
 use crate::api::status::{Notice, StatusReport, UNENCRYPTED_HINT, WRONG_KEY_HINT};
 
 /// The maximum number of notices per kind. The oldest notice is evicted first.
@@ -33,14 +34,10 @@ pub(super) fn problems(report: &StatusReport) -> Vec<String> {
         problems
             .push("the cluster refuses this node: see the latest notice for the reason".to_owned());
     }
-    if report.unanswered > 0 {
-        let mut text = format!(
-            "alone, and no seed answers: no node is running there yet, UDP is blocked, or {WRONG_KEY_HINT}"
-        );
-        if report.encrypt == Encryption::Off.as_str() {
-            text += " Or the seeds require encryption, and this agent has --encrypt false";
+    if report.up == 1 || report.not_ready.is_some() {
+        for line in describe_contacts(report.findings().filter(|one| one.is_unanswered())) {
+            problems.push(format!("no seed answers at {line}"));
         }
-        problems.push(text);
     }
     problems
 }

@@ -5,6 +5,7 @@
 //! limit delays the other seeds.
 
 use std::collections::BTreeSet;
+use std::os::fd::AsFd;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use std::time::Duration;
 use chisme::Cluster;
 use chisme::seed::{Resolver, SeedError, SeedFuture, SeedSource};
 use chisme_terminal::io_message;
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::{AsyncRead, AsyncReadExt, copy, sink};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -28,10 +29,13 @@ const MAX_PAUSE: Duration = Duration::from_secs(120);
 const TIME_LIMIT: Duration = Duration::from_secs(20);
 
 /// The maximum size of the command's output. The limit applies to stdout and stderr separately.
-const MAX_OUTPUT_BYTES: u64 = 64 << 10;
+const MAX_OUTPUT_BYTES: usize = 64 << 10;
 
 /// The maximum length of the stderr line quoted in an error.
 const MAX_MESSAGE_CHARS: usize = 200;
+
+/// The maximum number of pipes that stay open for processes that the command has left running.
+const MAX_OPEN_PIPES: usize = 16;
 
 /// The command's stdout, or an error message.
 type Outcome = Result<String, String>;
@@ -87,9 +91,10 @@ async fn run_on_demand(
     _ = node.wait_for(Option::is_some).await;
     let Some(cluster) = node.borrow().clone() else { return };
     let mut failures = 0;
+    let mut open_pipes = JoinSet::new();
     loop {
         wanted.notified().await;
-        let outcome = match timeout(TIME_LIMIT, run(&command, &cluster)).await {
+        let outcome = match timeout(TIME_LIMIT, run(&command, &cluster, &mut open_pipes)).await {
             Ok(outcome) => outcome,
             Err(_) => Err(format!("the command was killed after {TIME_LIMIT:?}")),
         };
@@ -114,7 +119,8 @@ fn pause(failures: u32) -> Duration {
     MIN_PAUSE.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(MAX_PAUSE)
 }
 
-async fn run(command: &str, cluster: &Cluster) -> Outcome {
+/// Runs the command until it exits. Its pipes may stay open for longer, for example in a tunnel.
+async fn run(command: &str, cluster: &Cluster, open_pipes: &mut JoinSet<()>) -> Outcome {
     let address = cluster.snapshot().local().endpoints.iter().next();
     let mut shell = shell::command(command);
     shell.env("CHISME_NODE_NAME", cluster.name().as_str());
@@ -123,10 +129,15 @@ async fn run(command: &str, cluster: &Cluster) -> Outcome {
     let mut shell =
         shell.spawn().map_err(|error| format!("cannot start sh: {}", io_message(&error)))?;
     let group = ProcessGroup::of(&shell);
-    let stdout = read(shell.stdout.take().expect("the stream is piped"));
-    let stderr = read(shell.stderr.take().expect("the stream is piped"));
-    let (stdout, stderr) = tokio::try_join!(stdout, stderr)?;
-    let status = group.wait(&mut shell).await.map_err(|error| io_message(&error))?;
+    let mut stdout = Capture::new(shell.stdout.take().expect("the stream is piped"));
+    let mut stderr = Capture::new(shell.stderr.take().expect("the stream is piped"));
+    let status = tokio::select! {
+        status = group.wait(&mut shell) => status.map_err(|error| io_message(&error))?,
+        Err(error) = stdout.read_to_end() => return Err(error),
+        Err(error) = stderr.read_to_end() => return Err(error),
+    };
+    let stdout = stdout.finish(open_pipes)?;
+    let stderr = stderr.finish(open_pipes)?;
     if status.success() {
         return Ok(stdout);
     }
@@ -136,14 +147,47 @@ async fn run(command: &str, cluster: &Cluster) -> Outcome {
     Err(format!("the command has failed ({status}): {message}"))
 }
 
-async fn read(pipe: impl AsyncRead + Unpin) -> Outcome {
-    let mut bytes = Vec::new();
-    let mut pipe = pipe.take(MAX_OUTPUT_BYTES + 1);
-    pipe.read_to_end(&mut bytes).await.map_err(|error| io_message(&error))?;
-    if pipe.limit() == 0 {
-        return Err(format!("the command has printed more than {MAX_OUTPUT_BYTES} bytes"));
+/// One output stream of a command.
+struct Capture<Pipe> {
+    pipe: Pipe,
+    bytes: Vec<u8>,
+}
+
+impl<Pipe: AsyncRead + AsFd + Unpin + Send + 'static> Capture<Pipe> {
+    const fn new(pipe: Pipe) -> Self {
+        Self { pipe, bytes: Vec::new() }
     }
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+
+    /// Reads until the pipe closes. Cancel safe.
+    async fn read_to_end(&mut self) -> Result<(), String> {
+        while self.pipe.read_buf(&mut self.bytes).await.map_err(|error| io_message(&error))? > 0 {
+            self.check_size()?;
+        }
+        Ok(())
+    }
+
+    /// Returns everything that has been written so far, without waiting.
+    fn finish(mut self, open_pipes: &mut JoinSet<()>) -> Outcome {
+        // Read the non-blocking pipe directly, because tokio may not have seen the last write yet.
+        let mut chunk = [0; 4096];
+        while let Ok(len @ 1..) = rustix::io::read(&self.pipe, &mut chunk) {
+            self.bytes.extend(&chunk[..len]);
+            self.check_size()?;
+        }
+        // Discard later output. A closed pipe would kill its writer with SIGPIPE.
+        while open_pipes.try_join_next().is_some() {}
+        if open_pipes.len() < MAX_OPEN_PIPES {
+            open_pipes.spawn(async move { _ = copy(&mut self.pipe, &mut sink()).await });
+        }
+        Ok(String::from_utf8_lossy(&self.bytes).into_owned())
+    }
+
+    fn check_size(&self) -> Result<(), String> {
+        if self.bytes.len() > MAX_OUTPUT_BYTES {
+            return Err(format!("the command has printed more than {MAX_OUTPUT_BYTES} bytes"));
+        }
+        Ok(())
+    }
 }
 
 #[cfg(test)]

@@ -1,13 +1,13 @@
-//! Creates seed sources for the `file:` and `exec:` values of `--connect`.
+//! Creates seed sources for the `file:` and `exec:` values of `--connect`, and for its default.
 
 use std::collections::BTreeMap;
 
 use chisme::Cluster;
-use chisme::seed::{FileSeeds, Resolver, SeedSource};
+use chisme::seed::{DnsSeeds, FileSeeds, Resolver, SeedError, SeedFuture, SeedSource};
 use tokio::sync::watch;
 
 use super::seed_command::CommandSeeds;
-use crate::config::seed_setting::SeedSetting;
+use crate::config::seed_setting::{DEFAULT_SEED, SeedSetting};
 
 pub(crate) struct SeedSources {
     resolver: Resolver,
@@ -26,7 +26,7 @@ impl SeedSources {
         self.node.send_replace(Some(cluster));
     }
 
-    /// Returns a source for each file and command in `seeds`, replacing the previous set.
+    /// Returns a source for each of `seeds` that is no plain name, replacing the previous set.
     pub(crate) fn replace(&mut self, seeds: &[SeedSetting]) -> Vec<Box<dyn SeedSource>> {
         let mut old = std::mem::take(&mut self.commands);
         let mut sources: Vec<Box<dyn SeedSource>> = Vec::new();
@@ -34,6 +34,10 @@ impl SeedSources {
             let resolver = self.resolver.clone();
             match seed {
                 SeedSetting::Name(_) => {}
+                SeedSetting::Default => {
+                    let seed = DEFAULT_SEED.parse().expect("the default seed is a host name");
+                    sources.push(Box::new(DefaultSeed(DnsSeeds::new(seed, resolver))));
+                }
                 SeedSetting::File(path) => {
                     sources.push(Box::new(FileSeeds::new(path.clone(), resolver)));
                 }
@@ -49,5 +53,23 @@ impl SeedSources {
             }
         }
         sources
+    }
+}
+
+/// The built-in seed. Nobody has said that it exists, so a failed lookup counts as "no such name".
+/// This lets a first node start on a laptop without a network.
+struct DefaultSeed(DnsSeeds);
+
+impl SeedSource for DefaultSeed {
+    fn name(&self) -> String {
+        self.0.name()
+    }
+
+    fn contacts(&self) -> SeedFuture<'_> {
+        Box::pin(async { self.0.contacts().await.map_err(|_| SeedError::NoSuchName) })
+    }
+
+    fn full_names(&self) -> Vec<String> {
+        self.0.full_names()
     }
 }

@@ -187,7 +187,6 @@ impl AgentState {
             left,
             seeds_from: origins.seeds.clone(),
             seeds: status.seeds.iter().map(SeedRow::of).collect(),
-            unanswered: status.unanswered,
             rejections,
             problems: Vec::new(),
             notices: Vec::new(),

@@ -36,8 +36,8 @@ pub(crate) struct ContactRow {
     /// The peer's address.
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) addr: SocketAddr,
-    /// `joined`, `already_known`, `ourselves`, `somebody_else`, `refused`, `no_answer` or
-    /// `not_allowed`.
+    /// `joined`, `already_known`, `ourselves`, `other_node`, `refused`, `port_closed`,
+    /// `no_greeting`, `ignored`, `no_answer`, `not_allowed` or, for a seed, `pending`.
     pub(crate) result: String,
     /// The result as human-readable text.
     pub(crate) detail: String,
@@ -86,18 +86,75 @@ pub(crate) struct BlockRequest {
 }
 
 impl ContactRow {
+    /// Returns whether the handshake has timed out.
+    pub(crate) fn is_unanswered(&self) -> bool {
+        matches!(self.result.as_str(), "port_closed" | "no_greeting" | "ignored" | "no_answer")
+    }
+
     pub(crate) fn of(report: &ContactReport) -> Self {
         let result = match &report.result {
             ContactResult::Joined(_) => "joined",
             ContactResult::AlreadyKnown(_) => "already_known",
             ContactResult::Ourselves => "ourselves",
-            ContactResult::SomebodyElse(_) => "somebody_else",
+            ContactResult::OtherNode(_) => "other_node",
             ContactResult::Refused(_) => "refused",
+            ContactResult::Pending => "pending",
+            ContactResult::PortClosed => "port_closed",
+            ContactResult::NoGreeting => "no_greeting",
+            ContactResult::Ignored(_) => "ignored",
             ContactResult::NoAnswer => "no_answer",
             ContactResult::NotAllowed => "not_allowed",
             _ => "unknown",
         };
         let detail = report.result.to_string();
         Self { addr: report.addr, result: result.to_owned(), detail }
+    }
+}
+
+/// Formats the findings. Addresses with the same finding share a line.
+pub(crate) fn describe_contacts<'a>(
+    contacts: impl IntoIterator<Item = &'a ContactRow>,
+) -> Vec<String> {
+    let mut groups: Vec<(&str, Vec<SocketAddr>)> = Vec::new();
+    for contact in contacts {
+        let finding = if contact.result == "joined" { "joined" } else { &contact.detail };
+        match groups.iter_mut().find(|(known, _)| *known == finding) {
+            Some((_, addrs)) => addrs.push(contact.addr),
+            None => groups.push((finding, vec![contact.addr])),
+        }
+    }
+    let mut lines = Vec::new();
+    for (finding, addrs) in groups {
+        lines.push(match addrs.as_slice() {
+            [first, others @ .., last] if others.len() > 1 => {
+                format!("{first} ... {last} ({} addresses): {finding}", addrs.len())
+            }
+            few => {
+                let few: Vec<String> = few.iter().map(ToString::to_string).collect();
+                format!("{}: {finding}", few.join(" "))
+            }
+        });
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_with_same_reason_share_line() {
+        let row = |port: u16, result: &str, detail: &str| ContactRow {
+            addr: ([127, 0, 0, 1], port).into(),
+            result: result.to_owned(),
+            detail: detail.to_owned(),
+        };
+        let mut contacts: Vec<_> = (1..=5).map(|port| row(port, "no_answer", "silent")).collect();
+        contacts.insert(2, row(7, "ourselves", "leads back"));
+        assert_eq!(
+            describe_contacts(&contacts),
+            ["127.0.0.1:1 ... 127.0.0.1:5 (5 addresses): silent", "127.0.0.1:7: leads back"]
+        );
+        assert_eq!(describe_contacts(&contacts[..2]), ["127.0.0.1:1 127.0.0.1:2: silent"]);
     }
 }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::events::EventKind;
 use super::formats::rfc3339;
+use super::members::ContactRow;
 
 /// The agent's readiness: the response of `/ready`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,9 +69,6 @@ pub(crate) struct StatusReport {
     pub(crate) seeds_from: String,
     /// The status of each seed.
     pub(crate) seeds: Vec<SeedRow>,
-    /// The number of seed addresses that have not answered, excluding the agent's own. This is 0 if
-    /// the agent knows another member or any seed has answered.
-    pub(crate) unanswered: usize,
     /// The number of dropped datagrams by reason. Reasons with a count of zero are omitted.
     pub(crate) rejections: BTreeMap<String, u64>,
     /// The current problems, as human-readable text.
@@ -123,6 +121,8 @@ pub(crate) struct SeedRow {
     /// The addresses in use, from the last successful lookup.
     #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub(crate) contacts: Vec<SocketAddr>,
+    /// What the agent has found at each of these addresses.
+    pub(crate) findings: Vec<ContactRow>,
     /// When another node last responded at one of these addresses: RFC 3339, UTC.
     #[cfg_attr(test, schema(required))]
     pub(crate) answered: Option<String>,
@@ -143,6 +143,13 @@ pub(crate) struct Notice {
     pub(crate) text: String,
     /// The number of occurrences.
     pub(crate) count: u64,
+}
+
+impl StatusReport {
+    /// Returns the findings for the addresses of all seeds.
+    pub(crate) fn findings(&self) -> impl Iterator<Item = &ContactRow> {
+        self.seeds.iter().flat_map(|seed| &seed.findings)
+    }
 }
 
 impl KeyRow {
@@ -166,7 +173,9 @@ impl SeedRow {
             SeedOutcome::NotAsked => ("not_asked", "not resolved yet".to_owned()),
             SeedOutcome::Found(1) => ("found", "1 address".to_owned()),
             SeedOutcome::Found(n) => ("found", format!("{n} addresses")),
-            SeedOutcome::Failed(error) => (seed_error_word(error), error.to_string()),
+            SeedOutcome::Failed(error) => {
+                (seed_error_word(error), format!("not resolved: {error}"))
+            }
             other => ("unknown", format!("{other:?}")),
         };
         Self {
@@ -176,6 +185,7 @@ impl SeedRow {
             detail,
             at: status.at.map(rfc3339),
             contacts: status.contacts.clone(),
+            findings: status.findings.iter().map(ContactRow::of).collect(),
             answered: status.answered.map(rfc3339),
         }
     }

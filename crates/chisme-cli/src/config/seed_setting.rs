@@ -7,9 +7,14 @@ use std::str::FromStr;
 
 use chisme::seed::{ParseSeedError, Seed};
 
+/// The seed of an agent without `--connect`, as in Malla.
+pub(crate) const DEFAULT_SEED: &str = "malla.local";
+
 /// A single `--connect` entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SeedSetting {
+    /// [`DEFAULT_SEED`], because the user has named no seed.
+    Default,
     /// An address or DNS name that parses as a [`Seed`].
     Name(String),
     File(PathBuf),
@@ -60,6 +65,7 @@ impl FromStr for SeedSetting {
 impl fmt::Display for SeedSetting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Default => f.write_str(DEFAULT_SEED),
             Self::Name(name) => f.write_str(name),
             Self::File(path) => write!(f, "file:{}", path.display()),
             Self::Command(command) => f.write_str(&command_name(command)),

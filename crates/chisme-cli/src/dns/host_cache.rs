@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 
-/// How long a lookup result stays fresh. This is also used as the timeout for a lookup.
+/// How long a lookup result stays fresh.
 const RESULT_LIFETIME: Duration = Duration::from_secs(5);
 
 /// How long a query waits for its host name lookups. This is well below the five seconds after
@@ -84,11 +84,11 @@ impl HostCache {
         let resolver = self.resolver.clone();
         let hosts = Arc::clone(&self.hosts);
         self.runtime.spawn(async move {
-            let ips = match timeout(RESULT_LIFETIME, resolver.addresses(&name)).await {
-                Ok(Ok(ips)) => ips,
-                Ok(Err(SeedError::NoSuchName | SeedError::NoData)) => Vec::new(),
+            let ips = match resolver.addresses(&name).await {
+                Ok(ips) => ips,
+                Err(SeedError::NoSuchName | SeedError::NoData) => Vec::new(),
                 // Keep serving the stale addresses during a name server outage (RFC 8767).
-                Ok(Err(_)) | Err(_) => return,
+                Err(_) => return,
             };
             if let Some(host) = hosts.lock().get_mut(&name) {
                 host.ips = ips;

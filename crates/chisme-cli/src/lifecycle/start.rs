@@ -126,7 +126,7 @@ async fn run_node(
     let mut seeds = SeedSources::new(resolver.clone());
     let cluster =
         start(&settings, &record, &cookies, &peer_marker, siblings_receiver, &mut seeds).await?;
-    let retention = retention(&settings, &peer_marker);
+    let retention = retention(&settings);
     tokio::spawn(peer_marker.follow(cluster.clone()));
     let events = cluster.events();
     let dialer = Dialer::new(Resolver::new(resolver_settings(&settings)));
@@ -260,10 +260,9 @@ fn serve_http(
     Ok(())
 }
 
-fn retention(settings: &Settings, peer_marker: &PeerMarker) -> Retention {
+fn retention(settings: &Settings) -> Retention {
     Retention {
         stale_timeout: settings.args.stale_timeout,
         down_retention: settings.args.down_retention,
-        had_peers: peer_marker.exists,
     }
 }

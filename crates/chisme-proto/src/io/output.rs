@@ -83,14 +83,9 @@ pub enum Output {
     CloseLifeline(LifelineId),
     /// An event for the application.
     Event(Event),
-    /// A node has answered at a seed address, or at an address from
+    /// Another node has answered at a seed address, or at an address from
     /// [`Command::Connect`](crate::Command::Connect). It may still refuse this node.
-    Answered {
-        /// The address that was dialled.
-        addr: SocketAddr,
-        /// Whether the address belongs to this node itself.
-        is_own: bool,
-    },
+    Answered(SocketAddr),
     /// Resolve the seeds and answer with [`Input::SeedsResolved`](crate::Input::SeedsResolved),
     /// [`Input::SeedsMissing`](crate::Input::SeedsMissing) or
     /// [`Input::SeedsUnanswered`](crate::Input::SeedsUnanswered).

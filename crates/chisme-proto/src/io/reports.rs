@@ -3,7 +3,8 @@
 use std::fmt;
 use std::net::SocketAddr;
 
-use crate::{Greeting, KeyReport, NameKind, NodeName, VersionRange};
+use crate::types::IGNORES_HANDSHAKE;
+use crate::{Greeting, KeyReport, NodeName, VersionRange};
 
 /// The report about one address that was dialled.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,10 +15,12 @@ pub struct ContactReport {
     pub result: ContactResult,
 }
 
-/// The result of dialling one address.
+/// The finding for one seed address: the result of dialling it. The text names the possible causes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ContactResult {
+    /// No dial of this seed address has ended yet. A `connect` request does not report this.
+    Pending,
     /// The two nodes are now members of one cluster.
     Joined(NodeName),
     /// The contacted node was already a member.
@@ -25,13 +28,13 @@ pub enum ContactResult {
     /// The address belongs to this node.
     Ourselves,
     /// A node other than the expected one answered, so this node did not join it.
-    SomebodyElse(NodeName),
+    OtherNode(NodeName),
     /// One of the two nodes refused the other.
     Refused(Refusal),
     /// The address is outside the allowed networks.
     NotAllowed,
-    /// No authenticated answer arrived. Either no node is running at the address, or the node there
-    /// uses a different cookie or cluster name.
+    /// There is no answer, and the TCP port was not probed: the node there has departed or has
+    /// broken off the handshake, or the address cannot be dialled.
     NoAnswer,
     /// The handshake got no answer, and the host refuses TCP connections to the port.
     PortClosed,
@@ -68,14 +71,21 @@ impl fmt::Display for ContactResult {
             Self::Joined(name) => write!(f, "joined {name}"),
             Self::AlreadyKnown(name) => write!(f, "{name} is already a member"),
             Self::Ourselves => f.write_str("this node's own address"),
-            Self::SomebodyElse(name) => {
+            Self::OtherNode(name) => {
                 write!(f, "{name} answered instead of the requested node")
             }
             Self::Refused(reason) => write!(f, "refused: {reason}"),
             Self::NotAllowed => f.write_str("outside of the networks that this node allows"),
-            Self::NoAnswer | Self::PortClosed | Self::NoGreeting | Self::Ignored(_) => {
-                f.write_str("no answer: no node there, UDP blocked, a different cookie or cluster name, or encryption required")
-            }
+            Self::Pending => f.write_str("no result yet"),
+            Self::NoAnswer => f.write_str("no answer: the node there has stopped, or is unreachable"),
+            Self::PortClosed => f.write_str(
+                "port closed: the port is wrong, no node is running there, or a firewall rejects it",
+            ),
+            Self::NoGreeting => f.write_str(
+                "no greeting: the host is down or frozen, a firewall or its allow list blocks this \
+                 node, or another program has the port",
+            ),
+            Self::Ignored(_) => f.write_str(IGNORES_HANDSHAKE),
         }
     }
 }
@@ -105,18 +115,6 @@ pub enum Refusal {
         theirs: VersionRange,
         /// The protocol versions that this node supports.
         ours: VersionRange,
-    },
-    /// One node has a short name, and the other a long name.
-    #[error(
-        "{by} uses {theirs} names but this node uses {ours} names: start all nodes with --sname, or all with --name"
-    )]
-    NameKind {
-        /// The other node.
-        by: NodeName,
-        /// The kind of name that the other node uses.
-        theirs: NameKind,
-        /// The kind of name that this node uses.
-        ours: NameKind,
     },
     /// A live node already has the name.
     #[error(

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::seeds::is_searching;
 use super::{Join, refusals};
 use crate::context::{Action, Carrier, Context, Timer};
 use crate::membership::Peer;
@@ -23,8 +22,8 @@ const HELLO_WAITS_MS: [u64; 5] = [200, 300, 500, 1000, 1000];
 /// Hello timeouts for seeds. These are longer, because an overloaded seed may take seconds to
 /// answer and each retry adds to its load.
 const SEED_WAITS_MS: [u64; 6] = [200, 300, 500, 1000, 2000, 4000];
-/// The number of unanswered `Hello`s after which a node that is still looking for its cluster also
-/// probes the seed over TCP, to find out whether a node is running there.
+/// The number of unanswered `Hello`s after which a seed is also probed over TCP, to find out
+/// whether a node is running there.
 const HELLOS_BEFORE_SEED_PROBE: usize = 3;
 /// Hello timeouts for reconnects. Two tries are enough because the member is redialled regularly.
 const RECONNECT_WAITS_MS: [u64; 2] = [200, 300];
@@ -145,6 +144,13 @@ impl Join {
 
     /// Starts a handshake with a member at each of `addrs`, in order to sync with it.
     pub(crate) fn dial_member(&mut self, addrs: Vec<SocketAddr>, cx: &mut Context<'_>) {
+        for (&nonce, attempt) in &self.attempts {
+            // The member may be a seed that is being dialled, with its next retry seconds away.
+            let is_seed = attempt.dial_reason == DialReason::Seed;
+            if is_seed && matches!(attempt.stage, Stage::Hello) && addrs.contains(&attempt.addr) {
+                attempt.send(nonce, cx);
+            }
+        }
         for addr in addrs {
             if !cx.local.endpoints.contains(addr) {
                 self.dial_in_background(addr, None, DialReason::Reconnect, cx);
@@ -180,10 +186,7 @@ impl Join {
             (Stage::Hello, DialReason::Reconnect | DialReason::NextPort) => &RECONNECT_WAITS_MS,
         };
         let Some(&wait) = waits.get(attempt.tries) else {
-            let result = match (&attempt.stage, attempt.port) {
-                (Stage::Hello, Some(port)) => ContactResult::unanswered(port),
-                _ => ContactResult::NoAnswer,
-            };
+            let result = attempt.result_of_timeout();
             return self.end_attempt(nonce, result, cx);
         };
         attempt.tries += 1;
@@ -200,13 +203,12 @@ impl Join {
         }
         cx.timers.set(Timer::Dial(nonce), due);
         attempt.send(nonce, cx);
-        let is_silent_seed =
-            attempt.dial_reason == DialReason::Seed && matches!(attempt.stage, Stage::Hello);
+        let is_seed = matches!(attempt.dial_reason, DialReason::Seed | DialReason::Connect(_));
         // Probe the seed again on the last try, in case it has started or become ready since the
         // first probe.
-        let is_last_chance = cx.config.require_seeds && attempt.tries == waits.len();
-        let is_probe_due = attempt.tries == HELLOS_BEFORE_SEED_PROBE || is_last_chance;
-        if is_silent_seed && is_probe_due && is_searching(cx) {
+        let is_probe_due =
+            attempt.tries == HELLOS_BEFORE_SEED_PROBE || attempt.tries == waits.len();
+        if is_seed && is_probe_due && matches!(attempt.stage, Stage::Hello) {
             cx.output(Output::ProbeSeed(attempt.addr));
         }
     }
@@ -239,8 +241,8 @@ impl Join {
             self.retry_from_new_port(ack.nonce, cx);
             return None;
         }
-        if matches!(dial_reason, DialReason::Seed | DialReason::Connect(_)) {
-            cx.output(Output::Answered { addr, is_own });
+        if !is_own && matches!(dial_reason, DialReason::Seed | DialReason::Connect(_)) {
+            cx.output(Output::Answered(addr));
         }
         if is_own {
             self.end_attempt(ack.nonce, ContactResult::Ourselves, cx);
@@ -251,7 +253,7 @@ impl Join {
             && wanted_name != name
         {
             self.dial_sibling(peer, ack, dial_reason, &wanted_name, cx);
-            self.end_attempt(ack.nonce, ContactResult::SomebodyElse(name), cx);
+            self.end_attempt(ack.nonce, ContactResult::OtherNode(name), cx);
             return None;
         }
         if let Some(known) = ack.known_session
@@ -268,7 +270,7 @@ impl Join {
         }
         // The retry found a new node behind the virtual address. Dial it directly at its advertised
         // addresses.
-        self.end_attempt(ack.nonce, ContactResult::SomebodyElse(name), cx);
+        self.end_attempt(ack.nonce, ContactResult::OtherNode(name), cx);
         for addr in cx.local.candidates(&peer.sender.endpoints) {
             self.dial_in_background(addr, None, DialReason::Seed, cx);
         }
@@ -373,6 +375,15 @@ impl Join {
 }
 
 impl Attempt {
+    const fn result_of_timeout(&self) -> ContactResult {
+        match (&self.stage, self.port, self.dial_reason) {
+            (Stage::Hello, Some(port), _) => ContactResult::unanswered(port),
+            // A `connect` request ends before its probe times out.
+            (Stage::Hello, None, DialReason::Connect(_)) => ContactResult::NoGreeting,
+            _ => ContactResult::NoAnswer,
+        }
+    }
+
     fn send(&self, nonce: Nonce, cx: &mut Context<'_>) {
         let to = self.addr;
         let versions = cx.config.versions;

@@ -1,4 +1,4 @@
-//! Handshake refusals: a protocol version or name kind mismatch, a broken clock, or a full cluster.
+//! Handshake refusals: a protocol version mismatch, a broken clock, or a full cluster.
 
 use std::net::SocketAddr;
 
@@ -20,11 +20,6 @@ pub(super) fn incompatibility(
     }
     if cx.is_too_far_ahead(peer.session) {
         return Some(Refusal::SessionTooFar { name: by });
-    }
-    let theirs = by.kind();
-    let ours = cx.local.name.kind();
-    if theirs != ours {
-        return Some(Refusal::NameKind { by, theirs, ours });
     }
     if !has_room_for(peer, cx) {
         return Some(Refusal::Full { by: cx.local.name.clone() });
@@ -63,7 +58,6 @@ pub(super) fn to_wire(
 ) -> RefusalBody {
     let (code, addr) = match reason {
         Refusal::Version { .. } => (RefusalBody::VERSION, None),
-        Refusal::NameKind { .. } => (RefusalBody::NAME_KIND, None),
         Refusal::NameConflict { holder, .. } => (RefusalBody::NAME_CONFLICT, Some(*holder)),
         Refusal::SessionTooFar { .. } => (RefusalBody::SESSION_TOO_FAR, None),
         Refusal::Full { .. } => (RefusalBody::FULL, None),
@@ -81,7 +75,6 @@ pub(super) fn from_wire(body: &RefusalBody, peer: &Peer, cx: &Context<'_>) -> Re
         RefusalBody::VERSION => {
             Refusal::Version { by, theirs: body.versions, ours: cx.config.versions }
         }
-        RefusalBody::NAME_KIND => Refusal::NameKind { theirs: by.kind(), ours: name.kind(), by },
         RefusalBody::NAME_CONFLICT => {
             Refusal::NameConflict { name, holder: body.addr.unwrap_or(peer.from) }
         }

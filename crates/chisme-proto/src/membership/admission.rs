@@ -151,9 +151,6 @@ impl Admission<'_> {
             self.counters.members_turned_away += 1;
             return Verdict::Withheld;
         }
-        if entry.is_none() && update.name.kind() != self.local.name.kind() {
-            return Verdict::Withheld;
-        }
         Verdict::Accepted
     }
 }

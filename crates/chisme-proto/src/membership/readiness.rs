@@ -6,8 +6,11 @@
 //!
 //! Other modules only supply evidence, at this pace:
 //!
-//! - The seeds are looked up at the start, and every 1 to 15 s while the node is alone.
-//! - A seed that answers has its finding after two round trips, and any other seed after 8 s.
+//! - The seeds are looked up at the start. While the node is alone, the lookups repeat with a
+//!   backoff from 1 to 15 s. A lookup waits for its slowest seed, for up to 5 s.
+//! - Each lookup dials the seed addresses. A seed that answers the handshake has its finding after
+//!   two round trips. Any other dial takes 8 s, even if the port is closed.
+//! - Such a dial probes the TCP port after 0.5 s and 4 s, which updates an earlier finding at once.
 //! - The node gives up on a member's record after 10 s without progress, or after 60 s.
 
 use std::net::SocketAddr;
@@ -98,8 +101,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) members: &'a Members,
     /// Whether members are unreachable, and none answers.
     pub(crate) is_cut_off: bool,
-    /// Each seed address with its finding, which is `None` until a dial has ended.
-    pub(crate) seeds: Vec<(SocketAddr, Option<&'a ContactResult>)>,
+    /// Each seed address with its finding.
+    pub(crate) seeds: Vec<(SocketAddr, &'a ContactResult)>,
 }
 
 /// The state, and the past evidence that still counts.
@@ -271,25 +274,23 @@ impl Readiness {
         let trusts_silence = !facts.config.require_seeds || facts.has_peer() || facts.is_greeted();
         for &(addr, finding) in &facts.seeds {
             let is_settled = match finding {
-                Some(ContactResult::Refused(_)) => return Some(NotReady::Refused),
-                Some(ContactResult::Ignored(Greeting::Ready)) => {
+                ContactResult::Refused(_) => return Some(NotReady::Refused),
+                ContactResult::Ignored(Greeting::Ready) => {
                     return Some(NotReady::SeedIgnoresNode(addr));
                 }
                 // Of two starting nodes that ignore each other, the lower address becomes ready.
-                Some(ContactResult::Ignored(Greeting::Starting)) if facts.is_below_own(addr) => {
+                ContactResult::Ignored(Greeting::Starting) if facts.is_below_own(addr) => {
                     return Some(NotReady::SeedIgnoresNode(addr));
                 }
-                Some(
-                    ContactResult::Ignored(Greeting::Starting | Greeting::Stuck)
-                    | ContactResult::PortClosed
-                    | ContactResult::SomebodyElse(_)
-                    | ContactResult::Ourselves,
-                ) => true,
-                Some(ContactResult::NoGreeting) => trusts_silence || facts.is_own_host(addr),
+                ContactResult::Ignored(Greeting::Starting | Greeting::Stuck)
+                | ContactResult::PortClosed
+                | ContactResult::OtherNode(_)
+                | ContactResult::Ourselves => true,
+                ContactResult::NoGreeting => trusts_silence || facts.is_own_host(addr),
                 // Without a peer, the finding is outdated, and the seed will be dialled again.
-                Some(ContactResult::Joined(_) | ContactResult::AlreadyKnown(_)) => facts.has_peer(),
+                ContactResult::Joined(_) | ContactResult::AlreadyKnown(_) => facts.has_peer(),
                 // An unusable address, such as 0.0.0.0, is never dialled.
-                None | Some(ContactResult::NoAnswer | ContactResult::NotAllowed) => {
+                ContactResult::Pending | ContactResult::NoAnswer | ContactResult::NotAllowed => {
                     facts.has_peer() && !is_usable(addr)
                 }
             };
@@ -370,6 +371,11 @@ impl Readiness {
         )
     }
 
+    /// Returns whether the node is ready only because it has given up on its former peers.
+    pub(crate) const fn misses_former_peers(&self) -> bool {
+        matches!(self.state, State::MissingPeers | State::Stranded(None))
+    }
+
     /// Returns whether the node was refused or lost its name, and has not been admitted since.
     pub(crate) fn is_refused(&self) -> bool {
         self.was_refused && self.protocol_state() == NodeState::Joining
@@ -393,12 +399,12 @@ impl Facts<'_> {
 
     /// Returns whether the seeds resolve to this node, and to nothing else.
     fn is_only_seed(&self) -> bool {
-        let own = Some(&ContactResult::Ourselves);
+        let own = &ContactResult::Ourselves;
         !self.seeds.is_empty() && self.seeds.iter().all(|(_, finding)| *finding == own)
     }
 
     fn is_greeted(&self) -> bool {
-        self.seeds.iter().any(|(_, finding)| matches!(finding, Some(ContactResult::Ignored(_))))
+        self.seeds.iter().any(|(_, finding)| matches!(finding, ContactResult::Ignored(_)))
     }
 
     fn is_below_own(&self, seed: SocketAddr) -> bool {

@@ -5,7 +5,7 @@ use crate::context::{Spread, Timer};
 use crate::membership::Details;
 use crate::membership::readiness::{Evidence, Facts, Lookup};
 use crate::types::{Id, Status};
-use crate::{Connectivity, Contact, Greeting, NodeState, NotReady};
+use crate::{Connectivity, Contact, ContactReport, Greeting, NodeState, NotReady};
 
 impl Node {
     /// Returns the state of this node, and when it last heard from a member. Any input may change
@@ -22,6 +22,7 @@ impl Node {
             state,
             state_since: self.local.state_since,
             is_refused: self.local.readiness.is_refused(),
+            misses_former_peers: self.local.readiness.misses_former_peers(),
             not_ready,
         }
     }
@@ -29,6 +30,11 @@ impl Node {
     /// Returns what this node sends on an incoming TCP connection. Any input may change it.
     pub fn greeting(&self) -> Greeting {
         self.local.readiness.greeting(self.now)
+    }
+
+    /// Returns the finding for each seed address.
+    pub fn seed_findings(&self) -> Vec<ContactReport> {
+        self.components.join.report_findings(&self.local, &self.members)
     }
 
     pub(super) fn handle_seeds(&mut self, contacts: Vec<Contact>, lookup: Lookup) {

@@ -4,18 +4,23 @@
 //! See protocol.md, "Receiving", for the order of the checks. The final check is in `replay`.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use zeroize::Zeroizing;
 
 use super::rate_limits::{AnswerClass, class_at};
 use super::{PADDED_HANDSHAKE_LEN, Security};
-use crate::context::Context;
+use crate::context::{Action, Context};
 use crate::crypto::{Key, TAG_LEN};
 use crate::membership::Peer;
 use crate::types::{NameHash, is_usable};
 use crate::wire::envelope::{self, Header, Opened, Sequence};
-use crate::wire::{self, Body, Challenge, Kind, Nonce, Notice, RefusalBody};
+use crate::wire::{self, Body, Challenge, Kind, Nonce, Notice, RefusalBody, Sender};
 use crate::{KeyId, Output, Rejection, Session};
+
+/// How long a new process relies on its seeds alone. Without this, an ordinary restart would start
+/// a handshake with every member that checks on the previous process.
+const SEEDS_HEAD_START: Duration = Duration::from_secs(1);
 
 /// An authenticated datagram addressed to this node.
 #[derive(Debug)]
@@ -68,6 +73,11 @@ impl Security {
             return Ok(Inbound::Ignored);
         };
         if !is_for_this_node(&header, kind, cx) {
+            if header.sender != cx.local.session
+                && let Ok(parsed) = wire::parse(kind, body)
+            {
+                self.redial_former_peer(from, &parsed.sender, tag_of(bytes), cx);
+            }
             return Err(Rejection::NotForUs);
         }
         let speaks = cx.config.versions.min..=cx.config.versions.max;
@@ -114,6 +124,33 @@ impl Security {
             sequence: header.sequence,
             tag: tag_of(bytes),
         }))
+    }
+
+    /// Redials an unknown node that still sends to an earlier process at this address. Such a node
+    /// takes that process for frozen, so it does not redial by itself. Without this, the rejoin in
+    /// the `restart-in-outage` scenario takes up to 11 s.
+    fn redial_former_peer(
+        &mut self,
+        from: SocketAddr,
+        sender: &Sender,
+        tag: [u8; TAG_LEN],
+        cx: &mut Context<'_>,
+    ) {
+        if cx.now - cx.local.started < SEEDS_HEAD_START {
+            return;
+        }
+        if sender.name == cx.local.name || cx.members.find(NameHash::of(&sender.name)).is_some() {
+            return;
+        }
+        // A probe may come from a temporary port, so prefer the advertised one.
+        let to = sender.endpoints.all().find(|addr| addr.ip() == from.ip()).unwrap_or(from);
+        // The datagram may be a replay, so answer it only once.
+        if !is_usable(to) || !self.answers.is_first(AnswerClass::Outdated, tag, cx.now) {
+            return;
+        }
+        if self.may_answer(AnswerClass::Outdated, to, cx) {
+            cx.act(Action::Redial(to));
+        }
     }
 
     /// Limits the answers to Redials like those to Hellos. A RedialAck needs no check, because its

@@ -35,9 +35,8 @@ pub use lease::{
     Subject, Term,
 };
 pub use message::{MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES, Message, PublishError, Received};
-pub use name::{
-    ClusterName, MAX_CLUSTER_NAME_LEN, MAX_NAME_LEN, NameError, NameHash, NameKind, NodeName,
-};
+pub use name::{ClusterName, MAX_CLUSTER_NAME_LEN, MAX_NAME_LEN, NameError, NameHash, NodeName};
+pub(crate) use node_state::IGNORES_HANDSHAKE;
 pub use node_state::{Greeting, NodeState, NotReady};
 pub use numbered::UnknownName;
 pub(crate) use numbered::numbered;

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::fmt;
+use std::net::Ipv6Addr;
 use std::sync::Arc;
 
 use ring::digest;
@@ -15,7 +16,7 @@ pub const MAX_CLUSTER_NAME_LEN: usize = 64;
 /// A node name, `name@host`, which identifies a member in its cluster.
 ///
 /// Both parts consist of ASCII letters, digits, `_`, `-` and `.`; the whole is at most 255 bytes.
-/// As in Erlang, a host with a dot makes the name *long*, one without makes it *short*.
+/// The host may also be an IPv6 address, as in `web-1@fd00::7`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeName(Arc<HashedName>);
 
@@ -76,16 +77,6 @@ impl fmt::Debug for NameHash {
     }
 }
 
-/// Whether a node name has a short or a fully qualified host name. All members of a cluster use the
-/// same kind.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NameKind {
-    /// A name with a short host name, such as `node1@host`.
-    Short,
-    /// A name with a dot in its host part, such as `node1@host.example.com`.
-    Long,
-}
-
 /// An invalid node name or cluster name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -130,7 +121,9 @@ impl NodeName {
             return Err(NameError::NotNameAtHost(text.to_owned()));
         };
         check_characters(text, local)?;
-        check_characters(text, host)?;
+        if host.parse::<Ipv6Addr>().is_err() {
+            check_characters(text, host)?;
+        }
         if local.is_empty() || host.is_empty() {
             return Err(NameError::NotNameAtHost(text.to_owned()));
         }
@@ -159,11 +152,6 @@ impl NodeName {
         self.parts().1
     }
 
-    /// Returns the kind: short if the host has no dot, long if it has one.
-    pub fn kind(&self) -> NameKind {
-        if self.host().contains('.') { NameKind::Long } else { NameKind::Short }
-    }
-
     fn parts(&self) -> (&str, &str) {
         self.as_str().split_once('@').expect("parse accepts nothing without an @")
     }
@@ -186,15 +174,6 @@ impl std::str::FromStr for NodeName {
 
     fn from_str(text: &str) -> Result<Self, NameError> {
         Self::parse(text)
-    }
-}
-
-impl fmt::Display for NameKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Short => "short",
-            Self::Long => "long",
-        })
     }
 }
 
@@ -338,10 +317,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dot_in_host_makes_name_long() {
-        assert_eq!(NodeName::parse("n1@host").expect("valid").kind(), NameKind::Short);
-        assert_eq!(NodeName::parse("n.1@host").expect("valid").kind(), NameKind::Short);
-        assert_eq!(NodeName::parse("n1@host.example").expect("valid").kind(), NameKind::Long);
+    fn colons_are_allowed_only_in_an_ipv6_host() {
+        assert_eq!(NodeName::parse("web-1@fd00::7").expect("valid").host(), "fd00::7");
+        for bad in ["web@host:80", "web@10.0.0.7:80", "fd00::7@host", "web@[fd00::7]"] {
+            assert!(NodeName::parse(bad).is_err(), "{bad}");
+        }
     }
 
     #[test]

@@ -5,6 +5,10 @@ use std::net::SocketAddr;
 
 use super::numbered;
 
+/// The finding for a node that answers only over TCP, with its three possible causes.
+pub(crate) const IGNORES_HANDSHAKE: &str = "greets but ignores the handshake: different cookie or \
+    cluster name, blocked UDP (Docker needs -p 4747:4747/udp too), or required encryption";
+
 numbered! {
     /// The state of a node in relation to its cluster.
     #[derive(Default)]
@@ -48,9 +52,7 @@ pub enum NotReady {
     #[error("the seeds resolve to other nodes, but none of them has answered as a ready node yet")]
     SeedsSilent,
     /// The seed at this address sends a greeting over TCP, but does not answer the UDP handshake.
-    #[error(
-        "the seed {0} accepts TCP but does not answer: check the cookie, the cluster name, encryption and the UDP port"
-    )]
+    #[error("the seed {0} {IGNORES_HANDSHAKE}")]
     SeedIgnoresNode(SocketAddr),
     /// The node had peers before it restarted, and is waiting for them to reconnect.
     #[error("the node had peers before its restart and is waiting for them to reconnect")]

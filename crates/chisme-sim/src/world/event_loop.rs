@@ -277,7 +277,7 @@ impl World {
                 self.schedule(at, Scheduled::SeedsResolved { host: index, run });
             }
             // The simulator does not track which peers answer.
-            Output::Answered { .. } => {}
+            Output::Answered(_) => {}
             Output::ProbeSeed(addr) => self.probe_seed(index, addr),
             Output::Connected { request, report } => log.connected.push((request, report)),
             Output::Ponged { request, rtt } => log.ponged.push((request, rtt)),

@@ -41,9 +41,9 @@ const MANY: usize = 40;
 /// scenario's random choices change. In that case, paste in the hashes that the test prints.
 const HASHES: [(&str, u64, u64); 6] = [
     ("auth-hostile", 1, 0x74df_9a65_a72d_4fe1),
-    ("clock-step-back", 2, 0x674f_d22b_041e_1bac),
-    ("dns-faults", 1, 0x9d23_7bb9_454e_0a0f),
-    ("replay-after-restart", 1, 0x4048_7881_fcfe_ce1b),
+    ("clock-step-back", 2, 0xfb94_7b66_4139_415c),
+    ("dns-faults", 1, 0x90c5_cabe_0553_6982),
+    ("replay-after-restart", 1, 0x2aca_b9fb_3ac1_f862),
     ("split-half-heal", 2, 0x9682_cb99_2ce0_4c5e),
     ("swizzle-clog", 1, 0xc16e_3d41_6cd0_caf8),
 ];

@@ -16,6 +16,9 @@ use crate::view::{fanout, latest};
 impl Cluster {
     /// Subscribes to membership events. The stream starts with an [`Event::Snapshot`] of the
     /// current view, followed by the changes to it.
+    ///
+    /// Events do not wait until the node is [ready](Self::ready). Before that, the first snapshot
+    /// may lack any other member, and each member follows as an `Up` event.
     pub fn events(&self) -> Events {
         // Subscribe first so that no change falls between the snapshot and the events.
         let receiver = self.channels().events.subscribe(EventQueue::default());

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use chisme_proto::{
-    ClusterName, Connectivity, ContactReport, ContactResult, IpNet, MemberState, NameError,
-    NodeName, NodeState, NotReady, StopReason,
+    ClusterName, Connectivity, Contact, ContactReport, ContactResult, IpNet, MemberState,
+    NameError, NodeName, NodeState, NotReady, StopReason,
 };
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
@@ -188,12 +188,16 @@ impl Cluster {
 
     /// Returns the current membership view, without blocking. After the node has stopped, returns
     /// its last view of the other members.
+    ///
+    /// Until the node is [ready](Self::ready), the view may lack any other member.
     pub fn snapshot(&self) -> Arc<Snapshot> {
         self.0.channels.snapshots.get().snapshot
     }
 
     /// Returns the members that are up, sorted by name, including this node while it runs. Does not
     /// block.
+    ///
+    /// Until the node is [ready](Self::ready), the list may lack any other member.
     pub fn members(&self) -> Vec<Member> {
         self.snapshot().members().to_vec()
     }
@@ -235,6 +239,12 @@ impl Cluster {
         (connectivity.state, self.0.channels.clock.time_of_day(connectivity.state_since))
     }
 
+    /// Returns whether the node is ready, but has not met the peers that it had before its restart.
+    #[doc(hidden)]
+    pub fn misses_former_peers(&self) -> bool {
+        self.0.channels.snapshots.get().connectivity.misses_former_peers
+    }
+
     /// Returns the current time on the clock that [`Member::since`] uses, which does not jump.
     #[doc(hidden)]
     pub fn now(&self) -> SystemTime {
@@ -257,10 +267,11 @@ impl Cluster {
     ///
     /// An address times out after three seconds if it does not answer, or after eight if it stops
     /// answering. Both timeouts start after the lookup. If the peer redirects to a sibling on its
-    /// host, the sibling is dialled next, with the same timeouts.
+    /// host, the sibling is dialled next, with the same timeouts. If no address leads to a member,
+    /// the seed is resolved once more, and any new addresses are dialled.
     ///
-    /// The call then waits up to three seconds until the joined members are listed, with their tags
-    /// and services.
+    /// The call then waits up to three seconds until the node is ready and lists the joined
+    /// members, with their tags and services.
     ///
     /// Needs a tokio runtime with I/O and time enabled. Not cancel safe: the node may join anyway.
     ///
@@ -268,21 +279,33 @@ impl Cluster {
     /// [`ConnectError`] if no address led to a member.
     pub async fn connect(&self, seed: &str) -> Result<ConnectReport, ConnectError> {
         let parsed: Seed = seed.parse()?;
-        let contacts = self
-            .0
-            .fixed
-            .resolver
-            .contacts(&parsed)
-            .await
-            .map_err(|error| ConnectError::Lookup { seed: seed.to_owned(), error })?;
-        let (answer, report) = oneshot::channel();
-        self.request(Request::Connect { contacts, answer }).await?;
-        let report = ConnectReport { contacts: report.await.map_err(|_| Stopped)? };
+        let resolver = &self.0.fixed.resolver;
+        let contacts = resolver.contacts(&parsed).await;
+        let contacts =
+            contacts.map_err(|error| ConnectError::Lookup { seed: seed.to_owned(), error })?;
+        let mut report = ConnectReport { contacts: self.dial(contacts.clone()).await? };
+        // A slow name server may have answered by now, with other addresses than its spare.
+        if !report.joined()
+            && let Ok(mut late) = resolver.contacts(&parsed).await
+        {
+            late.retain(|contact| !contacts.contains(contact));
+            report.contacts.extend(self.dial(late).await?);
+        }
         if !report.joined() {
             return Err(ConnectError::NotJoined(report));
         }
-        self.wait_for(CONNECT_RECORD_TIMEOUT, &|snapshot| report.is_listed_in(snapshot)).await?;
+        let mut snapshots = self.channels().snapshots.clone();
+        let listed = snapshots.wait_until_ready(|snapshot| report.is_listed_in(snapshot));
+        if let Ok(None) = tokio::time::timeout(CONNECT_RECORD_TIMEOUT, listed).await {
+            return Err(Stopped.into());
+        }
         Ok(report)
+    }
+
+    async fn dial(&self, contacts: Vec<Contact>) -> Result<Vec<ContactReport>, Stopped> {
+        let (answer, reports) = oneshot::channel();
+        self.request(Request::Connect { contacts, answer }).await?;
+        reports.await.map_err(|_| Stopped)
     }
 
     /// Leaves the cluster gracefully and stops the node, within about one second.
@@ -294,7 +317,7 @@ impl Cluster {
     /// carry state for a successor.
     ///
     /// As soon as the leave begins, the node drops out of its own member and instance lists, so it
-    /// owns no keys.
+    /// owns no keys, and its watches end.
     ///
     /// Needs a tokio runtime with time enabled. Not cancel safe: once begun, the leave continues as
     /// long as a handle exists.
@@ -356,6 +379,9 @@ impl Cluster {
     }
 
     /// Returns counters, sizes and the last result of each seed source. Cancel safe.
+    ///
+    /// This does not wait until the node is ready. Before that, the sizes cover only the members
+    /// met so far, and the seeds' findings show what holds up the join.
     ///
     /// # Errors
     /// [`Stopped`] if the node has stopped.
@@ -426,32 +452,6 @@ impl Cluster {
         let (answer, blocked) = oneshot::channel();
         self.request(Request::Block { addrs, answer }).await?;
         blocked.await.map_err(|_| Stopped)
-    }
-
-    /// Waits until the initial member sync is complete and a snapshot satisfies `condition`.
-    /// Returns that snapshot, or the latest snapshot after `timeout`.
-    pub(super) async fn wait_for(
-        &self,
-        timeout: Duration,
-        condition: &(dyn Fn(&Snapshot) -> bool + Sync),
-    ) -> Result<Arc<Snapshot>, Stopped> {
-        let mut snapshots = self.channels().snapshots.clone();
-        let fulfilled = async {
-            loop {
-                let published = snapshots.get_and_mark();
-                if !published.is_member() {
-                    return Err(Stopped);
-                }
-                if !published.is_syncing() && condition(&published.snapshot) {
-                    return Ok(published.snapshot);
-                }
-                // Release the snapshot before waiting. Holding it would force the next update to
-                // copy all members.
-                drop(published);
-                snapshots.changed().await.map_err(|_| Stopped)?;
-            }
-        };
-        tokio::time::timeout(timeout, fulfilled).await.unwrap_or_else(|_| Ok(self.snapshot()))
     }
 
     pub(crate) fn fixed(&self) -> &FixedSettings {

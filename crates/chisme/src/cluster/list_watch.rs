@@ -16,7 +16,7 @@ pub(super) struct Update<T> {
     pub(super) now: Vec<T>,
 }
 
-/// A stream of changes to a list. Ends when the node stops.
+/// A stream of changes to a list. Silent while the node is not ready, and ends when it stops.
 pub(super) struct ListWatch<T>(StreamAdapter<Watched<T>, Update<T>>);
 
 struct Watched<T> {
@@ -48,7 +48,7 @@ impl<T> std::fmt::Debug for ListWatch<T> {
 
 impl<T: Clone + PartialEq> Watched<T> {
     async fn next(mut self) -> (Self, Option<Update<T>>) {
-        while let Some(now) = self.list() {
+        while let Some(now) = self.list().await {
             if self.shown.as_ref() != Some(&now) {
                 let before = self.shown.replace(now.clone()).unwrap_or_default();
                 return (self, Some(Update { before, now }));
@@ -60,16 +60,8 @@ impl<T: Clone + PartialEq> Watched<T> {
         (self, None)
     }
 
-    /// Computes the current list.
-    ///
-    /// Returns `None` if the node stopped before this watch yielded its first list, because the
-    /// view is stale by then. If the node stops later, the watch yields one final list, which no
-    /// longer includes the node itself.
-    fn list(&mut self) -> Option<Vec<T>> {
-        let published = self.snapshots.get_and_mark();
-        if published.stopped.is_some() && self.shown.is_none() {
-            return None;
-        }
-        Some((self.select)(&published.snapshot))
+    async fn list(&mut self) -> Option<Vec<T>> {
+        let snapshot = self.snapshots.wait_until_ready(|_| true).await?;
+        Some((self.select)(&snapshot))
     }
 }

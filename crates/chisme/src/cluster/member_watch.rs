@@ -49,11 +49,12 @@ pub enum MemberChange {
 pub struct MemberWatch(ListWatch<Member>);
 
 impl MemberWatch {
-    /// Returns the members that are up, sorted by name: immediately on the first call, and after
-    /// the next change on later calls. A suspicion also counts as a change.
+    /// Returns the members that are up, sorted by name: as soon as the node is
+    /// [ready](Cluster::ready) on the first call, and after the next change on later calls. A
+    /// suspicion also counts as a change. No list is returned while the node is not ready.
     ///
-    /// Changes between two calls are coalesced. Returns `None` if the node has stopped. Cancel
-    /// safe.
+    /// Changes between two calls are coalesced. Returns `None` if the node is leaving or has
+    /// stopped. Cancel safe.
     pub async fn next(&mut self) -> Option<Vec<Member>> {
         Some(self.0.next().await?.now)
     }

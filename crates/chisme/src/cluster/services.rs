@@ -2,19 +2,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{self, Poll};
+use std::time::Duration;
 
 use futures_core::Stream;
 use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::list_watch::{ListWatch, Update};
+use super::waiting::{WaitError, wait_for};
 use crate::view::latest;
 use crate::view::published::Published;
 use crate::view::select::Preference;
 use crate::{Cluster, Instance, NodeName, Session, Snapshot};
 
 /// Service discovery. When a member goes down or leaves, its services disappear too.
+///
+/// Watches wait until the node is [ready](Cluster::ready). The other methods do not: until then,
+/// their lists may lack the instances of any other member.
 impl Cluster {
     /// Returns the instances of a service that should get requests, without blocking. The name is
     /// case-insensitive.
@@ -22,7 +28,7 @@ impl Cluster {
     /// That is the [best group](crate::select::best) of the running instances: it leaves out those
     /// that are suspected or unreachable, and applies the node's
     /// [preference](crate::Builder::prefer). The local instance comes first, then the others in
-    /// random order.
+    /// random order. The list may be incomplete until the node is [ready](Self::ready).
     ///
     /// ```no_run
     /// # fn run(cluster: &chisme::Cluster) {
@@ -37,7 +43,8 @@ impl Cluster {
     }
 
     /// Returns every running instance of a service, without blocking. Use it to assign keys with
-    /// [`select::owner`](crate::select::owner), and to call all instances.
+    /// [`select::owner`](crate::select::owner), and to call all instances. Wait until the node is
+    /// [ready](Self::ready) first, or it may take all keys for itself.
     pub fn running_instances(&self, service: &str) -> Vec<Instance> {
         self.snapshot().running_instances(service)
     }
@@ -108,10 +115,20 @@ impl ServiceWatch {
         self.snapshots.get().snapshot.preference()
     }
 
-    /// Returns the instances: immediately on the first call, and after the next change on later
-    /// calls.
+    /// Waits until the node is ready, without borrowing the watch. For `chisme-tonic`.
+    #[doc(hidden)]
+    pub fn wait_until_ready(
+        &self,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<Arc<Snapshot>, WaitError>> + use<> {
+        wait_for(self.snapshots.clone(), timeout, |_| true)
+    }
+
+    /// Returns the instances: as soon as the node is [ready](Cluster::ready) on the first call, and
+    /// after the next change on later calls. No list is returned while the node is not ready.
     ///
-    /// Changes between two calls are coalesced. Returns `None` if the node has stopped.
+    /// Changes between two calls are coalesced. Returns `None` if the node is leaving or has
+    /// stopped.
     ///
     /// A suspicion also counts as a change. If you move data after changes, use
     /// [`Cluster::watch_running`] with [`next_changes`](Self::next_changes).
@@ -177,7 +194,7 @@ mod tests {
     #[test]
     fn local_instance_stays_first() {
         let [mut me, b, c] = ["m@h", "b@h", "c@h"].map(|n| instance(n, 1, "1"));
-        std::sync::Arc::make_mut(&mut me.member).is_local = true;
+        Arc::make_mut(&mut me.member).is_local = true;
         let context = crate::view::context::NodeContext::new(0);
         for _ in 0..50 {
             let all = vec![me.clone(), b.clone(), c.clone()];

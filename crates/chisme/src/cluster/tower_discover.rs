@@ -29,6 +29,8 @@ type Location = (Session, Option<String>);
 
 impl Cluster {
     /// Tracks the [`instances`](Self::instances) that should get requests, as tower endpoints.
+    /// The stream begins when the node is [ready](Self::ready). When the node leaves or stops, the
+    /// stream removes all endpoints and ends.
     ///
     /// `connect` creates the endpoint for an instance, for example a client that connects lazily.
     /// An endpoint is replaced only when the instance's process restarts or its address changes, so
@@ -83,7 +85,9 @@ impl<S: Unpin, F: FnMut(&Instance) -> S + Unpin> Stream for Discovery<S, F> {
             }
             match ready!(Pin::new(&mut self.watch).poll_next(cx)) {
                 Some(instances) => self.update(&instances),
-                None => return Poll::Ready(None),
+                None if self.known.is_empty() => return Poll::Ready(None),
+                // A balancer keeps its endpoints when the stream ends, so remove them first.
+                None => self.update(&[]),
             }
         }
     }
@@ -95,7 +99,7 @@ mod tests {
     use std::task::Waker;
 
     use chisme_proto::MemberState::{self, Alive, Suspect};
-    use chisme_proto::{Connectivity, Record, Service};
+    use chisme_proto::{Connectivity, NotReady, Record, Service};
 
     use super::*;
     use crate::view::latest;
@@ -124,6 +128,19 @@ mod tests {
             });
         }
         changes
+    }
+
+    #[test]
+    fn endpoints_exist_from_readiness_until_the_node_stops() {
+        let (node, snapshots) = latest::channel(view([Alive, Alive]));
+        node.modify(|published| published.connectivity.not_ready = Some(NotReady::Syncing));
+        let instances = ServiceWatch::new(snapshots, "billing", Snapshot::instances);
+        let mut endpoints = Discovery::new(instances, |_: &Instance| ());
+        assert!(changes(&mut endpoints).is_empty());
+        node.modify(|published| published.connectivity.not_ready = None);
+        assert_eq!(changes(&mut endpoints), ["+a", "+b"]);
+        drop(node);
+        assert_eq!(changes(&mut endpoints), ["-a", "-b"]);
     }
 
     #[test]

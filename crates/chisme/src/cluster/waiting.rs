@@ -1,15 +1,27 @@
-//! Waits for members or services to become available.
+//! Waits until the node is ready, or until members or services are available.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use chisme_proto::NotReady;
+
 use super::handle::{Cluster, Stopped};
+use crate::view::latest;
+use crate::view::published::Published;
 use crate::view::snapshot::Snapshot;
 
 /// An error from [`Cluster::wait_for_members`] or [`Cluster::wait_for_services`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WaitError {
+    /// The node was not ready when the timeout expired.
+    #[error("the node is not ready after {waited:?}: {reason}")]
+    NotReady {
+        /// Why the node is not ready.
+        reason: NotReady,
+        /// The timeout.
+        waited: Duration,
+    },
     /// Too few members were up when the timeout expired.
     #[error("{live} of {wanted} members are up after {waited:?}")]
     Members {
@@ -33,11 +45,22 @@ pub enum WaitError {
     Stopped(#[from] Stopped),
 }
 
-/// Methods that wait for members and services, for example at startup.
-///
-/// If the node is still syncing the member list, both methods wait until the sync finishes or the
-/// timeout expires.
+/// Methods that wait, for example at startup. None of them succeeds before the node is ready.
 impl Cluster {
+    /// Waits until the node is [ready](Self::readiness), and returns that snapshot: the node has
+    /// joined its cluster and knows the members, or it is the first node.
+    ///
+    /// A node that cannot join, for example with a wrong cookie, keeps waiting and logs the reason.
+    /// To fail with that reason, use [`wait_for_members(1, timeout)`](Self::wait_for_members).
+    ///
+    /// Cancel safe.
+    ///
+    /// # Errors
+    /// [`Stopped`] if the node is leaving, or has stopped.
+    pub async fn ready(&self) -> Result<Arc<Snapshot>, Stopped> {
+        self.channels().snapshots.clone().wait_until_ready(|_| true).await.ok_or(Stopped)
+    }
+
     /// Waits until `n` members are up, including this node, and returns that snapshot. The members
     /// have their tags and services, unless these are [unknown](crate::Member::is_record_known).
     ///
@@ -50,7 +73,8 @@ impl Cluster {
         n: usize,
         timeout: Duration,
     ) -> Result<Arc<Snapshot>, WaitError> {
-        let snapshot = self.wait_for(timeout, &|snapshot| snapshot.live() >= n).await?;
+        let snapshots = self.channels().snapshots.clone();
+        let snapshot = wait_for(snapshots, timeout, |snapshot| snapshot.live() >= n).await?;
         if snapshot.live() < n {
             return Err(WaitError::Members { wanted: n, live: snapshot.live(), waited: timeout });
         }
@@ -69,12 +93,33 @@ impl Cluster {
         services: &[&str],
         timeout: Duration,
     ) -> Result<Arc<Snapshot>, WaitError> {
-        let snapshot = self.wait_for(timeout, &|now| missing(now, services).is_empty()).await?;
+        let snapshots = self.channels().snapshots.clone();
+        let snapshot =
+            wait_for(snapshots, timeout, |now| missing(now, services).is_empty()).await?;
         let missing = missing(&snapshot, services);
         if !missing.is_empty() {
             return Err(WaitError::Services { missing, waited: timeout });
         }
         Ok(snapshot)
+    }
+}
+
+/// Waits until the node is ready and its snapshot satisfies `condition`. After `timeout`, a ready
+/// node returns its latest snapshot.
+pub(super) async fn wait_for(
+    mut snapshots: latest::Receiver<Published>,
+    timeout: Duration,
+    condition: impl Fn(&Snapshot) -> bool,
+) -> Result<Arc<Snapshot>, WaitError> {
+    if let Ok(snapshot) = tokio::time::timeout(timeout, snapshots.wait_until_ready(condition)).await
+    {
+        return Ok(snapshot.ok_or(Stopped)?);
+    }
+    let published = snapshots.get();
+    match published.connectivity.not_ready {
+        None => Ok(published.snapshot),
+        Some(NotReady::Stopped) => Err(Stopped.into()),
+        Some(reason) => Err(WaitError::NotReady { reason, waited: timeout }),
     }
 }
 

@@ -63,8 +63,8 @@ const MAX_PROBE_SOCKETS: usize = 64;
 /// and host probes.
 const MAX_PROBE_WAITS: usize = 48;
 
-/// How long to wait for a seed's TCP greeting. Short enough that a probe finishes before the next
-/// probe starts and before the dial times out.
+/// How long to wait for a seed's TCP greeting. Short enough that the probe of a seed finishes
+/// before the next probe starts and before the dial times out.
 const SEED_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The backoff after a socket receive error.
@@ -99,7 +99,7 @@ pub(crate) struct State {
     host_probes: ProbeWaits<MAX_PROBE_WAITS>,
     /// Tasks awaiting a reply on a temporary socket. See [`Output::TransmitFromNewSocket`].
     awaiting_reply: JoinSet<Option<(SocketAddr, Vec<u8>)>>,
-    /// Pending TCP probes, at most one per seed being dialled.
+    /// Pending TCP probes, at most two per address being dialled.
     seed_probes: JoinSet<Input<'static>>,
     /// The last published node state. This field and `not_ready` are kept to detect changes.
     node_state: NodeState,
@@ -134,7 +134,8 @@ pub(crate) struct State {
     warnings: Warnings,
     strangers: Strangers,
     version: u64,
-    seed_warnings: SeedWarnings,
+    /// `None` once the node has found its cluster, and while it has peers.
+    seed_warnings: Option<SeedWarnings>,
     #[cfg(feature = "metrics")]
     metrics: crate::telemetry::metrics::Metrics,
 }
@@ -243,7 +244,7 @@ impl Driver {
 
     async fn wait(&mut self, stop: &latest::Receiver<()>) -> Wake {
         let node_due = self.next_timeout();
-        let warning_due = self.state.seed_warnings.due();
+        let warning_due = self.state.seed_warnings.as_ref().map(|warnings| warnings.due);
         let read_due = self.state.stale_filter.due().map(tokio::time::Instant::from_std);
         let due = [node_due, warning_due, read_due].into_iter().flatten().min();
         let timer = async {
@@ -377,11 +378,9 @@ impl Driver {
                 Output::Event(event) => self.queue_event(event),
                 Output::ResolveSeeds => self.state.lookup_wanted = true,
                 Output::ProbeSeed(addr) => self.probe_seed(addr),
-                Output::Answered { addr, is_own: true } => self.seeds.set_own(addr),
-                Output::Answered { addr, is_own: false } => {
+                Output::Answered(addr) => {
                     self.seeds
                         .mark_answering(self.platform.time_of_day(), |contact| contact == addr);
-                    self.state.seed_warnings.seed_answered();
                 }
                 Output::Connected { request, report } => {
                     // Publish first: if the join was refused, `health` must show that by the time
@@ -548,14 +547,18 @@ impl Driver {
         self.state.saving.spawn(self.platform.unblock(move || save(cookie).then_some(key)));
     }
 
-    /// Logs a warning if a seed rejects this node, or if the node has no peers and no seed answers.
+    /// Logs the seeds' findings while the node is alone or searches for its cluster.
     fn check_seed_warnings(&mut self) {
-        let snapshot = self.snapshot();
-        let is_rejected = matches!(self.state.not_ready, Some(NotReady::SeedIgnoresNode(_)));
-        let is_alone = is_rejected || snapshot.others().next().is_none();
-        self.state.seed_warnings.check(is_alone, self.state.not_ready, || {
-            self.seeds.addresses(&snapshot.local().endpoints)
-        });
+        let has_found_cluster = matches!(self.state.not_ready, None | Some(NotReady::Syncing));
+        if has_found_cluster && self.snapshot().live() > 1 {
+            self.state.seed_warnings = None;
+            return;
+        }
+        let now = tokio::time::Instant::now();
+        let warnings = self.state.seed_warnings.get_or_insert_with(|| SeedWarnings::new(now));
+        if now >= warnings.due {
+            warnings.log(&self.seeds.status_with(&self.node.seed_findings()), now);
+        }
     }
 }
 

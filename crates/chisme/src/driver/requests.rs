@@ -234,8 +234,7 @@ impl Driver {
         });
         Status {
             node,
-            seeds: self.seeds.status(),
-            unanswered: self.unanswered(),
+            seeds: self.seeds.status_with(&self.node.seed_findings()),
             keys,
             warnings: self.state.warnings.current(&self.node, self.platform.now()),
             stale: self.state.dropped_stale,
@@ -243,15 +242,5 @@ impl Driver {
             not_received: self.state.not_received,
             blocked: self.state.dropped_blocked,
         }
-    }
-
-    /// Returns the number of unresponsive seed addresses, excluding this node's own. Returns 0 if
-    /// the node has peers or any seed answers.
-    fn unanswered(&self) -> usize {
-        let snapshot = self.snapshot();
-        if snapshot.others().next().is_some() || self.state.seed_warnings.seed_answers() {
-            return 0;
-        }
-        self.seeds.addresses(&snapshot.local().endpoints).others.len()
     }
 }

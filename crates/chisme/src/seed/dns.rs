@@ -5,23 +5,45 @@
 //! network is configured.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use chisme_proto::MAX_SEEDS;
 use hickory_resolver::Hosts;
-use hickory_resolver::proto::op::Query;
+use hickory_resolver::proto::op::{Query, ResponseCode};
 pub(super) use hickory_resolver::proto::rr::RecordType;
+use hickory_resolver::proto::rr::domain::usage::{INVALID, ONION};
 use hickory_resolver::proto::rr::{Name, RData};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
-use super::lookup::{Target, is_own};
-use super::{SeedError, name_servers};
+use super::SeedError;
+use super::lookup::{LOOPBACK, Target, is_localhost, is_own};
+use super::name_servers::{self, Records, Server, Wanted, has_code};
 use crate::system::os;
 
 /// The maximum number of targets to resolve per SRV name.
 const MAX_TARGETS: usize = 128;
 
 const DNS_PORT: u16 = 53;
+
+/// The limits and the default timeout of resolv.conf(5).
+const MAX_SYSTEM_SERVERS: usize = 3;
+const MAX_TIMEOUT_SECONDS: u32 = 30;
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long to wait for one name of the search list before also asking for the next. A dead server
+/// then costs its timeout once, not once for each name.
+const SEARCH_STAGGER: Duration = Duration::from_millis(500);
+
+/// The name servers that a query goes to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Servers {
+    InOrder,
+    /// Only the server at this position in the list.
+    Spare(usize),
+}
 
 /// A DNS client. Clones share their state.
 #[derive(Clone, Debug)]
@@ -35,7 +57,7 @@ pub(super) struct Dns {
 
 /// The name servers and search rules from `/etc/resolv.conf`.
 struct Settings {
-    servers: Vec<SocketAddr>,
+    servers: Vec<Server>,
     search: Vec<Name>,
     /// For names with fewer dots than this, the search domains are tried first.
     ndots: usize,
@@ -46,12 +68,25 @@ impl Dns {
         Self { chosen_servers: chosen_servers.into(), resolved_names: Arc::default() }
     }
 
-    /// Resolves `host` for one address family. Also checks the hosts file, because the system
+    /// Returns the servers to ask for a seed: all in order, and each later server on its own.
+    pub(super) fn seed_servers(&self) -> Vec<Servers> {
+        let spares = (1..self.settings().servers.len()).map(Servers::Spare);
+        spares.chain([Servers::InOrder]).collect()
+    }
+
+    /// Resolves `host` as the host's resolver does, apart from the hosts file.
+    pub(super) async fn host_addresses(&self, host: &str) -> Result<Vec<IpAddr>, SeedError> {
+        let found = self.query(host, Wanted::Host, Servers::InOrder).await?;
+        Ok(found.iter().filter_map(RData::ip_addr).collect())
+    }
+
+    /// Resolves a seed for one address family. Also checks the hosts file, because the system
     /// resolver is not always used.
-    pub(super) async fn addresses(
+    pub(super) async fn seed_addresses(
         self,
         host: String,
         family: RecordType,
+        servers: Servers,
     ) -> Result<Vec<IpAddr>, SeedError> {
         let listed = hosts_file(&host, &[family]);
         // If the hosts file lists only this host's own addresses, query DNS too. Several containers
@@ -60,7 +95,11 @@ impl Dns {
         if listed.iter().any(|ip| !is_own(*ip)) {
             return Ok(listed);
         }
-        match self.query(&host, family).await {
+        match self.query(&host, Wanted::Seed(family), servers).await {
+            // A node that is its only seed starts a cluster, which a spare must not decide.
+            Ok(found) if servers != Servers::InOrder && lists_only_this_host(&found) => {
+                Err(SeedError::NoData)
+            }
             Ok(found) => Ok(found.iter().filter_map(RData::ip_addr).chain(listed).collect()),
             Err(_) if !listed.is_empty() => Ok(listed),
             Err(error) => Err(error),
@@ -70,9 +109,13 @@ impl Dns {
     /// Returns the SRV targets of `name`, sorted by priority and then by descending weight. RFC
     /// 2782 calls for a weighted random choice, but that is unnecessary because a node dials all
     /// targets.
-    pub(super) async fn targets(&self, name: &str) -> Result<Vec<Target>, SeedError> {
+    pub(super) async fn targets(
+        self,
+        name: String,
+        servers: Servers,
+    ) -> Result<Vec<Target>, SeedError> {
         let mut records = Vec::new();
-        for data in self.query(name, RecordType::SRV).await? {
+        for data in self.query(&name, Wanted::Seed(RecordType::SRV), servers).await? {
             // Skip the target ".", which means that the service is not available (RFC 2782).
             if let RData::SRV(srv) = data
                 && !srv.target.is_root()
@@ -102,21 +145,38 @@ impl Dns {
         tried.iter().map(Name::to_ascii).collect()
     }
 
-    /// Queries each fully qualified form of `name` in turn and returns the first non-empty answer.
-    async fn query(&self, name: &str, kind: RecordType) -> Result<Vec<RData>, SeedError> {
+    /// Returns the records of the first fully qualified form of `name` that has any.
+    async fn query(&self, name: &str, wanted: Wanted, servers: Servers) -> Records {
         let settings = self.settings();
+        let names = settings.full_names(name)?;
+        let plain_labels = names.iter().map(Name::num_labels).min();
+        let mut search = Search::new(&settings, servers, &names, wanted);
         let mut worst = SeedError::NoSuchName;
-        for full_name in settings.full_names(name)? {
-            match name_servers::query(&settings.servers, &full_name, kind).await {
+        let mut skips_domains = false;
+        for (index, full_name) in names.iter().enumerate() {
+            let has_domain = Some(full_name.num_labels()) != plain_labels;
+            if has_domain && skips_domains {
+                continue;
+            }
+            let error = match search.answer(index).await {
                 Ok(found) => {
-                    self.remember_full_name(name, full_name);
+                    if servers == Servers::InOrder {
+                        self.remember_full_name(name, full_name.clone());
+                    }
                     return Ok(found);
                 }
-                // Ignore REFUSED for single-label names, because systemd-resolved declines to look
-                // them up.
-                Err(error) if full_name.num_labels() == 1 && name_servers::is_refusal(&error) => {}
-                Err(error) => worst = std::cmp::max_by_key(worst, error, SeedError::severity),
+                Err(error) => error,
+            };
+            // systemd-resolved declines to look up single-label names.
+            if full_name.num_labels() == 1 && has_code(&error, ResponseCode::Refused) {
+                continue;
             }
+            // glibc tries no further domain after a timeout or REFUSED. A seed goes on, because a
+            // wrong contact does no harm.
+            if wanted == Wanted::Host && has_domain {
+                skips_domains = !error.is_conclusive() && !has_code(&error, ResponseCode::ServFail);
+            }
+            worst = std::cmp::max_by_key(worst, error, SeedError::severity);
         }
         Err(worst)
     }
@@ -125,7 +185,9 @@ impl Dns {
         if self.chosen_servers.is_empty() {
             return Settings::parse(&os::resolv_conf());
         }
-        Settings { servers: self.chosen_servers.to_vec(), search: Vec::new(), ndots: 1 }
+        let servers =
+            self.chosen_servers.iter().map(|&addr| Server { addr, timeout: DEFAULT_TIMEOUT });
+        Settings { servers: servers.collect(), search: Vec::new(), ndots: 1 }
     }
 
     fn remember_full_name(&self, name: &str, full_name: Name) {
@@ -141,17 +203,63 @@ impl Dns {
     }
 }
 
+/// The queries for the names of a search list.
+struct Search<'a> {
+    servers: Arc<[Server]>,
+    names: &'a [Name],
+    wanted: Wanted,
+    /// The answer for each name that has been asked for.
+    answers: Vec<Option<Records>>,
+    tasks: JoinSet<(usize, Records)>,
+}
+
+impl<'a> Search<'a> {
+    fn new(settings: &Settings, servers: Servers, names: &'a [Name], wanted: Wanted) -> Self {
+        let servers = match servers {
+            Servers::InOrder => &settings.servers,
+            Servers::Spare(index) => settings.servers.get(index..=index).unwrap_or_default(),
+        };
+        Self { servers: servers.into(), names, wanted, answers: Vec::new(), tasks: JoinSet::new() }
+    }
+
+    /// Waits for the answer for one name. If that takes long, asks for the later names meanwhile.
+    async fn answer(&mut self, index: usize) -> Records {
+        loop {
+            if let Some(answer) = self.answers.get_mut(index).and_then(Option::take) {
+                return answer;
+            }
+            self.ask_for_next_name();
+            match timeout(SEARCH_STAGGER, self.tasks.join_next()).await {
+                Ok(Some(Ok((ended, answer)))) => self.answers[ended] = Some(answer),
+                Ok(_) => return Err(SeedError::Other("the query was cancelled".to_owned())),
+                Err(_) => {}
+            }
+        }
+    }
+
+    fn ask_for_next_name(&mut self) {
+        let index = self.answers.len();
+        let Some(name) = self.names.get(index).cloned() else { return };
+        let servers = Arc::clone(&self.servers);
+        let wanted = self.wanted;
+        self.answers.push(None);
+        self.tasks
+            .spawn(async move { (index, name_servers::query(&servers, &name, wanted).await) });
+    }
+}
+
 impl Settings {
     /// Parses `resolv.conf`, ignoring invalid lines and domains.
     fn parse(text: &[u8]) -> Self {
         let text = String::from_utf8_lossy(text);
         let (config, _errors) = resolv_conf::Config::parse_with_errors(text.as_bytes());
         let mut servers = Vec::new();
-        for server in &config.nameservers {
-            servers.push(SocketAddr::new(server.into(), DNS_PORT));
+        let timeout = Duration::from_secs(config.timeout.clamp(1, MAX_TIMEOUT_SECONDS).into());
+        for server in config.nameservers.iter().take(MAX_SYSTEM_SERVERS) {
+            servers.push(Server { addr: SocketAddr::new(server.into(), DNS_PORT), timeout });
         }
         if servers.is_empty() {
-            servers.push((Ipv4Addr::LOCALHOST, DNS_PORT).into());
+            servers.push(Server { addr: (Ipv4Addr::LOCALHOST, DNS_PORT).into(), timeout });
         }
         let domains = config.get_last_search_or_domain();
         let search = domains.filter_map(|domain| Name::from_ascii(domain).ok()).collect();
@@ -160,7 +268,13 @@ impl Settings {
 
     /// Returns the fully qualified names to try for `name`, in the order given by resolv.conf(5).
     fn full_names(&self, name: &str) -> Result<Vec<Name>, SeedError> {
-        let mut plain = Name::from_ascii(name).map_err(|e| SeedError::Other(e.to_string()))?;
+        // Do not quote the name, which may be a secret from a mistaken seed file.
+        let mut plain =
+            Name::from_ascii(name).map_err(|_| SeedError::Other("invalid DNS name".to_owned()))?;
+        // These names must not be sent to a name server (RFC 6761, RFC 7686).
+        if plain.num_labels() > 1 && (INVALID.zone_of(&plain) || ONION.zone_of(&plain)) {
+            return Err(SeedError::NoSuchName);
+        }
         if plain.is_fqdn() {
             return Ok(vec![plain]);
         }
@@ -170,7 +284,7 @@ impl Settings {
             names.extend(plain.clone().append_domain(domain));
         }
         plain.set_fqdn(true);
-        if name.matches('.').count() >= self.ndots || plain.is_localhost() {
+        if name.matches('.').count() >= self.ndots {
             names.insert(0, plain);
         } else {
             names.push(plain);
@@ -181,11 +295,14 @@ impl Settings {
 
 /// Resolves `localhost` and hosts file entries without a DNS query. IPv4 addresses come first.
 pub(super) fn local_addresses(host: &str) -> Vec<IpAddr> {
-    // `localhost` always resolves to loopback (RFC 6761, section 6.3).
-    if host.eq_ignore_ascii_case("localhost") {
-        return vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+    if is_localhost(host) {
+        return LOOPBACK.to_vec();
     }
     hosts_file(host, &[RecordType::A, RecordType::AAAA])
+}
+
+fn lists_only_this_host(records: &[RData]) -> bool {
+    records.iter().filter_map(RData::ip_addr).all(is_own)
 }
 
 fn hosts_file(host: &str, families: &[RecordType]) -> Vec<IpAddr> {

@@ -1,9 +1,9 @@
 //! Shared lookup code: resolver settings, timeouts and concurrent queries.
 
 use std::fmt::Debug;
-use std::net::IpAddr;
 #[cfg(feature = "dns")]
 use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use chisme_proto::{Contact, MAX_SEEDS};
@@ -20,12 +20,18 @@ pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// results are returned before the outer timeout discards them.
 pub(super) const GATHER_TIMEOUT: Duration = Duration::from_millis(4_700);
 
+/// How long a lookup waits for its remaining queries once it has a result.
+pub(super) const GRACE: Duration = Duration::from_millis(300);
+
+pub(super) const LOOPBACK: [IpAddr; 2] =
+    [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
+
 /// Settings for host name resolution.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ResolverSettings {
-    /// The name servers to query, over UDP and TCP. If empty, the node queries the system's name
-    /// servers and the system resolver.
+    /// The name servers to query in this order, over UDP and TCP. If empty, the node queries the
+    /// system's name servers and the system resolver.
     #[cfg(feature = "dns")]
     pub nameservers: Vec<SocketAddr>,
 }
@@ -50,8 +56,16 @@ impl ResolverSettings {
 
 /// Resolves names, either through DNS or on a simulated network.
 pub(crate) trait NameService: Debug + Send + Sync {
-    /// Returns all addresses of a host.
+    /// Returns the addresses that a name has for this host's resolver.
     fn addresses<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Vec<IpAddr>, SeedError>>;
+
+    /// Like `addresses`, but may add addresses from other name servers.
+    fn seed_addresses<'a>(
+        &'a self,
+        host: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<IpAddr>, SeedError>> {
+        self.addresses(host)
+    }
 
     /// Returns the targets of an SRV name.
     fn targets<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<Target>, SeedError>>;
@@ -64,6 +78,7 @@ pub(crate) trait NameService: Debug + Send + Sync {
 }
 
 /// A target of an SRV record.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Target {
     pub(super) host: String,
     /// The target's port, or 0 to use the default port.
@@ -157,4 +172,10 @@ pub(super) fn is_own(ip: IpAddr) -> bool {
         // fallback because Wine, and Linux with `ip_nonlocal_bind`, allow binding to any address.
         Err(_) => std::net::UdpSocket::bind((ip, 0)).is_ok(),
     }
+}
+
+/// Returns whether `host` means the loopback addresses (RFC 6761, section 6.3).
+pub(super) fn is_localhost(host: &str) -> bool {
+    let last_label = host.trim_end_matches('.').rsplit('.').next();
+    last_label.is_some_and(|label| label.eq_ignore_ascii_case("localhost"))
 }

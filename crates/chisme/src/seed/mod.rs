@@ -10,6 +10,7 @@ mod isolated;
 mod lookup;
 #[cfg(feature = "dns")]
 mod name_servers;
+mod queries;
 mod resolver;
 mod sources;
 mod syntax;
@@ -23,10 +24,10 @@ pub(crate) use lookup::{NameService, Target};
 pub use resolver::Resolver;
 #[doc(hidden)]
 pub use sources::Seeds;
+pub(crate) use sources::dns_sources;
 pub use sources::{
     ChannelSeeds, DnsSeeds, FileSeeds, SeedFuture, SeedOutcome, SeedSource, SeedStatus, StaticSeeds,
 };
-pub(crate) use sources::{SeedAddresses, dns_sources};
 pub use syntax::{ParseSeedError, Seed};
 
 /// An error from a seed lookup. Contacts from earlier lookups stay in use.
@@ -63,6 +64,11 @@ pub enum SeedError {
 }
 
 impl SeedError {
+    /// Returns whether a name server has said that there are no records.
+    const fn is_conclusive(&self) -> bool {
+        matches!(self, Self::NoSuchName | Self::NoData)
+    }
+
     /// Ranks this error: the less conclusive it is, the higher the rank. NXDOMAIN ranks lowest
     /// because it proves that the name does not exist, whereas a server failure proves nothing.
     const fn severity(&self) -> u8 {

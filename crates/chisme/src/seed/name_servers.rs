@@ -1,93 +1,170 @@
-//! Sends one DNS query to name servers, through hickory.
+//! Asks name servers for one fully qualified name, through hickory.
 //!
-//! Each server gets its own resolver, because a hickory resolver with several servers returns the
-//! first response even if it is an error.
+//! As in glibc, the first listed server that gives records, or says that there are none, decides.
+//! Each server gets its own hickory pool, because a pool with several servers stops at SERVFAIL and
+//! REFUSED, and lets a dead server use up the whole timeout. hickory's `Resolver` is not used,
+//! because it loses SRV records behind a CNAME.
 
 use std::net::SocketAddr;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
-use hickory_resolver::Resolver;
-use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ResolveHosts, ResolverConfig};
+use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ResolverOpts};
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::net::udp::UdpClientStream;
-use hickory_resolver::net::xfer::{DnsRequestSender, FirstAnswer};
+use hickory_resolver::net::xfer::{DnsHandle, DnsRequestSender, FirstAnswer};
 use hickory_resolver::net::{DnsError, NetError};
-use hickory_resolver::proto::op::{DnsRequest, DnsRequestOptions, Query, ResponseCode};
+use hickory_resolver::proto::op::{
+    DnsRequest, DnsRequestOptions, DnsResponse, Query, ResponseCode,
+};
 use hickory_resolver::proto::rr::{Name, RData, Record, RecordType};
-use tokio::task::JoinSet;
+use hickory_resolver::{NameServerPool, PoolContext, TlsConfig};
 use tokio::time::timeout;
 
 use super::SeedError;
-
-/// The timeout for a query to one server.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+use super::lookup::GRACE;
 
 /// How long to wait for a response before also sending a [plain query](plain_query).
 const PLAIN_QUERY_DELAY: Duration = Duration::from_secs(1);
 
-type Records = Result<Vec<RData>, SeedError>;
+/// The maximum number of queries for a chain of CNAMEs that the server does not follow itself.
+const MAX_ALIASES: usize = 8;
 
-/// Queries all servers concurrently and returns the first successful answer. If all of them fail,
-/// returns the most conclusive error.
-pub(super) async fn query(servers: &[SocketAddr], name: &Name, kind: RecordType) -> Records {
-    let mut queries = JoinSet::new();
-    for &server in servers {
-        let query = query_server(server, Query::query(name.clone(), kind));
-        queries.spawn(timeout(QUERY_TIMEOUT, query));
-    }
-    let mut errors = Vec::new();
-    while let Some(ended) = queries.join_next().await {
-        match ended {
-            Ok(Ok(Ok(found))) => return Ok(found),
-            Ok(Ok(Err(error))) => errors.push(error),
-            Ok(Err(_)) | Err(_) => {}
+pub(super) type Records = Result<Vec<RData>, SeedError>;
+
+/// The records to ask for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Wanted {
+    /// For a seed: the records of one type.
+    Seed(RecordType),
+    /// For any other host: its A and AAAA records, both from the same server.
+    Host,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Server {
+    pub(super) addr: SocketAddr,
+    /// How long to wait before the next server decides.
+    pub(super) timeout: Duration,
+}
+
+/// Queries the servers in order. If all fail, returns the last error code that any of them sent.
+pub(super) async fn query(servers: &[Server], name: &Name, wanted: Wanted) -> Records {
+    let mut failure = SeedError::Timeout;
+    for server in servers {
+        let answer = match wanted {
+            Wanted::Seed(kind) => server.query(name, kind).await,
+            Wanted::Host => server.addresses(name).await,
+        };
+        match answer {
+            Ok(_) | Err(SeedError::NoSuchName | SeedError::NoData) => return answer,
+            Err(code @ SeedError::ServerFailure(_)) => failure = code,
+            Err(error) if failure == SeedError::Timeout => failure = error,
+            Err(_) => {}
         }
     }
-    Err(errors.into_iter().min_by_key(SeedError::severity).unwrap_or(SeedError::Timeout))
+    Err(failure)
 }
 
-async fn query_server(server: SocketAddr, query: Query) -> Records {
-    let mut full = pin!(full_query(server, &query));
-    match timeout(PLAIN_QUERY_DELAY, &mut full).await {
-        Ok(answer @ (Ok(_) | Err(SeedError::NoSuchName | SeedError::NoData))) => answer,
-        Ok(Err(error)) => plain_query(server, &query).await.ok_or(error),
-        Err(_) => tokio::select! {
-            answer = full => answer,
-            Some(found) = plain_query(server, &query) => Ok(found),
-        },
+impl Server {
+    async fn addresses(self, name: &Name) -> Records {
+        let mut a = pin!(self.query(name, RecordType::A));
+        let mut aaaa = pin!(self.query(name, RecordType::AAAA));
+        let answers = tokio::select! {
+            ipv6 = &mut aaaa => (a.await, ipv6),
+            ipv4 = &mut a => {
+                // Some servers drop AAAA queries (RFC 4074), which must not hold up the A records.
+                let wait = if ipv4.is_ok() { GRACE } else { self.timeout };
+                (ipv4, timeout(wait, aaaa).await.unwrap_or(Err(SeedError::Timeout)))
+            }
+        };
+        match answers {
+            (Ok(ipv4), Ok(ipv6)) => Ok([ipv4, ipv6].concat()),
+            (Ok(found), Err(_)) | (Err(_), Ok(found)) => Ok(found),
+            (Err(error), Err(_)) => Err(error),
+        }
     }
-}
 
-/// Queries with EDNS and retries over TCP if the response is truncated.
-async fn full_query(server: SocketAddr, query: &Query) -> Records {
-    let mut connections = vec![ConnectionConfig::udp(), ConnectionConfig::tcp()];
-    for connection in &mut connections {
-        connection.port = server.port();
+    async fn query(self, name: &Name, kind: RecordType) -> Records {
+        let query = Query::query(name.clone(), kind);
+        let answer = Box::pin(self.query_with_fallback(&query));
+        timeout(self.timeout, answer).await.unwrap_or(Err(SeedError::Timeout))
     }
-    let servers = vec![NameServerConfig::new(server.ip(), true, connections)];
-    let config = ResolverConfig::from_parts(None, Vec::new(), servers);
-    let mut builder = Resolver::builder_with_config(config, TokioRuntimeProvider::default());
-    let options = builder.options_mut();
-    options.timeout = QUERY_TIMEOUT;
-    options.attempts = 1;
-    options.cache_size = 0;
-    options.use_hosts_file = ResolveHosts::Never;
-    let resolver = builder.build().map_err(|error| to_seed_error(server, &error))?;
-    let lookup = resolver.lookup(query.name().clone(), query.query_type()).await;
-    let lookup = lookup.map_err(|error| to_seed_error(server, &error))?;
-    matching(lookup.answers(), query).ok_or(SeedError::NoData)
+
+    async fn query_with_fallback(self, query: &Query) -> Records {
+        let mut full = pin!(self.follow_aliases(query.clone()));
+        match timeout(PLAIN_QUERY_DELAY, &mut full).await {
+            Ok(answer @ (Ok(_) | Err(SeedError::NoSuchName | SeedError::NoData))) => answer,
+            Ok(Err(error)) => plain_query(self.addr, query).await.unwrap_or(Err(error)),
+            Err(_) => tokio::select! {
+                answer = full => answer,
+                Some(answer) = plain_query(self.addr, query) => answer,
+            },
+        }
+    }
+
+    async fn follow_aliases(self, mut query: Query) -> Records {
+        for _ in 0..MAX_ALIASES {
+            let response = self.full_query(query.clone()).await;
+            if response.as_ref().is_err_and(may_be_referral) {
+                // Only the response's flags tell, and hickory's error does not have them.
+                let referral = SeedError::ServerFailure("it does not resolve this name".to_owned());
+                return plain_query(self.addr, &query).await.unwrap_or(Err(referral));
+            }
+            let response = response.map_err(|error| to_seed_error(self.addr, &error))?;
+            if let Some(found) = matching(&response.answers, &query) {
+                return Ok(found);
+            }
+            let last = response.answers.last().map(|record| &record.data);
+            let Some(RData::CNAME(target)) = last else { break };
+            query.set_name(target.0.clone());
+        }
+        Err(SeedError::NoData)
+    }
+
+    /// Queries with EDNS and retries over TCP if the response is truncated.
+    async fn full_query(self, query: Query) -> Result<DnsResponse, NetError> {
+        let mut connections = vec![ConnectionConfig::udp(), ConnectionConfig::tcp()];
+        for connection in &mut connections {
+            connection.port = self.addr.port();
+        }
+        let server = NameServerConfig::new(self.addr.ip(), true, connections);
+        let mut options = ResolverOpts::default();
+        options.timeout = self.timeout;
+        let context = Arc::new(PoolContext::new(options, TlsConfig::new()?));
+        let pool = NameServerPool::from_config([server], context, TokioRuntimeProvider::default());
+        let response = pool.lookup(query, DnsRequestOptions::default()).first_answer().await?;
+        Ok(DnsError::from_response(response)?)
+    }
 }
 
 /// Queries over UDP without EDNS, as a fallback for when TCP or large datagrams are blocked, or the
 /// server rejects EDNS. Accepts a truncated response, because one address is enough to join.
-async fn plain_query(server: SocketAddr, query: &Query) -> Option<Vec<RData>> {
+/// Returns `None` unless the server gives records or says that there are none.
+async fn plain_query(server: SocketAddr, query: &Query) -> Option<Records> {
     let mut options = DnsRequestOptions::default();
     options.use_edns = false;
     let mut client = UdpClientStream::builder(server, TokioRuntimeProvider::default()).build();
     let request = DnsRequest::from_query(query.clone(), options);
     let response = client.send_message(request).first_answer().await.ok()?;
-    matching(&response.answers, query)
+    if let Some(found) = matching(&response.answers, query) {
+        return Some(Ok(found));
+    }
+    let is_empty = response.answers.is_empty() && !response.truncation;
+    let is_referral = !response.authoritative && !response.recursion_available;
+    match response.response_code {
+        ResponseCode::NXDomain => Some(Err(SeedError::NoSuchName)),
+        ResponseCode::NoError if is_empty && !is_referral => Some(Err(SeedError::NoData)),
+        _ => None,
+    }
+}
+
+/// Returns whether an empty answer may come from a server that does not resolve the name (RFC 2308,
+/// section 2.2).
+fn may_be_referral(error: &NetError) -> bool {
+    let NetError::Dns(DnsError::NoRecordsFound(empty)) = error else { return false };
+    empty.response_code == ResponseCode::NoError && empty.soa.is_none()
 }
 
 /// Returns the records of the queried type, if there are any.
@@ -101,9 +178,9 @@ fn matching(records: &[Record], query: &Query) -> Option<Vec<RData>> {
     if found.is_empty() { None } else { Some(found) }
 }
 
-/// Returns whether the error is a REFUSED response.
-pub(super) fn is_refusal(error: &SeedError) -> bool {
-    *error == SeedError::ServerFailure(ResponseCode::Refused.to_string())
+/// Returns whether the error is a response with this code.
+pub(super) fn has_code(error: &SeedError, code: ResponseCode) -> bool {
+    *error == SeedError::ServerFailure(code.to_string())
 }
 
 fn to_seed_error(server: SocketAddr, error: &NetError) -> SeedError {

@@ -53,22 +53,24 @@ impl Resolver {
     ///
     /// # Errors
     /// [`SeedError`] if an entry is invalid or does not resolve. If other entries do resolve, the
-    /// error is [`SeedError::Partial`] and contains their addresses.
+    /// error is [`SeedError::Partial`] and contains their addresses. An invalid entry is named by
+    /// its line number and is not quoted, because it may be a secret.
     pub async fn resolve_list(&self, text: &str) -> Result<Vec<Contact>, SeedError> {
         let until = Instant::now() + GATHER_TIMEOUT;
-        let lines = text
-            .trim_start_matches('\u{feff}')
-            .lines()
-            .map(|line| line.split('#').next().unwrap_or_default());
         let mut lookups = JoinSet::new();
-        for (number, word) in lines.flat_map(str::split_whitespace).take(MAX_SEEDS).enumerate() {
-            let resolver = self.clone();
-            let seed = word.parse::<Seed>().map_err(|error| SeedError::Other(error.to_string()));
-            lookups.spawn(async move { Ok((number, resolver.contacts(&seed?).await?)) });
+        let mut first_invalid = None;
+        for (index, entry) in parse_list(text).into_iter().enumerate() {
+            match entry {
+                Ok(seed) => {
+                    let resolver = self.clone();
+                    lookups.spawn(async move { Ok((index, resolver.contacts(&seed).await?)) });
+                }
+                Err(invalid) => first_invalid = first_invalid.or(Some(invalid)),
+            }
         }
         let (lists, failed) = gather_with_error(lookups, until).await;
         let contacts = interleave(lists.iter().map(Vec::as_slice).collect());
-        match failed {
+        match first_invalid.or(failed) {
             None => Ok(contacts),
             Some(error) if contacts.is_empty() => Err(error),
             Some(cause) => Err(SeedError::Partial { contacts, cause: Box::new(cause) }),
@@ -89,7 +91,7 @@ impl Resolver {
         match &seed.kind {
             SeedKind::Address(addr) => Ok(vec![Contact { addr: *addr, wanted_name: None }]),
             SeedKind::Host { host, port } => {
-                let ips = self.addresses(host).await?;
+                let ips = self.seed_addresses(host).await?;
                 Ok(contacts_at(&ips, *port))
             }
             SeedKind::Service(name) => self.service(name).await,
@@ -100,7 +102,7 @@ impl Resolver {
     /// Resolves a `name@host` seed. If no port is given, returns contacts for every port in the
     /// default range.
     async fn node(&self, name: &NodeName, port: Option<u16>) -> Result<Vec<Contact>, SeedError> {
-        let ips = self.addresses(name.host()).await?;
+        let ips = self.seed_addresses(name.host()).await?;
         let ports = match port {
             Some(port) => port..=port,
             None => DEFAULT_PORT..=DEFAULT_PORT + PORT_SPAN - 1,
@@ -124,7 +126,7 @@ impl Resolver {
             let resolver = self.clone();
             let port = if target.port == 0 { DEFAULT_PORT } else { target.port };
             lookups.spawn(async move {
-                let ips = resolver.addresses(&target.host).await?;
+                let ips = resolver.seed_addresses(&target.host).await?;
                 Ok((n, contacts_at(&ips, port)))
             });
         }
@@ -138,7 +140,15 @@ impl Resolver {
         super::dns::local_addresses(host)
     }
 
-    /// Resolves a host name or IP literal to its addresses.
+    async fn seed_addresses(&self, host: &str) -> Result<Vec<IpAddr>, SeedError> {
+        match host.parse() {
+            Ok(ip) => Ok(vec![ip]),
+            Err(_) => self.0.seed_addresses(host).await,
+        }
+    }
+
+    /// Resolves a host name or IP literal as the host's resolver does. Each dead name server ahead
+    /// of the one that decides costs its timeout, by default 5 s.
     #[doc(hidden)]
     pub async fn addresses(&self, host: &str) -> Result<Vec<IpAddr>, SeedError> {
         match host.parse() {
@@ -146,6 +156,20 @@ impl Resolver {
             Err(_) => self.0.addresses(host).await,
         }
     }
+}
+
+/// Parses the first [`MAX_SEEDS`] entries of a list.
+fn parse_list(text: &str) -> Vec<Result<Seed, SeedError>> {
+    let mut entries = Vec::new();
+    for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+        let line = line.split('#').next().unwrap_or_default();
+        for word in line.split_whitespace().take(MAX_SEEDS - entries.len()) {
+            entries.push(word.parse::<Seed>().map_err(|error| {
+                SeedError::Other(format!("line {number} is not a seed: {}", error.why))
+            }));
+        }
+    }
+    entries
 }
 
 fn contacts_at(ips: &[IpAddr], port: u16) -> Vec<Contact> {

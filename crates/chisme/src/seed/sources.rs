@@ -1,6 +1,5 @@
 //! Seed sources: DNS, static lists, files, channels and custom implementations.
 
-use std::collections::BTreeSet;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -8,7 +7,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
-use chisme_proto::{Contact, Endpoints, IpNet, MAX_SEEDS, is_allowed};
+use chisme_proto::{Contact, ContactReport, IpNet, MAX_SEEDS, is_allowed};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -153,7 +152,8 @@ impl FileSeeds {
         if metadata.len() > MAX_FILE_BYTES {
             return Err(self.error(format_args!("longer than {MAX_FILE_BYTES} bytes")));
         }
-        std::fs::read_to_string(&self.path).map_err(|error| self.error(error))
+        let bytes = std::fs::read(&self.path).map_err(|error| self.error(error))?;
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
     fn error(&self, cause: impl std::fmt::Display) -> SeedError {
@@ -198,6 +198,8 @@ pub struct SeedStatus {
     pub at: Option<SystemTime>,
     /// The contacts in use, from the last successful lookup.
     pub contacts: Vec<SocketAddr>,
+    /// What the node has found at each of these addresses. A seed that is not resolved has none.
+    pub findings: Vec<ContactReport>,
     /// When another node last answered at one of these addresses. The current time, if a member has
     /// one of them.
     pub answered: Option<SystemTime>,
@@ -209,19 +211,6 @@ pub struct Seeds {
     /// The networks in which seed addresses are allowed. If empty, any address is allowed.
     allowed: Vec<IpNet>,
     states: Mutex<Vec<SourceState>>,
-    /// Addresses that lead back to this node.
-    own: Mutex<BTreeSet<SocketAddr>>,
-}
-
-/// The addresses of all seeds.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct SeedAddresses {
-    /// The addresses that do not belong to this node.
-    pub(crate) others: Vec<SocketAddr>,
-    /// The addresses of this node.
-    pub(crate) own: Vec<SocketAddr>,
-    /// The fully qualified DNS names that were looked up.
-    pub(crate) full_names: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -244,7 +233,7 @@ impl Seeds {
     pub fn new(sources: Vec<Box<dyn SeedSource>>) -> Self {
         let sources: Vec<Arc<dyn SeedSource>> = sources.into_iter().map(Arc::from).collect();
         let states = Mutex::new(vec![SourceState::default(); sources.len()]);
-        Self { sources, allowed: Vec::new(), states, own: Mutex::default() }
+        Self { sources, allowed: Vec::new(), states }
     }
 
     /// Restricts contacts to these networks.
@@ -283,9 +272,7 @@ impl Seeds {
         let states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
         states.iter().all(|state| match &state.last {
             SeedOutcome::Found(_) => true,
-            SeedOutcome::Failed(error) => {
-                matches!(error, SeedError::NoSuchName | SeedError::NoData)
-            }
+            SeedOutcome::Failed(error) => error.is_conclusive(),
             SeedOutcome::NotAsked => false,
         })
     }
@@ -358,29 +345,15 @@ impl Seeds {
         }
     }
 
-    /// Records that an address leads back to this node, for example through NAT.
-    pub(crate) fn set_own(&self, addr: SocketAddr) {
-        let mut own = self.own.lock().unwrap_or_else(PoisonError::into_inner);
-        if own.len() < MAX_SEEDS {
-            own.insert(addr);
-        }
-    }
-
-    /// Separates the seed addresses that belong to this node from the rest. `endpoints` are the
-    /// addresses that this node advertises.
-    pub(crate) fn addresses(&self, endpoints: &Endpoints) -> SeedAddresses {
-        let known = self.known();
-        let own = self.own.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut addresses = SeedAddresses::default();
-        for Contact { addr, .. } in known {
-            if endpoints.contains(addr) || own.contains(&addr) {
-                addresses.own.push(addr);
-            } else {
-                addresses.others.push(addr);
+    /// Returns the status of each source, with its share of the node's `findings`.
+    pub(crate) fn status_with(&self, findings: &[ContactReport]) -> Vec<SeedStatus> {
+        let mut all = self.status();
+        for source in &mut all {
+            for addr in &source.contacts {
+                source.findings.extend(findings.iter().find(|one| one.addr == *addr).cloned());
             }
         }
-        addresses.full_names = self.status().into_iter().flat_map(|seed| seed.full_names).collect();
-        addresses
+        all
     }
 
     /// Returns the status of each source.
@@ -394,6 +367,7 @@ impl Seeds {
                 last: state.last.clone(),
                 at: state.at,
                 contacts: state.last_good.iter().map(|contact| contact.addr).collect(),
+                findings: Vec::new(),
                 answered: state.answered,
             });
         }

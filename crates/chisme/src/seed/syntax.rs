@@ -16,7 +16,7 @@ const MAX_LEN: usize = 270;
 /// - `host`, `host:port`, `dns+host:port`: every A and AAAA record of the name.
 /// - `_service._proto.domain`, `dnssrv+name`: every target and port of the SRV records.
 /// - `node1@host`: the node of that name, on the default port or one of the 15 after it.
-/// - `node1@host:port`: the node of that name, on that port.
+/// - `node1@host:port`, `node1@[fd00::7]:port`: the node of that name, on that port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seed {
     text: String,
@@ -39,7 +39,7 @@ pub(super) enum SeedKind {
 )]
 pub struct ParseSeedError {
     text: String,
-    why: &'static str,
+    pub(super) why: &'static str,
 }
 
 impl FromStr for Seed {
@@ -129,8 +129,16 @@ fn host_and_port(text: &str) -> Result<SeedKind, &'static str> {
 }
 
 fn node(text: &str) -> Result<SeedKind, &'static str> {
-    let (name, port) = split_port(text)?;
-    let name = NodeName::parse(name).map_err(|_| "the part before the port is not name@host")?;
+    let (local, host) = text.split_once('@').unwrap_or_default();
+    let (host, port) = match address(host)? {
+        Some(SocketAddr::V6(addr)) => match host.split_once("]:") {
+            Some((ip, _)) => (ip.trim_start_matches('['), Some(addr.port())),
+            None => (host.trim_matches(['[', ']']), None),
+        },
+        _ => split_port(host)?,
+    };
+    let name = NodeName::parse(&format!("{local}@{host}"))
+        .map_err(|_| "the part before the port is not name@host")?;
     Ok(SeedKind::Node { name, port })
 }
 
@@ -187,6 +195,9 @@ mod tests {
         assert_eq!(kind("dns+_odd.name:80"), host("_odd.name", 80));
         assert_eq!(kind("_malla._tcp.x.org"), SeedKind::Service("_malla._tcp.x.org".into()));
         assert_eq!(kind("dnssrv+x.org"), SeedKind::Service("x.org".into()));
+        assert_eq!(kind("n1@fd00::7"), node("n1@fd00::7", None));
+        assert_eq!(kind("n1@[fd00::7]"), node("n1@fd00::7", None));
+        assert_eq!(kind("n1@[fd00::7]:80"), node("n1@fd00::7", Some(80)));
         assert_eq!(kind("n1@host"), node("n1@host", None));
         assert_eq!(kind("n1@10.0.0.7:80"), node("n1@10.0.0.7", Some(80)));
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use chisme_proto::{Connectivity, MemberState, Node, NodeName, NodeState, NotReady, StopReason};
 
 use super::clock::Clock;
+use super::latest;
 use super::snapshot::Snapshot;
 
 /// The node's latest snapshot and connectivity. The version increases with every change, which lets
@@ -19,17 +20,6 @@ pub(crate) struct Published {
 }
 
 impl Published {
-    /// Returns whether the node has started to discover members but may not know all of them yet.
-    pub(crate) fn is_syncing(&self) -> bool {
-        match self.connectivity.not_ready {
-            None => false,
-            Some(NotReady::Syncing) => true,
-            // Peers can contact this node before any seed has replied, so discovery has also
-            // started if another member is up.
-            Some(_) => self.snapshot.live() > 1,
-        }
-    }
-
     /// Captures the node's complete current state.
     pub(crate) fn of(node: &Node, clock: &Clock, version: u64, prefer: &[String]) -> Self {
         let others = node.members().into_iter().map(|view| clock.member(view));
@@ -81,6 +71,28 @@ impl Published {
                 Some(view) => snapshot.set(clock.member(view)),
                 None => snapshot.remove(name),
             }
+        }
+    }
+}
+
+impl latest::Receiver<Published> {
+    /// Waits until the node is ready and its snapshot satisfies `condition`, and returns that
+    /// snapshot. Returns `None` once the node is leaving or has stopped. Cancel safe.
+    pub(crate) async fn wait_until_ready(
+        &mut self,
+        condition: impl Fn(&Snapshot) -> bool,
+    ) -> Option<Arc<Snapshot>> {
+        loop {
+            let published = self.get_and_mark();
+            if !published.is_member() {
+                return None;
+            }
+            if published.connectivity.not_ready.is_none() && condition(&published.snapshot) {
+                return Some(published.snapshot);
+            }
+            // Holding the snapshot while waiting would force the next update to copy all members.
+            drop(published);
+            self.changed().await.ok()?;
         }
     }
 }

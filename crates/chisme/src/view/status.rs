@@ -14,9 +14,6 @@ pub struct Status {
     pub node: NodeStatus,
     /// One entry per seed source.
     pub seeds: Vec<SeedStatus>,
-    /// The number of seed addresses that belong to other nodes, if this node has no members and no
-    /// seed answers. Otherwise 0.
-    pub unanswered: usize,
     /// The accepted keys, starting with the key that this node seals with.
     pub keys: Vec<KeyUse>,
     /// The conditions that currently weaken failure detection. Empty if none is known.

@@ -1,14 +1,19 @@
-//! Compares seed lookups with `getent ahosts`, for many variants of `/etc/resolv.conf` and
+//! Compares lookups with `getent ahosts`, for many variants of `/etc/resolv.conf` and
 //! `/etc/hosts`.
 //!
-//! The test re-executes itself in new network and mount namespaces, which requires root.
+//! Each test re-executes itself in new network and mount namespaces, which requires root.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, TcpListener, TcpStream, ToSocketAddrs, UdpSocket};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use chisme::seed::{Resolver, ResolverSettings};
+use hickory_server::proto::op::ResponseCode;
+use rand::rngs::ChaCha8Rng;
+use rand::seq::{IndexedRandom, SliceRandom};
+use rand::{RngExt, SeedableRng};
 
 /// The environment variable that tells the test it has been re-executed inside the namespace. Its
 /// value is the outer PID, which serves as a unique run id. The inner PID is the same on every run.
@@ -39,6 +44,9 @@ const fn case(host: &'static str, resolv_conf: &'static [u8]) -> Case {
 /// | 127.0.0.7, fe80::1%link1 | its address, after 600 ms |
 /// | 127.0.0.8 | its address over TCP, none over UDP |
 /// | 127.0.0.9 | its address, but none for names in `silent.test` |
+/// | 127.0.0.10 | an outside address, as for every name in `test` |
+/// | 127.0.0.11, 127.0.0.12 | SERVFAIL, and refused |
+/// | 127.0.0.13 | refused, but it serves `lab.test` |
 const CASES: &[Case] = &[
     case("seeds.corp.test", b"nameserver 127.0.0.2\n"),
     case("seeds.corp.test", b"nameserver 127.0.0.3\nnameserver 127.0.0.2\n"),
@@ -89,20 +97,26 @@ const CASES: &[Case] = &[
 #[test]
 #[ignore = "needs root, unshare, ip, getent and dnsmasq"]
 fn seeds_are_found_whenever_getent_finds_them() {
+    in_namespaces("seeds_are_found_whenever_getent_finds_them", compare_cases);
+}
+
+#[test]
+#[ignore = "needs root, unshare, ip, getent and dnsmasq"]
+fn names_mean_the_same_as_to_glibc_with_random_servers() {
+    in_namespaces("names_mean_the_same_as_to_glibc_with_random_servers", compare_random_settings);
+}
+
+/// Runs `compare` with the directory whose files replace those in `/etc`.
+fn in_namespaces(test: &str, compare: fn(&Path)) {
     if std::env::var_os(INSIDE).is_some() {
-        compare_all();
+        with_name_servers(test, compare);
         return;
     }
     let program = std::env::current_exe().expect("a test program");
     let output = Command::new("unshare")
         .args(["--net", "--mount", "--pid", "--fork", "--kill-child"])
         .arg(program)
-        .args([
-            "--ignored",
-            "--exact",
-            "linux::glibc_parity::seeds_are_found_whenever_getent_finds_them",
-            "--nocapture",
-        ])
+        .args(["--ignored", "--exact", &format!("linux::glibc_parity::{test}"), "--nocapture"])
         .env(INSIDE, std::process::id().to_string())
         .stderr(Stdio::inherit())
         .output()
@@ -112,21 +126,23 @@ fn seeds_are_found_whenever_getent_finds_them() {
     assert!(output.status.success() && stdout.contains(" 1 passed"), "{stdout}");
 }
 
-fn compare_all() {
+fn with_name_servers(test: &str, compare: fn(&Path)) {
     let run_id = std::env::var(INSIDE).expect("the outer process has set it");
-    let dir = std::env::temp_dir().join(format!("chisme-glibc-parity-{run_id}"));
+    let dir = std::env::temp_dir().join(format!("chisme-{test}-{run_id}"));
     std::fs::create_dir_all(&dir).expect("a directory");
-    let resolv_conf = dir.join("resolv.conf");
-    let hosts = dir.join("hosts");
-    for (file, mount_point) in [(&resolv_conf, "/etc/resolv.conf"), (&hosts, "/etc/hosts")] {
-        std::fs::write(file, "").expect("write the file");
-        run("mount", &["--bind", file.to_str().expect("valid UTF-8"), mount_point]);
+    for (name, text) in
+        [("resolv.conf", ""), ("hosts", ""), ("nsswitch.conf", "hosts: files dns\n")]
+    {
+        let file = dir.join(name);
+        std::fs::write(&file, text).expect("write the file");
+        run("mount", &["--bind", file.to_str().expect("valid UTF-8"), &format!("/etc/{name}")]);
     }
     run("ip", &["link", "set", "lo", "up"]);
     run("ip", &["link", "add", "link0", "type", "veth", "peer", "name", "link1"]);
     run("ip", &["link", "set", "link0", "up"]);
     run("ip", &["link", "set", "link1", "up"]);
     run("ip", &["addr", "add", "10.9.0.1/24", "dev", "link0"]);
+    run("ip", &["addr", "add", "fd09::1/64", "dev", "link0", "nodad"]);
     // Give both links the same address. The resolver must then use the scope id to reach the name
     // server on link1.
     run("ip", &["addr", "add", "fe80::1/64", "dev", "link0", "nodad"]);
@@ -134,7 +150,20 @@ fn compare_all() {
     let record = format!("--host-record=seeds.corp.test,{SEEDS}");
     let _servers = [
         serve("127.0.0.1", &["--local=/#/", &record]),
-        serve("127.0.0.2", &["--local=/#/", &record]),
+        serve(
+            "127.0.0.2",
+            &[
+                "--local=/#/",
+                &record,
+                "--cname=alias.corp.test,seeds.corp.test",
+                "--host-record=seeds.lab.test,10.0.0.2,fd00::2",
+            ],
+        ),
+        serve(
+            "127.0.0.10",
+            &["--local=/#/", "--address=/test/10.0.0.200", "--address=/test/fd00::200"],
+        ),
+        serve("127.0.0.13", &["--local=/lab.test/", "--host-record=seeds.lab.test,10.0.0.13"]),
         serve("127.0.0.3", &["--local=/seeds/"]),
         serve("127.0.0.4", &["--local=/#/"]),
         serve("127.0.0.9", &["--local=/#/", "--server=/silent.test/127.0.0.5", &record]),
@@ -144,11 +173,67 @@ fn compare_all() {
     delay("fe80::1%link1");
     let _silent_over_udp = UdpSocket::bind("127.0.0.8:53").expect("bind the socket");
     pass_on_over_tcp("127.0.0.8:53");
+    fail_with("127.0.0.11:53", ResponseCode::ServFail);
+    fail_with("127.0.0.12:53", ResponseCode::Refused);
+    compare(&dir);
+    std::fs::remove_dir_all(dir).expect("remove the directory");
+}
 
+fn compare_random_settings(dir: &Path) {
+    // Keep this process's system resolver away from DNS, or glibc would be compared with itself.
+    std::fs::write(dir.join("nsswitch.conf"), "hosts: files\n").expect("write the file");
+    for seed in chisme_sim::few_seeds(10, 30) {
+        let text = random_resolv_conf(seed);
+        println!("CHISME_SIM_SEED={seed}: {text:?}");
+        std::fs::write(dir.join("resolv.conf"), text).expect("write the file");
+        std::thread::scope(|scope| {
+            for host in ["seeds", "alias", "missing", "seeds.corp.test", "alias.corp.test."] {
+                scope.spawn(move || compare_name(host));
+            }
+        });
+    }
+}
+
+fn random_resolv_conf(seed: u64) -> String {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    let mut text = String::new();
+    for _ in 0..rng.random_range(2..=3) {
+        let server = [2, 4, 5, 7, 10, 11, 12, 13].choose(&mut rng).expect("not empty");
+        text += &format!("nameserver 127.0.0.{server}\n");
+    }
+    let mut domains = ["a.test", "corp.test", "lab.test"];
+    domains.shuffle(&mut rng);
+    let search = domains[..rng.random_range(1..=3)].join(" ");
+    let ndots = [1, 5].choose(&mut rng).expect("not empty");
+    format!("{text}search {search}\noptions ndots:{ndots} timeout:4 attempts:1\n")
+}
+
+fn compare_name(host: &'static str) {
+    let theirs = std::thread::spawn(move || getent(host));
+    let runtime = tokio::runtime::Runtime::new().expect("create a runtime");
+    let resolver = Resolver::new(ResolverSettings::default());
+    let ours = BTreeSet::from_iter(runtime.block_on(resolver.addresses(host)).unwrap_or_default());
+    let theirs = theirs.join().expect("getent runs");
+    // On a busy machine, AAAA records may come too late to be included.
+    let has_all_ipv4 = theirs.difference(&ours).all(IpAddr::is_ipv6);
+    assert!(ours.is_subset(&theirs) && has_all_ipv4, "{host}: {ours:?}, getent {theirs:?}");
+
+    let seed = host.parse().expect("a seed");
+    let deadline = Instant::now() + crate::DEADLINE;
+    let mut missing = theirs;
+    while !missing.is_empty() {
+        assert!(Instant::now() < deadline, "the seed {host} lacks {missing:?}");
+        for contact in runtime.block_on(resolver.contacts(&seed)).unwrap_or_default() {
+            missing.remove(&contact.addr.ip());
+        }
+    }
+}
+
+fn compare_cases(dir: &Path) {
     let mut failures = Vec::new();
     for case in CASES {
-        std::fs::write(&resolv_conf, case.resolv_conf).expect("write the file");
-        std::fs::write(&hosts, case.hosts).expect("write the file");
+        std::fs::write(dir.join("resolv.conf"), case.resolv_conf).expect("write the file");
+        std::fs::write(dir.join("hosts"), case.hosts).expect("write the file");
         let start = Instant::now();
         let theirs = getent(case.host);
         let their_time = start.elapsed();
@@ -166,7 +251,6 @@ fn compare_all() {
             failures.push(result);
         }
     }
-    std::fs::remove_dir_all(&dir).expect("remove the directory");
     assert!(failures.is_empty(), "{failures:#?}");
 }
 
@@ -216,6 +300,20 @@ fn delay(ip: &str) {
     });
 }
 
+/// Starts a server that answers each query with an error code.
+fn fail_with(at: &str, code: ResponseCode) {
+    let socket = UdpSocket::bind(at).expect("bind the socket");
+    std::thread::spawn(move || {
+        let mut message = [0; 512];
+        while let Ok((len, client)) = socket.recv_from(&mut message) {
+            // Set the flags "response" and "recursion available".
+            message[2] |= 0x80;
+            message[3] = 0x80 | code.low();
+            _ = socket.send_to(&message[..len], client);
+        }
+    });
+}
+
 /// Starts a TCP proxy that forwards connections to 127.0.0.2.
 fn pass_on_over_tcp(at: &str) {
     let listener = TcpListener::bind(at).expect("bind the socket");
@@ -240,7 +338,10 @@ fn copy(mut from: TcpStream, mut to: TcpStream) {
 }
 
 fn getent(host: &str) -> BTreeSet<IpAddr> {
-    let output = Command::new("getent").args(["ahosts", host]).output().expect("run the command");
+    let output = Command::new("getent")
+        .args(["-s", "hosts:files dns", "ahosts", host])
+        .output()
+        .expect("run the command");
     let text = String::from_utf8(output.stdout).expect("valid UTF-8");
     let first_words = text.lines().filter_map(|line| line.split(' ').next());
     first_words.map(|ip| ip.parse().expect("an address")).collect()

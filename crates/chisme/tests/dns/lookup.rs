@@ -6,7 +6,8 @@ use std::time::{Duration, SystemTime};
 
 use chisme::seed::{DnsSeeds, Resolver, ResolverSettings, SeedError, SeedOutcome, Seeds};
 use hickory_server::proto::op::ResponseCode;
-use hickory_server::proto::rr::RecordType;
+use hickory_server::proto::rr::rdata::CNAME;
+use hickory_server::proto::rr::{RData, RecordType};
 use tokio::net::UdpSocket;
 use tokio::time::Instant;
 
@@ -248,23 +249,93 @@ async fn invalid_answers_give_no_contacts() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn silent_first_server_causes_no_delay() {
-    let _stopped = stop_clock();
+fn asking_in_order(servers: [SocketAddr; 2]) -> Resolver {
+    Resolver::new(ResolverSettings::with_nameservers(servers.to_vec()))
+}
+
+/// Repeats a lookup, as a node does, until it gives the expected result.
+async fn expect_lookup(resolver: &Resolver, seed: &str, expected: Result<&str, SeedError>) {
+    let expected = expected.map(str::to_owned);
+    let deadline = Instant::now() + DEADLINE;
+    loop {
+        let found = look_up(resolver, seed).await.map(|addrs| addrs.join(" "));
+        if found == expected {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{seed}: {found:?}");
+    }
+}
+
+#[tokio::test]
+async fn dead_server_changes_no_result() {
     let server = NameServer::start().await;
+    server.set("x.test.", [ip("10.0.0.1")]).await;
+    server.set("_x._udp.test.", [srv(0, 0, 7000, "x.test.")]).await;
     let silent = UdpSocket::bind("127.0.0.1:0").await.expect("bind the socket");
-    let servers = vec![silent.local_addr().expect("a local address"), server.addr()];
-    let resolver = Resolver::new(ResolverSettings::with_nameservers(servers));
-    server.set("x.test.", ["10.0.0.1", "fd00::1"].map(ip)).await;
-    let found = look_up(&resolver, "x.test").await.expect("the lookup succeeds");
-    assert_eq!(found, ["10.0.0.1:4747", "[fd00::1]:4747"]);
+    server.set("_gone._udp.test.", [srv(0, 0, 7000, "gone.test.")]).await;
+    let dead = silent.local_addr().expect("a local address");
+    for servers in [[server.addr(), dead], [dead, server.addr()]] {
+        let resolver = asking_in_order(servers);
+        // A lookup ends before the dead server times out, so this seed has not waited for it.
+        assert_eq!(look_up(&resolver, "_x._udp.test").await.expect("found"), ["10.0.0.1:7000"]);
+        let (host, ..) = tokio::join!(
+            resolver.addresses("x.test"),
+            expect_lookup(&resolver, "_gone._udp.test", Err(SeedError::NoSuchName)),
+            expect_lookup(&resolver, "missing.test", Err(SeedError::NoSuchName)),
+            expect_lookup(&resolver, "_missing._udp.test", Err(SeedError::NoSuchName)),
+        );
+        assert_eq!(host, Ok(vec![[10, 0, 0, 1].into()]));
+    }
+}
+
+#[tokio::test]
+async fn first_server_decides_and_a_spare_adds_only_seeds() {
+    let inside = NameServer::start().await;
+    let outside = NameServer::start().await;
+    let resolver = asking_in_order([inside.addr(), outside.addr()]);
+    inside.set("db.test.", [ip("10.0.0.1")]).await;
+    inside.fail("db.test.", RecordType::A, Some(Fault::SilenceOnce));
+    inside.fail("db.test.", RecordType::AAAA, Some(Fault::Code(ResponseCode::Refused)));
+    outside.set("db.test.", ["10.0.0.200", "fd00::200"].map(ip)).await;
+    outside.set("www.test.", [ip("10.0.0.201")]).await;
+    assert_eq!(resolver.addresses("db.test").await, Ok(vec![[10, 0, 0, 1].into()]));
+    assert_eq!(resolver.addresses("www.test").await, Err(SeedError::NoSuchName));
+    expect_lookup(&resolver, "db.test:1", Ok("10.0.0.1:1 [fd00::200]:1")).await;
+    expect_lookup(&resolver, "www.test:1", Ok("10.0.0.201:1")).await;
+    inside.fail("www.test.", RecordType::A, Some(Fault::WithoutEdns));
+    assert_eq!(resolver.addresses("www.test").await, Err(SeedError::NoSuchName));
+    outside.set("own.test.", [ip("127.0.0.1")]).await;
+    assert_eq!(look_up(&resolver, "own.test").await, Err(SeedError::NoSuchName));
+    // An empty answer without the flags AA and RA is a referral.
+    for code in [ResponseCode::ServFail, ResponseCode::Refused, ResponseCode::NoError] {
+        inside.fail("www.test.", RecordType::A, Some(Fault::Code(code)));
+        assert_eq!(resolver.addresses("www.test").await, Ok(vec![[10, 0, 0, 201].into()]));
+    }
+}
+
+#[tokio::test]
+async fn srv_name_and_target_may_be_aliases() {
+    let server = NameServer::start().await;
+    server.set("one.test.", [ip("10.0.0.1")]).await;
+    server.set("_x._udp.blue.test.", [srv(0, 0, 7000, "alias.test.")]).await;
+    for (alias, target) in [
+        ("_x._udp.test.", "_x._udp.live.test."),
+        ("_x._udp.live.test.", "_x._udp.blue.test."),
+        ("alias.test.", "one.test."),
+        ("loop.test.", "loop.test."),
+    ] {
+        server.set(alias, [RData::CNAME(CNAME(target.parse().expect("a name")))]).await;
+    }
+    let resolver = asking(server.addr());
+    assert_eq!(look_up(&resolver, "_x._udp.test").await.expect("found"), ["10.0.0.1:7000"]);
+    assert!(look_up(&resolver, "loop.test").await.is_err());
 }
 
 #[tokio::test(start_paused = true)]
 async fn lookup_times_out_within_five_seconds() {
     let silent = UdpSocket::bind("127.0.0.1:0").await.expect("bind the socket");
     let resolver = asking(silent.local_addr().expect("a local address"));
-    for seed in ["x.test", "_x._udp.test"] {
+    for seed in ["x.test", "_x._udp.test", "x.local"] {
         let start = Instant::now();
         assert_eq!(look_up(&resolver, seed).await, Err(SeedError::Timeout));
         assert!(start.elapsed() <= Duration::from_secs(5), "{seed}: {:?}", start.elapsed());

@@ -119,7 +119,7 @@ async fn second_bind_address_in_the_same_family_is_rejected() {
 async fn closed_port_does_not_stop_node() {
     let a = started("a@h").await;
     let closed = unused_addr("127.0.0.1");
-    assert_eq!(not_joined(&a, &closed.to_string()).await, ContactResult::NoAnswer);
+    assert_eq!(not_joined(&a, &closed.to_string()).await, ContactResult::PortClosed);
     let b = started("b@h").await;
     join(&b, &a).await;
 }

@@ -54,7 +54,7 @@ async fn wrong_cookie_gets_no_response() {
     let other = Cookie::new("another cookie than theirs").expect("valid");
     let b = node("b@h", "127.0.0.1").cookie(other).start().await.expect("start the node");
     let to_a = a.local_addrs()[0].to_string();
-    assert_eq!(not_joined(&b, &to_a).await, ContactResult::NoAnswer);
+    assert!(matches!(not_joined(&b, &to_a).await, ContactResult::Ignored(_)));
     let counters = a.status().await.expect("the node is running").node.counters;
     assert!(counters.rejected(chisme::status::Rejection::UnknownKey) > 0);
     assert_eq!(counters.datagrams_sent, 0);
@@ -160,7 +160,7 @@ async fn stopped_node_owns_no_keys() {
         assert!(select::owner(&a.instances("shards"), "key").is_none(), "{ending}");
         assert!(select::owner(&a.members(), "key").is_none(), "{ending}");
         assert!(a.snapshot().oldest().is_none() && !a.is_ready(), "{ending}");
-        assert_eq!((watch.next().await, watch.next().await), (Some(Vec::new()), None));
+        assert_eq!(watch.next().await, None);
         assert_eq!(a.wait_for_members(1, TIMEOUT).await, Err(WaitError::Stopped(Stopped)));
     }
 }

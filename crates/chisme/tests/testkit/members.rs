@@ -127,8 +127,6 @@ async fn member_watch_follows_the_member_list() {
 
     assert!(timeout(secs(60), watch.next()).await.is_err(), "nothing has changed");
     a.stop().await;
-    let changes = watch.next_changes().await.expect("the last change");
-    assert!(matches!(&changes[..], [MemberChange::Removed(a)] if a.is_local));
     assert_eq!(watch.next().await, None);
 }
 

@@ -6,12 +6,15 @@ use std::error::Error;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use chisme::seed::{Resolver, SeedError};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use tokio::net::TcpStream;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use crate::agent::desired::change::MAX_CHECKS;
 use crate::listener::descriptors;
@@ -19,6 +22,10 @@ use crate::listener::descriptors;
 /// The maximum number of concurrent DNS lookups. During a DNS outage, each lookup holds several
 /// sockets for seconds.
 const MAX_LOOKUPS: usize = 32;
+
+/// How long a check waits for a lookup before it uses the previous addresses (RFC 8767). A dead
+/// name server delays each lookup for longer than a check may take.
+const STALE_ANSWER_DELAY: Duration = Duration::from_millis(200);
 
 pub(super) type Failure = Box<dyn Error + Send + Sync>;
 
@@ -28,9 +35,19 @@ pub(crate) struct Dialer {
     resolver: Resolver,
     running_checks: Arc<Semaphore>,
     lookups: Arc<Semaphore>,
-    /// Cached addresses for up to [`MAX_CHECKS`] host names whose latest lookup succeeded. Used
-    /// only when no lookup permit is free, so that hanging lookups do not fail unrelated checks.
-    last_addresses: Arc<Mutex<BTreeMap<String, Vec<IpAddr>>>>,
+    /// The lookups of the [`MAX_CHECKS`] most recently used host names.
+    hosts: Arc<Mutex<BTreeMap<String, Host>>>,
+}
+
+/// The result of a host's latest lookup, or `None` until one has ended.
+type Latest = Option<Result<Vec<IpAddr>, SeedError>>;
+
+#[derive(Debug, Default)]
+struct Host {
+    last_used: Option<Instant>,
+    latest: watch::Sender<Latest>,
+    /// The running lookup, if any. It outlives a check that times out.
+    lookup: JoinSet<()>,
 }
 
 impl Dialer {
@@ -39,7 +56,7 @@ impl Dialer {
             resolver,
             running_checks: Arc::new(Semaphore::new(descriptors::scale_to_limit(MAX_CHECKS))),
             lookups: Arc::new(Semaphore::new(MAX_LOOKUPS)),
-            last_addresses: Arc::default(),
+            hosts: Arc::default(),
         }
     }
 
@@ -85,25 +102,39 @@ impl Dialer {
         if !local.is_empty() {
             return Ok(local);
         }
-        let _lookup = match self.lookups.try_acquire() {
-            Ok(permit) => permit,
-            Err(_) => {
-                if let Some(last) = self.last_addresses.lock().get(host) {
-                    return Ok(last.clone());
-                }
-                self.lookups.acquire().await.expect("the semaphore is never closed")
-            }
-        };
-        // Remove the cached entry before the lookup. If a timeout cancels this future mid-lookup,
-        // the old addresses must not stay in the cache.
-        self.last_addresses.lock().remove(host);
-        let found = self.resolver.addresses(host).await.map_err(|error| explain(host, &error))?;
-        let mut last_addresses = self.last_addresses.lock();
-        if last_addresses.len() >= MAX_CHECKS {
-            last_addresses.pop_first();
+        let mut latest = self.refresh(host);
+        let has_addresses = matches!(*latest.borrow(), Some(Ok(_)));
+        if has_addresses {
+            _ = timeout(STALE_ANSWER_DELAY, latest.changed()).await;
+        } else {
+            _ = latest.changed().await;
         }
-        last_addresses.insert(host.to_owned(), found.clone());
-        Ok(found)
+        let result = latest.borrow().clone().unwrap_or(Err(SeedError::Timeout));
+        result.map_err(|error| explain(host, &error))
+    }
+
+    /// Starts a lookup of `name`, unless one is running.
+    fn refresh(&self, name: &str) -> watch::Receiver<Latest> {
+        let mut hosts = self.hosts.lock();
+        if hosts.len() >= MAX_CHECKS && !hosts.contains_key(name) {
+            let oldest = hosts.values().filter_map(|host| host.last_used).min();
+            hosts.retain(|_, host| host.last_used > oldest);
+        }
+        let host = hosts.entry(name.to_owned()).or_default();
+        host.last_used = Some(Instant::now());
+        let receiver = host.latest.subscribe();
+        host.lookup.try_join_next();
+        if host.lookup.is_empty() {
+            let resolver = self.resolver.clone();
+            let permits = Arc::clone(&self.lookups);
+            let latest = host.latest.clone();
+            let name = name.to_owned();
+            host.lookup.spawn(async move {
+                let _permit = permits.acquire().await;
+                latest.send_replace(Some(resolver.addresses(&name).await));
+            });
+        }
+        receiver
     }
 }
 

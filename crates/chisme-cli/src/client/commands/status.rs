@@ -8,6 +8,7 @@ use std::time::Duration;
 use chisme::keys::KeyRole;
 use chisme_terminal::out;
 
+use crate::api::members::describe_contacts;
 use crate::api::status::{KeyRow, SeedRow, StatusReport, UNENCRYPTED_HINT, WRONG_KEY_HINT};
 use crate::client::connection::Client;
 
@@ -55,6 +56,9 @@ fn text(report: &StatusReport, socket: &Path) -> String {
     }
     for seed in &report.seeds {
         lines.push(("seed", seed_text(seed, report)));
+        for finding in describe_contacts(&seed.findings) {
+            lines.push(("seed address", finding));
+        }
     }
     for problem in &report.problems {
         lines.push(("problem", problem.clone()));
@@ -102,20 +106,8 @@ fn seed_text(seed: &SeedRow, report: &StatusReport) -> String {
     }
     if let Some(at) = &seed.answered {
         text += &format!("; last answered at {at}");
-    } else if !seed.contacts.is_empty() {
-        let is_own = seed.contacts.iter().all(|addr| is_own_address(*addr, report));
-        text += if is_own { "; this node itself" } else { "; no node has answered" };
     }
     text
-}
-
-/// Returns whether `addr` is one of the agent's own addresses.
-fn is_own_address(addr: SocketAddr, report: &StatusReport) -> bool {
-    if report.bound.contains(&addr) || report.advertised.contains(&addr) {
-        return true;
-    }
-    let has_all = |bound: &SocketAddr| bound.ip().is_unspecified() && bound.port() == addr.port();
-    addr.ip().is_loopback() && report.bound.iter().any(has_all)
 }
 
 fn join(addrs: &[SocketAddr]) -> String {
@@ -150,6 +142,7 @@ mod tests {
 
     use super::*;
     use crate::api::events::EventKind;
+    use crate::api::members::ContactRow;
     use crate::api::status::Notice;
 
     #[test]
@@ -197,9 +190,13 @@ mod tests {
                 detail: "no such name".to_owned(),
                 at: None,
                 contacts: vec![([10, 0, 0, 9], 4747).into()],
+                findings: vec![ContactRow {
+                    addr: ([10, 0, 0, 9], 4747).into(),
+                    result: "port_closed".to_owned(),
+                    detail: "port closed".to_owned(),
+                }],
                 answered: None,
             }],
-            unanswered: 0,
             rejections: BTreeMap::from([("unknown_key".to_owned(), 12)]),
             problems: Vec::new(),
             notices: vec![Notice {
@@ -214,7 +211,8 @@ mod tests {
         let shown = text(&report, socket);
         for part in [
             "12 datagrams: unknown_key (different cookie or cluster name?)",
-            "malla.local: no such name [10.0.0.9:4747] (from the default); no node has answered",
+            "malla.local: no such name [10.0.0.9:4747] (from the default)",
+            "seed address 10.0.0.9:4747: port closed",
             "8157f998 (--cookie) sends (encrypted) and receives; nothing received yet",
             "0a1b2c3d (an earlier --cookie) receives only, until `chisme keys revoke 0a1b2c3d`",
             "2 up (including this node, 0 suspected), 1 down, 0 left",
@@ -223,8 +221,6 @@ mod tests {
         ] {
             assert!(shown.contains(part), "{part} is missing in\n{shown}");
         }
-        report.seeds[0].contacts = vec![([127, 0, 0, 1], 4747).into()];
-        assert!(text(&report, socket).contains("; this node itself"));
         report.up = 1;
         assert!(text(&report, socket).contains("; looked up as malla.local.corp.test."));
     }

@@ -1,4 +1,4 @@
-//! `chisme wait`: waits until enough members are up and the given services are running.
+//! `chisme wait`: waits until the agent is ready, enough members are up and the given services run.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -37,17 +37,14 @@ pub(crate) async fn wait(args: &WaitArgs, target: &Target) -> anyhow::Result<Exi
 /// Returns a description of each condition that is not met yet.
 async fn missing(args: &WaitArgs, target: &Target) -> anyhow::Result<Vec<String>> {
     let agent = find_agent(target)?;
+    if let Some(why) = agent.status().await?.not_ready {
+        return Ok(vec![format!("the agent is not ready: {why}")]);
+    }
     let mut missing = Vec::new();
     let members = agent.members().await?;
     let up = members.iter().filter(|member| member.state.is_up()).count();
     if up < args.members {
         missing.push(format!("{up} of {} members are up", args.members));
-    }
-    // Also require readiness because an unready agent may see the wrong cluster or only part of it.
-    if up > 1
-        && let Some(why) = agent.status().await?.not_ready
-    {
-        missing.push(format!("the agent is not ready: {why}"));
     }
     for service in &args.service {
         if agent.instances(service).await?.is_empty() {

@@ -35,9 +35,9 @@ pub(crate) struct AgentArgs {
     /// node1@host is used as given.
     #[arg(long, value_name = "NAME", value_parser = node_name::short, help_heading = "Name")]
     pub(crate) sname: Option<NodeName>,
-    /// Long node name: name@fully.qualified.host. Short and long names cannot be mixed in one
-    /// cluster.
-    #[arg(long, value_name = "NAME@HOST", value_parser = node_name::long, help_heading = "Name")]
+    /// Full node name: name@host. The host may be a short or fully qualified host name, or an IP
+    /// address.
+    #[arg(long, value_name = "NAME@HOST", value_parser = NodeName::parse, help_heading = "Name")]
     pub(crate) name: Option<NodeName>,
     /// Cluster name. Nodes in different clusters ignore each other.
     #[arg(long, value_name = "NAME", default_value = "default", help_heading = "Name")]

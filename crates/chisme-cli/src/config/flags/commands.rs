@@ -42,7 +42,7 @@ const TOP_HELP: &str = "\
   refresh      Re-resolve the seeds now
   forget       Remove a failed member from the cluster for good
   leave        Leave the cluster and stop the agent
-  wait         Wait until enough members are up and services are running
+  wait         Wait until the agent is ready, and for members and services
 
 \x1b[1;4mSet up:\x1b[0m
   cookie       Generate a random cookie file
@@ -134,8 +134,8 @@ pub(crate) enum Command {
         #[arg(value_name = "COMMAND", required = true, last = true)]
         command: Vec<String>,
     },
-    /// Wait until enough members are up and the given services are running. Exits with status 1 on
-    /// timeout.
+    /// Wait until the agent is ready, enough members are up and the given services are running.
+    /// Exits with status 1 on timeout.
     #[command(after_help = "Example:\n  chisme wait --members 3 --service billing --timeout 1m")]
     Wait(WaitArgs),
     /// Join a peer's cluster. Prints true, or prints false and exits with status 1 (the reason goes

@@ -29,10 +29,6 @@ use super::seed_setting::SeedSetting;
 use crate::api::services::ServiceSpec;
 use crate::process::home_dir::tilde;
 
-/// The seed used when neither `--connect` nor `CLUSTER_DNS_NAME` is set. This is the same default
-/// as in Malla's guide.
-const DEFAULT_SEED: &str = "malla.local";
-
 /// The maximum number of `--accept-cookie-file` entries. The key ring cannot hold more accepted
 /// keys than this.
 const MAX_ACCEPTED_COOKIES: usize = chisme_proto::MAX_ACCEPTED_KEYS;
@@ -210,7 +206,7 @@ fn bind_addresses(args: &AgentArgs, sources: &Sources) -> Result<Vec<SocketAddr>
 
 fn seeds(args: &AgentArgs, sources: &Sources) -> Result<Vec<SeedSetting>, UsageError> {
     if args.connect.is_empty() {
-        return Ok(vec![SeedSetting::Name(DEFAULT_SEED.to_owned())]);
+        return Ok(vec![SeedSetting::Default]);
     }
     let seeds: Vec<SeedSetting> = args.connect.iter().flat_map(|list| list.0.clone()).collect();
     if seeds.contains(&SeedSetting::Name("none".to_owned())) {

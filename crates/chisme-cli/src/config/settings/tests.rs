@@ -36,7 +36,7 @@ fn name_alone_gives_defaults() {
     let settings = valid(&["--sname", "n1@a"]);
     assert_eq!(settings.name.as_str(), "n1@a");
     assert_eq!(settings.args.cluster.as_str(), "default");
-    assert_eq!(names(&settings.seeds), [DEFAULT_SEED]);
+    assert_eq!(settings.seeds, [SeedSetting::Default]);
     assert_eq!(settings.sources.origin("connect"), Origin::Default);
     assert!(settings.bind.is_empty() && settings.args.lifelines);
     assert_eq!(settings.args.encrypt, chisme::Encryption::Off);

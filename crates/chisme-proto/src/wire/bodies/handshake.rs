@@ -105,7 +105,6 @@ pub(crate) struct RefusalBody {
 /// Refusal codes, as specified in protocol.md.
 impl RefusalBody {
     pub(crate) const VERSION: u8 = 1;
-    pub(crate) const NAME_KIND: u8 = 2;
     pub(crate) const NAME_CONFLICT: u8 = 3;
     pub(crate) const SESSION_TOO_FAR: u8 = 4;
     pub(crate) const FULL: u8 = 6;

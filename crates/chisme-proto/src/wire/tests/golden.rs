@@ -186,7 +186,7 @@ fn refused() {
 fn refusal_codes() {
     let codes = [
         RefusalBody::VERSION,
-        RefusalBody::NAME_KIND,
+        2, // Unassigned.
         RefusalBody::NAME_CONFLICT,
         RefusalBody::SESSION_TOO_FAR,
         RefusalBody::FULL,

@@ -66,7 +66,7 @@ fn results_follow_the_order_of_contacts() {
         cluster.setup("nobody");
         let (n0, n2) = (cluster.setup("n0").name.clone(), cluster.setup("n2").name.clone());
         let answers = connect(&mut cluster, "n1", &["nobody", "n1", "n0", "n2"]);
-        assert_eq!(answers[0], ContactResult::NoAnswer);
+        assert_eq!(answers[0], ContactResult::NoGreeting);
         assert_eq!(answers[1], ContactResult::Ourselves);
         for (answer, name) in [(&answers[2], n0), (&answers[3], n2)] {
             let known = *answer == ContactResult::AlreadyKnown(name.clone());
@@ -80,7 +80,7 @@ fn connect_eventually_succeeds_at_half_loss() {
     for seed in few_seeds(4, 20) {
         let mut cluster = unseeded(2, seed);
         cluster.loss(0.5);
-        let joined = |answers: &[ContactResult]| !matches!(answers[0], ContactResult::NoAnswer);
+        let joined = |answers: &[ContactResult]| !answers[0].is_unanswered();
         let tries = (0..20).find(|_| joined(&connect(&mut cluster, "n1", &["n0"])));
         assert!(tries.is_some(), "seed {seed}");
     }
@@ -97,7 +97,7 @@ fn unexpected_peer_is_named_and_not_joined() {
         let report = cluster.report("n1", request).expect("an answer");
         let n0 = cluster.member("n1", "n0");
         assert!(
-            matches!(&report[0].result, ContactResult::SomebodyElse(name) if name.local() == "n0"),
+            matches!(&report[0].result, ContactResult::OtherNode(name) if name.local() == "n0"),
             "{report:?}"
         );
         assert!(n0.is_none(), "{n0:?}");

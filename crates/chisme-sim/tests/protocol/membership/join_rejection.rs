@@ -1,4 +1,4 @@
-//! A joining node is told if its protocol version, name or advertised address is unusable.
+//! A joining node is told if its protocol version or advertised address is unusable.
 
 use chisme_proto::{ContactResult, Event, Refusal, VersionRange};
 use chisme_sim::{Setup, Simulation, few_seeds, secs};
@@ -52,35 +52,14 @@ fn overlapping_protocol_ranges_are_accepted() {
 }
 
 #[test]
-fn long_name_is_rejected_among_short_names() {
-    for seed in few_seeds(4, 20) {
-        assert_refused(
-            seed,
-            |setup| setup.name = "stranger@host.example.com".parse().expect("a name"),
-            |reason| matches!(reason, Refusal::NameKind { .. }),
-        );
+fn short_long_and_address_names_share_a_cluster() {
+    let mut cluster = Simulation::new(1);
+    cluster.setup("n0@a.example");
+    cluster.set_seed_nodes(&["n0@a.example"]);
+    for name in ["n0@a.example", "n1@short", "n2@fd00::7", "n3@10.0.0.7"] {
+        cluster.start(name);
     }
-}
-
-#[test]
-fn short_name_is_rejected_among_long_names() {
-    for seed in few_seeds(2, 10) {
-        let mut cluster = Simulation::new(seed);
-        for label in ["n0@a.example", "n1@b.example"] {
-            cluster.setup(label);
-        }
-        cluster.set_seed_nodes(&["n0@a.example"]);
-        cluster.start("n0@a.example");
-        cluster.start("n1@b.example");
-        cluster.expect_complete_within(secs(5));
-        cluster.start("short");
-        let request = cluster.connect("short", &["n1@b.example"]);
-        cluster.run_for(secs(10));
-        let report = cluster.report("short", request).expect("an answer");
-        let refused = matches!(report[0].result, ContactResult::Refused(Refusal::NameKind { .. }));
-        assert!(refused, "{report:?}");
-        assert!(cluster.up_view("short").is_empty());
-    }
+    cluster.expect_complete_within(secs(5));
 }
 
 #[test]

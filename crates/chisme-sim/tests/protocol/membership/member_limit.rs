@@ -107,8 +107,7 @@ fn rejected_nodes_do_not_block_newcomers() {
         cluster.expect_complete_within(secs(5));
         for i in 0..WINDOWS / 2 + 10 {
             let label = format!("stranger-{i}");
-            let name = format!("stranger-{i}@host.example.com");
-            cluster.setup(&label).name = name.parse().expect("a long name");
+            cluster.setup(&label).config.versions = chisme_proto::VersionRange { min: 2, max: 3 };
             cluster.start(&label);
             cluster.run_for(millis(30));
             cluster.crash(&label);

@@ -14,7 +14,7 @@ fn assert_no_answer(seed: u64, change: impl Fn(&mut Setup)) {
     cluster.assert_quiet(since, &[]);
     assert!(cluster.up_view("stranger").is_empty());
     let report = cluster.report("stranger", request).expect("an answer");
-    assert!(report.iter().all(|contact| contact.result == ContactResult::NoAnswer), "{report:?}");
+    assert!(report.iter().all(|contact| contact.result == ContactResult::NoGreeting), "{report:?}");
 
     let stranger = cluster.address("stranger");
     let answers = cluster.recorded().iter().filter(|d| d.to == stranger).count();

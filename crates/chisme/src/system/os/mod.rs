@@ -38,6 +38,10 @@ pub(crate) use kernel::{
     temporary_addresses,
 };
 
+/// Whether the C library takes the answer of the fastest name server instead of the first.
+#[cfg(feature = "dns")]
+pub(crate) const RESOLVER_RACES_SERVERS: bool = cfg!(target_env = "musl");
+
 /// Waits for a shutdown signal: Ctrl-C, or SIGTERM from systemd, Docker or Kubernetes.
 ///
 /// On Windows, Ctrl-Break, closing the console and a system shutdown count as well.

@@ -49,7 +49,9 @@ impl Roster {
             roster.skip(absent);
             return Ok(roster);
         }
-        if status.unanswered > 0 && roster.expected.len() == 1 {
+        let has_silent_seed =
+            status.findings().any(|one| one.is_unanswered() || one.result == "pending");
+        if has_silent_seed && roster.expected.len() == 1 {
             bail!(
                 "{} is alone and no seed answers, so only its own keys would change (wait until it has joined, or add --without-missing)",
                 status.name
