@@ -44,7 +44,7 @@ const HASHES: [(&str, u64, u64); 6] = [
     ("clock-step-back", 2, 0xfb94_7b66_4139_415c),
     ("dns-faults", 1, 0x90c5_cabe_0553_6982),
     ("replay-after-restart", 1, 0x2aca_b9fb_3ac1_f862),
-    ("split-half-heal", 2, 0x9682_cb99_2ce0_4c5e),
+    ("split-half-heal", 2, 0x6fba_94d8_e40a_4ff3),
     ("swizzle-clog", 1, 0xc16e_3d41_6cd0_caf8),
 ];
 

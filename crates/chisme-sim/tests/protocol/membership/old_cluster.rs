@@ -118,3 +118,23 @@ fn replayed_redial_gets_one_answer_that_is_no_longer() {
     // Encryption would add eight bytes.
     assert!(answers[0].bytes.len() + 8 <= redial.bytes.len());
 }
+
+/// The seed name lists only the pod of a service that is scaled to zero and back.
+#[test]
+fn new_seed_is_found_soon_after_the_only_seed_has_left() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = Simulation::new(seed);
+        cluster.setup("old");
+        cluster.setup("new");
+        cluster.set_seed_nodes(&["old"]);
+        for label in ["old", "proxy-1", "proxy-2"] {
+            cluster.start(label);
+        }
+        cluster.expect_complete_within(secs(1));
+        cluster.leave("old");
+        cluster.run_for(secs(3));
+        cluster.set_seed_nodes(&["new"]);
+        cluster.start("new");
+        cluster.expect_complete_within(secs(15));
+    }
+}
