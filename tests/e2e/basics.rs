@@ -105,7 +105,7 @@ fn partition_is_detected_and_heals() {
 fn leader_is_elected_and_replaced_after_a_crash() {
     let site = Site::new();
     let mut cluster = site.form_cluster();
-    let log = NamedTempFile::new().expect("create a temp file");
+    let log = NamedTempFile::new_in("/tmp").expect("create a temp file");
     let _candidates = [1, 2, 3].map(|host| {
         let path = log.path().display();
         let job = format!("echo {host} $CHISME_LEADER_TERM >>'{path}'; exec sleep 600");

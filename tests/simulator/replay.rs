@@ -92,7 +92,9 @@ mod unix {
         dir.sim(&[&["run", "split"][..], &changes, &report].concat());
         let page = std::fs::read_to_string(&page).expect("a page");
         assert!(page.contains("--set expect.converged_within=1ms --set nodes.count=6"));
-        assert!(page.contains(&format!("--dir {}", dir.0.path().display())));
+        // The path is quoted if it has a space.
+        let (_, after_flag) = page.split_once("--dir ").expect("the page names the directory");
+        assert!(after_flag.contains(dir.0.path().to_str().expect("valid UTF-8")));
         // The printed command must also work when a grid overrides the scenario's values.
         let grid = ScenarioDir::with(&format!("{SPLIT}{MISSED}\n[grid]\n'nodes.count' = [4]\n"));
         let run = grid.sim(&["run", "split", "--seeds", "1"]);

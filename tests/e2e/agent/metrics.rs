@@ -58,7 +58,7 @@ fn metrics_pass_promtool() {
     let pair = Pair::new(&[]);
     let api = wait_for_dashboard_metrics(&pair);
     let promtool = system::find_program(&["promtool"]);
-    let metrics = NamedTempFile::new().expect("create a temp file");
+    let metrics = NamedTempFile::new_in("/tmp").expect("create a temp file");
     std::fs::write(metrics.path(), api.get("/metrics").body).expect("write the file");
     let mut check = Command::new("sh");
     check.args(["-c", r#""$0" check metrics <"$1""#]).arg(promtool).arg(metrics.path());

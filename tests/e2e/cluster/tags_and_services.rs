@@ -15,10 +15,11 @@ use crate::harness::{Loopback, Spec, chisme, temp_dir, until};
 
 #[test]
 fn configured_service_outlives_chisme_run_with_the_same_name() {
-    let file = tempfile::NamedTempFile::new().expect("create a temp file");
+    let file = tempfile::NamedTempFile::new_in("/tmp").expect("create a temp file");
     let pair = Pair::new(&["--config", file.path().to_str().expect("valid UTF-8")]);
     let run = ["run", "--service", "billing:80", "--check", "tcp://127.0.0.1:80", "--"];
-    let work = tempfile::NamedTempFile::new().expect("create a temp file").into_temp_path();
+    let work =
+        tempfile::NamedTempFile::new_in("/tmp").expect("create a temp file").into_temp_path();
     let program = format!("while [ -e {} ]; do sleep 0.1; done", work.display());
     let mut run = start(pair.dir(0), &[&run[..], &["sh", "-c", &program]].concat());
     until("the service is registered", || pair.observed()["services"][0]["name"] == "billing");
@@ -187,7 +188,7 @@ fn records_beyond_the_memory_limit_are_reported() {
     let first = Spec::named("n1").no_seeds().bind(&loopback.at(1));
     let first = first.args(&["--max-record-memory", "1"]).start_ready();
     // A record with 3,000 services takes about 0.7 MiB, so three records exceed the 1 MiB limit.
-    let config = tempfile::NamedTempFile::new().expect("create a temp file");
+    let config = tempfile::NamedTempFile::new_in("/tmp").expect("create a temp file");
     let services = (0..3_000).map(|number| format!("[[service]]\nname = 's{number}'\nport = 1\n"));
     fs::write(config.path(), services.collect::<String>()).expect("write the file");
     let mut others = Vec::new();

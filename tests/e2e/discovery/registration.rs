@@ -116,7 +116,8 @@ fn service_is_marked_failing_even_if_the_record_is_full() {
     let (n1, _) = agent(&loopback, 1, &[]);
     let api = Api::of(n1.dir());
     let status = || api.get("/v1/services").json()[0]["service"]["status"].clone();
-    let works = tempfile::NamedTempFile::new().expect("create a temp file").into_temp_path();
+    let works =
+        tempfile::NamedTempFile::new_in("/tmp").expect("create a temp file").into_temp_path();
     let check = json!({ "target": format!("exec:test -e {}", works.display()) });
     let offer = json!({ "port": 80, "check": check }).to_string();
     assert_eq!(api.send("PUT", "/v1/services/job", "", &offer).status, 200);

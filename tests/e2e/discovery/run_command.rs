@@ -179,7 +179,8 @@ fn service_is_registered_while_a_command_runs() {
     // Without `--check`, the service counts as running as soon as its port is open.
     let slow = r#"trap 'while [ -e "$0" ]; do sleep 0.1; done; kill $!; exit 3' TERM
         python3 -m http.server --bind 127.0.0.1 19043 & wait"#;
-    let open_request = tempfile::NamedTempFile::new().expect("create a temp file").into_temp_path();
+    let open_request =
+        tempfile::NamedTempFile::new_in("/tmp").expect("create a temp file").into_temp_path();
     let path = open_request.to_str().expect("valid UTF-8");
     let mut run = start(&["run", "--service", "web:19043", "--", "sh", "-c", slow, path]);
     until("the service runs", || status() == "running");
@@ -209,7 +210,8 @@ fn service_status_follows_the_program_health_check() {
     let (n1, api) = agent(&loopback, 1, &[]);
     let (n2, other) = agent(&loopback, 2, &[]);
     n1.expect("up", &n2.name);
-    let broken = tempfile::NamedTempFile::new().expect("create a temp file").into_temp_path();
+    let broken =
+        tempfile::NamedTempFile::new_in("/tmp").expect("create a temp file").into_temp_path();
     let server = loopback.service(1).to_string();
     let service = format!("billing:{}", loopback.service(1).port());
     let check = format!("http://{server}/");
@@ -260,7 +262,7 @@ fn expect_each_signal_once(interrupts: &[Signal]) {
     let n1 = Spec::named("n1").bind(&loopback.at(1)).no_seeds().start_ready();
     let api = Api::of(n1.dir());
     let status = || api.get("/v1/services").json()[0]["service"]["status"].clone();
-    let script = NamedTempFile::new().expect("create a temp file");
+    let script = NamedTempFile::new_in("/tmp").expect("create a temp file");
     std::fs::write(script.path(), SURVIVOR).expect("write the file");
     let run = format!("{CHISME} run --service job:80 --check exec:true --fall 100");
     let run = format!("echo 'pid'=$$.; exec {run} -- python3 {}", script.path().display());

@@ -20,7 +20,7 @@ pub(crate) struct Terminal {
 impl Terminal {
     /// Runs a shell command under `terminal.py`, with the runtime directory of `agent`.
     pub(crate) fn run(command: &str, agent: &Agent) -> Self {
-        let screen = NamedTempFile::new().expect("create a temp file");
+        let screen = NamedTempFile::new_in("/tmp").expect("create a temp file");
         let mut process = clean(&mut Command::new("python3"))
             .args(["-c", include_str!("terminal.py"), command])
             .env("CHISME_RUNTIME_DIR", agent.dir())
