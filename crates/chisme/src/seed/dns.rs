@@ -15,6 +15,7 @@ use hickory_resolver::proto::op::{Query, ResponseCode};
 pub(super) use hickory_resolver::proto::rr::RecordType;
 use hickory_resolver::proto::rr::domain::usage::{INVALID, ONION};
 use hickory_resolver::proto::rr::{Name, RData};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -37,6 +38,10 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 /// then costs its timeout once, not once for each name.
 const SEARCH_STAGGER: Duration = Duration::from_millis(500);
 
+/// The maximum number of fully qualified host names that are queried at once. A name that gets no
+/// answer holds twelve sockets: three attempts for A and AAAA, each with and without EDNS.
+const MAX_HOST_QUERIES: usize = 24;
+
 /// The name servers that a query goes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Servers {
@@ -53,6 +58,8 @@ pub(super) struct Dns {
     /// Maps each name to its fully qualified form, as of the last successful lookup. Holds at most
     /// [`MAX_SEEDS`] entries.
     resolved_names: Arc<Mutex<BTreeMap<String, Name>>>,
+    /// Permits for [`MAX_HOST_QUERIES`]. Seeds need none, so health checks cannot hold up a join.
+    host_queries: Arc<Semaphore>,
 }
 
 /// The name servers and search rules from `/etc/resolv.conf`.
@@ -65,7 +72,11 @@ struct Settings {
 
 impl Dns {
     pub(super) fn new(chosen_servers: Vec<SocketAddr>) -> Self {
-        Self { chosen_servers: chosen_servers.into(), resolved_names: Arc::default() }
+        Self {
+            chosen_servers: chosen_servers.into(),
+            resolved_names: Arc::default(),
+            host_queries: Arc::new(Semaphore::new(MAX_HOST_QUERIES)),
+        }
     }
 
     /// Returns the servers to ask for a seed: all in order, and each later server on its own.
@@ -150,7 +161,7 @@ impl Dns {
         let settings = self.settings();
         let names = settings.full_names(name)?;
         let plain_labels = names.iter().map(Name::num_labels).min();
-        let mut search = Search::new(&settings, servers, &names, wanted);
+        let mut search = Search::new(self, &settings, servers, &names, wanted);
         let mut worst = SeedError::NoSuchName;
         let mut skips_domains = false;
         for (index, full_name) in names.iter().enumerate() {
@@ -205,6 +216,7 @@ impl Dns {
 
 /// The queries for the names of a search list.
 struct Search<'a> {
+    dns: &'a Dns,
     servers: Arc<[Server]>,
     names: &'a [Name],
     wanted: Wanted,
@@ -214,12 +226,25 @@ struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    fn new(settings: &Settings, servers: Servers, names: &'a [Name], wanted: Wanted) -> Self {
+    fn new(
+        dns: &'a Dns,
+        settings: &Settings,
+        servers: Servers,
+        names: &'a [Name],
+        wanted: Wanted,
+    ) -> Self {
         let servers = match servers {
             Servers::InOrder => &settings.servers,
             Servers::Spare(index) => settings.servers.get(index..=index).unwrap_or_default(),
         };
-        Self { servers: servers.into(), names, wanted, answers: Vec::new(), tasks: JoinSet::new() }
+        Self {
+            dns,
+            servers: servers.into(),
+            names,
+            wanted,
+            answers: Vec::new(),
+            tasks: JoinSet::new(),
+        }
     }
 
     /// Waits for the answer for one name. If that takes long, asks for the later names meanwhile.
@@ -243,8 +268,14 @@ impl<'a> Search<'a> {
         let servers = Arc::clone(&self.servers);
         let wanted = self.wanted;
         self.answers.push(None);
-        self.tasks
-            .spawn(async move { (index, name_servers::query(&servers, &name, wanted).await) });
+        let host_queries = Arc::clone(&self.dns.host_queries);
+        self.tasks.spawn(async move {
+            let _permit = match wanted {
+                Wanted::Host => host_queries.acquire().await.ok(),
+                Wanted::Seed(_) => None,
+            };
+            (index, name_servers::query(&servers, &name, wanted).await)
+        });
     }
 }
 

@@ -19,8 +19,8 @@ use tokio::time::timeout;
 use crate::agent::desired::change::MAX_CHECKS;
 use crate::listener::descriptors;
 
-/// The maximum number of concurrent DNS lookups. During a DNS outage, each lookup holds several
-/// sockets for seconds.
+/// The maximum number of concurrent DNS lookups. The resolver runs a limited number of queries at
+/// once, and the DNS interface must not wait behind those of all checks.
 const MAX_LOOKUPS: usize = 32;
 
 /// How long a check waits for a lookup before it uses the previous addresses (RFC 8767). A dead
