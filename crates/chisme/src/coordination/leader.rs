@@ -10,6 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::participation::Participation;
 use super::quorum::{CoordinationError, Quorum};
+use crate::driver::Granted;
 use crate::view::latest;
 use crate::{Cluster, Stopped, Term};
 
@@ -178,12 +179,14 @@ impl Candidacy {
 /// Resigns any term that no caller claims within [`UNCLAIMED_TERM_TIMEOUT`]. Otherwise the job
 /// would have no working leader until the lease expired.
 async fn resign_unclaimed_terms(
-    mut grants: latest::Receiver<Option<Grant>>,
+    mut grants: latest::Receiver<Granted>,
     state: Arc<Mutex<CampaignState>>,
     resign: impl Fn(Term),
 ) {
     while grants.changed().await.is_ok() {
-        let Some(Grant { right: Right::Lead(won), .. }) = grants.get_and_mark() else { continue };
+        let Some(Grant { right: Right::Lead(won), .. }) = grants.get_and_mark().grant else {
+            continue;
+        };
         sleep(UNCLAIMED_TERM_TIMEOUT).await;
         if lock(&state).claim(won) {
             resign(won);
@@ -247,7 +250,7 @@ impl Leader {
     /// Returns how long the term lasts if it is not renewed again, or zero if it has ended.
     pub fn time_left(&self) -> Duration {
         let participation = &self.participation;
-        let left = match participation.grants.get() {
+        let left = match participation.grants.get().grant {
             Some(grant) if grant.right == Right::Lead(self.term) => participation.time_left(&grant),
             _ => Duration::ZERO,
         };

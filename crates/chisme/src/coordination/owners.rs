@@ -88,6 +88,8 @@ struct Shared {
 #[derive(Clone, Debug, PartialEq)]
 struct Assignment {
     right: Option<Right>,
+    /// How often the right has changed. Keys may have left and returned since the last call.
+    changes: u64,
     instances: Vec<Instance>,
 }
 
@@ -146,6 +148,8 @@ impl Owners {
     /// Waits until key ownership may have changed since the last call on this clone returned. The
     /// first call returns immediately. Cancel safe.
     ///
+    /// Keys that have moved away and back in the meantime count as a change.
+    ///
     /// Give each task that waits for changes its own clone.
     ///
     /// # Errors
@@ -155,9 +159,10 @@ impl Owners {
         let mut grants = self.shared.participation.grants.clone();
         let mut snapshots = self.cluster().channels().snapshots.clone();
         loop {
-            grants.get_and_mark();
+            let changes = grants.get_and_mark().changes;
             snapshots.get_and_mark();
-            let present = Some(Assignment { right: self.right(), instances: self.instances() });
+            let present =
+                Some(Assignment { right: self.right(), changes, instances: self.instances() });
             if present != seen {
                 *self.seen() = present;
                 return Ok(());

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::quorum::{CoordinationError, Quorum};
-use crate::driver::{Release, Request};
+use crate::driver::{Granted, Release, Request};
 use crate::view::latest;
 use crate::{Cluster, Stopped, Term};
 
@@ -20,7 +20,7 @@ pub(super) struct Participation {
     id: CandidacyId,
     lease: LeaseTime,
     /// The latest grant from the core. The channel closes when the node stops or starts to leave.
-    pub(super) grants: latest::Receiver<Option<Grant>>,
+    pub(super) grants: latest::Receiver<Granted>,
 }
 
 impl Participation {
@@ -35,7 +35,7 @@ impl Participation {
         // Reserve a queue slot before creating `Self`. Otherwise, cancelling this call while it
         // waits would drop `Self` and withdraw a candidacy that never began.
         let room = cluster.channels().requests.reserve().await.map_err(|_| Stopped)?;
-        let (sender, grants) = latest::channel(None);
+        let (sender, grants) = latest::channel(Granted::default());
         // From here on, cancelling this call drops `participation`, which withdraws the candidacy.
         let participation = Self { cluster: cluster.clone(), id, lease, grants };
         let (answer, result) = oneshot::channel();
@@ -47,7 +47,7 @@ impl Participation {
 
     /// Returns the current grant, unless it has expired.
     pub(super) fn grant(&self) -> Option<Grant> {
-        self.grants.get().filter(|grant| !self.time_left(grant).is_zero())
+        self.grants.get().grant.filter(|grant| !self.time_left(grant).is_zero())
     }
 
     pub(super) fn time_left(&self, grant: &Grant) -> Duration {

@@ -2,10 +2,33 @@
 
 use std::collections::BTreeMap;
 
-use chisme_proto::{CandidacyError, CandidacyId, Grant};
+use chisme_proto::{CandidacyError, CandidacyId, Grant, Instant};
 use tokio::sync::oneshot;
 
 use crate::view::latest;
+
+/// What a candidacy currently holds.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Granted {
+    pub(crate) grant: Option<Grant>,
+    /// Counts every change other than a timely renewal, so that a slow reader can tell that a right
+    /// was lost and has come back.
+    pub(crate) changes: u64,
+}
+
+impl Granted {
+    fn replace(&mut self, grant: Option<Grant>, now: Instant) {
+        let is_unchanged = match (&self.grant, &grant) {
+            (Some(old), Some(new)) => old.right == new.right && now < old.until,
+            (None, None) => true,
+            _ => false,
+        };
+        if !is_unchanged {
+            self.changes += 1;
+        }
+        self.grant = grant;
+    }
+}
 
 /// The channels that deliver grants, one per candidacy. The map is bounded because the core limits
 /// the number of candidacies.
@@ -16,7 +39,7 @@ pub(super) struct Grants {
 
 #[derive(Debug)]
 struct Channel {
-    grants: latest::Sender<Option<Grant>>,
+    grants: latest::Sender<Granted>,
     /// Reports the result of the `Begin` command. `None` once that result has been sent.
     answer: Option<oneshot::Sender<Result<(), CandidacyError>>>,
 }
@@ -24,7 +47,7 @@ struct Channel {
 /// Clears the grant, so that a handle cannot keep it after the candidacy or the node has ended.
 impl Drop for Channel {
     fn drop(&mut self) {
-        self.grants.modify(|grant| *grant = None);
+        self.grants.modify(|granted| granted.grant = None);
     }
 }
 
@@ -32,7 +55,7 @@ impl Grants {
     pub(super) fn open(
         &mut self,
         id: CandidacyId,
-        grants: latest::Sender<Option<Grant>>,
+        grants: latest::Sender<Granted>,
         answer: oneshot::Sender<Result<(), CandidacyError>>,
     ) {
         self.channels.insert(id, Channel { grants, answer: Some(answer) });
@@ -50,9 +73,9 @@ impl Grants {
         }
     }
 
-    pub(super) fn publish(&self, id: CandidacyId, grant: Option<Grant>) {
+    pub(super) fn publish(&self, id: CandidacyId, grant: Option<Grant>, now: Instant) {
         if let Some(channel) = self.channels.get(&id) {
-            channel.grants.modify(|published| *published = grant);
+            channel.grants.modify(|granted| granted.replace(grant, now));
         }
     }
 

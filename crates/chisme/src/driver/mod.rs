@@ -30,6 +30,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
+pub(crate) use self::grants::Granted;
 use self::grants::Grants;
 use self::probe_waits::ProbeWaits;
 pub(crate) use self::publishing::Publisher;
@@ -411,7 +412,9 @@ impl Driver {
                     self.publish();
                     self.state.grants.begun(candidacy, result);
                 }
-                Output::Granted { candidacy, grant } => self.state.grants.publish(candidacy, grant),
+                Output::Granted { candidacy, grant } => {
+                    self.state.grants.publish(candidacy, grant, self.clock.now());
+                }
                 Output::DepartedChanged => self.state.has_departed_changed = true,
                 Output::Received(missed @ chisme_proto::Received::Missed) => {
                     // Joining a cluster can cause a `Missed` notification. Send it before

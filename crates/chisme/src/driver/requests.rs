@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use chisme_proto::{
     CandidacyCommand, CandidacyError, CandidacyId, Command, Contact, ContactReport, Encryption,
-    Grant, Input, KeyChange, KeyRing, MemberKeys, MemberState, NodeName, PublishError, RecordEdit,
+    Input, KeyChange, KeyRing, MemberKeys, MemberState, NodeName, PublishError, RecordEdit,
     RecordError, RequestId, StretchedCookie, Term,
 };
 use tokio::sync::oneshot;
 
 use super::Driver;
+use super::grants::Granted;
 use crate::driver::service_guards::GuardId;
 use crate::net::transport::Addresses;
 use crate::seed::Seeds;
@@ -45,7 +46,7 @@ pub(crate) enum Request {
     BeginCandidacy {
         id: CandidacyId,
         command: CandidacyCommand,
-        grants: latest::Sender<Option<Grant>>,
+        grants: latest::Sender<Granted>,
         answer: oneshot::Sender<Result<(), CandidacyError>>,
     },
     Candidacy(CandidacyId, CandidacyCommand),

@@ -3,7 +3,7 @@
 use chisme::testing::Network;
 use chisme::{Quorum, Service, ServiceStatus, select};
 use chisme_sim::{millis, secs};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::lab::{End, KEYS, Lab, Spec, expect_at_most, for_seeds, renewal_phase};
 use crate::node;
@@ -152,4 +152,21 @@ async fn many_instances_divide_the_keys_under_packet_loss() {
         assert!((0..64).all(|key| owner_count(key) <= 1));
     }
     assert!((0..64).all(|key| owner_count(key) == 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_that_leave_and_return_between_two_calls_are_a_change() {
+    let lab = settled(1, 3, 3).await;
+    let key = (0..KEYS).find(|key| lab.owners_of(*key) == ["a"]).expect("each host owns keys");
+    let owners = chisme::Owners::clone(&lab.owners_on("a"));
+    owners.changed().await.expect("the first call returns");
+    timeout(secs(10), owners.changed()).await.expect_err("a renewal is no change");
+
+    lab.network.partition(&["a"], &["b", "c"]);
+    sleep(secs(3)).await;
+    assert!(matches!(lab.owners_of(key)[..], ["b" | "c"]));
+    lab.network.heal();
+    sleep(secs(5)).await;
+    assert_eq!(lab.owners_of(key), ["a"]);
+    timeout(secs(1), owners.changed()).await.expect("a change").expect("the node runs");
 }
