@@ -121,6 +121,9 @@ async def freeze(context: Context) -> None:
 async def partition(context: Context) -> None:
     """Drops all packets between a minority and the other nodes."""
     minority, majority = context.split_nodes()
+    if context.is_first:
+        # Only a node that is entirely isolated exercises `publish_confirmation`.
+        minority, majority = minority[:1], minority[1:] + majority
     if context.is_single:
         # Make the first partition long enough to exercise `partition_causes_missed`.
         seconds = context.rng.uniform(20 if context.is_first else 3, 70)

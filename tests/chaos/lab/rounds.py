@@ -86,6 +86,9 @@ async def _play_round(
     start = _begin_round(cluster, faults)
     for writer in cluster.writers:
         writer.message_pause = rng.choice(MESSAGE_PAUSES)
+        if is_first and faults == [Fault.PARTITION]:
+            # Whichever node is isolated must publish meanwhile.
+            writer.message_pause = min(MESSAGE_PAUSES)
         writer.resume()
 
     is_single = len(faults) == 1
