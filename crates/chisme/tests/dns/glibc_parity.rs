@@ -106,6 +106,28 @@ fn names_mean_the_same_as_to_glibc_with_random_servers() {
     in_namespaces("names_mean_the_same_as_to_glibc_with_random_servers", compare_random_settings);
 }
 
+#[test]
+#[ignore = "needs root, unshare, ip and dnsmasq"]
+fn outage_with_a_search_list_holds_few_sockets() {
+    in_namespaces("outage_with_a_search_list_holds_few_sockets", count_sockets_in_an_outage);
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn count_sockets_in_an_outage(dir: &Path) {
+    let text = "nameserver 127.0.0.5\nsearch a.test b.test c.test\n";
+    std::fs::write(dir.join("resolv.conf"), text).expect("write the file");
+    let resolver = Resolver::new(ResolverSettings::default());
+    for number in 0..32 {
+        let resolver = resolver.clone();
+        tokio::spawn(async move { resolver.addresses(&format!("web{number}")).await });
+    }
+    for _ in 0..40 {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        let open = std::fs::read_dir("/proc/self/fd").expect("list the descriptors").count();
+        assert!(open < 400, "{open} descriptors are open");
+    }
+}
+
 /// Runs `compare` with the directory whose files replace those in `/etc`.
 fn in_namespaces(test: &str, compare: fn(&Path)) {
     if std::env::var_os(INSIDE).is_some() {
