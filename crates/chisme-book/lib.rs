@@ -23,3 +23,7 @@ mod messages {}
 #[cfg(doctest)]
 #[doc = include_str!("src/how-to/grpc.md")]
 mod grpc {}
+
+#[cfg(doctest)]
+#[doc = include_str!("src/how-to/simulate-service.md")]
+mod simulate_service {}

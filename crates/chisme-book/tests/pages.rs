@@ -35,6 +35,10 @@ fn summary_lists_each_page() {
 fn each_rust_block_is_a_doc_test() {
     let doc_tests = read(Path::new("lib.rs")).replace('/', std::path::MAIN_SEPARATOR_STR);
     for page in files("src", "md") {
+        // Its blocks are the files of one project, which `.ci/nightly tutorials` builds and runs.
+        if page.ends_with("find-faults.md") {
+            continue;
+        }
         let path = page.display().to_string();
         assert!(
             !read(&page).contains("```rust") || doc_tests.contains(&path),

@@ -20,7 +20,7 @@ use chisme::{Cluster, Cookie, Service};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::codegen::tokio_stream::Stream;
 use tonic::transport::server::{Connected, TcpIncoming};
-use tonic::transport::{Channel, Endpoint, Server};
+use tonic::transport::{Endpoint, Server};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
@@ -46,8 +46,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // Listen on all interfaces, because peers connect to whichever address this node advertises.
     let incoming = TcpIncoming::bind(([0, 0, 0, 0], port).into())?;
-    let calls =
-        call(&cluster, &callee, |endpoint| endpoint.connect_lazy(), |line| println!("{line}"));
+    let calls = call(&cluster, &callee, |line| println!("{line}"));
     tokio::select! {
         () = calls => {}
         ended = serve(&cluster, Service::new(service, port), incoming, asked_to_end) => ended?,
@@ -81,15 +80,10 @@ where
 }
 
 /// Calls a service every second.
-pub(crate) async fn call(
-    cluster: &Cluster,
-    callee: &str,
-    connect: fn(Endpoint) -> Channel,
-    mut say: impl FnMut(String),
-) {
+pub(crate) async fn call(cluster: &Cluster, callee: &str, mut say: impl FnMut(String)) {
     let endpoint =
         |addr| Ok(Endpoint::from_shared(format!("http://{addr}"))?.timeout(CALL_TIMEOUT));
-    let channel = chisme_tonic::channel_with_connector(cluster, callee, endpoint, connect);
+    let channel = chisme_tonic::channel_with(cluster, callee, endpoint);
     let mut client = HealthClient::new(channel);
     loop {
         match client.check(HealthCheckRequest::default()).await {

@@ -28,6 +28,8 @@
 //! limits.
 
 mod connections;
+#[cfg(feature = "simulation")]
+pub mod simulation;
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -191,11 +193,14 @@ pub fn channel_with(
     service: &str,
     endpoint: impl Fn(SocketAddr) -> Result<Endpoint, Error> + Send + 'static,
 ) -> ServiceChannel {
+    #[cfg(feature = "simulation")]
+    if chisme::testing::Process::current().is_some() {
+        return channel_with_connector(cluster, service, endpoint, simulation::connect_lazy);
+    }
     channel_with_connector(cluster, service, endpoint, |endpoint| endpoint.connect_lazy())
 }
 
-/// Like [`channel_with`], but with a custom connector, such as turmoil's sockets in a
-/// [simulation](chisme::testing).
+/// Like [`channel_with`], but with a custom connector, such as one for a proxy.
 ///
 /// `connect` creates the channel for one instance: `|endpoint|
 /// endpoint.connect_with_connector_lazy(connector)`.

@@ -1,89 +1,111 @@
-//! Runs the `calls` example under turmoil, where partitions affect both gRPC calls and gossip.
+//! Runs the `calls` example in simulated processes, where faults affect both gRPC calls and gossip.
 
 #[expect(dead_code, reason = "the test does not call `main`")]
 #[path = "../examples/calls.rs"]
 mod calls;
 
-use std::future::pending;
-use std::io;
-use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use chisme::testing::{self, Host};
+use chisme::testing::{self, Fault, Process, Search, replay};
 use chisme::{Cluster, Service};
-use hyper_util::rt::TokioIo;
-use tokio::io::{DuplexStream, copy_bidirectional, duplex};
-use tokio::sync::mpsc;
+use chisme_tonic::simulation::{Incoming, connect_lazy};
 use tokio::time::timeout;
-use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::{Channel, Endpoint, Uri};
-use turmoil::net::{TcpListener, TcpStream};
+use tonic::transport::Endpoint;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_client::HealthClient;
 
 const PORT: u16 = 9001;
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-async fn node(host: &str) -> turmoil::Result<Cluster> {
-    let builder = Cluster::builder(&format!("shop@{host}")).cookie(testing::cookie()).seed("a");
-    Ok(builder.run_on(Host::turmoil(host, 1)).start().await?)
+async fn join(process: &Process) -> testing::Result<Cluster> {
+    let builder = Cluster::builder(&format!("shop@{}", process.name()));
+    Ok(builder.cookie(testing::cookie()).seed("stock").start().await?)
 }
 
-fn connect(endpoint: Endpoint) -> Channel {
-    endpoint.connect_with_connector_lazy(tower::service_fn(|uri: Uri| async move {
-        let addr = uri.authority().expect("the channel names an address").as_str();
-        TcpStream::connect(addr).await.map(TokioIo::new)
-    }))
-}
-
-/// Accepts turmoil connections and bridges each to a `DuplexStream` that tonic's server can use.
-async fn incoming() -> io::Result<ReceiverStream<io::Result<DuplexStream>>> {
-    let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT)).await?;
-    let (sender, connections) = mpsc::channel(1);
-    tokio::spawn(async move {
-        while let Ok((mut stream, _)) = listener.accept().await {
-            let (mut ours, theirs) = duplex(4_096);
-            tokio::spawn(async move { copy_bidirectional(&mut stream, &mut ours).await });
-            _ = sender.send(Ok(theirs)).await;
-        }
-    });
-    Ok(ReceiverStream::new(connections))
+async fn stock(process: Process) -> testing::Result {
+    let shutdown = chisme::shutdown_signal();
+    let cluster = join(&process).await?;
+    let incoming = Incoming::bind(("0.0.0.0", PORT)).await?;
+    calls::serve(&cluster, Service::new("stock", PORT), incoming, shutdown).await?;
+    cluster.leave().await;
+    Ok(())
 }
 
 /// Calls `stock` for 15 s and returns the results.
 async fn results(cluster: &Cluster) -> Vec<String> {
     let mut lines = Vec::new();
-    let calls = calls::call(cluster, "stock", connect, |line| lines.push(line));
+    let calls = calls::call(cluster, "stock", |line| lines.push(line));
     _ = timeout(Duration::from_secs(15), calls).await;
     lines
 }
 
+async fn cut_off_one_by_one(process: Process) -> testing::Result {
+    let cluster = join(&process).await?;
+    // The first two calls may fail, because the node has not discovered the instances yet.
+    let lines = results(&cluster).await;
+    assert!(lines[2..].iter().all(|line| line == "stock answers"), "{lines:?}");
+
+    process.inject(Fault::partition(&["stock-1"], &["stock-0", "caller"])).await;
+    assert_eq!(results(&cluster).await.last().expect("a call was made"), "stock answers");
+
+    process.inject(Fault::partition(&["stock-0"], &["caller"])).await;
+    let lines = results(&cluster).await;
+    assert_ne!(lines[0], "stock answers", "the partition cuts the call, too");
+    assert_eq!(lines.last().expect("a call was made"), "stock: no instance of stock is running");
+    Ok(())
+}
+
 #[test]
 fn calls_avoid_an_instance_that_is_cut_off() {
-    let mut builder = turmoil::Builder::new();
-    builder.rng_seed(1).simulation_duration(Duration::from_secs(60));
-    let mut sim = builder.tick_duration(Duration::from_millis(10)).build();
-    for host in ["a", "b"] {
-        sim.host(host, move || async move {
-            let cluster = node(host).await?;
-            calls::serve(&cluster, Service::new("stock", PORT), incoming().await?, pending()).await
-        });
-    }
-    sim.client("caller", async {
-        let cluster = node("caller").await?;
-        // The first two calls may fail, because the node has not discovered the instances yet.
-        let lines = results(&cluster).await;
-        assert!(lines[2..].iter().all(|line| line == "stock answers"), "{lines:?}");
+    replay(
+        |sim| {
+            sim.service("stock", 2, stock);
+            sim.client("caller", cut_off_one_by_one);
+        },
+        1,
+        &[],
+    );
+}
 
-        turmoil::partition("b", "a");
-        turmoil::partition("b", "caller");
-        assert_eq!(results(&cluster).await.last().expect("a call was made"), "stock answers");
+/// Makes unary and streaming calls through chisme's channel.
+async fn balanced_caller(process: Process) -> testing::Result {
+    let cluster = join(&process).await?;
+    let mut client = HealthClient::new(chisme_tonic::channel(&cluster, "stock"));
+    process
+        .check(async || {
+            timeout(CALL_TIMEOUT, client.check(HealthCheckRequest::default())).await??;
+            let stream =
+                timeout(CALL_TIMEOUT, client.watch(HealthCheckRequest::default())).await??;
+            timeout(CALL_TIMEOUT, stream.into_inner().message()).await??.ok_or("no message")?;
+            Ok(())
+        })
+        .await;
+    Ok(())
+}
 
-        turmoil::partition("a", "caller");
-        let lines = results(&cluster).await;
-        assert_ne!(lines[0], "stock answers", "the partition cuts the call, too");
-        assert_eq!(
-            lines.last().expect("a call was made"),
-            "stock: no instance of stock is running"
-        );
-        Ok(())
+/// Sends requests of up to 200 kB through tonic's own channel.
+async fn plain_caller(process: Process) -> testing::Result {
+    let endpoint = Endpoint::from_shared(format!("http://stock-0:{PORT}"))?;
+    let mut client = HealthClient::new(connect_lazy(endpoint));
+    process
+        .check(async || {
+            let service = "x".repeat(if process.random(0..10) == 0 { 200_000 } else { 1 });
+            let answer =
+                timeout(CALL_TIMEOUT, client.check(HealthCheckRequest { service })).await?;
+            let status = answer.expect_err("there is no such service");
+            if status.code() == tonic::Code::NotFound { Ok(()) } else { Err(status.into()) }
+        })
+        .await;
+    Ok(())
+}
+
+/// `.ci/nightly testkit` runs this with 1,000 random seeds.
+#[test]
+fn tonic_raises_no_false_alarm() {
+    let search = Search::new(|sim| {
+        sim.service("stock", 3, stock);
+        sim.client("balanced", balanced_caller);
+        sim.client("plain", plain_caller);
     });
-    sim.run().expect("the client succeeds");
+    search.rng_seeds(1..=3).run();
 }

@@ -3,8 +3,8 @@
 //! Each key has an owner, and counts move when ownership changes. Limits are cached on each
 //! instance and invalidated by messages. One instance does the billing.
 //!
-//! `tests/testkit/quota.rs` runs this file under turmoil, with partitions, loss and crashes. Only
-//! the two socket types differ.
+//! `tests/testkit/simulation/quota.rs` searches for faults that break this file. Only the two
+//! socket types differ.
 //!
 //! ```text
 //! export CHISME_COOKIE=a-long-shared-secret
@@ -22,13 +22,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use chisme::{Cluster, Cookie, Owners, Received, Service, shutdown_signal};
+#[cfg(test)]
+use chisme::testing::net::{TcpListener, TcpStream};
+use chisme::{Cluster, Cookie, Owners, Received, Service, Term, shutdown_signal};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 #[cfg(not(test))]
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
-#[cfg(test)]
-use turmoil::net::{TcpListener, TcpStream};
 
 const SERVICE: &str = "quota";
 
@@ -45,8 +45,8 @@ const BILLING_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub(crate) struct Database {
     limits: BTreeMap<String, u64>,
-    /// The host that performed each billing run, in order.
-    pub(crate) billed: Vec<String>,
+    /// The leadership term of each billing run, in order.
+    pub(crate) billed: Vec<Term>,
 }
 
 struct Quota {
@@ -246,7 +246,7 @@ impl Quota {
         loop {
             let leader = self.cluster.lead("billing", MAX_INSTANCES).await?;
             while leader.is_held() {
-                lock(&self.database).billed.push(self.cluster.name().host().to_owned());
+                lock(&self.database).billed.push(leader.term());
                 sleep(BILLING_INTERVAL).await;
             }
         }

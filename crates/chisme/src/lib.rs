@@ -91,6 +91,7 @@ pub use cluster::messages::Messages;
 pub use cluster::record::ChangeError;
 pub use cluster::registration::Registration;
 pub use cluster::services::{ServiceChange, ServiceWatch};
+pub use cluster::shutdown::shutdown_signal;
 #[cfg(feature = "tower")]
 pub use cluster::tower_discover::Discovery;
 pub use cluster::waiting::WaitError;
@@ -101,7 +102,6 @@ pub use coordination::quorum::{CoordinationError, Quorum};
 /// Internal: used by the `chisme` binary.
 #[doc(hidden)]
 pub use net::address_watch::AddressWatch;
-pub use system::os::shutdown_signal;
 /// Internal: used by the `chisme` binary.
 #[doc(hidden)]
 pub use system::os::uptime;

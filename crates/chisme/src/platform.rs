@@ -97,13 +97,6 @@ impl Platform for OperatingSystem {
         node: BoxFuture<'static, ()>,
         on_end: Box<dyn Send>,
     ) -> io::Result<Option<NodeThread>> {
-        // Refuse to use real sockets inside turmoil: the node would bypass the simulated
-        // partitions, and the test would pass vacuously.
-        #[cfg(feature = "turmoil")]
-        if turmoil::in_simulation() {
-            let advice = "inside turmoil, add `.run_on(Host::turmoil(name, seed))` to the builder";
-            return Err(io::Error::other(advice));
-        }
         NodeThread::spawn(node, on_end).map(Some)
     }
 

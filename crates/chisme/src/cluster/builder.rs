@@ -72,7 +72,7 @@ pub struct Builder {
     pub(super) seeds: Vec<String>,
     pub(super) sources: Vec<Box<dyn SeedSource>>,
     pub(super) resolver: ResolverSettings,
-    down_after: Duration,
+    pub(super) down_after: Duration,
     max_freeze: Option<Duration>,
     pub(super) cadence: SeedCadence,
     pub(super) versions: VersionRange,
@@ -137,7 +137,7 @@ impl Builder {
             encryption: Encryption::Off,
             allowed: Vec::new(),
             save_cookie: None,
-            platform: Arc::new(OperatingSystem),
+            platform: current_platform(),
         }
     }
 
@@ -363,7 +363,7 @@ impl Builder {
     }
 
     /// Runs the node on a simulated host, for [tests under partitions](crate::testing). Default:
-    /// this machine.
+    /// this machine, or the host of the simulated process that has created the builder.
     pub fn run_on(mut self, host: Host) -> Self {
         self.platform = host.0;
         self
@@ -446,4 +446,12 @@ pub(super) fn check_bind(requested: &[SocketAddr]) -> Result<(), StartError> {
         }
     }
     Ok(())
+}
+
+fn current_platform() -> Arc<dyn Platform> {
+    #[cfg(feature = "simulation")]
+    if let Some(process) = crate::testing::Process::current() {
+        return process.host().0;
+    }
+    Arc::new(OperatingSystem)
 }

@@ -352,8 +352,7 @@ impl Cluster {
         let mut checked = begun;
         while tokio::time::timeout(STOP_TIMEOUT, &mut end).await.is_err() {
             let now = platform.now();
-            // Also give up if the clock has stopped, as it does on a turmoil host whose main future
-            // has returned.
+            // Also give up if the clock has stopped, as it does in a killed simulated process.
             if now - begun >= STOP_TIMEOUT || now == checked {
                 return tracing::warn!("the node did not stop in time and may still hold its port");
             }

@@ -11,6 +11,7 @@ pub(crate) mod messages;
 pub(crate) mod record;
 pub(crate) mod registration;
 pub(crate) mod services;
+pub(crate) mod shutdown;
 mod start;
 mod stream_adapter;
 mod tags;

@@ -87,6 +87,10 @@ impl Builder {
         let name = NodeName::parse(&self.name)?;
         let cluster = self.cluster()?;
         let mut config = self.config(&cluster)?;
+        #[cfg(feature = "simulation")]
+        if let Some(process) = crate::testing::Process::current() {
+            process.note_timeout(self.down_after);
+        }
         let Self { platform, allowed, siblings, save_cookie, sources: custom, .. } = self;
         let resolver = platform.resolver(self.resolver);
         let mut sources = Vec::new();

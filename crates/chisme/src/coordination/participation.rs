@@ -38,11 +38,26 @@ impl Participation {
         let (sender, grants) = latest::channel(Granted::default());
         // From here on, cancelling this call drops `participation`, which withdraws the candidacy.
         let participation = Self { cluster: cluster.clone(), id, lease, grants };
+        #[cfg(feature = "simulation")]
+        participation.show_to_simulation(&goal, quorum.lease);
         let (answer, result) = oneshot::channel();
         let command = CandidacyCommand::Begin { goal, bound: quorum.bound, lease };
         room.send(Request::BeginCandidacy { id, command, grants: sender, answer });
         result.await.map_err(|_| Stopped)??;
         Ok(participation)
+    }
+
+    /// Lets a simulation aim its faults at leaders and key owners.
+    #[cfg(feature = "simulation")]
+    fn show_to_simulation(&self, goal: &Goal, lease: Duration) {
+        let Some(process) = crate::testing::Process::current() else { return };
+        let grants = self.grants.clone();
+        let clock = self.cluster.channels().clock.clone();
+        process.note_timeout(lease);
+        process.note_candidacy(goal, move || {
+            let grant = grants.get().grant?;
+            (clock.now() < grant.until).then_some(grant.right)
+        });
     }
 
     /// Returns the current grant, unless it has expired.

@@ -13,9 +13,6 @@ use crate::system::BoxFuture;
 pub(crate) const MAX_RECEIVE_BYTES: usize = 1 << 16;
 
 /// A node's access to the network: datagrams, ICMP errors, TCP connections and local addresses.
-///
-/// Only the datagram methods are required. The default implementations model a network without ICMP
-/// or TCP, where a crashed process looks like a dead host.
 pub(crate) trait Transport: Send + Sync {
     /// Returns the bound addresses.
     fn local_addrs(&self) -> Vec<SocketAddr>;
@@ -34,9 +31,7 @@ pub(crate) trait Transport: Send + Sync {
 
     /// Sends a datagram and returns a future that resolves to true on an ICMP "port unreachable".
     /// Returns `None` if nothing was sent.
-    fn send_probe(&mut self, _bytes: &[u8], _to: SocketAddr) -> Option<BoxFuture<'static, bool>> {
-        None
-    }
+    fn send_probe(&mut self, bytes: &[u8], to: SocketAddr) -> Option<BoxFuture<'static, bool>>;
 
     /// Sends a datagram from a temporary socket and returns a future for the reply. Returns `None`
     /// if the transport does not support temporary sockets.
@@ -49,27 +44,17 @@ pub(crate) trait Transport: Send + Sync {
     }
 
     /// Begins a TCP handshake with a member's port. Fails with `ConnectionRefused` on a reset.
-    fn probe_host(&self, _member: SocketAddr) -> BoxFuture<'static, io::Result<()>> {
-        Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
-    }
+    fn probe_host(&self, member: SocketAddr) -> BoxFuture<'static, io::Result<()>>;
 
     /// Returns a future that opens a TCP connection. Nothing is sent until the future is polled.
-    fn connect(&self, _to: SocketAddr) -> Connecting {
-        Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
-    }
+    fn connect(&self, to: SocketAddr) -> Connecting;
 
     /// Listens for TCP connections at each bound address.
-    fn listen(&mut self) -> Vec<(SocketAddr, io::Result<Box<dyn Listener>>)> {
-        Vec::new()
-    }
+    fn listen(&mut self) -> Vec<(SocketAddr, io::Result<Box<dyn Listener>>)>;
 
     /// Selects and returns the addresses to advertise: `wanted`, or the host's own addresses if
     /// `wanted` is empty.
-    fn advertise(&mut self, wanted: &[SocketAddr]) -> Addresses {
-        let bound = self.local_addrs();
-        let endpoints = wanted_endpoints(&bound, if wanted.is_empty() { &bound } else { wanted });
-        Addresses { endpoints, is_guess: false, all: bound.iter().map(SocketAddr::ip).collect() }
-    }
+    fn advertise(&mut self, wanted: &[SocketAddr]) -> Addresses;
 
     /// Returns the new addresses if they are auto-detected and have changed.
     fn changed_addresses(&mut self) -> Option<Addresses> {

@@ -80,9 +80,9 @@ pub(crate) trait NameService: Debug + Send + Sync {
 /// A target of an SRV record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Target {
-    pub(super) host: String,
+    pub(crate) host: String,
     /// The target's port, or 0 to use the default port.
-    pub(super) port: u16,
+    pub(crate) port: u16,
 }
 
 type Lookups = JoinSet<Result<(usize, Vec<Contact>), SeedError>>;

@@ -1,6 +1,5 @@
 //! A simulated host: the clock of a tokio runtime, seeded randomness, and a simulated network.
 
-use std::fmt::Debug;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,10 +7,11 @@ use std::time::{Duration, Instant, SystemTime};
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-use tokio::runtime::Handle;
-use tokio::task::AbortHandle;
 
-use crate::net::transport::Transport;
+use super::memory::clock::HostClock;
+use super::memory::hosts::HostId;
+use super::memory::port;
+use super::memory::state::SharedState;
 use crate::platform::{Bound, Platform};
 use crate::seed::{NameService, Resolver, ResolverSettings, SeedError, Target};
 use crate::system::BoxFuture;
@@ -28,63 +28,41 @@ const START_DELAY: Duration = Duration::from_millis(1);
 /// A simulated host, for [`Builder::run_on`](crate::Builder::run_on). Clone it to run several nodes
 /// there.
 ///
-/// A host has one IP address, and its name works as a seed. Its nodes run as tasks on the tokio
-/// runtime in which the host was created.
+/// A host takes any address that its nodes bind or advertise, and its name works as a seed. Its
+/// nodes run as tasks on the tokio runtime in which the host was created.
 #[derive(Clone, Debug)]
 pub struct Host(pub(crate) Arc<dyn Platform>);
 
-/// A simulated host's connection to its network.
-pub(super) trait Link: Debug + Send + Sync + 'static {
-    /// Returns this host's IP address.
-    fn ip(&self) -> IpAddr;
-
-    /// Binds a port on this host. Port 0 selects a free port.
-    fn bind(&self, port: u16) -> BoxFuture<'_, io::Result<Box<dyn Transport>>>;
-
-    /// Resolves a simulated host's name to its IP address.
-    fn look_up<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Option<IpAddr>>;
-
-    /// Returns the rate of this host's monotonic clock relative to simulation time.
-    fn clock_rate(&self) -> f64 {
-        1.0
+impl Host {
+    /// Creates a host on the current runtime. `elapsed` is the time since the simulation started.
+    pub(super) fn new(
+        state: SharedState,
+        id: HostId,
+        rng_seed: u64,
+        elapsed: Duration,
+        clock_rate: f64,
+    ) -> Self {
+        let rng = Mutex::new(host_rng(rng_seed, id, elapsed));
+        Self(Arc::new(Simulated { state, id, clock: HostClock::new(elapsed), clock_rate, rng }))
     }
-
-    /// Registers a node's task, so that the network can abort it to simulate a crash.
-    fn adopt(&self, _node: AbortHandle) {}
 }
 
-impl Host {
-    /// Creates a host. `elapsed` is the time since the simulation started.
-    pub(super) fn new(link: impl Link, rng_seed: u64, elapsed: Duration) -> Self {
-        // Mix the IP address and elapsed time into the seed, so that every host and every restart
-        // gets a different random sequence.
-        let ip = match link.ip() {
-            IpAddr::V4(ip) => ip.to_ipv6_mapped(),
-            IpAddr::V6(ip) => ip,
-        };
-        let mut key = [0; 32];
-        key[..8].copy_from_slice(&rng_seed.to_le_bytes());
-        key[8..16].copy_from_slice(&elapsed.as_nanos().to_le_bytes()[..8]);
-        key[16..].copy_from_slice(&ip.octets());
-        Self(Arc::new(Simulated {
-            clock_rate: link.clock_rate(),
-            link: Arc::new(link),
-            runtime: Handle::current(),
-            created: tokio::time::Instant::now().into_std(),
-            created_at: SystemTime::UNIX_EPOCH + EPOCH + elapsed,
-            rng: Mutex::new(ChaCha8Rng::from_seed(key)),
-        }))
-    }
+/// Returns a generator whose sequence differs for every host and every restart.
+pub(super) fn host_rng(rng_seed: u64, host: HostId, elapsed: Duration) -> ChaCha8Rng {
+    let mut key = [0; 32];
+    key[..8].copy_from_slice(&rng_seed.to_le_bytes());
+    key[8..16].copy_from_slice(&elapsed.as_nanos().to_le_bytes()[..8]);
+    key[16..].copy_from_slice(&host.automatic_ip().to_ipv6_mapped().octets());
+    ChaCha8Rng::from_seed(key)
 }
 
 #[derive(Debug)]
 struct Simulated {
-    link: Arc<dyn Link>,
-    runtime: Handle,
+    state: SharedState,
+    id: HostId,
+    clock: HostClock,
+    /// The rate of this host's monotonic clock relative to simulation time.
     clock_rate: f64,
-    /// The host's creation time on the monotonic clock. `created_at` is the wall-clock equivalent.
-    created: Instant,
-    created_at: SystemTime,
     rng: Mutex<ChaCha8Rng>,
 }
 
@@ -94,12 +72,12 @@ impl Platform for Simulated {
         node: BoxFuture<'static, ()>,
         on_end: Box<dyn Send>,
     ) -> io::Result<Option<NodeThread>> {
-        let task = self.runtime.spawn(async move {
+        let task = self.clock.runtime.spawn(async move {
             let _on_end = on_end;
             tokio::time::sleep(START_DELAY).await;
             node.await;
         });
-        self.link.adopt(task.abort_handle());
+        self.state.lock().add_node(self.id, task.abort_handle());
         Ok(None)
     }
 
@@ -109,18 +87,15 @@ impl Platform for Simulated {
     }
 
     fn now(&self) -> Instant {
-        // Enter this host's runtime to read the right clock: each turmoil host has its own, and the
-        // caller may be running on another host.
-        let _runtime = self.runtime.enter();
-        tokio::time::Instant::now().into_std()
+        self.clock.now().into_std()
     }
 
     fn uptime(&self) -> Duration {
-        (self.now() - self.created).mul_f64(self.clock_rate)
+        self.clock.uptime().mul_f64(self.clock_rate)
     }
 
     fn time_of_day(&self) -> SystemTime {
-        self.created_at + (self.now() - self.created)
+        SystemTime::UNIX_EPOCH + EPOCH + self.clock.elapsed()
     }
 
     fn alarm(&self) -> Alarm {
@@ -138,37 +113,47 @@ impl Platform for Simulated {
     }
 
     fn bind<'a>(&'a self, addrs: &'a [SocketAddr]) -> BoxFuture<'a, Bound> {
-        Box::pin(async move {
-            let own = self.link.ip();
-            for &addr in addrs {
-                if !addr.ip().is_unspecified() && addr.ip() != own {
-                    let why = format!("the only address of this simulated host is {own}");
-                    return Err((addr, io::Error::new(io::ErrorKind::AddrNotAvailable, why)));
-                }
-            }
-            self.link.bind(addrs[0].port()).await.map_err(|error| (addrs[0], error))
-        })
+        Box::pin(async { port::bind(&self.state, self.id, self.clock.clone(), addrs) })
     }
 
     fn resolver(&self, _: ResolverSettings) -> Resolver {
-        Resolver::with(Arc::new(HostNames(Arc::clone(&self.link))))
+        Resolver::with(Arc::new(HostNames(self.state.clone())))
     }
 }
 
 /// Resolves the names of simulated hosts.
 #[derive(Debug)]
-struct HostNames(Arc<dyn Link>);
+struct HostNames(SharedState);
+
+impl HostNames {
+    fn answer<T>(&self, name: &str, records: Option<Vec<T>>) -> Result<Vec<T>, SeedError> {
+        if records.is_none() {
+            self.0.lock().unknown_seed = Some(name.to_owned());
+        }
+        records.filter(|found| !found.is_empty()).ok_or(SeedError::NoSuchName)
+    }
+
+    /// Returns an SRV record for each node on the hosts behind `name`.
+    fn srv_records(&self, name: &str) -> Option<Vec<Target>> {
+        let mut state = self.0.lock();
+        let hosts = state.hosts.behind(name)?.to_vec();
+        let mut targets = Vec::new();
+        for host in hosts {
+            for port in state.ports(host) {
+                targets.push(Target { host: state.hosts.name(host).to_owned(), port });
+            }
+        }
+        Some(targets)
+    }
+}
 
 impl NameService for HostNames {
     fn addresses<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Vec<IpAddr>, SeedError>> {
-        Box::pin(async {
-            let ip = self.0.look_up(host).await.ok_or(SeedError::NoSuchName)?;
-            Ok(vec![ip])
-        })
+        let ips = self.0.lock().hosts.resolve(host);
+        Box::pin(async { self.answer(host, ips) })
     }
 
-    fn targets<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<Vec<Target>, SeedError>> {
-        let why = "a simulated network has no SRV records: use the name of a host";
-        Box::pin(async { Err(SeedError::Other(why.to_owned())) })
+    fn targets<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<Target>, SeedError>> {
+        Box::pin(async { self.answer(name, self.srv_records(name)) })
     }
 }

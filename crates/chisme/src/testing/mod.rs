@@ -1,15 +1,15 @@
 //! Deterministic simulation testing: runs your real service under network partitions, in virtual
 //! time. The same random seed gives the same run.
 //!
-//! [`Builder::run_on`](crate::Builder::run_on) puts a node on a simulated [`Host`]. Everything else
-//! stays as in production: the same [`Cluster`](crate::Cluster), the same code behind it, and the
-//! same bytes on the network.
+//! Nodes run on simulated hosts. Everything else stays as in production: the same
+//! [`Cluster`](crate::Cluster), the same code behind it, and the same bytes on the network.
 //!
-//! - If your service has no sockets of its own, use an in-memory [`Network`] in
-//!   `#[tokio::test(start_paused = true)]`. It simulates partitions, one-way partitions, packet
-//!   loss, killed processes and dead hosts.
-//! - If your service makes TCP, HTTP or gRPC calls, use `Host::turmoil`, with the `turmoil`
-//!   feature. [turmoil](https://docs.rs/turmoil)'s faults affect both the node and your calls.
+//! - With the `simulation` feature, describe the processes of your service in a `Simulation`. A
+//!   `Search` then finds the faults that break it, and `replay` runs faults of your choice. They
+//!   affect all tasks of a process, and its TCP, HTTP and gRPC calls. See the book's tutorial "Find
+//!   the fault that breaks your service".
+//! - For a short test of what nodes see, use a [`Network`] in `#[tokio::test(start_paused = true)]`.
+//!   Its faults affect only the nodes:
 //!
 //! ```
 //! use std::time::Duration;
@@ -44,13 +44,10 @@
 //! [`instances`](crate::Cluster::instances), and the choices of
 //! [`select::weighted`](crate::select::weighted). Your own code must not add nondeterminism:
 //!
-//! - Use one thread, as `#[tokio::test]` and turmoil do, and [`cookie`] instead of
-//!   `Cookie::random()`.
+//! - Use one thread, and [`cookie`] instead of `Cookie::random()`.
 //! - Write `biased;` in `tokio::select!`, which otherwise polls its branches in random order.
 //! - Do not depend on the order of a `HashMap`, or on the order in which `tokio::sync::watch` wakes
 //!   several tasks.
-//! - Under turmoil, partition a host before you crash it. Otherwise its tasks close their
-//!   connections in varying order.
 //! - Name hosts with [`Builder::seed`](crate::Builder::seed). `DnsSeeds` and `FileSeeds` have their
 //!   own resolver, which queries real DNS.
 //! - Read the time from `tokio::time::Instant`. For simulated nodes, the wall clock starts at
@@ -58,12 +55,23 @@
 
 mod host;
 mod memory;
-#[cfg(feature = "turmoil")]
-mod turmoil_host;
+mod network;
+#[cfg(feature = "simulation")]
+mod simulation;
 
 use chisme_proto::Cookie;
 pub use host::Host;
-pub use memory::Network;
+pub use network::Network;
+#[cfg(feature = "simulation")]
+pub use simulation::{
+    description::Simulation,
+    error::{Error, Result},
+    fault::{Fault, FaultKind},
+    net,
+    process::Process,
+    report::Failure,
+    search::{Search, replay},
+};
 
 /// Returns a fixed cookie. It is not secret, so use it only in tests.
 pub fn cookie() -> Cookie {

@@ -78,7 +78,7 @@ async fn billing_moves_customers_away_from_a_dead_host() {
     let owner = outputs[0].last();
     assert_eq!([outputs[1].last(), outputs[2].last()], [&*owner; 2]);
     let (_, host) = owner.split_once('@').expect("a node name");
-    network.crash(host);
+    network.power_off(host);
     sleep(secs(10)).await;
     let survivor = if host == "a" { &outputs[1] } else { &outputs[0] };
     assert_ne!(survivor.last(), owner);

@@ -5,9 +5,8 @@ mod examples;
 mod load_balancing;
 mod members;
 mod memory;
-mod quota;
 mod readiness;
-mod turmoil_hosts;
+mod simulation;
 
 use chisme::testing::{self, Host};
 use chisme::{Builder, Cluster};

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chisme::testing::Network;
+use chisme::testing::{self, Network};
 use chisme::{Cluster, DownReason, Event, Service, StartError, StopReason, select};
 use chisme_sim::{millis, secs};
 use tokio::time::{Instant, sleep};
@@ -82,7 +82,7 @@ async fn killed_process_is_detected_immediately_and_dead_host_after_seconds() {
     assert_eq!(nodes[4].stopped().await, StopReason::Crashed);
     assert!(nodes[4].instances("web").iter().all(|one| !one.member.is_local));
 
-    network.crash("d");
+    network.power_off("d");
     let (reason, after) = next_down(&nodes[0]).await;
     assert!(reason == DownReason::NoResponse && after > secs(2), "{reason} {after:?}");
 
@@ -99,9 +99,57 @@ async fn ports_behave_as_on_a_real_host() {
     let at = |addr: &str| node("a", host.clone()).bind(addr.parse().expect("an address")).start();
     let first = at("0.0.0.0:5000").await.expect("the port is free");
     assert!(matches!(at("0.0.0.0:5000").await, Err(StartError::Bind { .. })));
-    assert!(matches!(at("192.0.2.1:5001").await, Err(StartError::Bind { .. })));
     drop(first);
     at("0.0.0.0:5000").await.expect("the port is free again");
+}
+
+/// Starts three nodes, each from a bind and an advertise address in which `N` is its number.
+async fn start_three(
+    network: &Network,
+    hosts: [&str; 3],
+    addrs: [&str; 2],
+    seed: &str,
+) -> Vec<Cluster> {
+    let mut nodes = Vec::new();
+    for (number, host) in ["1", "2", "3"].into_iter().zip(hosts) {
+        let [bind, advertise] = addrs.map(|addr| addr.replace('N', number).parse());
+        let mut builder = Cluster::builder(&format!("web@h{number}")).cookie(testing::cookie());
+        builder = builder.bind(bind.expect("an address")).seed(seed);
+        if let Ok(addr) = advertise {
+            builder = builder.advertise(addr);
+        }
+        nodes.push(builder.run_on(network.host(host)).start().await.expect("start the node"));
+    }
+    sleep(secs(10)).await;
+    assert_eq!(views(&nodes), ["h1h2h3"; 3], "{addrs:?} {seed}");
+    nodes
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_meet_on_the_loopback_address_of_one_host() {
+    start_three(&Network::new(1), ["laptop"; 3], ["127.0.0.1:481N", ""], "localhost:4811").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn production_addresses_work_and_obey_partitions() {
+    for (addrs, seed) in [
+        (["127.0.0.1:481N", ""], "127.0.0.1:4811"),
+        (["192.168.7.N:7946", ""], "192.168.7.1:7946"),
+        // The hosts have the same automatic addresses, in another order.
+        (["10.0.0.N:4747", ""], "10.0.0.1"),
+        (["[fd00::N]:4747", ""], "web.prod.svc"),
+        (["0.0.0.0:4747", "203.0.113.9:3000N"], "203.0.113.9:30001"),
+        (["0.0.0.0:4747", ""], "web.prod.svc"),
+        (["0.0.0.0:0", ""], "_gossip._udp.web.prod.svc"),
+    ] {
+        let network = Network::new(1);
+        network.dns_name("web.prod.svc", &["c", "a", "b"]);
+        network.dns_name("_gossip._udp.web.prod.svc", &["a", "b", "c"]);
+        let nodes = start_three(&network, ["a", "b", "c"], addrs, seed).await;
+        network.partition(&["a"], &["b", "c"]);
+        sleep(secs(20)).await;
+        assert_eq!(views(&nodes), ["h1", "h2h3", "h2h3"], "{addrs:?} {seed}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

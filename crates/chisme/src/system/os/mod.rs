@@ -32,6 +32,7 @@ pub(crate) use family::resolv_conf;
 pub use family::uptime;
 pub(crate) use family::{
     PORT_UNREACHABLE, allow_rebinding, concerns_one_datagram, host_name, lacks_ancillary_data,
+    shutdown_signal,
 };
 pub(crate) use kernel::{
     AddressNotifications, KernelTimer, allow_fragments, can_call_system_resolver, delay_acks,
@@ -41,19 +42,3 @@ pub(crate) use kernel::{
 /// Whether the C library takes the answer of the fastest name server instead of the first.
 #[cfg(feature = "dns")]
 pub(crate) const RESOLVER_RACES_SERVERS: bool = cfg!(target_env = "musl");
-
-/// Waits for a shutdown signal: Ctrl-C, or SIGTERM from systemd, Docker or Kubernetes.
-///
-/// On Windows, Ctrl-Break, closing the console and a system shutdown count as well.
-///
-/// Call this once, at the start of `main`, and await the future later. The call installs the
-/// handlers. An earlier signal terminates the process without a graceful leave, or is lost if the
-/// process is PID 1 in a container.
-///
-/// Cancel safe if you pin the future and keep it.
-///
-/// # Panics
-/// Panics outside of a tokio runtime.
-pub fn shutdown_signal() -> impl Future<Output = ()> + Send + 'static {
-    family::shutdown_signal()
-}

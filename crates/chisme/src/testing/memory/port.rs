@@ -2,72 +2,70 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use chisme_proto::MAX_DATAGRAM;
-use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
-use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::lifeline::Lifeline;
+use super::clock::HostClock;
+use super::hosts::HostId;
+use super::lifeline::{Lifeline, Side};
 use super::state::{Datagram, Destination, Inbox, SharedState};
-use crate::net::transport::{Connecting, Connection, Listener, Received, Transport};
+use crate::net::transport::{
+    Addresses, Connecting, Connection, Listener, Received, Transport, wanted_endpoints,
+};
+use crate::platform::Bound;
 use crate::system::BoxFuture;
-use crate::testing::host::Link;
 
 /// Each port queues at most `MAX_DATAGRAMS` datagrams and [`MAX_CONNECTIONS`] incoming connections.
 /// Any excess is dropped.
 const MAX_DATAGRAMS: usize = 1_024;
 const MAX_CONNECTIONS: usize = 128;
 
-#[derive(Debug)]
-pub(super) struct MemoryLink {
-    pub(super) state: SharedState,
-    pub(super) ip: IpAddr,
-    pub(super) clock_rate: f64,
-}
-
-impl Link for MemoryLink {
-    fn ip(&self) -> IpAddr {
-        self.ip
+/// Opens a node's port on `host`, at one or two addresses.
+pub(crate) fn bind(
+    state: &SharedState,
+    host: HostId,
+    clock: HostClock,
+    addrs: &[SocketAddr],
+) -> Bound {
+    let (datagram_sender, datagrams) = mpsc::channel(MAX_DATAGRAMS);
+    let (connection_sender, connections) = mpsc::channel(MAX_CONNECTIONS);
+    let inbox = Inbox { datagrams: datagram_sender, connections: connection_sender };
+    let mut locked = state.lock();
+    let mut bound = Vec::new();
+    for &wanted in addrs {
+        let port = if wanted.port() == 0 { locked.hosts.dynamic_port() } else { wanted.port() };
+        let mut addr = SocketAddr::new(wanted.ip(), port);
+        locked.bind(host, addr, &inbox).map_err(|error| (wanted, error))?;
+        if addr.ip().is_unspecified() {
+            addr.set_ip(locked.hosts.ip(host));
+        }
+        bound.push(addr);
     }
-
-    fn bind(&self, port: u16) -> BoxFuture<'_, io::Result<Box<dyn Transport>>> {
-        Box::pin(async move {
-            let (datagram_sender, datagrams) = mpsc::channel(MAX_DATAGRAMS);
-            let (connection_sender, connections) = mpsc::channel(MAX_CONNECTIONS);
-            let inbox = Inbox { datagrams: datagram_sender, connections: connection_sender };
-            let addr = self.state.lock().bind(self.ip, port, inbox)?;
-            let state = self.state.clone();
-            let port = Port {
-                state,
-                addr,
-                datagrams,
-                in_flight: VecDeque::new(),
-                connections: Some(connections),
-            };
-            Ok(Box::new(port) as Box<dyn Transport>)
-        })
-    }
-
-    fn look_up<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Option<IpAddr>> {
-        Box::pin(async { self.state.lock().look_up(host) })
-    }
-
-    fn clock_rate(&self) -> f64 {
-        self.clock_rate
-    }
-
-    fn adopt(&self, node: AbortHandle) {
-        self.state.lock().add_node(self.ip, node);
-    }
+    Ok(Box::new(Port {
+        state: state.clone(),
+        host,
+        clock,
+        sources: bound.clone(),
+        bound,
+        inbox,
+        datagrams,
+        in_flight: VecDeque::new(),
+        connections: Some(connections),
+    }))
 }
 
 struct Port {
     state: SharedState,
-    addr: SocketAddr,
+    host: HostId,
+    clock: HostClock,
+    bound: Vec<SocketAddr>,
+    /// The addresses that packets come from: the advertised ones, as if a NAT forwarded them.
+    sources: Vec<SocketAddr>,
+    inbox: Inbox,
     datagrams: mpsc::Receiver<Datagram>,
     /// In-flight datagrams taken from `datagrams`, sorted by arrival time.
     in_flight: VecDeque<Datagram>,
@@ -75,20 +73,20 @@ struct Port {
     connections: Option<Backlog>,
 }
 
-type Backlog = mpsc::Receiver<(DuplexStream, SocketAddr)>;
+type Backlog = mpsc::Receiver<(Connection, SocketAddr)>;
 
 impl Port {
     /// Sends a datagram. Returns whether an ICMP "port unreachable" comes back.
     fn transmit(&self, bytes: &[u8], to: SocketAddr) -> bool {
         let mut state = self.state.lock();
-        match state.route(self.addr.ip(), to) {
-            Destination::Port(inbox) => {
-                let arrives = Instant::now() + state.latency(self.addr.ip(), to.ip());
-                let datagram = Datagram { from: self.addr, bytes: bytes.to_vec(), arrives };
+        match state.route(self.host, to) {
+            Destination::Port(peer, inbox) => {
+                let arrives = self.clock.elapsed() + state.latency(self.host, peer);
+                let datagram = Datagram { from: self.source(to), bytes: bytes.to_vec(), arrives };
                 _ = inbox.datagrams.try_send(datagram);
                 false
             }
-            Destination::ClosedPort => state.delivers(to.ip(), self.addr.ip()),
+            Destination::ClosedPort(peer) => state.delivers(peer, self.host),
             Destination::Lost => false,
         }
     }
@@ -101,26 +99,49 @@ impl Port {
     }
 
     fn round_trip(&self, to: SocketAddr) -> Duration {
-        2 * self.state.lock().latency(self.addr.ip(), to.ip())
+        let state = self.state.lock();
+        let peer = state.hosts.locate(self.host, to).unwrap_or(self.host);
+        2 * state.latency(self.host, peer)
+    }
+
+    fn source(&self, to: SocketAddr) -> SocketAddr {
+        let same_family = self.sources.iter().find(|addr| addr.is_ipv4() == to.is_ipv4());
+        *same_family.unwrap_or(&self.sources[0])
     }
 }
 
 impl Transport for Port {
     fn local_addrs(&self) -> Vec<SocketAddr> {
-        vec![self.addr]
+        self.bound.clone()
+    }
+
+    fn advertise(&mut self, wanted: &[SocketAddr]) -> Addresses {
+        let endpoints =
+            wanted_endpoints(&self.bound, if wanted.is_empty() { &self.bound } else { wanted });
+        if !wanted.is_empty() {
+            for addr in endpoints.iter() {
+                // If another node has this port, the address leads to that node, as on a real host.
+                if self.state.lock().bind(self.host, addr, &self.inbox).is_ok() {
+                    self.sources.insert(0, addr);
+                }
+            }
+        }
+        Addresses {
+            endpoints,
+            is_guess: false,
+            all: self.sources.iter().map(SocketAddr::ip).collect(),
+        }
     }
 
     fn readable(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             loop {
-                let first = self.in_flight.front().map(|first| first.arrives);
+                let first =
+                    self.in_flight.front().map(|first| self.clock.instant_at(first.arrives));
                 tokio::select! {
                     biased;
                     () = sleep_until(first.unwrap_or_else(Instant::now)), if first.is_some() => return,
                     Some(datagram) = self.datagrams.recv() => self.enqueue(datagram),
-                    // The channel is closed because the node was killed, so nothing more can
-                    // arrive.
-                    else => std::future::pending().await,
                 }
             }
         })
@@ -130,12 +151,12 @@ impl Transport for Port {
         while let Ok(datagram) = self.datagrams.try_recv() {
             self.enqueue(datagram);
         }
-        let has_arrived =
-            self.in_flight.front().is_some_and(|first| first.arrives <= Instant::now());
+        let now = self.clock.elapsed();
+        let has_arrived = self.in_flight.front().is_some_and(|first| first.arrives <= now);
         let arrived = if has_arrived { self.in_flight.pop_front() } else { None };
         let Datagram { from, bytes, arrives } = arrived.ok_or(io::ErrorKind::WouldBlock)?;
         buffer[..bytes.len()].copy_from_slice(&bytes);
-        Ok(Received { age: Some(arrives.elapsed()), ..Received::one(from, bytes.len()) })
+        Ok(Received { age: Some(now - arrives), ..Received::one(from, bytes.len()) })
     }
 
     fn send(&mut self, bytes: &[u8], to: SocketAddr) -> io::Result<()> {
@@ -150,45 +171,43 @@ impl Transport for Port {
     fn probe_host(&self, member: SocketAddr) -> BoxFuture<'static, io::Result<()>> {
         let round_trip = self.round_trip(member);
         let mut state = self.state.lock();
-        let returns = state.delivers(member.ip(), self.addr.ip());
-        let answer = match state.route(self.addr.ip(), member) {
-            Destination::Port(_) if returns => Ok(()),
-            Destination::ClosedPort if returns => Err(io::ErrorKind::ConnectionRefused.into()),
+        let answer = match state.route(self.host, member) {
+            Destination::Port(peer, _) if state.delivers(peer, self.host) => Ok(()),
+            Destination::ClosedPort(peer) if state.delivers(peer, self.host) => {
+                Err(io::ErrorKind::ConnectionRefused.into())
+            }
             _ => Err(io::ErrorKind::TimedOut.into()),
         };
         after(round_trip, answer)
     }
 
     fn connect(&self, to: SocketAddr) -> Connecting {
-        let (shared, from) = (self.state.clone(), self.addr);
+        let shared = self.state.clone();
+        let host = self.host;
+        let from = self.source(to);
         let round_trip = self.round_trip(to);
         Box::pin(async move {
             sleep(round_trip).await;
             let mut state = shared.lock();
-            let inbox = match state.route(from.ip(), to) {
-                Destination::Port(inbox) => inbox,
-                Destination::ClosedPort if state.delivers(to.ip(), from.ip()) => {
+            let (peer, inbox) = match state.route(host, to) {
+                Destination::Port(peer, inbox) if state.delivers(peer, host) => (peer, inbox),
+                Destination::ClosedPort(peer) if state.delivers(peer, host) => {
                     return Err(io::ErrorKind::ConnectionRefused.into());
                 }
-                Destination::ClosedPort | Destination::Lost => {
-                    return Err(io::ErrorKind::TimedOut.into());
-                }
+                _ => return Err(io::ErrorKind::TimedOut.into()),
             };
+            drop(state);
             // Size the buffer for what a lifeline carries: one length-prefixed datagram.
             let (ours, theirs) = tokio::io::duplex(2 * MAX_DATAGRAM);
-            let is_answered = state.delivers(to.ip(), from.ip());
-            if !is_answered || inbox.connections.try_send((theirs, from)).is_err() {
-                return Err(io::ErrorKind::TimedOut.into());
-            }
-            let lifeline =
-                Lifeline { stream: ours, state: shared.clone(), local: from.ip(), peer: to.ip() };
-            Ok(Box::new(lifeline) as Connection)
+            let theirs = Box::new(Lifeline::new(theirs, &shared, peer, Side::Accepting));
+            inbox.connections.try_send((theirs, from)).map_err(|_| io::ErrorKind::TimedOut)?;
+            Ok(Box::new(Lifeline::new(ours, &shared, host, Side::Connecting(peer))) as Connection)
         })
     }
 
     fn listen(&mut self) -> Vec<(SocketAddr, io::Result<Box<dyn Listener>>)> {
         match self.connections.take() {
-            Some(backlog) => vec![(self.addr, Ok(Box::new(backlog)))],
+            Some(backlog) => vec![(self.bound[0], Ok(Box::new(backlog)))],
             None => Vec::new(),
         }
     }
@@ -203,9 +222,6 @@ fn after<T: Send + 'static>(round_trip: Duration, answer: T) -> BoxFuture<'stati
 
 impl Listener for Backlog {
     fn next(&mut self) -> BoxFuture<'_, io::Result<(Connection, SocketAddr)>> {
-        Box::pin(async {
-            let (stream, from) = self.recv().await.ok_or(io::ErrorKind::NotConnected)?;
-            Ok((Box::new(stream) as Connection, from))
-        })
+        Box::pin(async { self.recv().await.ok_or(io::ErrorKind::NotConnected.into()) })
     }
 }

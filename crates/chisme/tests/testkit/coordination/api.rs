@@ -57,7 +57,7 @@ async fn unawaited_candidacy_still_votes() {
     let witness = cluster.candidacy("job", 3).await.expect("valid arguments");
     assert!(timeout(secs(1), witness.elected()).await.is_err());
     lab.wait_for_leader().await;
-    lab.end(lab.leader().expect("a leader"), End::Crash).await;
+    lab.end(lab.leader().expect("a leader"), End::PowerOff).await;
     assert!(lab.wait_for_leader().await <= secs(3));
 }
 

@@ -81,7 +81,7 @@ pub(super) enum End {
     /// The node leaves while the work is still running.
     Leave,
     Kill,
-    Crash,
+    PowerOff,
 }
 
 /// Checks that the application never observes two leaders, or two owners of a key, at the same
@@ -199,7 +199,7 @@ impl Lab {
         let mut process = self.processes.remove(host).expect("the process is running");
         match how {
             End::Kill => self.network.kill(host),
-            End::Crash => self.network.crash(host),
+            End::PowerOff => self.network.power_off(host),
             End::Leave => {
                 process.cluster.leave().await;
                 self.stopping.push(std::mem::take(&mut process.job));

@@ -23,7 +23,7 @@ fn successor_is_elected_in_time() {
         (End::Graceful, millis(200)),
         (End::Leave, secs(1)),
         (End::Kill, secs(3)),
-        (End::Crash, secs(3)),
+        (End::PowerOff, secs(3)),
     ];
     for (how, limit) in limits {
         let gaps = for_seeds(3, async |seed| {
@@ -47,7 +47,7 @@ async fn failover_takes_one_lease_and_handover_does_not() {
         sleep(lease).await;
         lab.end(lab.leader().expect("a leader"), End::Graceful).await;
         assert!(lab.wait_for_leader().await <= millis(200));
-        lab.end(lab.leader().expect("a leader"), End::Crash).await;
+        lab.end(lab.leader().expect("a leader"), End::PowerOff).await;
         let gap = lab.wait_for_leader().await;
         assert!(lease * 4 / 5 <= gap && gap <= lease + millis(500), "{gap:?} with {lease:?}");
     }
@@ -108,7 +108,7 @@ async fn former_leader_does_not_take_the_job_back() {
 async fn dead_candidate_is_replaced_without_being_forgotten() {
     let mut lab = Lab::with_leader(1, 3, 3).await;
     let leader = lab.leader().expect("a leader");
-    lab.end(lab.others(leader)[0], End::Crash).await;
+    lab.end(lab.others(leader)[0], End::PowerOff).await;
     lab.start("d", &Spec::candidate(3)).await;
     sleep(secs(20)).await;
     assert_eq!((lab.leader(), lab.observed().terms.len()), (Some(leader), 1));
@@ -130,7 +130,7 @@ async fn voter_crash_during_a_campaign_does_not_delay_the_election() {
         sleep(secs(1)).await;
         lab.resign(old);
         sleep(millis(lifetime + 1)).await;
-        lab.end(old, End::Crash).await;
+        lab.end(old, End::PowerOff).await;
         assert!(lab.wait_for_leader().await <= millis(500), "after {lifetime} ms");
     }
 }

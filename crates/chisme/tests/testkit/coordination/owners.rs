@@ -38,7 +38,7 @@ fn keys_move_in_time() {
         (End::Graceful, millis(50)),
         (End::Leave, millis(50)),
         (End::Kill, secs(3)),
-        (End::Crash, secs(3)),
+        (End::PowerOff, secs(3)),
     ];
     for (how, limit) in limits {
         let gaps = for_seeds(1, async |seed| {
@@ -101,7 +101,7 @@ async fn instance_that_becomes_running_waits_for_its_keys() {
 async fn replacing_a_dead_instance_interrupts_no_other_keys() {
     let mut lab = settled(1, 3, 3).await;
     let before: Vec<_> = (0..KEYS).map(|key| lab.owners_of(key)).collect();
-    lab.end("c", End::Crash).await;
+    lab.end("c", End::PowerOff).await;
     lab.start("d", &Spec::instance(3)).await;
     let mut interrupted = Vec::new();
     for _ in 0..100 {

@@ -63,7 +63,7 @@ impl Run {
     }
 
     async fn end(&mut self, hosts: &[&'static str]) {
-        let how = self.pick(&[End::Graceful, End::Leave, End::Kill, End::Crash]);
+        let how = self.pick(&[End::Graceful, End::Leave, End::Kill, End::PowerOff]);
         for host in hosts {
             if self.lab.processes.contains_key(host) {
                 self.lab.end(host, how).await;

@@ -1,0 +1,79 @@
+//! Tracks which hosts lead a job or own keys, so that faults can aim at them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chisme_proto::{OwnClaim, Right, Subject};
+
+use crate::testing::memory::hosts::HostId;
+
+/// Returns what a candidacy may do at this moment.
+pub(super) type ReadRight = Box<dyn Fn() -> Option<Right> + Send>;
+
+/// A host that leads a job, or owns some keys of a service.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Holder {
+    pub(super) subject: Subject,
+    pub(super) host: HostId,
+}
+
+#[derive(Default)]
+pub(super) struct Leases {
+    /// Each host's latest candidacy for each subject.
+    candidacies: BTreeMap<Holder, ReadRight>,
+    /// The holders as of the last call to `update`.
+    pub(super) holders: BTreeSet<Holder>,
+}
+
+/// The difference between two ticks.
+#[derive(Default)]
+pub(super) struct Changes {
+    pub(super) gained: Vec<Holder>,
+    pub(super) lost: Vec<Holder>,
+}
+
+impl Leases {
+    pub(super) fn add(&mut self, candidate: Holder, right: ReadRight) {
+        self.candidacies.insert(candidate, right);
+    }
+
+    pub(super) fn remove_host(&mut self, host: HostId) {
+        self.candidacies.retain(|candidate, _| candidate.host != host);
+        self.holders.retain(|holder| holder.host != host);
+    }
+
+    pub(super) fn update(&mut self) -> Changes {
+        let mut changes = Changes::default();
+        for (candidate, right) in &self.candidacies {
+            let holds = matches!(
+                right(),
+                Some(Right::Lead(_) | Right::AssignKeys { own: OwnClaim::Settled(_), .. })
+            );
+            if holds && !self.holders.contains(candidate) {
+                self.holders.insert(candidate.clone());
+                changes.gained.push(candidate.clone());
+            } else if !holds && self.holders.remove(candidate) {
+                changes.lost.push(candidate.clone());
+            }
+        }
+        changes
+    }
+
+    pub(super) fn holders_of(&self, subject: &Subject) -> Vec<HostId> {
+        let holders = self.holders.iter().filter(|holder| holder.subject == *subject);
+        holders.map(|holder| holder.host).collect()
+    }
+
+    /// Returns a job that the host leads, or else a service whose keys it owns.
+    pub(super) fn held_by(&self, host: HostId) -> Option<&Subject> {
+        let held = self.holders.iter().filter(|holder| holder.host == host);
+        held.map(|holder| &holder.subject).min_by_key(|subject| matches!(subject, Subject::Keys(_)))
+    }
+}
+
+/// Returns what a holder of `subject` is called.
+pub(super) fn title(subject: &Subject) -> String {
+    match subject {
+        Subject::Job(job) => format!("the leader of {job}"),
+        Subject::Keys(service) => format!("a key owner of {service}"),
+    }
+}

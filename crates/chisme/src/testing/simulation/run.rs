@@ -1,0 +1,185 @@
+//! One run: advances the faults, the network and the processes until the clients have returned or
+//! something fails.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use chisme_proto::Subject;
+
+use super::description::{Describe, Simulation};
+use super::error::Cause;
+use super::leases::{Holder, title};
+use super::recovery::Recovery;
+use super::schedule::{Begun, Planned, Schedule};
+use super::supervisor::Supervisor;
+use super::timeline::{Source, Timeline};
+use super::watchdog::Watchdog;
+use super::world::{Checks, HostSpec, Role, World};
+use super::{TICK, capture, lock};
+use crate::testing::memory::hosts::HostId;
+
+pub(super) struct Outcome {
+    pub(super) rng_seed: u64,
+    /// The planned faults that have begun.
+    pub(super) faults: Vec<Begun>,
+    pub(super) timeline: Timeline,
+    pub(super) profile: Profile,
+}
+
+/// What a run reveals about the service.
+#[derive(Default)]
+pub(super) struct Profile {
+    pub(super) hosts: Vec<HostSpec>,
+    pub(super) time_scale: Duration,
+    /// When each job first had a leader, and each sharded service a key owner.
+    pub(super) first_held: BTreeMap<Subject, Duration>,
+    /// The roles of the processes to which instances have sent anything over TCP.
+    pub(super) receivers: BTreeSet<Role>,
+    pub(super) checks: Checks,
+    pub(super) unknown_seed: Option<String>,
+}
+
+impl Outcome {
+    pub(super) fn cause(&self) -> Option<&Cause> {
+        Some(&self.timeline.breakdown.as_ref()?.cause)
+    }
+
+    pub(super) fn fails_like(&self, other: &Self) -> bool {
+        self.cause().zip(other.cause()).is_some_and(|(one, other)| one.is_same(other))
+    }
+
+    /// Returns the plan that repeats this run.
+    pub(super) fn plan(&self) -> Vec<Planned> {
+        self.faults.iter().map(|begun| Planned::exactly(begun.fault.clone())).collect()
+    }
+}
+
+#[track_caller]
+pub(super) fn run(describe: Describe<'_>, rng_seed: u64, plan: Vec<Planned>) -> Outcome {
+    assert!(
+        tokio::runtime::Handle::try_current().is_err(),
+        "a simulation has its own runtimes: use #[test] instead of #[tokio::test]"
+    );
+    let mut simulation = Simulation::new(rng_seed);
+    describe(&mut simulation);
+    let _logs = capture::logs();
+    let mut run = Run::new(simulation, rng_seed, plan);
+    while !run.world.has_failed() && !run.is_complete() {
+        run.tick();
+    }
+    run.finish()
+}
+
+struct Run {
+    world: Arc<World>,
+    schedule: Schedule,
+    /// Indexed by [`HostId`].
+    supervisors: Vec<Supervisor>,
+    watchdog: Watchdog,
+    profile: Profile,
+}
+
+impl Run {
+    #[track_caller]
+    fn new(simulation: Simulation, rng_seed: u64, plan: Vec<Planned>) -> Self {
+        let Simulation { network, processes, time_scale, recover_within } = simulation;
+        let hosts = processes.iter().map(|(spec, _)| spec.clone()).collect();
+        let recovery = Recovery::new(time_scale, recover_within);
+        let world = Arc::new(World::new(rng_seed, hosts, network, recovery));
+        for planned in &plan {
+            planned.fault.validate(&world.names());
+        }
+        let mut supervisors = Vec::new();
+        for (index, (_, main)) in processes.into_iter().enumerate() {
+            supervisors.push(Supervisor::new(Arc::clone(&world), HostId(index), main));
+        }
+        let watchdog = Watchdog::start(Arc::clone(&world));
+        Self {
+            world,
+            schedule: Schedule::new(plan),
+            supervisors,
+            watchdog,
+            profile: Profile::default(),
+        }
+    }
+
+    fn tick(&mut self) {
+        capture::panics();
+        let now = self.world.now();
+        let gained = self.update_leases();
+        self.schedule.update(&self.world, &gained);
+        for (supervisor, host) in self.supervisors.iter_mut().zip(&self.world.hosts) {
+            supervisor.apply(&self.schedule.effects_on(&host.name));
+            if supervisor.is_terminating() {
+                lock(&self.world.recovery).note_fault(now);
+            }
+        }
+        self.deliver_segments();
+        for (supervisor, host) in self.supervisors.iter().zip(&self.world.hosts) {
+            if self.world.has_failed() {
+                return;
+            }
+            supervisor.advance(&self.schedule.effects_on(&host.name), &self.watchdog.alarm);
+        }
+        if let Some(limit) = lock(&self.world.recovery).clients_overdue(now)
+            && let Some(client) = self.unfinished_client()
+        {
+            self.world.fail(client, Cause::ClientHangs { limit });
+        }
+        *lock(&self.world.now) += TICK;
+    }
+
+    /// Logs who has lost or gained a lease in the last tick, and returns the gains.
+    fn update_leases(&mut self) -> Vec<Holder> {
+        let changes = lock(&self.world.leases).update();
+        for Holder { subject, host } in &changes.lost {
+            self.world.log(*host, Source::Status, format!("is no longer {}", title(subject)));
+        }
+        for Holder { subject, host } in &changes.gained {
+            self.world.log(*host, Source::Status, format!("becomes {}", title(subject)));
+            self.profile.first_held.entry(subject.clone()).or_insert(self.world.now());
+        }
+        changes.gained
+    }
+
+    fn deliver_segments(&mut self) {
+        let mut tcp = lock(&self.world.tcp);
+        for &(sender, receiver) in &tcp.sends {
+            if self.world.role(sender) == Role::Service {
+                self.profile.receivers.insert(self.world.role(receiver));
+            }
+        }
+        let mut network = self.world.network.lock();
+        tcp.deliver(&mut network, self.world.now());
+        if tcp.has_backlog(&network) {
+            lock(&self.world.recovery).note_backlog(self.world.now());
+        }
+    }
+
+    fn unfinished_client(&self) -> Option<HostId> {
+        self.supervisors.iter().position(Supervisor::is_unfinished_client).map(HostId)
+    }
+
+    fn is_complete(&self) -> bool {
+        let stable_at = lock(&self.world.recovery).stable_at(Duration::ZERO);
+        self.unfinished_client().is_none() && self.world.now() >= stable_at
+    }
+
+    fn finish(self) -> Outcome {
+        let Self { world, schedule, supervisors, .. } = self;
+        // Take the timeline first, so that what the destructors do cannot change the outcome.
+        let timeline = std::mem::take(&mut *lock(&world.timeline));
+        supervisors.into_iter().for_each(Supervisor::shut_down);
+        // The sockets hold wakers, whose runtimes refer back to the world.
+        let _sockets = std::mem::take(&mut *lock(&world.tcp));
+        let profile = Profile {
+            hosts: world.hosts.clone(),
+            time_scale: lock(&world.recovery).time_scale,
+            checks: *lock(&world.checks),
+            unknown_seed: world.network.lock().unknown_seed.take(),
+            ..self.profile
+        };
+        Outcome { rng_seed: world.rng_seed, faults: schedule.history, timeline, profile }
+    }
+}

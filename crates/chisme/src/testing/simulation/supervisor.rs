@@ -1,0 +1,228 @@
+//! Starts, runs, freezes and ends the process of one host.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Waker};
+use std::time::Duration;
+
+use rand::RngExt;
+use tokio::runtime::Runtime;
+use tokio::sync::Notify;
+use tokio::task::{JoinHandle, LocalSet};
+
+use super::description::Main;
+use super::error::Cause;
+use super::fault::Effect;
+use super::process::Process;
+use super::timeline::Source;
+use super::world::{Role, World};
+use super::{TICK, lock};
+use crate::testing::host::host_rng;
+use crate::testing::memory::hosts::HostId;
+use crate::testing::memory::state::Power;
+
+/// Dependencies start first, instances at random times within this span, and clients at its end.
+const START_SPAN: Duration = Duration::from_millis(100);
+
+/// The time from SIGTERM to SIGKILL, as in Kubernetes.
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
+
+/// How long an instance stays down after it has exited by itself.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
+
+pub(super) struct Supervisor {
+    world: Arc<World>,
+    host: HostId,
+    main: Main,
+    state: State,
+    /// The killed processes. Dropping them before the run is over would run their destructors.
+    killed: Vec<Tasks>,
+}
+
+enum State {
+    Down {
+        until: Duration,
+    },
+    Running(Tasks),
+    Terminating {
+        tasks: Tasks,
+        deadline: Duration,
+    },
+    /// A client or dependency has returned.
+    Finished,
+}
+
+impl Supervisor {
+    pub(super) fn new(world: Arc<World>, host: HostId, main: Main) -> Self {
+        let until = match world.role(host) {
+            Role::Dependency => Duration::ZERO,
+            Role::Service => {
+                host_rng(world.rng_seed, host, Duration::ZERO).random_range(TICK..START_SPAN - TICK)
+            }
+            Role::Client => START_SPAN,
+        };
+        Self { world, host, main, state: State::Down { until }, killed: Vec::new() }
+    }
+
+    /// Applies the process faults that are in force on this host.
+    pub(super) fn apply(&mut self, effects: &[Effect]) {
+        let now = self.world.now();
+        let state = std::mem::replace(&mut self.state, State::Finished);
+        self.state = self.next_state(state, effects, now);
+
+        let mut tcp = lock(&self.world.tcp);
+        if effects.contains(&Effect::Freeze) {
+            tcp.frozen.entry(self.host).or_insert(now);
+        } else {
+            tcp.frozen.remove(&self.host);
+        }
+        let power = if effects.contains(&Effect::PowerOff) { Power::Off } else { Power::On };
+        self.world.network.lock().set_power(self.host, power);
+        if power == Power::Off {
+            tcp.power_off(self.host);
+        }
+    }
+
+    fn next_state(&mut self, state: State, effects: &[Effect], now: Duration) -> State {
+        let is_killed = effects.contains(&Effect::Kill) || effects.contains(&Effect::PowerOff);
+        match state {
+            State::Down { until } if now >= until && effects.is_empty() => {
+                self.log("starts");
+                let process = Process::new(Arc::clone(&self.world), self.host);
+                State::Running(Tasks::spawn(process, &self.main))
+            }
+            State::Running(tasks) | State::Terminating { tasks, .. } if is_killed => {
+                self.kill(tasks)
+            }
+            State::Running(tasks) if tasks.main.is_finished() => {
+                self.exit(tasks);
+                match self.world.role(self.host) {
+                    Role::Service => State::Down { until: now + RESTART_DELAY },
+                    Role::Dependency | Role::Client => State::Finished,
+                }
+            }
+            State::Running(tasks) if effects.contains(&Effect::Terminate) => {
+                if tasks.process.terminate() {
+                    return State::Terminating { tasks, deadline: now + GRACE_PERIOD };
+                }
+                self.log("dies, because it has not called shutdown_signal");
+                self.kill(tasks)
+            }
+            State::Terminating { tasks, .. } if tasks.main.is_finished() => {
+                self.exit(tasks);
+                State::Down { until: now }
+            }
+            State::Terminating { tasks, deadline } if now >= deadline => {
+                self.log("is killed, because its grace period is over");
+                self.kill(tasks)
+            }
+            unchanged => unchanged,
+        }
+    }
+
+    /// Lets one tick pass.
+    pub(super) fn advance(&self, effects: &[Effect], alarm: &Notify) {
+        // A test may have kept a handle of a killed node, whose lease must still expire.
+        for tasks in &self.killed {
+            tasks.skip_tick();
+        }
+        let (State::Running(tasks) | State::Terminating { tasks, .. }) = &self.state else {
+            return;
+        };
+        if effects.contains(&Effect::Freeze) { tasks.skip_tick() } else { tasks.run_tick(alarm) }
+    }
+
+    pub(super) const fn is_terminating(&self) -> bool {
+        matches!(self.state, State::Terminating { .. })
+    }
+
+    pub(super) fn is_unfinished_client(&self) -> bool {
+        self.world.role(self.host) == Role::Client && !matches!(self.state, State::Finished)
+    }
+
+    /// Drops all tasks, at the end of the run.
+    pub(super) fn shut_down(mut self) {
+        self.disconnect();
+        if let State::Running(tasks) | State::Terminating { tasks, .. } = self.state {
+            self.killed.push(tasks);
+        }
+        self.killed.into_iter().for_each(Tasks::shut_down);
+    }
+
+    fn kill(&mut self, tasks: Tasks) -> State {
+        self.disconnect();
+        self.killed.push(tasks);
+        State::Down { until: self.world.now() }
+    }
+
+    fn exit(&self, tasks: Tasks) {
+        self.log("exits");
+        // Close the sockets first, because tokio drops tasks in an order that varies between runs.
+        self.disconnect();
+        tasks.shut_down();
+    }
+
+    fn disconnect(&self) {
+        self.world.network.lock().disconnect_nodes(self.host);
+        lock(&self.world.tcp).close_all(self.host, self.world.now());
+        lock(&self.world.leases).remove_host(self.host);
+    }
+
+    fn log(&self, text: &str) {
+        self.world.log(self.host, Source::Status, text);
+    }
+}
+
+/// The tasks of one process, on a paused runtime.
+struct Tasks {
+    process: Process,
+    /// Holds the main function, which need not be `Send`.
+    local: LocalSet,
+    runtime: Runtime,
+    main: JoinHandle<()>,
+}
+
+impl Tasks {
+    fn spawn(process: Process, main: &Main) -> Self {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        // The threads of `spawn_blocking` belong to the process too, so that their panics count.
+        let owner = process.clone();
+        builder.on_thread_start(move || std::mem::forget(owner.enter()));
+        let runtime = builder.enable_time().start_paused(true).build();
+        let runtime = runtime.expect("a runtime without I/O needs no resources");
+
+        let local = LocalSet::new();
+        let future = main(process.clone());
+        let Process { world, id, .. } = process.clone();
+        let main = local.spawn_local(async move {
+            if let Err(error) = future.await {
+                world.fail(id, Cause::Exit(error));
+            }
+        });
+        Self { process, local, runtime, main }
+    }
+
+    fn run_tick(&self, alarm: &Notify) {
+        let _process = self.process.enter();
+        self.local.block_on(&self.runtime, async {
+            if tokio::time::timeout(TICK, alarm.notified()).await.is_ok() {
+                self.process.world.fail(self.process.id, Cause::Stuck);
+            }
+        });
+    }
+
+    /// Advances the clock without running any task.
+    fn skip_tick(&self) {
+        let _runtime = self.runtime.enter();
+        // `advance` moves the clock when it is first polled, and then only yields.
+        _ = pin!(tokio::time::advance(TICK)).poll(&mut Context::from_waker(Waker::noop()));
+    }
+
+    fn shut_down(self) {
+        let _process = self.process.enter();
+        let entered = self.runtime.enter();
+        drop(self.local);
+        drop(entered);
+        self.runtime.shutdown_background();
+    }
+}
