@@ -39,22 +39,24 @@ impl Participation {
         // From here on, cancelling this call drops `participation`, which withdraws the candidacy.
         let participation = Self { cluster: cluster.clone(), id, lease, grants };
         #[cfg(feature = "simulation")]
-        participation.show_to_simulation(&goal, quorum.lease);
+        let subject = goal.subject();
         let (answer, result) = oneshot::channel();
         let command = CandidacyCommand::Begin { goal, bound: quorum.bound, lease };
         room.send(Request::BeginCandidacy { id, command, grants: sender, answer });
         result.await.map_err(|_| Stopped)??;
+        #[cfg(feature = "simulation")]
+        participation.show_to_simulation(subject, quorum.lease);
         Ok(participation)
     }
 
     /// Lets a simulation aim its faults at leaders and key owners.
     #[cfg(feature = "simulation")]
-    fn show_to_simulation(&self, goal: &Goal, lease: Duration) {
+    fn show_to_simulation(&self, subject: chisme_proto::Subject, lease: Duration) {
         let Some(process) = crate::testing::Process::current() else { return };
         let grants = self.grants.clone();
         let clock = self.cluster.channels().clock.clone();
         process.note_timeout(lease);
-        process.note_candidacy(goal, move || {
+        process.note_candidacy(subject, move || {
             let grant = grants.get().grant?;
             (clock.now() < grant.until).then_some(grant.right)
         });

@@ -21,6 +21,11 @@ impl HostId {
         let index = u32::try_from(self.0).expect("each host takes memory");
         Ipv4Addr::from_bits(FIRST_ADDRESS.to_bits() + index)
     }
+
+    /// Returns an address from 10.128.0.1 on, for when another host has taken the automatic one.
+    fn spare_ip(self) -> IpAddr {
+        (self.automatic_ip() | Ipv4Addr::new(0, 128, 0, 0)).into()
+    }
 }
 
 #[derive(Debug, Default)]
@@ -83,8 +88,12 @@ impl Hosts {
 
     /// Returns the address that the host's name resolves to.
     pub(crate) fn ip(&self, host: HostId) -> IpAddr {
-        let taken = self.entries[host.0].taken.iter().rfind(|ip| !ip.is_loopback());
-        taken.copied().unwrap_or(host.automatic_ip().into())
+        if let Some(taken) = self.entries[host.0].taken.iter().rfind(|ip| !ip.is_loopback()) {
+            return *taken;
+        }
+        let automatic = host.automatic_ip().into();
+        let is_taken = self.entries.iter().any(|other| other.taken.contains(&automatic));
+        if is_taken { host.spare_ip() } else { automatic }
     }
 
     pub(crate) fn take_ip(&mut self, host: HostId, ip: IpAddr) {
@@ -106,14 +115,15 @@ impl Hosts {
         self.last_dynamic_port
     }
 
-    /// Returns the host that receives what `sender` sends to `to`.
+    /// Returns the host that receives what `sender` sends to `to`. Among several hosts with the
+    /// address, prefers one that uses the port, then one that has taken the address, then the sender.
     pub(crate) fn locate(&self, sender: HostId, to: SocketAddr) -> Option<HostId> {
         let is_local = to.ip().is_loopback() || to.ip().is_unspecified();
         let mut best = None;
         for (index, entry) in self.entries.iter().enumerate() {
             let host = HostId(index);
             let has_taken = entry.taken.contains(&to.ip()) || (is_local && host == sender);
-            if has_taken || to.ip() == host.automatic_ip() {
+            if has_taken || to.ip() == host.automatic_ip() || to.ip() == host.spare_ip() {
                 let rank = (entry.ports.contains(&to.port()), has_taken, host == sender);
                 best = best.max(Some((rank, host)));
             }

@@ -81,7 +81,7 @@ impl Visit for Fields {
             ("message", Source::Node) => write!(self.text, "chisme: {value:?}"),
             ("message", _) => write!(self.text, " {value:?}"),
             // These fields make a node's lines long, and differ between nodes for the same event.
-            ("addr" | "reason" | "reported_by", Source::Node) => Ok(()),
+            ("addr" | "reported_by", Source::Node) => Ok(()),
             (name, _) => write!(self.text, " {name}={value:?}"),
         };
     }

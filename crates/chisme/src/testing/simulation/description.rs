@@ -10,6 +10,7 @@ use chisme_proto::Detector;
 
 use super::error::Result;
 use super::process::Process;
+use super::recovery::Recovery;
 use super::world::{HostSpec, Role};
 use crate::testing::memory::hosts::HostId;
 use crate::testing::memory::state::SharedState;
@@ -30,18 +31,14 @@ pub(super) type Describe<'a> = &'a dyn Fn(&mut Simulation);
 pub struct Simulation {
     pub(super) network: SharedState,
     pub(super) processes: Vec<(HostSpec, Main)>,
-    pub(super) time_scale: Duration,
-    pub(super) recover_within: Option<Duration>,
+    pub(super) recovery: Recovery,
 }
 
 impl Simulation {
     pub(super) fn new(rng_seed: u64) -> Self {
-        Self {
-            network: SharedState::new(rng_seed),
-            processes: Vec::new(),
-            time_scale: Detector::DEFAULT_DOWN_AFTER,
-            recover_within: None,
-        }
+        let mut recovery = Recovery::default();
+        recovery.raise_time_scale(Detector::DEFAULT_DOWN_AFTER);
+        Self { network: SharedState::new(rng_seed), processes: Vec::new(), recovery }
     }
 
     /// Adds the instances of a service, which get the faults of a search.
@@ -124,16 +121,23 @@ impl Simulation {
     /// Most faults of a search last for up to three times the time scale. By default, it is the
     /// longest lease or `down_after` of the nodes, and at least 4 s.
     pub fn time_scale(&mut self, time: Duration) {
-        self.time_scale = self.time_scale.max(time);
+        self.recovery.raise_time_scale(time);
     }
 
-    /// Sets how long after the last fault a [check](Process::check) may still fail or hang.
+    /// Sets how long after the last fault a [check](Process::check) may still fail or hang. The
+    /// same limit applies to the length of each later round.
     ///
     /// The default is 30 s, plus twice the [time scale](Self::time_scale), plus the time until the
     /// end of the last fault, because TCP's backoff can double an outage. A client must return
     /// within ten times the limit or that default, whichever is longer.
     pub fn recover_within(&mut self, limit: Duration) {
-        self.recover_within = Some(limit);
+        self.recovery.chosen_limit = Some(limit);
+    }
+
+    /// Makes each run and its checks last at least this long, for failures that show only late. By
+    /// default, a run ends twice the [time scale](Self::time_scale) after the service has recovered.
+    pub fn run_for(&mut self, time: Duration) {
+        self.recovery.earliest_end = self.recovery.earliest_end.max(time);
     }
 
     #[track_caller]

@@ -54,18 +54,6 @@ pub(super) enum Cause {
 }
 
 impl Cause {
-    /// Returns whether both are the same failure, apart from the values in their messages.
-    pub(super) fn is_same(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Panic(one), Self::Panic(other))
-            | (Self::Exit(one), Self::Exit(other))
-            | (Self::NoRecovery { error: one, .. }, Self::NoRecovery { error: other, .. }) => {
-                one.location == other.location && wording(&one.message) == wording(&other.message)
-            }
-            _ => std::mem::discriminant(self) == std::mem::discriminant(other),
-        }
-    }
-
     /// Returns what to do about a failure that is often a mistake in the test.
     pub(super) fn advice(&self) -> Option<&'static str> {
         match self {
@@ -76,7 +64,7 @@ impl Cause {
                 Some("A simulated process gets its signal from `chisme::shutdown_signal`.")
             }
             Self::CheckHangs { .. } | Self::ClientHangs { .. } => Some(
-                "A dead host does not close its connections, so each call needs a timeout. If the wait is intended, raise `Simulation::recover_within`.",
+                "A dead host does not close its connections, so each call needs a timeout. A killed process does not release a lock that it shares with others. If the wait is intended, raise `Simulation::recover_within`.",
             ),
             Self::Stuck => Some(
                 "Look for a loop that does not wait, or a `spawn_blocking` task that does not return.",

@@ -90,7 +90,7 @@ impl Fault {
         Self::new(Effect::Delay(latency), one, other)
     }
 
-    /// Drops a fraction of the packets between two groups of hosts, from 0.0 to 1.0. TCP
+    /// Drops a fraction of the packets between two groups of hosts, up to 1.0. TCP
     /// retransmits what is lost.
     pub fn loss(one: &[&str], other: &[&str], share: f64) -> Self {
         Self::new(Effect::Loss(share), one, other)
@@ -180,7 +180,10 @@ impl Fault {
             assert!(!self.peers.contains(host), "{self:?} has {host:?} on both sides");
         }
         if let Effect::Loss(share) = self.effect {
-            assert!((0.0..=1.0).contains(&share), "loss must be from 0.0 to 1.0, not {share}");
+            assert!(
+                share > 0.0 && share <= 1.0,
+                "loss must be above 0.0 and at most 1.0, not {share}"
+            );
         }
     }
 }

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use chisme_proto::{Goal, Right, Subject};
+use chisme_proto::{Right, Subject};
 use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
 use tokio::sync::Semaphore;
@@ -199,18 +199,16 @@ impl Process {
 
     /// Notes a timeout that some faults should outlast.
     pub(crate) fn note_timeout(&self, timeout: Duration) {
-        let mut recovery = lock(&self.world.recovery);
-        recovery.time_scale = recovery.time_scale.max(timeout);
+        lock(&self.world.recovery).raise_time_scale(timeout);
     }
 
     /// Notes a candidacy of this process. `right` returns what it may do at the moment.
     pub(crate) fn note_candidacy(
         &self,
-        goal: &Goal,
+        subject: Subject,
         right: impl Fn() -> Option<Right> + Send + 'static,
     ) {
-        lock(&self.world.leases)
-            .add(Holder { subject: goal.subject(), host: self.id }, Box::new(right));
+        lock(&self.world.leases).add(Holder { subject, host: self.id }, Box::new(right));
     }
 }
 

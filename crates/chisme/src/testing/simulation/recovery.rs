@@ -1,4 +1,11 @@
 //! Decides by when a service must work again, and when it has worked for long enough.
+//!
+//! ```text
+//! start ........ faults_end ................ deadline
+//!   errors are allowed   |<---- limit ---->|  an error fails the run
+//! ```
+//!
+//! A run ends once there has been no fault, late write or error for [`STABLE_SCALES`] time scales.
 
 use std::time::Duration;
 
@@ -11,68 +18,68 @@ const STABLE_SCALES: u32 = 2;
 /// How many times the limit for recovery a client may run on after the last fault.
 const CLIENT_LIMITS: u32 = 10;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Recovery {
     /// The longest lease or timeout that is known in this run.
-    pub(super) time_scale: Duration,
+    time_scale: Duration,
     /// The time for recovery, if the user has set it.
-    chosen_limit: Option<Duration>,
-    first_fault: Option<Duration>,
-    /// The latest time at which a fault was still to begin or end.
-    last_fault: Duration,
+    pub(super) chosen_limit: Option<Duration>,
+    /// The run lasts at least until this time.
+    pub(super) earliest_end: Duration,
+    /// Moves with the clock while any fault is still to begin or end. Zero in a run without faults.
+    faults_end: Duration,
     /// The latest time at which TCP was about to retransmit over a working link.
     last_backlog: Duration,
 }
 
 impl Recovery {
-    pub(super) const fn new(time_scale: Duration, chosen_limit: Option<Duration>) -> Self {
-        Self {
-            time_scale,
-            chosen_limit,
-            first_fault: None,
-            last_fault: Duration::ZERO,
-            last_backlog: Duration::ZERO,
-        }
+    pub(super) const fn time_scale(&self) -> Duration {
+        self.time_scale
     }
 
-    pub(super) fn note_fault(&mut self, now: Duration) {
-        self.first_fault.get_or_insert(now);
-        self.last_fault = now;
+    pub(super) fn raise_time_scale(&mut self, time: Duration) {
+        self.time_scale = self.time_scale.max(time);
+    }
+
+    pub(super) const fn note_pending_fault(&mut self, now: Duration) {
+        self.faults_end = now;
     }
 
     /// Extends the run, so that the checks see the effect of a write that arrives late.
     pub(super) fn note_backlog(&mut self, now: Duration) {
-        self.last_backlog = now.min(self.last_fault + self.default_limit());
+        self.last_backlog = now.min(self.faults_end + self.default_limit());
     }
 
-    /// Returns how long the service may take to start, or to recover after the last fault.
+    /// Returns how long the service may take to recover. A tight limit does not apply to the
+    /// start-up of a run without faults.
     pub(super) fn limit(&self) -> Duration {
         match self.chosen_limit {
-            Some(chosen) if self.first_fault.is_some() => chosen,
-            Some(chosen) => chosen.max(self.default_limit()),
+            Some(chosen) if self.faults_end.is_zero() => chosen.max(self.default_limit()),
+            Some(chosen) => chosen,
             None => self.default_limit(),
         }
     }
 
-    /// Includes the length of the faults, because exponential backoff can double an outage.
+    /// Includes the time until the faults end, because exponential backoff can double an outage.
     fn default_limit(&self) -> Duration {
-        let outage = self.last_fault - self.first_fault.unwrap_or_default();
-        BASE_LIMIT + STABLE_SCALES * self.time_scale + outage
+        BASE_LIMIT + STABLE_SCALES * self.time_scale + self.faults_end
     }
 
-    /// Returns the deadline for something that began at `begun`. It moves while faults continue.
+    /// Returns the deadline for something that began at `begun`.
     pub(super) fn deadline(&self, begun: Duration) -> Duration {
-        self.last_fault.max(begun).saturating_add(self.limit())
+        self.faults_end.max(begun).saturating_add(self.limit())
     }
 
     /// Returns how long the clients have had to return, if that time is over.
     pub(super) fn clients_overdue(&self, now: Duration) -> Option<Duration> {
         let limit = self.limit().max(self.default_limit()).saturating_mul(CLIENT_LIMITS);
-        (now - self.last_fault > limit).then_some(limit)
+        let waited = now.saturating_sub(self.faults_end.max(self.earliest_end));
+        (waited > limit).then_some(limit)
     }
 
     /// Returns when a service that has worked since `since` counts as recovered.
     pub(super) fn stable_at(&self, since: Duration) -> Duration {
-        self.last_fault.max(self.last_backlog).max(since) + STABLE_SCALES * self.time_scale
+        let quiet_since = self.faults_end.max(self.last_backlog).max(since);
+        self.earliest_end.max(quiet_since + STABLE_SCALES * self.time_scale)
     }
 }

@@ -1,6 +1,7 @@
 //! The answer of a search: what fails under which faults, the timeline, and a regression test.
 
 use std::fmt;
+use std::time::Duration;
 
 use super::fault::Fault;
 use super::run::Outcome;
@@ -12,7 +13,8 @@ const TIMELINE_VARIABLE: &str = "CHISME_SIM_TIMELINE";
 
 const CAUSES_OF_NONDETERMINISM: &str = "\
 The usual causes are `tokio::select!` without `biased;`, the order of a `HashMap`, random numbers
-that are not from `Process::random`, the clocks of `std::time`, threads, and state in a `static`.";
+that are not from `Process::random`, the clocks of `std::time`, threads, and state in a `static`.
+Libraries count too: axum's graceful shutdown, or a `watch` channel that wakes several tasks.";
 
 /// The faults that break a service. `Display` and `Debug` print the report.
 pub struct Failure {
@@ -54,7 +56,7 @@ impl Failure {
     }
 
     /// Adds the code that replays the failure. `describe` is the name of the user's function.
-    pub(super) fn add_regression_test(&mut self, describe: &str) {
+    pub(super) fn add_regression_test(&mut self, describe: &str, run_for: Option<Duration>) {
         let seed = self.rng_seed;
         let mut lines = vec![
             format!("To repeat the search, set CHISME_SIM_SEED={seed}. As a regression test:\n"),
@@ -64,7 +66,13 @@ impl Failure {
         if !self.faults.is_empty() {
             lines.push("    use {chisme::testing::Fault, std::time::Duration};".to_owned());
         }
-        lines.push(format!("    chisme::testing::replay({describe}, {seed}, &["));
+        let system = match run_for.map(|time| time.as_secs()) {
+            Some(secs) => format!(
+                "|sim| {{ {describe}(sim); sim.run_for(std::time::Duration::from_secs({secs})) }}"
+            ),
+            None => describe.to_owned(),
+        };
+        lines.push(format!("    chisme::testing::replay({system}, {seed}, &["));
         lines.extend(self.faults.iter().map(|fault| format!("        {fault:?},")));
         lines.push("    ]);\n}".to_owned());
         self.paragraphs.push(lines.join("\n"));

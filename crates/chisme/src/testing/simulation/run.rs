@@ -10,7 +10,6 @@ use chisme_proto::Subject;
 use super::description::{Describe, Simulation};
 use super::error::Cause;
 use super::leases::{Holder, title};
-use super::recovery::Recovery;
 use super::schedule::{Begun, Planned, Schedule};
 use super::supervisor::Supervisor;
 use super::timeline::{Source, Timeline};
@@ -37,7 +36,6 @@ pub(super) struct Profile {
     /// The roles of the processes to which instances have sent anything over TCP.
     pub(super) receivers: BTreeSet<Role>,
     pub(super) checks: Checks,
-    pub(super) unknown_seed: Option<String>,
 }
 
 impl Outcome {
@@ -46,7 +44,10 @@ impl Outcome {
     }
 
     pub(super) fn fails_like(&self, other: &Self) -> bool {
-        self.cause().zip(other.cause()).is_some_and(|(one, other)| one.is_same(other))
+        match (&self.timeline.breakdown, &other.timeline.breakdown) {
+            (Some(one), Some(other)) => one.is_same(other),
+            _ => false,
+        }
     }
 
     /// Returns the plan that repeats this run.
@@ -68,7 +69,13 @@ pub(super) fn run(describe: Describe<'_>, rng_seed: u64, plan: Vec<Planned>) -> 
     while !run.world.has_failed() && !run.is_complete() {
         run.tick();
     }
-    run.finish()
+    let unknown_seed = run.world.network.lock().unknown_seed.take();
+    let outcome = run.finish();
+    // Nodes that never meet could pass a test for the wrong reason.
+    if let Some(name) = unknown_seed {
+        panic!("the simulation does not know the seed {name:?}: add it with Simulation::dns_name");
+    }
+    outcome
 }
 
 struct Run {
@@ -83,9 +90,8 @@ struct Run {
 impl Run {
     #[track_caller]
     fn new(simulation: Simulation, rng_seed: u64, plan: Vec<Planned>) -> Self {
-        let Simulation { network, processes, time_scale, recover_within } = simulation;
+        let Simulation { network, processes, recovery } = simulation;
         let hosts = processes.iter().map(|(spec, _)| spec.clone()).collect();
-        let recovery = Recovery::new(time_scale, recover_within);
         let world = Arc::new(World::new(rng_seed, hosts, network, recovery));
         for planned in &plan {
             planned.fault.validate(&world.names());
@@ -112,7 +118,7 @@ impl Run {
         for (supervisor, host) in self.supervisors.iter_mut().zip(&self.world.hosts) {
             supervisor.apply(&self.schedule.effects_on(&host.name));
             if supervisor.is_terminating() {
-                lock(&self.world.recovery).note_fault(now);
+                lock(&self.world.recovery).note_pending_fault(now);
             }
         }
         self.deliver_segments();
@@ -175,9 +181,8 @@ impl Run {
         let _sockets = std::mem::take(&mut *lock(&world.tcp));
         let profile = Profile {
             hosts: world.hosts.clone(),
-            time_scale: lock(&world.recovery).time_scale,
+            time_scale: lock(&world.recovery).time_scale(),
             checks: *lock(&world.checks),
-            unknown_seed: world.network.lock().unknown_seed.take(),
             ..self.profile
         };
         Outcome { rng_seed: world.rng_seed, faults: schedule.history, timeline, profile }

@@ -77,7 +77,7 @@ impl Schedule {
         if !will_end && self.waiting.is_empty() && self.injected.is_empty() {
             return;
         }
-        lock(&world.recovery).note_fault(now);
+        lock(&world.recovery).note_pending_fault(now);
 
         let ended: Vec<Begun> = self.active.extract_if(.., |begun| begun.is_over(now)).collect();
         for Begun { fault, victim, .. } in &ended {
@@ -159,7 +159,8 @@ impl Planned {
         let waited = world.now().checked_sub(self.fault.start)?;
         let Some(aim) = &mut self.aim else { return Some(self.fault.clone()) };
         let target = aim.target(world, gained);
-        if !aim.moment.has_come(target, world, gained) && waited < lock(&world.recovery).time_scale
+        if !aim.moment.has_come(target, world, gained)
+            && waited < lock(&world.recovery).time_scale()
         {
             return None;
         }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use super::description::Simulation;
 use super::draw::draw;
@@ -65,8 +66,8 @@ pub struct Search<'a> {
 /// [inject](crate::testing::Process::inject) further ones.
 ///
 /// # Panics
-/// Panics with a timeline if the run fails. Also panics inside a tokio runtime, or if a fault is
-/// invalid.
+/// Panics with a timeline if the run fails. Also panics inside a tokio runtime, if a fault is
+/// invalid, or if a node's seed is a name that the simulation does not know.
 #[track_caller]
 pub fn replay(describe: impl Fn(&mut Simulation), rng_seed: u64, faults: &[Fault]) {
     let plan = faults.iter().cloned().map(Planned::exactly).collect();
@@ -140,20 +141,16 @@ impl<'a> Search<'a> {
             profile.hosts.iter().any(|host| host.role == Role::Service),
             "nothing was checked: only the instances of Simulation::service get faults"
         );
-        for rng_seed in rng_seeds {
+        for rng_seed in rng_seeds.clone() {
             self.run_once(rng_seed, draw(&profile, &self.kinds, self.max_faults, rng_seed))?;
         }
+        println!("no failure with the random seeds {rng_seeds:?}");
         Ok(())
     }
 
     #[track_caller]
     fn run_once(&self, rng_seed: u64, plan: Vec<Planned>) -> Result<Profile, Failure> {
         let outcome = run(&self.describe, rng_seed, plan);
-        if let Some(name) = &outcome.profile.unknown_seed {
-            panic!(
-                "the simulation does not know the seed {name:?}: add it with Simulation::dns_name"
-            );
-        }
         if outcome.cause().is_some() {
             return Err(self.explain(outcome));
         }
@@ -164,17 +161,38 @@ impl<'a> Search<'a> {
         Ok(outcome.profile)
     }
 
-    fn explain(&self, mut failed: Outcome) -> Failure {
-        let mut replays = Vec::new();
+    fn explain(&self, failed: Outcome) -> Failure {
+        let breakdown = failed.timeline.breakdown.as_ref().expect("the run has failed");
         // Each repetition of a stuck run would wait for the watchdog.
-        if failed.cause() != Some(&Cause::Stuck) {
-            failed = shrink(&self.describe, failed);
-            replays.resize_with(REPLAYS, || run(&self.describe, failed.rng_seed, failed.plan()));
+        if breakdown.cause == Cause::Stuck {
+            return self.report(&failed, None, 0);
         }
-        let mut failure = Failure::new(&failed);
-        failure.compare_replays(&failed, &replays);
-        failure.add_regression_test(self.name);
+        // With fewer faults a run ends earlier, possibly before the failure has had time to show.
+        let run_for = Some(Duration::from_secs(breakdown.at.as_secs() + 1));
+        let shrunk = shrink(&self.lasting(run_for), failed);
+        let short_run = run(&self.describe, shrunk.rng_seed, shrunk.plan());
+        if short_run.fails_like(&shrunk) {
+            return self.report(&short_run, None, REPLAYS);
+        }
+        self.report(&shrunk, run_for, REPLAYS)
+    }
+
+    fn report(&self, failed: &Outcome, run_for: Option<Duration>, replays: usize) -> Failure {
+        let mut outcomes = Vec::new();
+        outcomes
+            .resize_with(replays, || run(&self.lasting(run_for), failed.rng_seed, failed.plan()));
+        let mut failure = Failure::new(failed);
+        failure.compare_replays(failed, &outcomes);
+        failure.add_regression_test(self.name, run_for);
         failure
+    }
+
+    /// Returns the user's description, with a minimum length for the run.
+    fn lasting(&self, run_for: Option<Duration>) -> impl Fn(&mut Simulation) {
+        move |sim| {
+            (self.describe)(sim);
+            sim.run_for(run_for.unwrap_or_default());
+        }
     }
 }
 
@@ -202,7 +220,7 @@ fn function_name(type_name: &str) -> &str {
 fn seeds_from_environment() -> Option<RangeInclusive<u64>> {
     let text = std::env::var(SEED_VARIABLE).ok()?;
     let (first, last) = text.split_once("..").unwrap_or((&text, &text));
-    match (first.parse(), last.parse()) {
+    match (first.parse(), last.trim_start_matches('=').parse()) {
         (Ok(first), Ok(last)) => Some(first..=last),
         _ => {
             panic!("{SEED_VARIABLE}={text:?}: expected a seed such as 7, or a range such as 1..100")

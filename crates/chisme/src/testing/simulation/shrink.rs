@@ -13,6 +13,8 @@ const MAX_RUNS: usize = 300;
 
 pub(super) fn shrink(describe: Describe<'_>, failed: Outcome) -> Outcome {
     let mut shrinker = Shrinker { describe, best: failed, runs: 0 };
+    // Begin with a run that lacks the faults which had not begun.
+    shrinker.attempt(shrinker.best.plan());
     loop {
         while shrinker.remove_fault() || shrinker.aim_fewer_faults() {}
         for index in 0..shrinker.best.faults.len() {
@@ -76,6 +78,10 @@ impl Shrinker<'_> {
             }
         }
         for skip in 0..AIMED_SENDS {
+            // Leave enough runs to shorten the faults again.
+            if self.runs > MAX_RUNS / 2 {
+                break;
+            }
             for subset in &subsets {
                 if self.attempt(subset.iter().map(|begun| aim_again(begun, skip)).collect()) {
                     return true;

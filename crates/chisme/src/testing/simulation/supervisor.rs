@@ -1,8 +1,9 @@
 //! Starts, runs, freezes and ends the process of one host.
 
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use rand::RngExt;
@@ -71,7 +72,8 @@ impl Supervisor {
         self.state = self.next_state(state, effects, now);
 
         let mut tcp = lock(&self.world.tcp);
-        if effects.contains(&Effect::Freeze) {
+        let is_up = matches!(self.state, State::Running(_) | State::Terminating { .. });
+        if is_up && effects.contains(&Effect::Freeze) {
             tcp.frozen.entry(self.host).or_insert(now);
         } else {
             tcp.frozen.remove(&self.host);
@@ -155,7 +157,11 @@ impl Supervisor {
         State::Down { until: self.world.now() }
     }
 
-    fn exit(&self, tasks: Tasks) {
+    fn exit(&self, mut tasks: Tasks) {
+        // `resume_unwind` bypasses the panic hook.
+        if let Poll::Ready(Err(panic)) = poll_once(&mut tasks.main) {
+            self.world.fail(self.host, Cause::Panic(panic.into()));
+        }
         self.log("exits");
         // Close the sockets first, because tokio drops tasks in an order that varies between runs.
         self.disconnect();
@@ -204,18 +210,23 @@ impl Tasks {
 
     fn run_tick(&self, alarm: &Notify) {
         let _process = self.process.enter();
-        self.local.block_on(&self.runtime, async {
+        let mut tick = pin!(self.local.run_until(async {
             if tokio::time::timeout(TICK, alarm.notified()).await.is_ok() {
                 self.process.world.fail(self.process.id, Cause::Stuck);
             }
-        });
+        }));
+        // Spawned tasks get no further turn once the main function has returned.
+        self.runtime.block_on(poll_fn(|cx| match tick.as_mut().poll(cx) {
+            Poll::Pending if !self.main.is_finished() => Poll::Pending,
+            _ => Poll::Ready(()),
+        }));
     }
 
     /// Advances the clock without running any task.
     fn skip_tick(&self) {
         let _runtime = self.runtime.enter();
         // `advance` moves the clock when it is first polled, and then only yields.
-        _ = pin!(tokio::time::advance(TICK)).poll(&mut Context::from_waker(Waker::noop()));
+        _ = poll_once(tokio::time::advance(TICK));
     }
 
     fn shut_down(self) {
@@ -225,4 +236,8 @@ impl Tasks {
         drop(entered);
         self.runtime.shutdown_background();
     }
+}
+
+fn poll_once<F: Future>(future: F) -> Poll<F::Output> {
+    pin!(future).poll(&mut Context::from_waker(Waker::noop()))
 }

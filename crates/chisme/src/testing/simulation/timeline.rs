@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
+use std::mem::discriminant;
 use std::time::Duration;
 
 use super::error::{Cause, wording};
@@ -64,6 +65,20 @@ enum Rank {
     NewUserLog,
     /// The first report of an event, which other hosts may repeat.
     NewEvent,
+}
+
+impl Breakdown {
+    /// Returns whether both are the same failure, apart from the values in their messages.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        match (&self.cause, &other.cause) {
+            (Cause::Panic(one), Cause::Panic(other))
+            | (Cause::Exit(one), Cause::Exit(other))
+            | (Cause::NoRecovery { error: one, .. }, Cause::NoRecovery { error: other, .. }) => {
+                one.location == other.location && wording(&one.message) == wording(&other.message)
+            }
+            (ours, theirs) => discriminant(ours) == discriminant(theirs) && self.host == other.host,
+        }
+    }
 }
 
 impl Timeline {

@@ -166,10 +166,25 @@ fn panic_in_any_task_fails_the_run() {
         sleep(millis(100)).await;
         Ok(())
     });
+    expect_failure("a panics", async || std::panic::resume_unwind(Box::new(())));
     expect_failure("a panics: on a thread", async || {
         _ = tokio::task::spawn_blocking(|| panic!("on a thread")).await;
         Ok(())
     });
+}
+
+#[test]
+fn tasks_end_with_the_main_function() {
+    replay(
+        |sim| {
+            sim.client("a", async |_| {
+                tokio::spawn(async { panic!("the process has exited") });
+                Ok(())
+            })
+        },
+        1,
+        &[],
+    );
 }
 
 #[test]

@@ -41,6 +41,7 @@ fn quota(sim: &mut Simulation) {
         let (missing, limits) = tokio::join!(count(&process), change_limits(&process));
         // Counts are kept in memory, so only a process that ends without a handover may lose any.
         assert!(missing? == 0 || final_holders.get() > INSTANCES, "confirmed increments are lost");
+        assert!(process.leader("billing").is_some(), "nobody bills");
         let billed = &billing.lock()?.billed;
         assert!(!billed.is_empty() && billed.is_sorted(), "a former leader has billed");
         limits

@@ -1,6 +1,6 @@
 //! Tests what a search finds, and how it reports a failure.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::future::pending;
 use std::rc::Rc;
 
@@ -9,7 +9,7 @@ use chisme::testing::{self, Failure, Fault, FaultKind, Process, Search, Simulati
 use chisme_sim::{millis, secs};
 use tokio::time::sleep;
 
-use super::wallet::{Bug, wallet};
+use super::wallet::{Bug, call, wallet};
 use super::{expect_panic, join};
 
 /// The height of a screen, in lines.
@@ -86,6 +86,48 @@ fn failure_is_shrunk_to_the_shortest_fault_with_the_same_message() {
     assert!(report.contains("web-0   waiting") && !report.contains("loading"), "{report}");
     assert!(report.contains("chisme::testing::replay(impatient, "), "{report}");
     assert!(report.contains(".lasting(Duration::from_secs(3)),"), "{report}");
+}
+
+#[test]
+fn late_failure_is_not_blamed_on_the_faults_that_have_prolonged_the_run() {
+    fn expiring(sim: &mut Simulation) {
+        sim.service("web", 1, async |_| pending().await);
+        sim.dependency("db", async |_| {
+            sleep(secs(14)).await;
+            panic!("expired")
+        });
+        sim.client("client", content_client);
+    }
+    let failure = Search::new(expiring).try_run().expect_err("most runs last for 14 s");
+    let report = failure.to_string();
+    assert!(failure.faults().is_empty() && !report.contains("does not repeat"), "{report}");
+    assert!(report.contains("sim.run_for("), "{report}");
+}
+
+#[test]
+fn same_seed_repeats_every_step_of_the_processes() {
+    fn steps(rng_seed: u64) -> Vec<String> {
+        let steps = Rc::new(RefCell::new(Vec::new()));
+        Search::new(|sim| {
+            wallet(None)(sim);
+            let steps = Rc::clone(&steps);
+            sim.dependency("observer", async move |process| {
+                let cluster = join(&process, "wallet").await?;
+                let mut events = cluster.events();
+                while let Some(event) = events.next().await {
+                    let balance = call("db:80", "GET k0 0", secs(1)).await?;
+                    steps.borrow_mut().push(format!("{:?} {event:?} {balance}", process.elapsed()));
+                }
+                Ok(())
+            });
+        })
+        .rng_seeds(rng_seed..=rng_seed)
+        .run();
+        steps.take()
+    }
+    let first = steps(4);
+    assert!(first.len() > 10, "{first:?}");
+    assert_eq!(first, steps(4));
 }
 
 #[test]

@@ -196,6 +196,45 @@ fn simulated_tcp_follows_the_script() {
 }
 
 #[test]
+fn kill_ends_connections_at_once_even_if_they_are_full_or_frozen() {
+    simulate(async |process| {
+        let (mut full, _) = process.open().await?;
+        assert!(hangs(full.write_all(&vec![0; 2 << 20])).await);
+        let (mut held, _) = process.open().await?;
+        // The server freezes just before it echoes this byte.
+        held.write_u8(1).await?;
+        process.inject(Fault::freeze("server").at(process.elapsed() + millis(10))).await;
+        assert!(hangs(held.read_u8()).await);
+        process.inject(Fault::kill("server")).await;
+        assert_eq!(error_of(timeout(millis(50), held.read_u8()).await?), ErrorKind::UnexpectedEof);
+        assert_eq!(
+            error_of(timeout(millis(50), full.write_u8(0)).await?),
+            ErrorKind::ConnectionReset
+        );
+        Ok(())
+    });
+}
+
+#[test]
+fn name_leads_to_its_host_although_another_has_taken_the_automatic_address() {
+    replay(
+        |sim| {
+            sim.dependency("db", async |_| {
+                serve(net::TcpListener::bind("0.0.0.0:80").await?).await;
+                Ok(())
+            });
+            sim.client("shop", async |_| {
+                let _silent = net::TcpListener::bind("10.0.0.1:80").await?;
+                net::TcpStream::connect("db:80").await?.read_u8().await?;
+                Ok(())
+            });
+        },
+        1,
+        &[],
+    );
+}
+
+#[test]
 fn connect_times_out_after_127_seconds() {
     simulate(async |process| {
         process.inject(Fault::power_off("server")).await;

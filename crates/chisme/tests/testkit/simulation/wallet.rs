@@ -244,7 +244,7 @@ impl Database {
 }
 
 /// Sends one line on a new connection, and returns the number in the answer.
-async fn call(to: impl ToSocketAddrs, request: &str, limit: Duration) -> Result<u64> {
+pub(super) async fn call(to: impl ToSocketAddrs, request: &str, limit: Duration) -> Result<u64> {
     let exchange = async {
         let mut stream = BufReader::new(TcpStream::connect(to).await?);
         stream.write_all(format!("{request}\n").as_bytes()).await?;

@@ -4,6 +4,7 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use crate::testing::simulation::process::Process;
+use crate::testing::simulation::timeline::Source;
 
 /// An address, or a host name with a port, such as `"db:5432"` or `("db", 5432)`.
 pub trait ToSocketAddrs {
@@ -33,9 +34,12 @@ pub(super) fn resolve(text: &str) -> io::Result<Vec<SocketAddr>> {
     if let Ok(ip) = host.trim_matches(['[', ']']).parse() {
         return Ok(vec![SocketAddr::new(ip, port)]);
     }
-    let ips = current().world.network.lock().hosts.resolve(host).unwrap_or_default();
+    let Process { world, id, .. } = current();
+    let ips = world.network.lock().hosts.resolve(host).unwrap_or_default();
     if ips.is_empty() {
         let why = format!("unknown host {host:?}: add it with Simulation::dns_name");
+        // The errors of hyper and tonic do not show their cause.
+        world.log(id, Source::User, &why);
         return Err(io::Error::new(ErrorKind::NotFound, why));
     }
     Ok(ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect())

@@ -146,7 +146,11 @@ impl Tcp {
         for addr in addrs {
             self.stop_listening(host, addr, now);
         }
+        let frozen = self.frozen.get(&host).copied();
         for socket in self.sockets_of(host) {
+            if let Some(since) = frozen {
+                socket.discard_writes_from(since.saturating_sub(TICK));
+            }
             socket.close(now);
         }
     }
@@ -154,7 +158,7 @@ impl Tcp {
     /// Makes a host forget its connections, without telling its peers.
     pub(super) fn power_off(&mut self, host: HostId) {
         for socket in self.sockets_of(host) {
-            socket.abort(State::Absent);
+            socket.clear_and_enter(State::Absent);
         }
     }
 
@@ -228,7 +232,8 @@ impl Wire<'_> {
                 receiver.reset(self.now);
                 return sender.back_off(self.now);
             }
-            if receiver.is_full() && matches!(segment, Segment::Data(_)) {
+            // A reset must not wait behind data for which the receiver has no room.
+            if receiver.is_full() && matches!(segment, Segment::Data(_)) && !sender.has_reset() {
                 break;
             }
             receiver.receive(sender.take_delivered().expect("a segment is due"));

@@ -144,7 +144,7 @@ impl Socket {
                 self.state = State::Orphaned;
             }
             State::Open | State::HalfClosed => self.reset(now),
-            State::Connecting | State::Failed(_) => self.abort(State::Absent),
+            State::Connecting | State::Failed(_) => self.clear_and_enter(State::Absent),
             State::Orphaned | State::Absent => {}
         }
     }
@@ -153,14 +153,29 @@ impl Socket {
     pub(super) fn reset(&mut self, now: Duration) {
         let state = if let State::Failed(_) = self.state { self.state } else { State::Absent };
         if self.losses > 0 {
-            self.abort(state);
+            self.clear_and_enter(state);
         }
         self.state = state;
         self.send(Segment::Reset, now);
     }
 
+    pub(super) const fn has_reset(&self) -> bool {
+        matches!(self.state, State::Absent | State::Failed(_))
+    }
+
+    /// Takes back the writes that a frozen process has not made after all, because it is killed.
+    pub(super) fn discard_writes_from(&mut self, time: Duration) {
+        self.outbox.retain(|queued| match &queued.segment {
+            Segment::Data(bytes) if queued.written >= time => {
+                self.outbox_bytes -= bytes.len();
+                false
+            }
+            _ => true,
+        });
+    }
+
     /// Discards the outbox, and enters `state`.
-    pub(super) fn abort(&mut self, state: State) {
+    pub(super) fn clear_and_enter(&mut self, state: State) {
         self.state = state;
         self.outbox.clear();
         self.outbox_bytes = 0;
@@ -191,7 +206,7 @@ impl Socket {
         match segment {
             Segment::Syn | Segment::Duplicate => {}
             // This acknowledges the SYN, which is all that the outbox holds.
-            Segment::SynAck => self.abort(State::Open),
+            Segment::SynAck => self.clear_and_enter(State::Open),
             Segment::Data(bytes) => self.received.extend(bytes),
             Segment::Fin => self.has_received_fin = true,
             Segment::Reset if self.state == State::Connecting => {
@@ -219,7 +234,7 @@ impl Socket {
             State::Connecting => (SYN_TIMEOUT, SYN_RETRIES),
             State::Open | State::HalfClosed => (MIN_TIMEOUT, DATA_RETRIES),
             State::Orphaned => (MIN_TIMEOUT, ORPHAN_RETRIES),
-            State::Failed(_) | State::Absent => return self.abort(self.state),
+            State::Failed(_) | State::Absent => return self.clear_and_enter(self.state),
         };
         if self.losses > retries {
             return self.fail(ErrorKind::TimedOut);
@@ -235,9 +250,9 @@ impl Socket {
 
     fn fail(&mut self, error: ErrorKind) {
         match self.state {
-            State::Orphaned | State::Absent => self.abort(State::Absent),
+            State::Orphaned | State::Absent => self.clear_and_enter(State::Absent),
             State::Failed(_) => {}
-            _ => self.abort(State::Failed(error)),
+            _ => self.clear_and_enter(State::Failed(error)),
         }
     }
 
