@@ -16,9 +16,13 @@ use super::lock;
 use super::process::Process;
 use super::timeline::Source;
 
+type Hook = Box<dyn Fn(&PanicHookInfo<'_>) + Send + Sync>;
+
 /// Installs a panic hook, because tokio swallows the panics of spawned tasks. Installs it again if
-/// other code has replaced it. Panics outside of a simulation go to the previous hook.
+/// other code has replaced it. Panics outside of a simulation go to the original hook, which
+/// prints the report.
 pub(super) fn panics() {
+    static ORIGINAL: LazyLock<Hook> = LazyLock::new(panic::take_hook);
     static HOOK: Mutex<Weak<()>> = Mutex::new(Weak::new());
     let mut hook = lock(&HOOK);
     if hook.strong_count() > 0 {
@@ -26,12 +30,12 @@ pub(super) fn panics() {
     }
     let installed = Arc::new(());
     *hook = Arc::downgrade(&installed);
-    let previous = panic::take_hook();
+    LazyLock::force(&ORIGINAL);
     panic::set_hook(Box::new(move |panic| {
         let _installed = &installed;
         match Process::current() {
             Some(process) => process.world.fail(process.id, Cause::Panic(describe(panic))),
-            None => previous(panic),
+            None => ORIGINAL(panic),
         }
     }));
 }

@@ -63,6 +63,9 @@ impl Cause {
             Self::Panic(error) if error.message.contains("no signal driver") => {
                 Some("A simulated process gets its signal from `chisme::shutdown_signal`.")
             }
+            Self::Panic(error) if error.message.contains("global default") => Some(
+                "All processes share one program, so set up logging outside of the code under test.",
+            ),
             Self::CheckHangs { .. } | Self::ClientHangs { .. } => Some(
                 "A dead host does not close its connections, so each call needs a timeout. A killed process does not release a lock that it shares with others. If the wait is intended, raise `Simulation::recover_within`.",
             ),

@@ -126,6 +126,7 @@ impl Process {
             self.world.role(self.id) == Role::Client,
             "only a client can check: add one with Simulation::client"
         );
+        lock(checks).started += 1;
         let first_round = self.elapsed();
         let mut passing_since = first_round;
         loop {

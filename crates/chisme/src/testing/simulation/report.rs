@@ -11,6 +11,9 @@ use super::timeline::Breakdown;
 /// The environment variable that selects the full timeline.
 const TIMELINE_VARIABLE: &str = "CHISME_SIM_TIMELINE";
 
+/// How many lines of a panic message a short report shows.
+const MAX_MESSAGE_LINES: usize = 8;
+
 const CAUSES_OF_NONDETERMINISM: &str = "\
 The usual causes are `tokio::select!` without `biased;`, the order of a `HashMap`, random numbers
 that are not from `Process::random`, the clocks of `std::time`, threads, and state in a `static`.
@@ -50,7 +53,7 @@ impl Failure {
         }
         let similar = replays.iter().filter(|replay| replay.fails_like(failed)).count();
         self.paragraphs.push(format!(
-            "This run does not repeat exactly. The failure is real, and recurred in {similar} of {} replays.\n{CAUSES_OF_NONDETERMINISM}",
+            "This run does not repeat exactly. The failure has recurred in {similar} of {} replays.\n{CAUSES_OF_NONDETERMINISM}",
             replays.len()
         ));
     }
@@ -81,6 +84,12 @@ impl Failure {
 
 fn headline(failed: &Outcome, breakdown: &Breakdown) -> String {
     let Breakdown { host, cause, .. } = breakdown;
+    let mut cause = cause.to_string();
+    if !wants_everything()
+        && let Some((end, _)) = cause.match_indices('\n').nth(MAX_MESSAGE_LINES - 1)
+    {
+        cause.replace_range(end.., " …");
+    }
     if failed.faults.is_empty() {
         return format!("Without any scheduled fault, {host} {cause}");
     }
@@ -92,7 +101,7 @@ fn headline(failed: &Outcome, breakdown: &Breakdown) -> String {
 
 fn timeline(failed: &Outcome) -> String {
     let full = failed.timeline.full();
-    if std::env::var_os(TIMELINE_VARIABLE).is_some_and(|value| value == "full") {
+    if wants_everything() {
         return full.join("\n");
     }
     let mut lines = failed.timeline.excerpt();
@@ -100,6 +109,10 @@ fn timeline(failed: &Outcome) -> String {
         lines.push(format!("({TIMELINE_VARIABLE}=full shows all {} lines)", full.len()));
     }
     lines.join("\n")
+}
+
+fn wants_everything() -> bool {
+    std::env::var_os(TIMELINE_VARIABLE).is_some_and(|value| value == "full")
 }
 
 impl fmt::Display for Failure {

@@ -64,6 +64,7 @@ pub(super) fn run(describe: Describe<'_>, rng_seed: u64, plan: Vec<Planned>) -> 
     );
     let mut simulation = Simulation::new(rng_seed);
     describe(&mut simulation);
+    capture::panics();
     let _logs = capture::logs();
     let mut run = Run::new(simulation, rng_seed, plan);
     while !run.world.has_failed() && !run.is_complete() {
@@ -111,7 +112,6 @@ impl Run {
     }
 
     fn tick(&mut self) {
-        capture::panics();
         let now = self.world.now();
         let gained = self.update_leases();
         self.schedule.update(&self.world, &gained);

@@ -158,6 +158,10 @@ impl<'a> Search<'a> {
             outcome.profile.checks.completed > 0,
             "nothing was checked with seed {rng_seed}: add a Simulation::client that awaits Process::check"
         );
+        assert!(
+            outcome.profile.checks.completed == outcome.profile.checks.started,
+            "a check was cancelled with seed {rng_seed}: a client must await all its checks before it returns"
+        );
         Ok(outcome.profile)
     }
 
@@ -212,7 +216,7 @@ fn function_name(type_name: &str) -> &str {
     if name.chars().all(|char| char.is_alphanumeric() || char == '_') {
         name
     } else {
-        "your_service"
+        "your_description"
     }
 }
 

@@ -17,7 +17,7 @@ use super::fault::Effect;
 use super::process::Process;
 use super::timeline::Source;
 use super::world::{Role, World};
-use super::{TICK, lock};
+use super::{TICK, capture, lock};
 use crate::testing::host::host_rng;
 use crate::testing::memory::hosts::HostId;
 use crate::testing::memory::state::Power;
@@ -215,10 +215,12 @@ impl Tasks {
                 self.process.world.fail(self.process.id, Cause::Stuck);
             }
         }));
-        // Spawned tasks get no further turn once the main function has returned.
-        self.runtime.block_on(poll_fn(|cx| match tick.as_mut().poll(cx) {
-            Poll::Pending if !self.main.is_finished() => Poll::Pending,
-            _ => Poll::Ready(()),
+        self.runtime.block_on(poll_fn(|cx| {
+            let poll = tick.as_mut().poll(cx);
+            // Start-up code may just have set a panic hook.
+            capture::panics();
+            // Spawned tasks get no further turn once the main function has returned.
+            if self.main.is_finished() { Poll::Ready(()) } else { poll }
         }));
     }
 

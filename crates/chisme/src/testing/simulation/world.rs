@@ -50,6 +50,7 @@ pub(super) enum Role {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Checks {
     pub(super) first_pass: Option<Duration>,
+    pub(super) started: usize,
     pub(super) completed: usize,
 }
 

@@ -193,6 +193,19 @@ fn search_that_checks_nothing_fails() {
 }
 
 #[test]
+fn check_that_is_cancelled_fails_the_search() {
+    let search = Search::new(|sim| {
+        sim.service("web", 1, async |_| pending().await);
+        sim.client("client", async |process| {
+            let other = process.clone();
+            tokio::task::spawn_local(async move { other.check(async || Err("down".into())).await });
+            content_client(process).await
+        });
+    });
+    expect_panic("a check was cancelled", || search.run());
+}
+
+#[test]
 fn seed_name_must_be_declared() {
     fn web(sim: &mut Simulation) {
         sim.service("web", 2, async |process| {
