@@ -8,7 +8,7 @@
 //!   `Search` then finds the faults that break it, and `replay` runs faults of your choice. They
 //!   affect all tasks of a process, and its TCP, HTTP and gRPC calls. See the book's tutorial "Find
 //!   the fault that breaks your service".
-//! - For a short test of what nodes see, use a [`Network`] in `#[tokio::test(start_paused = true)]`.
+//! - To test what nodes see, use a [`Network`] in `#[tokio::test(start_paused = true)]`.
 //!   Its faults affect only the nodes:
 //!
 //! ```

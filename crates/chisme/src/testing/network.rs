@@ -46,7 +46,7 @@ impl Network {
         Host::new(self.state.clone(), host, host_seed, self.started.elapsed(), clock_rate)
     }
 
-    /// Makes a DNS name stand for these hosts, like a headless Service, and adds those that are new.
+    /// Makes a DNS name stand for these hosts, like a headless Service, and adds new ones.
     /// As an SRV name, it lists the nodes that run on them.
     pub fn dns_name(&self, name: &str, hosts: &[&str]) {
         let mut state = self.state.lock();

@@ -116,7 +116,7 @@ impl Hosts {
     }
 
     /// Returns the host that receives what `sender` sends to `to`. Among several hosts with the
-    /// address, prefers one that uses the port, then one that has taken the address, then the sender.
+    /// address, prefers one that uses the port, then one that has taken it, then the sender.
     pub(crate) fn locate(&self, sender: HostId, to: SocketAddr) -> Option<HostId> {
         let is_local = to.ip().is_loopback() || to.ip().is_unspecified();
         let mut best = None;

@@ -135,7 +135,7 @@ impl Simulation {
     }
 
     /// Makes each run and its checks last at least this long, for failures that show only late. By
-    /// default, a run ends twice the [time scale](Self::time_scale) after the service has recovered.
+    /// default, a run ends twice the [time scale](Self::time_scale) after the recovery.
     pub fn run_for(&mut self, time: Duration) {
         self.recovery.earliest_end = self.recovery.earliest_end.max(time);
     }

@@ -111,7 +111,7 @@ impl Fault {
         Self::new(Effect::Terminate, &[host], &[])
     }
 
-    /// Kills a process, like SIGKILL. None of its code runs any more, and its destructors wait until
+    /// Kills a process, like SIGKILL. It runs no more code, and its destructors wait until
     /// the run is over. Its host closes its connections, and refuses new ones.
     pub fn kill(host: &str) -> Self {
         Self::new(Effect::Kill, &[host], &[])

@@ -108,7 +108,7 @@ impl Process {
     ///
     /// - **A panic means that the service is wrong**, and fails the run at once. State what must
     ///   hold with `assert!`.
-    /// - **An error means that the service is unavailable.** That is allowed at the start and during
+    /// - **An error means that the service is unavailable.** That is fine at the start and during
     ///   faults. It fails the run only after the
     ///   [time for recovery](crate::testing::Simulation::recover_within), as does a round that
     ///   hangs.

@@ -135,7 +135,7 @@ impl<'a> Search<'a> {
             !self.kinds.is_empty() && self.max_faults > 0,
             "nothing was checked: all faults are turned off"
         );
-        // The run without faults has a fixed seed, so that a seed's faults are the same in any range.
+        // The run without faults has a fixed seed, so a seed's faults are the same in any range.
         let profile = self.run_once(0, Vec::new())?;
         assert!(
             profile.hosts.iter().any(|host| host.role == Role::Service),

@@ -99,7 +99,7 @@ impl Timeline {
         self.lines.iter().map(|line| line.format(width)).collect()
     }
 
-    /// Formats the most important lines from the first fault on, or from the start if there is none.
+    /// Formats the important lines from the first fault on, or from the start if there is none.
     pub(super) fn excerpt(&self) -> Vec<String> {
         let mut ranked = self.ranked();
         ranked.sort_by_key(|&(rank, index)| (rank, Reverse(index)));
