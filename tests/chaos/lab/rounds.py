@@ -21,6 +21,9 @@ MESSAGE_PAUSES = [0.3, 2, 15, 15, 60]
 # mean interval between messages.
 FAULTLESS_SECONDS = 8
 FAULTLESS_MESSAGE_PAUSE = 0.3
+# The node that the first partition isolates must publish meanwhile, and must miss fewer messages
+# than the 1,024 that an agent keeps for a reader that reconnects.
+FIRST_PARTITION_MESSAGE_PAUSE = 2
 # The time limit for a round, in seconds. It is several times the length of the longest round, so it
 # expires only if a process hangs.
 ROUND_TIMEOUT = 600
@@ -87,8 +90,7 @@ async def _play_round(
     for writer in cluster.writers:
         writer.message_pause = rng.choice(MESSAGE_PAUSES)
         if is_first and faults == [Fault.PARTITION]:
-            # Whichever node is isolated must publish meanwhile.
-            writer.message_pause = min(MESSAGE_PAUSES)
+            writer.message_pause = FIRST_PARTITION_MESSAGE_PAUSE
         writer.resume()
 
     is_single = len(faults) == 1
