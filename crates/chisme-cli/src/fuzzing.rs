@@ -144,14 +144,15 @@ async fn start_node(dir: &Path) -> Arc<AgentState> {
         .expect("valid settings");
     let dialer = Dialer::new(Resolver::new(resolver));
     let path = dir.join("state");
-    let registry = Registry::start(cluster.clone(), DesiredState::default(), path, dialer);
+    let registry =
+        Registry::start(cluster.clone(), DesiredState::default(), path, dialer).expect("a thread");
     Arc::new(AgentState {
         dns_ttl: Duration::ZERO,
         max_members: chisme_proto::DEFAULT_MAX_MEMBERS,
         catalog: Catalog::follow(&cluster, Retention::default()),
         metrics: Metrics::default(),
-        registry: registry.expect("a thread"),
-        candidacies: Candidacies::new(cluster.clone()),
+        registry: registry.clone(),
+        candidacies: Candidacies::new(cluster.clone(), registry),
         event_log: EventLog::new(&cluster),
         messages: MessageLog::follow(&cluster),
         cluster,

@@ -78,10 +78,10 @@ pub mod status;
 
 pub use chisme_proto::{
     CandidacyError, Change, Cookie, CookieError, DEFAULT_PORT, DownCause, DownReason, Encryption,
-    Endpoints, IpNet, MAX_CANDIDACIES, MAX_PARTICIPANTS, MAX_RECORD_BYTES, MemberState, Message,
-    NameError, NodeName, NodeState, NotReady, PublishError, QuorumConflict, Reachability, Received,
-    Record, RecordError, Service, ServiceStatus, Services, Session, StopReason, Subject, Tags,
-    TagsIter, Term, UnknownName,
+    Endpoints, IpNet, MAX_CANDIDACIES, MAX_CANDIDATES, MAX_OWNERS, MAX_RECORD_BYTES, MemberState,
+    Message, NameError, NodeName, NodeState, NotReady, PublishError, QuorumConflict, Reachability,
+    Received, Record, RecordError, Service, ServiceStatus, Services, Session, StopReason, Subject,
+    Tags, TagsIter, Term, UnknownName,
 };
 pub use cluster::builder::{Builder, StartError};
 pub use cluster::event_stream::Events;
@@ -95,9 +95,11 @@ pub use cluster::shutdown::shutdown_signal;
 #[cfg(feature = "tower")]
 pub use cluster::tower_discover::Discovery;
 pub use cluster::waiting::WaitError;
-pub use coordination::jobs::Job;
 pub use coordination::leader::{Candidacy, Leader};
 pub use coordination::owners::Owners;
+/// Internal: used by the `chisme` binary.
+#[doc(hidden)]
+pub use coordination::proxy::{ProxyCandidacy, ProxyTerm};
 pub use coordination::quorum::{CoordinationError, Quorum};
 /// Internal: used by the `chisme` binary.
 #[doc(hidden)]
@@ -111,6 +113,7 @@ pub use system::thread::in_background;
 pub use view::event::Event;
 pub use view::health::Health;
 pub use view::instance::Instance;
+pub use view::job::{Job, JobProblem};
 #[cfg(feature = "serde")]
 pub use view::json;
 pub use view::member::Member;

@@ -28,6 +28,16 @@ class Fault(Enum):
     ADDRESS = "address"
     CLOCK = "clock"
     ROTATE = "rotate"
+    MAINTENANCE = "maintenance"
+
+
+class Job(Enum):
+    """The leader elections of a run."""
+
+    # `leader.rs`, which uses the library.
+    EMBEDDED = "embedded"
+    # `job.py`, under `chisme run --leader`.
+    COMMAND = "command"
 
 
 @dataclass(frozen=True)
@@ -315,6 +325,15 @@ class Led(Entry):
 
     node: int
     until: float
+    job: Job = Job.EMBEDDED
+
+
+@dataclass(frozen=True)
+class InMaintenance(Entry):
+    """This host was in maintenance from `since` to `time`."""
+
+    node: int
+    since: float
 
 
 # Process exits, panics and resource usage

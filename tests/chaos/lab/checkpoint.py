@@ -98,7 +98,8 @@ async def warm_up(cluster: Cluster) -> None:
 
 async def _pause_writers(cluster: Cluster) -> None:
     await asyncio.sleep(WRITING_AFTER_HEALING)
-    await asyncio.gather(*(writer.pause() for writer in [*cluster.writers, *cluster.services]))
+    writers = [*cluster.writers, *cluster.services, cluster.candidates]
+    await asyncio.gather(*(writer.pause() for writer in writers))
 
 
 async def _observe_until(

@@ -3,8 +3,9 @@
 import random
 import secrets
 
-from history.entries import CACHE, EVENTS, UNUSED, Connection, Led, Reader
+from history.entries import CACHE, EVENTS, UNUSED, Connection, Job, Led, Reader
 from lab import clock
+from lab.candidates import Candidates
 from lab.host import Host
 from lab.leaders import find_terms
 from lab.network import Network
@@ -39,21 +40,24 @@ class Cluster:
             self.proxies.append(Proxy(host))
             for reader in _readers(node):
                 self.followers.append(Follower(reader, host, self.recorder, fork(rng)))
+        self.candidates = Candidates(self.hosts, fork(rng))
 
     async def start(self) -> None:
         await self.network.create(self.nodes)
         for host in self.hosts:
             host.install_firewall()
             await host.start()
+        self.candidates.start()
 
     def record_logs(self) -> None:
         """Records panics and leadership terms from the logs. Call once, after all hosts stop."""
         for host in self.hosts:
             host.record_panics()
-            for term in find_terms(host.leader_log.read_text().splitlines()):
-                since = self.recorder.since_start(term.since)
-                until = self.recorder.since_start(term.until)
-                self.recorder.add(Led(since, host.node, until))
+            for job, log in [(Job.EMBEDDED, host.leader_log), (Job.COMMAND, host.job_log)]:
+                for term in find_terms(log.read_text().splitlines()):
+                    since = self.recorder.since_start(term.since)
+                    until = self.recorder.since_start(term.until)
+                    self.recorder.add(Led(since, host.node, until, job))
 
 
 def fork(rng: random.Random) -> random.Random:

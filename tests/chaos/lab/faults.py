@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from signal import SIGKILL, SIGTERM, Signals
 
-from history.entries import ClockSet, Fault, Link, Process, Rotated
+from history.entries import ClockSet, Fault, InMaintenance, Link, Process, Rotated
 from lab.cluster import Cluster
 from lab.host import Host
 from lab.network import Impairment
@@ -23,6 +23,8 @@ AFTERMATH = 3
 # Readers receive every message after a partition "shorter than 60 s". This leaves a second to
 # change the firewall rules.
 LONGEST_SINGLE_PARTITION = 59
+# Enough for an election after the previous round's last disturbance of a candidate, in seconds.
+ELECTION_TIME = 6
 
 
 @dataclass(frozen=True)
@@ -195,6 +197,27 @@ async def rotate(context: Context) -> None:
     await asyncio.sleep(AFTERMATH)
 
 
+async def maintenance(context: Context) -> None:
+    """Puts the host that runs the job of `chisme run --leader` into maintenance."""
+    cluster = context.cluster
+    if context.is_single:
+        await asyncio.sleep(ELECTION_TIME)
+    host = cluster.candidates.leader() or cluster.hosts[0]
+    if host not in context.available:
+        return
+    context.available.remove(host)
+    # Maintenance pauses `web` too, which its writer would take for a lost change.
+    writer = cluster.writers[host.node - 1]
+    await writer.pause()
+    await host.set_maintenance(enable=True)
+    since = cluster.recorder.now()
+    await asyncio.sleep(context.rng.choice([4, 10]))
+    cluster.recorder.add(InMaintenance(cluster.recorder.now(), host.node, since))
+    await host.set_maintenance(enable=False)
+    writer.resume()
+    context.available.append(host)
+
+
 @dataclass(frozen=True)
 class Recipe:
     """How to inject a fault, and how often it is chosen in each kind of round."""
@@ -217,6 +240,7 @@ RECIPES = {
     Fault.ADDRESS: Recipe(address, single_weight=1, mixed_weight=1),
     Fault.CLOCK: Recipe(clock, single_weight=1, mixed_weight=1),
     Fault.ROTATE: Recipe(rotate, single_weight=1, mixed_weight=1),
+    Fault.MAINTENANCE: Recipe(maintenance, single_weight=1, mixed_weight=2),
 }
 
 

@@ -83,6 +83,8 @@ class Host:
         self.status_file = self._folder / "status"
         self.program_log = self._folder / "program.log"
         self.leader_log = self._folder / "leader.log"
+        self.job_log = self._folder / "job.log"
+        self.job_log.touch()
 
     def install_firewall(self) -> None:
         """Admits only the gossip ports from other hosts. The lab's clients may use any port."""
@@ -148,6 +150,14 @@ class Host:
             if self._program is not None:
                 await self._stop_program(how)
                 self._start_program()
+
+    def start_candidate(self, bound: int) -> Child:
+        command = ["run", "--leader=batch", f"--max-candidates={bound}", "--stop-timeout=300ms"]
+        job = Path(__file__).with_name("job.py")
+        return self._agent.spawn(*command, "--", sys.executable, "-IS", job, self.job_log)
+
+    async def set_maintenance(self, enable: bool) -> None:
+        await self.api.send("PUT", f"/v1/agent/maintenance?enable={str(enable).lower()}")
 
     def signal_agent(self, number: signal.Signals) -> None:
         if self.is_running():

@@ -1,4 +1,4 @@
-"""Parses the output of the leader program (`leader.rs`) into leadership terms."""
+"""Parses the output of the leader programs (`leader.rs`, `job.py`) into leadership terms."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -41,6 +41,7 @@ async def _run_with_clients(options: Options) -> None:
     cluster.recorder.add(RunBegan(cluster.recorder.now(), options.seed, size))
 
     clients = [*cluster.writers, *cluster.followers, *cluster.services, *cluster.proxies]
+    clients.append(cluster.candidates)
     tasks = [asyncio.create_task(client.run()) for client in clients]
     tasks.append(asyncio.create_task(_play(cluster, options, rng)))
     # Clients run forever unless they raise an exception, which must abort the run.
@@ -66,6 +67,7 @@ async def _play(cluster: Cluster, options: Options, rng: random.Random) -> None:
             faults = [untried.pop()]
         playing = _play_round(cluster, faults, is_first, options, round_rng)
         await asyncio.wait_for(playing, ROUND_TIMEOUT)
+    await cluster.candidates.stop()
     await asyncio.gather(*(host.stop(SIGKILL) for host in cluster.hosts))
     cluster.record_logs()
 
@@ -114,6 +116,9 @@ def _begin_round(cluster: Cluster, faults: list[Fault]) -> float:
     print(f"{start:6.0f} s  {names or 'no fault'}", flush=True)
     for services in cluster.services:
         services.resume()
+    # The deadline of a switchover assumes that the other candidates are well.
+    if faults != [Fault.MAINTENANCE]:
+        cluster.candidates.resume()
     return start
 
 

@@ -4,12 +4,25 @@ import math
 import re
 from signal import SIGKILL
 
-from history.entries import Exited, Fault, Led, Panicked, RecordRead, Rotated, Usage
+from history.entries import (
+    Exited,
+    Fault,
+    InMaintenance,
+    Job,
+    Led,
+    Panicked,
+    RecordRead,
+    Rotated,
+    Usage,
+)
 from history.index import History, Round
 from promises.detection import check_nobody_down
 from promises.promise import Cases, Held, Kind, Quote, Violation, promise
 
 LEADER_RESTARTED = "one of the two leaders had started in the same round"
+
+# The job's --stop-timeout, the handover, and the start of the successor's Python.
+SWITCHOVER_SECONDS = 2
 
 MAX_DESCRIPTORS = 250
 # The memory and log limits are several times what a debug build needs, so they only catch leaks and
@@ -54,10 +67,34 @@ def key_rotation(history: History) -> Cases:
 
 @promise(Kind.SAFETY, Quote("A leader stops before its successor begins."))
 def single_leader(history: History) -> Cases:
-    """No two nodes have overlapping leadership terms."""
+    """No two nodes have overlapping leadership terms in the same job."""
+    for job in Job:
+        yield from _check_terms(history, [term for term in history.all(Led) if term.job is job])
+
+
+@promise(
+    Kind.TIMING,
+    Quote("A host that is in maintenance or fails a node check hands its jobs over."),
+)
+def maintenance_moves_the_job(history: History) -> Cases:
+    """Soon after the leader's host enters maintenance, only other hosts run the program."""
+    terms = [term for term in history.all(Led) if term.job is Job.COMMAND]
+    for round_ in history.single_fault_rounds(Fault.MAINTENANCE):
+        for out in history.during(round_, InMaintenance):
+            moved = out.since + SWITCHOVER_SECONDS
+            working = {term.node for term in terms if term.until > moved and term.time < out.time}
+            if out.node in working:
+                yield Violation(moved, "stayed", f"n{out.node} works in maintenance")
+            elif not working:
+                yield Violation(moved, "no successor", f"nobody took over from n{out.node}")
+            else:
+                yield Held()
+
+
+def _check_terms(history: History, terms: list[Led]) -> Cases:
     last_terms: dict[int, Led] = {}
     previous = None
-    for term in history.all(Led):
+    for term in terms:
         rivals = [other for other in last_terms.values() if other.node != term.node]
         rival = max(rivals, key=lambda other: other.until, default=None)
         if rival is not None and rival.until > term.time:

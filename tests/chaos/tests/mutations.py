@@ -8,6 +8,7 @@ from history.entries import (
     Connection,
     Exited,
     Fault,
+    Job,
     Led,
     MemberEvent,
     Missed,
@@ -386,6 +387,17 @@ def terms_overlap(sample: SampleRun) -> None:
 @breaks(operations.single_leader, operations.LEADER_RESTARTED)
 def restarted_node_leads_too(sample: SampleRun) -> None:
     sample.add(Led(12, node=2, until=20), Led(14, node=3, until=15))
+
+
+@breaks(operations.single_leader, "two leaders that knew each other")
+@breaks(operations.maintenance_moves_the_job, "stayed", Fault.MAINTENANCE)
+def program_works_in_maintenance(sample: SampleRun) -> None:
+    sample.add(Led(2, node=1, until=7, job=Job.COMMAND))
+
+
+@breaks(operations.maintenance_moves_the_job, "no successor", Fault.MAINTENANCE)
+def nobody_takes_over(sample: SampleRun) -> None:
+    sample.remove(sample.find(Led, job=Job.COMMAND))
 
 
 @breaks(operations.agent_stays_healthy, "exit")

@@ -11,6 +11,8 @@ from history.entries import (
     Entry,
     Exited,
     Fault,
+    InMaintenance,
+    Job,
     Led,
     Link,
     LinksChanged,
@@ -78,6 +80,7 @@ class SampleRun:
         if fault is Fault.PARTITION:
             self._report_partition()
         self.add(Led(1, node=1, until=5), Led(6, node=2, until=9))
+        self.add(InMaintenance(10, node=1, since=4), Led(5, node=3, until=10, job=Job.COMMAND))
 
         agents = []
         for node in NODES:

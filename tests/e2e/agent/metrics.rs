@@ -64,3 +64,11 @@ fn metrics_pass_promtool() {
     check.args(["-c", r#""$0" check metrics <"$1""#]).arg(promtool).arg(metrics.path());
     Run::of(&mut check).expect_success();
 }
+
+#[test]
+#[ignore = "needs promtool"]
+fn alerts_fire_without_a_leader_and_with_two() {
+    let cases = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/e2e/agent/alerts.test.yaml");
+    let promtool = system::find_program(&["promtool"]);
+    Run::of(Command::new(promtool).args(["test", "rules", cases])).expect_success();
+}

@@ -1,5 +1,6 @@
 //! Tests the agent as a daemon: configuration, signals, sockets and HTTP API.
 
+mod candidacies;
 mod config_precedence;
 mod control_socket;
 mod http_api;

@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, test_kill_process};
 use tempfile::TempDir;
 
 use crate::harness::cli::{self, chisme_json};
-use crate::harness::http::agent;
+use crate::harness::http::{Api, agent};
 use crate::harness::system::find_program;
 use crate::harness::wait::until_some;
 use crate::harness::{Agent, Loopback, Program, temp_dir, until};
@@ -230,8 +230,6 @@ fn leader_resigns_when_a_check_that_has_passed_fails() {
     std::fs::write(&healthy, "").expect("write the file");
     until("the check passes", || status_is("running"));
     assert!(!command.lines().iter().any(|line| line.contains("health check has failed")));
-    // A failed check must end the term even if an operator has drained the service.
-    agent.run(&["services", "drain", "db"]);
     let seen = terms_after(0, &dir).len();
     std::fs::remove_file(&healthy).expect("remove the file");
     command.expect("the health check has failed");
@@ -253,6 +251,81 @@ fn check_that_fails_during_a_graceful_stop_does_not_cut_it_short() {
     });
     command.signal(Signal::TERM);
     assert_eq!(command.expect_end(), Some(7));
+}
+
+#[test]
+fn host_that_is_out_resigns_and_votes_without_campaigning() {
+    let loopback = Loopback::new();
+    let (agent, _) = agent(&loopback, 1, &[]);
+    let api = Api::of(agent.dir());
+    let dir = temp_dir();
+    // The program needs longer than the stop time of its lease.
+    let script = "trap 'sleep 1; : >clean; exit' TERM; : >ready; sleep 600 & wait";
+    let command = single_candidate(&agent, &dir, &["--stop-timeout", "100s"], script);
+    until("the program runs", || dir.path().join("ready").exists());
+
+    api.send("PUT", "/v1/agent/maintenance?enable=true", "", "");
+    command.expect("without campaigning: the host is in maintenance");
+    assert!(dir.path().join("clean").exists(), "a switchover is graceful");
+    until("the status says why", || agent.run(&["status"]).stdout.contains("does not campaign"));
+    assert_eq!(api.get("/ready?candidate=job").status, 200);
+    let seen = terms_after(0, &dir).len();
+    api.send("PUT", "/v1/agent/maintenance?enable=false", "", "");
+    terms_after(seen, &dir);
+
+    api.send("PUT", "/v1/agent/check/register", "", r#"{"Name": "disk", "TTL": "1h"}"#);
+    command.expect("without campaigning: a node check does not pass");
+}
+
+#[test]
+#[ignore = "slow: waits for a lease"]
+fn leader_resigns_when_its_service_is_drained() {
+    let loopback = Loopback::new();
+    let (agent, _) = agent(&loopback, 1, &[]);
+    let dir = temp_dir();
+    let flags = [&["--service", "db:5432", "--check", "exec:true"], FREQUENT_CHECK].concat();
+    let command = single_candidate(&agent, &dir, &flags, "exec sleep 600");
+    until("the check passes", || agent.run(&["services"]).stdout.contains("running"));
+    agent.run(&["services", "drain", "db"]);
+    command.expect("the service is draining");
+}
+
+#[test]
+#[ignore = "slow: waits for a lease"]
+fn program_that_does_not_pass_its_check_in_time_resigns() {
+    let loopback = Loopback::new();
+    let (agent, _) = agent(&loopback, 1, &[]);
+    let dir = temp_dir();
+    let flags = ["--service", "db:5432", "--check", "exec:false", "--start-timeout", "1s"];
+    single_candidate(&agent, &dir, &flags, "exec sleep 600").expect("has not passed within 1s");
+}
+
+#[test]
+#[ignore = "slow: waits for a lease"]
+fn leader_does_not_wait_for_dns_caches_when_it_stops() {
+    let loopback = Loopback::new();
+    let (agent, _) = agent(&loopback, 1, &["--dns-ttl", "10m"]);
+    let dir = temp_dir();
+    let flags = [&["--service", "db:5432", "--check", "exec:true"], FREQUENT_CHECK].concat();
+    let mut command = single_candidate(&agent, &dir, &flags, "exec sleep 600");
+    until("the check passes", || agent.run(&["services"]).stdout.contains("running"));
+    command.signal(Signal::TERM);
+    command.expect_end();
+}
+
+#[test]
+#[ignore = "slow: waits for a lease"]
+fn program_works_until_its_deadline_after_the_agent_crashes() {
+    let loopback = Loopback::new();
+    let (mut agent, _) = agent(&loopback, 1, &[]);
+    let dir = temp_dir();
+    let command = single_candidate(&agent, &dir, &[], "exec sleep 600");
+    terms_after(0, &dir);
+    agent.crash();
+    // Any earlier stop has another reason, including one that the new agent would give.
+    let _restarted = agent.spec().clone().start_ready();
+    command.expect("the term was not renewed in time");
+    terms_after(1, &dir);
 }
 
 /// Linux only: elsewhere, `chisme run` cannot kill a child that has left the process group.

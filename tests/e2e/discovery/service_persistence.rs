@@ -7,6 +7,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::fixtures::{AgentFixture, put, web};
+use crate::harness::candidate::Candidate;
 use crate::harness::cli::start;
 use crate::harness::http::Api;
 use crate::harness::wait::until_some;
@@ -120,8 +121,8 @@ fn leaving_agent_refuses_writes_and_keeps_its_services() {
     put(&agent, "/v1/agent/service/register", &with_ttl("web", "passing"));
     // Acquire leadership to prolong the shutdown, because the agent waits for local leaders to stop
     // before it exits.
-    let candidacy = || api.send("PUT", "/v1/leaders/job?holder=a", "", r#"{"max_candidates": 1}"#);
-    until("the candidate is elected", || candidacy().body.contains("leading"));
+    let mut candidate = Candidate::connect(&agent, &json!({ "max_candidates": 1 })).expect("valid");
+    candidate.elected();
     agent.signal(Signal::TERM);
     let refusal = until_some("the agent is leaving", || {
         let answer = api.try_send("PUT", "/v1/agent/check/pass/service:web", "", "");

@@ -30,6 +30,7 @@ pub(crate) mod agent;
 // The simulator's tests also include `browser.rs`, and only they use some of its methods.
 #[allow(dead_code)]
 pub(crate) mod browser;
+pub(crate) mod candidate;
 pub(crate) mod cli;
 pub(crate) mod cluster;
 pub(crate) mod cpu_lock;

@@ -21,9 +21,6 @@ metadata:
   name: invoices
 spec:
   replicas: 3 # at most --max-candidates
-  # Must exceed --lease. A new pod cannot vote for one lease period, so the rollout has to wait to
-  # keep a majority.
-  minReadySeconds: 10
   serviceName: invoices-cluster
   podManagementPolicy: Parallel
   selector:
@@ -87,6 +84,9 @@ spec:
           args: [python3, invoices.py]
           env:
             - { name: CHISME_RUNTIME_DIR, value: /run/chisme/agent }
+          # A new candidate cannot vote for one lease. Rollouts and node drains must wait for it, or
+          # the job loses its majority. The agent answers this probe.
+          readinessProbe: { httpGet: { path: "/ready?candidate=invoices", port: 4780 }, periodSeconds: 1 }
           # Run as the agent's user, because no other user can access its socket.
           securityContext: { runAsUser: 65532, allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           volumeMounts:

@@ -59,7 +59,8 @@ impl Metrics {
     /// Renders all metrics in the Prometheus text format.
     pub(crate) fn render(&self) -> String {
         let mut text = String::new();
-        for (name, family) in &*self.0.lock() {
+        for (name, family) in &mut *self.0.lock() {
+            family.series.retain(|_, series| !series.has_ended());
             family.print(name, &mut text).expect("writing to a string cannot fail");
         }
         text
@@ -82,6 +83,9 @@ impl Metrics {
         }
         let mut families = self.0.lock();
         let family = families.entry(key.name().to_owned()).or_default();
+        if !family.series.contains_key(&labels) {
+            family.series.retain(|_, series| !series.has_ended());
+        }
         family.series.entry(labels).or_insert(new).clone()
     }
 }
@@ -139,6 +143,13 @@ impl Family {
 }
 
 impl Series {
+    /// Returns whether this is a gauge that was set to NaN and has no handle left. The node does
+    /// that for a job whose candidacy has ended.
+    fn has_ended(&self) -> bool {
+        let Self::Gauge(bits) = self else { return false };
+        Arc::strong_count(bits) == 1 && f64::from_bits(bits.load(Ordering::Acquire)).is_nan()
+    }
+
     fn print(&self, name: &str, labels: &str, text: &mut String) -> fmt::Result {
         let braces = if labels.is_empty() { String::new() } else { format!("{{{labels}}}") };
         match self {

@@ -37,7 +37,7 @@ pub(crate) struct AgentState {
     /// The local node's tags, services and health checks.
     pub(crate) registry: Registry,
     /// Leader election candidacies held on behalf of client programs.
-    pub(crate) candidacies: Arc<Candidacies>,
+    pub(crate) candidacies: Candidacies,
     pub(crate) event_log: Arc<EventLog>,
     /// Recently received pub/sub messages.
     pub(crate) messages: Arc<MessageLog>,
@@ -197,6 +197,7 @@ impl AgentState {
         report.problems.extend(notices::member_limit(&snapshot, &report, self.max_members));
         report.problems.extend(notices::unknown_records(&snapshot, &report));
         report.problems.extend(self.registry.problems());
+        report.problems.extend(self.candidacies.problems());
         report.problems.extend(self.cookie_problems.lock().clone());
         report.problems.extend(origins.weak_retired_key(&status.keys));
         if let Some(file) = &self.token_file {

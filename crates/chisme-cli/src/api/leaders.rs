@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+/// The value of the `Upgrade` header that turns a connection into a candidacy.
+pub(crate) const CANDIDACY_PROTOCOL: &str = "chisme-candidacy";
+
 /// The election for one job.
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
@@ -15,12 +18,14 @@ pub(crate) struct Job {
     pub(crate) term: Option<u64>,
     /// The names of the candidates, with the leader first.
     pub(crate) candidates: Vec<String>,
+    /// The number of candidates that can vote: they respond, and have waited for one lease.
+    pub(crate) voters: usize,
     /// The number of votes that a leader needs, including its own.
     pub(crate) majority: usize,
-    /// The job's current lease time, in milliseconds.
+    /// The longest lease among the candidates, in milliseconds.
     pub(crate) lease_ms: u64,
-    /// A problem with `max_candidates` or `lease`, as human-readable text.
-    pub(crate) conflict: Option<String>,
+    /// The election's current problems, as human-readable text.
+    pub(crate) problems: Vec<String>,
 }
 
 impl From<chisme::Job> for Job {
@@ -30,9 +35,10 @@ impl From<chisme::Job> for Job {
             leader: job.leader.map(|name| name.to_string()),
             term: job.term.map(chisme::Term::get),
             candidates: job.candidates.iter().map(ToString::to_string).collect(),
+            voters: job.voters,
             majority: job.majority,
             lease_ms: millis(job.lease),
-            conflict: job.conflict.map(|conflict| conflict.to_string()),
+            problems: job.problems.iter().map(ToString::to_string).collect(),
         }
     }
 }
@@ -42,7 +48,7 @@ pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A request to start or renew a candidacy.
+/// A request to start a candidacy.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
@@ -58,43 +64,61 @@ pub(crate) struct CandidacyRequest {
     )]
     #[cfg_attr(test, schema(value_type = Option<String>, nullable = false))]
     pub(crate) lease: Option<Duration>,
-    /// The ID of a service on this agent. If its health checks have passed during a term and then
-    /// fail, the term ends.
+    /// The ID of a service on this agent. A term ends if the service stops accepting requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) service: Option<String>,
+    /// How long the service may take to accept requests in each term. Default: 5m.
+    #[serde(
+        default,
+        with = "super::formats::duration::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[cfg_attr(test, schema(value_type = Option<String>, nullable = false))]
+    pub(crate) start_timeout: Option<Duration>,
 }
 
-/// The role of a candidate. A leader's term is over as soon as a response has a role other than
-/// `leading`, or a different term.
+/// A line that a candidate sends on its connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "action", rename_all = "snake_case")]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(crate) enum Action {
+    /// Tries to become the leader.
+    Campaign,
+    /// Extends a term.
+    Renew { term: u64 },
+    /// Extends a term whose program is shutting down, regardless of health checks.
+    Stopping { term: u64 },
+    /// Reports that the program has stopped, so that a successor can begin at once.
+    Resign { term: u64 },
+    /// Like `resign`, but also ends the candidacy. The agent answers by closing the connection.
+    /// Wait for that, or the release may be lost.
+    Withdraw,
+}
+
+/// A line that the agent sends: one when the connection opens, and one for each action.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "role", rename_all = "snake_case")]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) enum Role {
+    /// This connection has no term. A term from an earlier connection lasts until its deadline.
     Waiting,
+    /// The host is out of service, so the candidate votes without campaigning.
+    Witness { reason: String },
     Leading {
         /// The fencing token.
         term: u64,
         /// How long the term lasts without a renewal, measured from when the client sent the
-        /// request.
+        /// action.
         time_left_ms: u64,
         /// The grace period for stopping the work after the term has ended.
         stop_time_ms: u64,
     },
-    /// The term has ended. The program must stop its work and then resign from this term.
-    Deposed {
-        term: u64,
-        /// Why the term has ended, as human-readable text.
-        reason: String,
-    },
-}
-
-/// The query parameters of `/v1/leaders/{name}`.
-#[derive(Clone, Debug, Deserialize)]
-#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
-pub(crate) struct Candidate {
-    /// A random string that distinguishes this program from other candidates on the same agent.
-    pub(crate) holder: Option<String>,
-    /// For DELETE: resign only from this term, and stay a candidate.
-    pub(crate) term: Option<u64>,
+    /// An operator wants the job elsewhere. Stop the program gracefully while sending `stopping`,
+    /// and then resign.
+    HandingOver { term: u64, reason: String },
+    /// The term has ended. Stop the program within `stop_time_ms`, and then resign.
+    Deposed { term: u64, reason: String },
+    /// The candidacy could not begin, or a line was invalid. The agent closes the connection.
+    Refused { reason: String },
 }

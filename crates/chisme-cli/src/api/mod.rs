@@ -8,6 +8,7 @@ pub(crate) mod events;
 pub(crate) mod formats;
 pub(crate) mod health_check;
 pub(crate) mod http_request;
+pub(crate) mod json_lines;
 pub(crate) mod keys;
 pub(crate) mod leaders;
 pub(crate) mod members;

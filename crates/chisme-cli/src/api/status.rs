@@ -12,6 +12,14 @@ use super::events::EventKind;
 use super::formats::rfc3339;
 use super::members::ContactRow;
 
+/// The query parameters of `/ready`.
+#[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+pub(crate) struct ReadinessQuery {
+    /// Also require that this agent has a candidate for the named job, and that it can vote.
+    pub(crate) candidate: Option<String>,
+}
+
 /// The agent's readiness: the response of `/ready`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]

@@ -1,35 +1,40 @@
-//! The client side of leader election: keeps the candidacy of `chisme run --leader` alive.
+//! The client side of leader election: holds the connection of `chisme run --leader` to its agent.
 
-use std::cell::Cell;
 use std::time::Duration;
 
+use anyhow::{Context, bail};
 use chisme::uptime;
 use chisme_proto::LeaseTime;
-use chisme_terminal::UsageError;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::connection::{Client, ClientError, find_agent};
+use super::connection::{AGENT_STOPPED, UpgradedStream, find_agent};
 use super::stdio::notice;
-use crate::api::leaders::{CandidacyRequest, Role};
+use crate::api::json_lines::JsonLines;
+use crate::api::leaders::{Action, CandidacyRequest, Role};
 use crate::config::flags::Target;
 use crate::process::deadline::Deadline;
 
 /// The reason reported when a term expires without being renewed.
-pub(super) const NOT_RENEWED: &str = "the term was not renewed in time, because this node has no majority, or the agent or `chisme run` hung";
+pub(super) const NOT_RENEWED: &str = "the term was not renewed in time, because this node has no majority, the agent has stopped, or the agent or `chisme run` hung";
+
+/// How long to wait until the agent confirms the end of a term or of the candidacy.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Candidacy<'a> {
     job: &'a str,
     request: CandidacyRequest,
-    lease: LeaseTime,
-    /// Set once shutdown has begun. From then on, a failing health check does not end the term.
-    is_stopping: &'a Cell<bool>,
+    interval: Duration,
     target: Target,
-    /// A random ID that distinguishes this process from other candidates for the same job.
-    holder: String,
-    /// The cached client for the agent. Cleared if the agent stops listening.
-    agent: Option<Client>,
-    /// The uptime at which the last request was sent.
-    renewed: Duration,
+    connection: Option<Connection>,
+    /// The uptime at which the last action was sent.
+    sent: Duration,
+}
+
+struct Connection {
+    lines: JsonLines<UpgradedStream>,
+    /// How many lines the agent still owes. More than one if a wait was cancelled.
+    unanswered: usize,
 }
 
 /// A leadership term held by this process.
@@ -39,60 +44,61 @@ pub(super) struct Term {
     pub(super) deadline: Deadline,
 }
 
+/// Whether the program is being stopped gracefully. Its term is then renewed regardless of health.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) enum Phase {
+    Running,
+    /// `chisme run` has received a termination signal.
+    Exiting,
+    /// The agent has asked for a handover, for this reason.
+    HandingOver(String),
+}
+
 impl<'a> Candidacy<'a> {
-    pub(super) fn new(
-        job: &'a str,
-        request: CandidacyRequest,
-        is_stopping: &'a Cell<bool>,
-        target: &Target,
-    ) -> Self {
+    pub(super) fn new(job: &'a str, request: CandidacyRequest, target: &Target) -> Self {
+        let lease = request.lease.and_then(LeaseTime::new).unwrap_or(LeaseTime::DEFAULT);
+        let interval = lease.command_interval();
         Self {
             job,
-            lease: request.lease.and_then(LeaseTime::new).unwrap_or(LeaseTime::DEFAULT),
             request,
-            is_stopping,
+            interval,
             target: target.clone(),
-            holder: format!("{:016x}", rand::random::<u64>()),
-            agent: None,
-            renewed: Duration::ZERO,
+            connection: None,
+            sent: Duration::ZERO,
         }
     }
 
     /// Waits until this process is elected leader. Keeps retrying if no agent is running.
-    pub(super) async fn elected(&mut self) -> Result<Term, UsageError> {
+    pub(super) async fn elected(&mut self) -> Term {
+        let job = self.job;
         let mut printed = String::new();
         loop {
-            let status = match self.renew().await {
+            let mut status =
+                format!("waiting to lead {job}: `chisme leaders` shows the candidates");
+            match self.send(Action::Campaign).await {
                 Ok(Role::Leading { term, time_left_ms, stop_time_ms }) => {
                     let deadline = self.deadline(time_left_ms, stop_time_ms);
-                    if deadline.time_left() > self.lease.command_interval() {
-                        return Ok(Term { number: term, deadline });
+                    // If too little of the term is left, the next action renews it first.
+                    if deadline.time_left() > self.interval {
+                        return Term { number: term, deadline };
                     }
-                    // Too little of the term is left to start the program, so renew it first.
-                    self.waiting()
                 }
-                Ok(Role::Waiting) => self.waiting(),
-                Ok(Role::Deposed { term, .. }) => {
-                    self.resign(Some(term)).await;
-                    self.waiting()
+                Ok(Role::Deposed { term, .. } | Role::HandingOver { term, .. }) => {
+                    self.resign(term).await
                 }
-                Err(error) => match error.downcast_ref() {
-                    Some(ClientError::Invalid(why)) => return Err(UsageError::new(why)),
-                    _ => format!("cannot become a candidate for {}: {error:#}", self.job),
-                },
-            };
+                Ok(Role::Witness { reason }) => {
+                    status = format!("voting for {job} without campaigning: {reason}");
+                }
+                Ok(_) => {}
+                Err(error) => status = format!("cannot become a candidate for {job}: {error:#}"),
+            }
             if status != printed {
                 notice(&status);
                 printed = status;
             }
-            // Rate-limit the requests. This rarely sleeps because the agent already delays its
-            // response to a waiting candidate by one request interval.
-            self.wait_for_next_request().await;
+            // This rarely sleeps, because the agent holds a campaign's answer for one interval.
+            self.wait_for_next_action().await;
         }
-    }
-
-    fn waiting(&self) -> String {
-        format!("waiting to lead {}: `chisme leaders` shows the candidates", self.job)
     }
 
     /// Keeps renewing `term`, passing each new deadline to `extend`. Once the term has ended,
@@ -100,68 +106,115 @@ impl<'a> Candidacy<'a> {
     pub(super) async fn renew_until_lost(
         &mut self,
         term: &mut Term,
+        phase: &watch::Sender<Phase>,
         extend: impl Fn(Deadline),
     ) -> String {
-        loop {
-            self.wait_for_next_request().await;
-            let Ok(answer) = timeout(term.deadline.time_left(), self.renew()).await else {
-                return NOT_RENEWED.to_owned();
+        while !term.deadline.time_left().is_zero() {
+            self.wait_for_next_action().await;
+            let action = match *phase.borrow() {
+                Phase::Running => Action::Renew { term: term.number },
+                Phase::Exiting | Phase::HandingOver(_) => Action::Stopping { term: term.number },
+            };
+            let Ok(answer) = timeout(term.deadline.time_left(), self.send(action)).await else {
+                break;
             };
             match answer {
-                Ok(Role::Leading { term: number, time_left_ms, stop_time_ms })
-                    if number == term.number =>
-                {
-                    term.deadline = self.deadline(time_left_ms, stop_time_ms);
+                Ok(Role::Leading { time_left_ms, stop_time_ms, .. }) => {
+                    // A delayed answer understates the term.
+                    let renewed = self.deadline(time_left_ms, stop_time_ms).term_ends;
+                    term.deadline.term_ends = term.deadline.term_ends.max(renewed);
                     extend(term.deadline);
                 }
+                Ok(Role::HandingOver { reason, .. }) if *phase.borrow() == Phase::Running => {
+                    phase.send_replace(Phase::HandingOver(reason));
+                }
                 Ok(Role::Deposed { reason, .. }) => return reason,
-                Ok(_) => return "the agent has ended the term".to_owned(),
-                Err(error) => return format!("{error:#}"),
+                // The agent has stopped or restarted. No successor can begin before the deadline,
+                // so the program keeps working.
+                Ok(_) | Err(_) => {}
             }
         }
+        NOT_RENEWED.to_owned()
     }
 
-    /// Resigns from `term`, or ends the whole candidacy if `term` is `None`. Errors are ignored
-    /// because the lease will expire anyway.
-    pub(super) async fn resign(&self, term: Option<u64>) {
-        if let Some(agent) = &self.agent {
-            let wait = self.lease.min(LeaseTime::DEFAULT).length();
-            _ = timeout(wait, agent.resign(self.job, &self.holder, term)).await;
+    /// Reports that the program has stopped. Errors are ignored because the term expires anyway.
+    pub(super) async fn resign(&mut self, term: u64) {
+        self.report(Action::Resign { term }).await;
+    }
+
+    /// Like [`resign`](Self::resign), but also ends the candidacy.
+    pub(super) async fn withdraw(mut self) {
+        self.report(Action::Withdraw).await;
+    }
+
+    async fn report(&mut self, action: Action) {
+        if self.connection.is_some() {
+            _ = timeout(CONFIRMATION_TIMEOUT, self.send(action)).await;
         }
     }
 
-    /// Computes the deadline from a renewal response, counting from when the request was sent.
+    /// Computes the deadline from the agent's answer, counting from when the action was sent.
     fn deadline(&self, time_left_ms: u64, stop_time_ms: u64) -> Deadline {
         let stop_time = Duration::from_millis(stop_time_ms);
         // End the term slightly early, to leave time to kill a program that is still running after
         // `stop_time`.
         let time_left = Duration::from_millis(time_left_ms).saturating_sub(stop_time / 5);
-        Deadline { term_ends: self.renewed + time_left, stop_time }
+        Deadline { term_ends: self.sent + time_left, stop_time }
     }
 
-    async fn wait_for_next_request(&self) {
-        sleep((self.renewed + self.lease.command_interval()).saturating_sub(uptime())).await;
+    async fn wait_for_next_action(&self) {
+        sleep((self.sent + self.interval).saturating_sub(uptime())).await;
     }
 
-    async fn renew(&mut self) -> anyhow::Result<Role> {
-        self.renewed = uptime();
-        let agent = match self.agent.clone() {
-            Some(agent) => agent,
+    /// Sends an action and returns the agent's answer. Connects first if necessary. Cancelling the
+    /// call keeps the connection open.
+    async fn send(&mut self, action: Action) -> anyhow::Result<Role> {
+        self.sent = uptime();
+        let connection = match &mut self.connection {
+            Some(connection) => connection,
             None => {
-                let agent = find_agent(&self.target)?;
-                // Pin the agent by name, in case more agents start on this host later.
-                self.target.node = Some(agent.status().await?.name);
-                self.agent.insert(agent).clone()
+                let connection = self.connect().await?;
+                self.connection.insert(connection)
             }
         };
-        if self.is_stopping.get() {
-            self.request.service = None;
+        let answer = connection.exchange(action).await;
+        if answer.is_err() {
+            self.connection = None;
         }
-        let role = agent.renew_candidacy(self.job, &self.holder, &self.request).await;
-        if matches!(role, Err(ClientError::NoAgent { .. })) {
-            // Look up the agent again next time because its socket may have moved.
-            self.agent = None;
+        answer
+    }
+
+    async fn connect(&mut self) -> anyhow::Result<Connection> {
+        let agent = find_agent(&self.target)?;
+        if self.target.node.is_none() {
+            // Pin the agent by name, in case more agents start on this host later.
+            self.target.node = Some(agent.status().await?.name);
         }
-        Ok(role?)
+        let lines = JsonLines::new(agent.candidacy(self.job, &self.request).await?);
+        let mut connection = Connection { lines, unanswered: 1 };
+        connection.last_answer().await?;
+        Ok(connection)
+    }
+}
+
+impl Connection {
+    async fn exchange(&mut self, action: Action) -> anyhow::Result<Role> {
+        self.lines.write(&action).await.context(AGENT_STOPPED)?;
+        self.unanswered += 1;
+        self.last_answer().await
+    }
+
+    /// Skips the answers to earlier actions, whose times would count from the wrong moment.
+    async fn last_answer(&mut self) -> anyhow::Result<Role> {
+        loop {
+            let role = self.lines.read().await?.context(AGENT_STOPPED)?;
+            if let Role::Refused { reason } = role {
+                bail!(reason);
+            }
+            self.unanswered -= 1;
+            if self.unanswered == 0 {
+                return Ok(role);
+            }
+        }
     }
 }

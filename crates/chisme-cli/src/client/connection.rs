@@ -11,7 +11,7 @@ use chisme_terminal::UsageError;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::http::request;
-use hyper::{Method, Request, StatusCode};
+use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -29,6 +29,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum size of a response or a single event. Allows for 65,536 members at 1 KiB each,
 /// including tags and services.
 const MAX_RESPONSE_BYTES: usize = 64 * 1024 * 1024;
+
+/// A connection to the agent that no longer carries HTTP.
+pub(crate) type UpgradedStream = TokioIo<hyper::upgrade::Upgraded>;
 
 /// A client for one control socket. Each request opens a new connection.
 #[derive(Clone, Debug)]
@@ -87,7 +90,7 @@ impl Client {
         if let Some(id) = &known {
             request = request.header("last-event-id", id);
         }
-        let body = self.timed(self.send(request, Vec::new())).await?;
+        let body = self.timed(self.send(request, Vec::new())).await?.into_body();
         Ok(EventStream { body, unread: Vec::new(), last_id: known })
     }
 
@@ -105,6 +108,20 @@ impl Client {
         serde_json::from_slice(&bytes).map_err(|e| ClientError::BadResponse(e.to_string()))
     }
 
+    /// Posts `body`, and switches the connection from HTTP to `protocol`.
+    pub(super) async fn upgrade(
+        &self,
+        path: &str,
+        protocol: &str,
+        body: &impl Serialize,
+    ) -> Result<UpgradedStream, ClientError> {
+        let body = serde_json::to_vec(body).map_err(|e| ClientError::BadResponse(e.to_string()))?;
+        let request =
+            Request::post(path).header("connection", "upgrade").header("upgrade", protocol);
+        let response = self.timed(self.send(request, body)).await?;
+        Ok(TokioIo::new(hyper::upgrade::on(response).await?))
+    }
+
     async fn timed<T>(
         &self,
         answer: impl Future<Output = Result<T, ClientError>>,
@@ -117,29 +134,29 @@ impl Client {
 
     async fn fetch(&self, method: Method, path: &str, body: Vec<u8>) -> Result<Bytes, ClientError> {
         let request = Request::builder().method(method).uri(path);
-        collect(self.send(request, body).await?).await
+        collect(self.send(request, body).await?.into_body()).await
     }
 
     async fn send(
         &self,
         request: request::Builder,
         body: Vec<u8>,
-    ) -> Result<Incoming, ClientError> {
+    ) -> Result<Response<Incoming>, ClientError> {
         let stream = UnixStream::connect(&self.socket)
             .await
             .map_err(|source| ClientError::NoAgent { socket: self.socket.clone(), source })?;
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
         // Drive the connection until the response is complete or the caller drops the body.
-        tokio::spawn(connection);
+        tokio::spawn(connection.with_upgrades());
         let request = request
             .header("host", "chisme")
             .header("content-type", "application/json")
             .body(Full::new(Bytes::from(body)))
             .map_err(|e| ClientError::BadResponse(e.to_string()))?;
         let response = sender.send_request(request).await?;
-        if response.status() == StatusCode::OK {
-            return Ok(response.into_body());
+        if matches!(response.status(), StatusCode::OK | StatusCode::SWITCHING_PROTOCOLS) {
+            return Ok(response);
         }
         let status = response.status();
         let bytes = collect(response.into_body()).await?;

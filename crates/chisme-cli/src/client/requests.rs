@@ -8,10 +8,10 @@ use chisme::{Instance, Member, NodeName};
 use hyper::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 
-use super::connection::{Client, ClientError, EventStream};
+use super::connection::{Client, ClientError, EventStream, UpgradedStream};
 use crate::api::cookie_text::CookieText;
 use crate::api::keys::{AddedKey, KeyStep, MemberKeysRow, NewKey};
-use crate::api::leaders::{CandidacyRequest, Job, Role};
+use crate::api::leaders::{CANDIDACY_PROTOCOL, CandidacyRequest, Job};
 use crate::api::members::{
     BlockRequest, ConnectAnswer, ConnectRequest, ForgetRequest, PingAnswer, PingRequest,
 };
@@ -74,28 +74,13 @@ impl Client {
         self.call(Method::GET, "/v1/leaders", &()).await
     }
 
-    /// Starts or renews a candidacy.
-    pub(crate) async fn renew_candidacy(
+    /// Opens the connection of a candidacy.
+    pub(crate) async fn candidacy(
         &self,
         job: &str,
-        holder: &str,
         request: &CandidacyRequest,
-    ) -> Result<Role, ClientError> {
-        self.call(Method::PUT, &job_path(job, holder), request).await
-    }
-
-    /// Resigns from `term`, or ends the whole candidacy if `term` is `None`.
-    pub(crate) async fn resign(
-        &self,
-        job: &str,
-        holder: &str,
-        term: Option<u64>,
-    ) -> Result<(), ClientError> {
-        let mut path = job_path(job, holder);
-        if let Some(term) = term {
-            path += &format!("&term={term}");
-        }
-        self.call(Method::DELETE, &path, &()).await
+    ) -> Result<UpgradedStream, ClientError> {
+        self.upgrade(&format!("/v1/leaders/{}", escape(job)), CANDIDACY_PROTOCOL, request).await
     }
 
     /// Returns the tags of the agent's node.
@@ -223,10 +208,6 @@ fn service_path(name: &str, holder: Option<&str>) -> String {
         Some(holder) => format!("/v1/services/{name}?holder={}", escape(holder)),
         None => format!("/v1/services/{name}"),
     }
-}
-
-fn job_path(job: &str, holder: &str) -> String {
-    format!("/v1/leaders/{}?holder={}", escape(job), escape(holder))
 }
 
 /// Returns the URL path for a topic, escaped because topics can contain arbitrary text.

@@ -24,8 +24,9 @@ use crate::agent::state::AgentState;
 use crate::agent::token_file::TokenFile;
 use crate::config::tokens::Tokens;
 
-/// The path prefixes that are only allowed on the Unix socket.
-const SOCKET_ONLY_PATHS: [&str; 2] = ["/v1/keys", "/v1/block"];
+/// The path prefixes that are only allowed on the Unix socket. Candidacies are among them,
+/// because a TCP connection can outlive its client.
+const SOCKET_ONLY_PATHS: [&str; 3] = ["/v1/keys", "/v1/block", "/v1/leaders/"];
 
 /// The path prefix for message subscriptions. Unlike other read requests, subscriptions are subject
 /// to the token check, because messages may be confidential.
@@ -55,7 +56,7 @@ enum Operation {
     Read,
     Subscribe,
     Write,
-    /// Manages keys or injects faults.
+    /// Manages keys, injects faults or starts a candidacy.
     Administer,
 }
 

@@ -68,7 +68,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<HandlerState>)> {
         ),
         ("/v1/instances/{*name}", get(services::instances)),
         ("/v1/leaders", get(leaders::jobs)),
-        ("/v1/leaders/{*name}", put(leaders::renew).delete(leaders::resign)),
+        ("/v1/leaders/{*name}", post(leaders::candidacy)),
         ("/v1/tags", get(tags::tags).put(tags::set_tags).patch(tags::change_tags)),
         ("/v1/messages/{*name}", get(messages::messages).post(messages::publish)),
         ("/v1/connect", post(members::connect)),

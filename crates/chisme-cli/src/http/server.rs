@@ -2,6 +2,8 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::os::fd::AsFd;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +11,7 @@ use anyhow::Context;
 use axum::Router;
 use axum::serve::Listener;
 use hyper::service::{Service, service_fn};
+use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -142,7 +145,24 @@ where
         .max_buf_size(MAX_HEADER_BYTES)
         .keep_alive(false)
         .serve_connection(TokioIo::new(Box::pin(stream)), service)
+        .with_upgrades()
         .await
+}
+
+/// Takes over the Unix socket of a request that was answered with status 101. The listener's
+/// timeouts and evictions no longer apply to it.
+pub(super) async fn upgraded_socket(
+    upgrade: OnUpgrade,
+) -> io::Result<std::os::unix::net::UnixStream> {
+    let upgraded = upgrade.await.map_err(io::Error::other)?;
+    let Ok(parts) = upgraded.downcast::<TokioIo<Pin<Box<TimeoutWriter<UnixStream>>>>>() else {
+        return Err(io::Error::other("the connection is not a Unix socket"));
+    };
+    if !parts.read_buf.is_empty() {
+        return Err(io::Error::other("the client has sent data before the response"));
+    }
+    let socket = parts.io.inner().get_ref();
+    Ok(socket.as_fd().try_clone_to_owned()?.into())
 }
 
 fn report_failure(error: &hyper::Error, source: Source, refusals: &Refusals) {

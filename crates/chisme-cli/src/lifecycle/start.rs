@@ -151,7 +151,7 @@ async fn run_node(
         catalog: Catalog::follow(&cluster, retention),
         metrics,
         registry: registry.clone(),
-        candidacies: Candidacies::new(cluster.clone()),
+        candidacies: Candidacies::new(cluster.clone(), registry.clone()),
         event_log: EventLog::new(&cluster),
         messages: MessageLog::follow(&cluster),
         cluster,
@@ -229,9 +229,6 @@ async fn finish_node(ended: &Result<(), Ended>, cluster: &Cluster, record_events
     if ended.is_ok() {
         _ = tokio::time::timeout(LAST_EVENTS_TIMEOUT, record_events).await;
     } else {
-        // Stop the node before its election candidacies are dropped. Otherwise it would release its
-        // votes, and a new leader could start while the program that this node runs as leader is
-        // still running.
         cluster.stop().await;
     }
 }

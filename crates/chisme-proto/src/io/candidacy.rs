@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::{
-    Claim, ClaimId, Instant, LeaseTime, MAX_CANDIDACIES, MAX_PARTICIPANTS, MAX_SERVICE_NAME_BYTES,
-    Subject, Term,
+    Claim, ClaimId, Instant, LeaseTime, MAX_CANDIDACIES, MAX_CANDIDATES, MAX_OWNERS,
+    MAX_SERVICE_NAME_BYTES, Subject, Term,
 };
 
 /// Identifies a candidacy on this node. The driver chooses an id that it has not used before.
@@ -52,9 +52,10 @@ pub enum CandidacyCommand {
     Begin {
         /// What the candidacy is for.
         goal: Goal,
-        /// The maximum number of participants that run at once, from 1 to [`MAX_PARTICIPANTS`].
+        /// The maximum number of participants that run at once, from 1 to [`MAX_CANDIDATES`] for a
+        /// job, and to [`MAX_OWNERS`] for keys.
         bound: usize,
-        /// The lease duration, which must be the same for all participants.
+        /// The lease duration, which should be the same for all participants.
         lease: LeaseTime,
     },
     /// For a job, try to become the leader. For a sharded service, acquire and keep the instance's
@@ -66,6 +67,9 @@ pub enum CandidacyCommand {
     Resign(Term),
     /// End the candidacy. Its work must already have stopped.
     Withdraw,
+    /// End the candidacy while its work may still be running. Nothing is released, so a successor
+    /// waits until the votes have expired.
+    Abandon,
 }
 
 /// Why a candidacy could not begin.
@@ -77,8 +81,10 @@ pub enum CandidacyError {
         "invalid name {0:?}: expected 1 to {MAX_SERVICE_NAME_BYTES} letters, digits, '_', '-', '.', '/' and '#'"
     )]
     Name(String),
-    /// The bound is 0, or more than [`MAX_PARTICIPANTS`].
-    #[error("invalid bound {0}: expected a number from 1 to {MAX_PARTICIPANTS}")]
+    /// The bound is 0, or more than [`MAX_CANDIDATES`] or [`MAX_OWNERS`].
+    #[error(
+        "invalid bound {0}: expected 1 to {MAX_CANDIDATES} candidates, or 1 to {MAX_OWNERS} key owners (for more, use select::owner)"
+    )]
     Bound(usize),
     /// This node already has a candidacy for the subject. Each node gets only one vote.
     #[error("this node is already a candidate for {0}")]

@@ -12,13 +12,13 @@ use crate::membership::Peer;
 use crate::types::NameHash;
 use crate::wire::{Body, Holder, LeaseBody, LeaseMessage, Work};
 use crate::{
-    CandidacyCommand, CandidacyId, Goal, Grant, Instant, LeaseTime, MAX_PARTICIPANTS, MemberState,
-    Output, Participant, QuorumConflict, Record, Right, Subject,
+    CandidacyCommand, CandidacyId, Goal, Grant, Instant, LeaseTime, MAX_CANDIDATES, MemberState,
+    Output, Participant, QuorumConflict, Record, Right, Subject, Term,
 };
 
 /// The maximum number of voters to contact. It is twice the participant limit, because crashed
 /// participants linger in the member table alongside their replacements.
-const MAX_VOTERS: usize = 2 * MAX_PARTICIPANTS;
+const MAX_VOTERS: usize = 2 * MAX_CANDIDATES;
 
 #[derive(Debug)]
 pub(super) struct Candidacy {
@@ -27,15 +27,16 @@ pub(super) struct Candidacy {
     role: Role,
     /// The candidacy as published in this node's record.
     announced: Participant,
-    /// The longest lease that this candidacy has seen.
-    lease: LeaseTime,
+    started: Instant,
+    /// When the wait before the first vote ends, or `None` once it has ended.
+    first_vote_at: Option<Instant>,
     voters: Vec<NameHash>,
     majority: usize,
     /// When the required majority first rose above `majority` while a grant was held.
     larger_majority_since: Option<Instant>,
     /// The grant last reported to the driver.
     grant: Option<Grant>,
-    logged_conflict: Option<QuorumConflict>,
+    logged_conflicts: Vec<QuorumConflict>,
     pub(super) deadline: Option<Instant>,
 }
 
@@ -57,23 +58,25 @@ impl Candidacy {
         let role = match goal {
             Goal::Lead(_) => Role::Election(Election::new(Holder(cx.rng.random()), cx.now)),
             Goal::OwnKeys { instance, hash_seed, .. } => {
-                Role::Sharding(Sharding::new(instance, hash_seed, cx.now))
+                Role::Sharding(Sharding::new(instance, hash_seed, lease, cx.now))
             }
         };
-        let announced = Participant { bound, lease, lease_in_use: lease, term: None };
+        let announced = Participant { bound, lease, is_voting: false, term: None };
         cx.act(Action::Announce(subject.clone(), Some(announced)));
+        let first_vote_at = Some(cx.now + lease.length());
         Self {
             id,
             subject,
             role,
             announced,
-            lease,
+            started: cx.now,
+            first_vote_at,
             voters: vec![cx.local.hash],
             majority: Participant::majority(&[announced]),
             larger_majority_since: None,
             grant: None,
-            logged_conflict: None,
-            deadline: None,
+            logged_conflicts: Vec::new(),
+            deadline: first_vote_at,
         }
     }
 
@@ -98,21 +101,16 @@ impl Candidacy {
     }
 
     pub(super) fn handle_datagram(&mut self, peer: &Peer, body: LeaseBody, cx: &mut Context<'_>) {
-        if body.lease > self.lease {
-            self.lease = body.lease;
-            self.role.forget_votes();
+        let LeaseBody { lease, message, .. } = body;
+        if is_answer(&message) && !self.voters.contains(&peer.hash) {
+            return;
         }
-        if is_answer(&body.message) {
-            // Ignore replies that assume a shorter lease than ours, since the voter's promise would
-            // expire too early.
-            if body.lease < self.lease {
-                return;
-            }
-            if !self.voters.contains(&peer.hash) {
-                return;
-            }
+        if is_request(&message) && !lease.can_use_votes_of(self.announced.lease) {
+            return;
         }
-        self.run(Some(peer), cx, |role, round| role.handle_message(peer.hash, body.message, round));
+        self.run(Some(peer), cx, |role, round| {
+            role.handle_message(peer.hash, lease, message, round)
+        });
     }
 
     /// Updates the sharding claim after this node's services change.
@@ -128,7 +126,7 @@ impl Candidacy {
     /// Ends the candidacy and releases its votes.
     pub(super) fn end(mut self, work: Work, cx: &mut Context<'_>) {
         self.find_voters(cx);
-        let mut round = round(self.lease, &self.voters, self.majority, cx);
+        let mut round = round(self.participant(), &self.voters, self.majority, cx);
         match &mut self.role {
             Role::Election(election) => election.give_up(work, &mut round),
             Role::Sharding(sharding) => sharding.release_claim(&mut round),
@@ -141,8 +139,15 @@ impl Candidacy {
         cx.act(Action::Announce(self.subject, None));
     }
 
+    /// Ends the candidacy and lets its votes expire.
+    pub(super) fn abandon(mut self, cx: &mut Context<'_>) {
+        self.report(None, cx);
+        cx.act(Action::Announce(self.subject, None));
+    }
+
     fn find_voters(&mut self, cx: &Context<'_>) {
         let mut participants = vec![self.announced];
+        let mut longest_lease = self.announced.lease;
         self.voters = vec![cx.local.hash];
         for member in cx.members.iter() {
             let Some(published) = &member.record else { continue };
@@ -153,21 +158,41 @@ impl Candidacy {
             // Keep contacting a down member for one lease period. After a short partition, the
             // member may be reachable again while it is still marked as down.
             let may_return =
-                member.state() == MemberState::Down && cx.now - member.since < self.lease.length();
+                member.state() == MemberState::Down && cx.now - member.since < other.lease.length();
             if member.is_up() || may_return {
                 self.voters.push(member.hash());
+                longest_lease = longest_lease.max(other.lease);
             }
         }
         self.voters.truncate(MAX_VOTERS);
         self.set_majority(Participant::majority(&participants), cx.now);
+        self.wait_for_first_vote(longest_lease, cx.now);
+        self.log_conflicts(&participants);
+    }
 
-        let conflict = Participant::conflict(&participants);
-        if let Some(new) = conflict
-            && conflict != self.logged_conflict
-        {
-            tracing::warn!("{}: {new}", self.subject);
+    /// Extends or ends the wait before the first vote.
+    ///
+    /// This candidacy may replace one whose vote for a holder with a longer lease still counts. If
+    /// it waited only for its own lease, a rollout that shortens the lease would give two leaders
+    /// even on a healthy network.
+    fn wait_for_first_vote(&mut self, longest_lease: LeaseTime, now: Instant) {
+        let Some(planned) = self.first_vote_at else { return };
+        let end = planned.max(self.started + longest_lease.length());
+        self.first_vote_at = (now < end).then_some(end);
+    }
+
+    fn log_conflicts(&mut self, participants: &[Participant]) {
+        let mut conflicts = Participant::conflicts(participants);
+        if self.first_vote_at.is_some() {
+            // The other participants may still be starting.
+            conflicts.retain(|conflict| !matches!(conflict, QuorumConflict::TooFew { .. }));
         }
-        self.logged_conflict = conflict;
+        for conflict in &conflicts {
+            if !self.logged_conflicts.contains(conflict) {
+                tracing::warn!("{}: {conflict}", self.subject);
+            }
+        }
+        self.logged_conflicts = conflicts;
     }
 
     /// Updates the required majority.
@@ -178,7 +203,7 @@ impl Candidacy {
     fn set_majority(&mut self, majority: usize, now: Instant) {
         if majority > self.majority && self.grant.is_some() {
             let since = *self.larger_majority_since.get_or_insert(now);
-            if now - since < 2 * self.lease.length() {
+            if now - since < 2 * self.announced.lease.length() {
                 return;
             }
         }
@@ -195,13 +220,13 @@ impl Candidacy {
         input: impl FnOnce(&mut Role, &mut Round<'_>),
     ) {
         let own = cx.local.hash;
-        let mut round = round(self.lease, &self.voters, self.majority, cx);
+        let mut round = round(self.participant(), &self.voters, self.majority, cx);
         input(&mut self.role, &mut round);
         self.role.step(&mut round);
         let mut outgoing = Vec::new();
         while let Some((to, message)) = round.outbox.pop_front() {
             if to == own {
-                self.role.handle_message(own, message, &mut round);
+                self.role.handle_message(own, round.lease, message, &mut round);
                 self.role.step(&mut round);
             } else {
                 outgoing.push((to, message));
@@ -209,7 +234,8 @@ impl Candidacy {
         }
         let grant = self.role.grant(&round);
         let grant_end = grant.as_ref().map(|grant| grant.until);
-        self.deadline = self.role.deadline(&round).into_iter().chain(grant_end).min();
+        let deadlines = [self.role.deadline(&round), grant_end, self.first_vote_at];
+        self.deadline = deadlines.into_iter().flatten().min();
 
         // Report before sending, so that the application learns that its grant has ended before a
         // release lets another node take over.
@@ -227,12 +253,17 @@ impl Candidacy {
         }
     }
 
-    fn announce(&mut self, cx: &mut Context<'_>) {
+    /// Returns the candidacy as it should be announced now.
+    const fn participant(&self) -> Participant {
         let term = match self.grant {
             Some(Grant { right: Right::Lead(term), .. }) => Some(term),
             _ => None,
         };
-        let participant = Participant { lease_in_use: self.lease, term, ..self.announced };
+        Participant { is_voting: self.first_vote_at.is_none(), term, ..self.announced }
+    }
+
+    fn announce(&mut self, cx: &mut Context<'_>) {
+        let participant = self.participant();
         if participant != self.announced {
             self.announced = participant;
             cx.act(Action::Announce(self.subject.clone(), Some(participant)));
@@ -247,7 +278,8 @@ impl Candidacy {
         cx: &mut Context<'_>,
     ) {
         let asker = sender.filter(|_| is_answer(&message));
-        let body = LeaseBody { subject: self.subject.clone(), lease: self.lease, message };
+        let body =
+            LeaseBody { subject: self.subject.clone(), lease: self.announced.lease, message };
         if let Some(peer) = asker {
             cx.send(peer.from, peer.session, Body::Lease(body));
         } else if let Some(member) = cx.members.find(to) {
@@ -257,7 +289,7 @@ impl Candidacy {
 }
 
 fn round<'a>(
-    lease: LeaseTime,
+    own: Participant,
     voters: &'a [NameHash],
     majority: usize,
     cx: &'a mut Context<'_>,
@@ -266,7 +298,9 @@ fn round<'a>(
     Round {
         now: cx.now,
         unix_millis,
-        lease,
+        max_term: Term::from_unix_millis(cx.local.clock.latest_plausible_millis(cx.now)),
+        lease: own.lease,
+        is_voting: own.is_voting,
         voters,
         majority,
         rng: cx.rng,
@@ -274,32 +308,43 @@ fn round<'a>(
     }
 }
 
+const fn is_request(message: &LeaseMessage) -> bool {
+    matches!(message, LeaseMessage::VoteRequest(_) | LeaseMessage::RosterRequest(_))
+}
+
 const fn is_answer(message: &LeaseMessage) -> bool {
     matches!(message, LeaseMessage::Vote(_) | LeaseMessage::RosterPage(_))
 }
 
 impl Role {
-    fn handle_message(&mut self, from: NameHash, message: LeaseMessage, round: &mut Round<'_>) {
+    fn handle_message(
+        &mut self,
+        from: NameHash,
+        sender_lease: LeaseTime,
+        message: LeaseMessage,
+        round: &mut Round<'_>,
+    ) {
+        let vote_lease = sender_lease.min(round.lease);
         match (self, message) {
             (Self::Election(election), LeaseMessage::VoteRequest(request)) => {
-                let vote = election.handle_request(request, round);
+                let vote = election.handle_request(request, vote_lease, round);
                 round.send(from, LeaseMessage::Vote(vote));
             }
             (Self::Election(election), LeaseMessage::Vote(vote)) if vote.sent <= round.now => {
-                election.handle_vote(from, vote, round);
+                election.handle_vote(from, vote, vote_lease, round);
             }
             (Self::Election(election), LeaseMessage::ReleaseTerm(release)) => {
-                election.handle_release(release, round);
+                election.handle_release(release, sender_lease, round.now);
             }
             (Self::Sharding(sharding), LeaseMessage::RosterRequest(request)) => {
-                for page in sharding.handle_request(request, round) {
+                for page in sharding.handle_request(request, vote_lease, round) {
                     round.send(from, LeaseMessage::RosterPage(page));
                 }
             }
             (Self::Sharding(sharding), LeaseMessage::RosterPage(page))
                 if page.sent <= round.now =>
             {
-                sharding.handle_page(from, page);
+                sharding.handle_page(from, page, vote_lease);
             }
             (Self::Sharding(sharding), LeaseMessage::ReleaseClaim(id)) => {
                 sharding.handle_release(id, round);
@@ -319,22 +364,15 @@ impl Role {
 
     fn deadline(&self, round: &Round<'_>) -> Option<Instant> {
         match self {
-            Self::Election(election) => election.deadline(round.lease, round.now),
+            Self::Election(election) => election.deadline(round),
             Self::Sharding(sharding) => sharding.deadline(round.now),
         }
     }
 
-    fn grant(&self, round: &Round<'_>) -> Option<Grant> {
+    fn grant(&mut self, round: &Round<'_>) -> Option<Grant> {
         match self {
-            Self::Election(election) => election.grant(round.now),
+            Self::Election(election) => election.grant(round),
             Self::Sharding(sharding) => sharding.grant(round),
-        }
-    }
-
-    fn forget_votes(&mut self) {
-        match self {
-            Self::Election(election) => election.forget_votes(),
-            Self::Sharding(sharding) => sharding.forget_votes(),
         }
     }
 }

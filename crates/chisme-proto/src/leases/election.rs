@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::round::Round;
+use super::round::{Round, VoteLease};
 use super::voter::Voter;
 use crate::types::NameHash;
 use crate::wire::{Holder, LeaseMessage, Purpose, ReleaseTerm, Vote, VoteRequest, Work};
@@ -35,15 +35,14 @@ enum State {
     /// fails if any of them refuses.
     Campaigning {
         term: Term,
-        until: Instant,
+        since: Instant,
         free: Vec<NameHash>,
     },
-    /// Holding the lease. The state lasts for `stop_time` past `until`, unless the application
+    /// Holding the lease. The state lasts for the stop time past `until`, unless the application
     /// resigns earlier.
     Leading {
         term: Term,
         until: Instant,
-        stop_time: Duration,
     },
 }
 
@@ -52,13 +51,14 @@ pub(super) struct Election {
     holder: Holder,
     voter: Voter,
     state: State,
-    /// For each voter, the send time of the latest request that it granted in the current state.
-    votes: BTreeMap<NameHash, Instant>,
+    /// For each voter, the latest vote that it granted in the current state.
+    votes: BTreeMap<NameHash, VoteLease>,
     next_requests: Instant,
     /// The highest term that this candidate has used or heard of.
     highest_term: Term,
     /// The number of failed campaigns since this candidate last saw a leader.
     failures: u32,
+    has_logged_future_term: bool,
     /// `campaign_until` and `renew_until` are the times at which the application's last `Campaign`
     /// and `Renew` commands expire.
     campaign_until: Instant,
@@ -69,20 +69,22 @@ impl Election {
     pub(super) const fn new(holder: Holder, now: Instant) -> Self {
         Self {
             holder,
-            voter: Voter::new(now),
+            voter: Voter::new(),
             state: State::Following { not_before: now },
             votes: BTreeMap::new(),
             next_requests: now,
             highest_term: Term::ZERO,
             failures: 0,
+            has_logged_future_term: false,
             campaign_until: now,
             renew_until: now,
         }
     }
 
-    pub(super) fn grant(&self, now: Instant) -> Option<Grant> {
-        let State::Leading { term, until, stop_time } = self.state else { return None };
-        (now < until).then_some(Grant { right: Right::Lead(term), until, stop_time })
+    pub(super) fn grant(&self, round: &Round<'_>) -> Option<Grant> {
+        let State::Leading { term, until } = self.state else { return None };
+        let stop_time = round.lease.stop_time();
+        (round.now < until).then_some(Grant { right: Right::Lead(term), until, stop_time })
     }
 
     pub(super) fn campaign(&mut self, round: &Round<'_>) {
@@ -113,16 +115,16 @@ impl Election {
         self.enter(State::Following { not_before: round.now });
     }
 
-    /// Discards the collected votes after a switch to a longer lease. A leader's current grant
-    /// stays valid until it expires.
-    pub(super) fn forget_votes(&mut self) {
-        self.votes.clear();
-    }
-
     /// Performs time-based transitions and sends any requests that are due.
     pub(super) fn step(&mut self, round: &mut Round<'_>) {
         let now = round.now;
-        let may_campaign = now < self.campaign_until && now >= self.voter.free_at(round.lease);
+        // This node's clock may have been corrected.
+        self.voter.forget_terms_above(round.max_term);
+        if self.highest_term > round.max_term {
+            self.highest_term = Term::ZERO;
+        }
+        let is_own_vote_free = round.is_voting && now >= self.voter.free_at();
+        let may_campaign = is_own_vote_free && now < self.campaign_until;
         match self.state {
             State::Following { not_before } if may_campaign => {
                 let until = now.max(not_before) + self.backoff(round);
@@ -132,8 +134,10 @@ impl Election {
                 self.enter(State::Following { not_before: now });
             }
             State::BackingOff { until } if now >= until => self.enter(State::Polling),
-            State::Campaigning { until, .. } if now >= until => self.fail_campaign(round),
-            State::Leading { until, stop_time, .. } if now >= until + stop_time => {
+            State::Campaigning { since, .. } if now >= campaign_end(since, round.lease) => {
+                self.fail_campaign(round);
+            }
+            State::Leading { until, .. } if now >= until + round.lease.stop_time() => {
                 self.enter(State::Following { not_before: now });
             }
             _ => {}
@@ -142,16 +146,20 @@ impl Election {
     }
 
     /// Returns the time at which [`step`](Self::step) should next be called.
-    pub(super) fn deadline(&self, lease: LeaseTime, now: Instant) -> Option<Instant> {
+    pub(super) fn deadline(&self, round: &Round<'_>) -> Option<Instant> {
+        let Round { now, lease, .. } = *round;
         match self.state {
+            State::Following { .. } if !round.is_voting => None,
             State::Following { .. } => {
-                let free_at = self.voter.free_at(lease).max(now);
+                let free_at = self.voter.free_at().max(now);
                 (free_at < self.campaign_until).then_some(free_at)
             }
             State::BackingOff { until } => Some(until),
             State::Polling => Some(self.next_requests),
-            State::Campaigning { until, .. } => Some(until.min(self.next_requests)),
-            State::Leading { until, stop_time, .. } if now >= until => Some(until + stop_time),
+            State::Campaigning { since, .. } => {
+                Some(campaign_end(since, lease).min(self.next_requests))
+            }
+            State::Leading { until, .. } if now >= until => Some(until + lease.stop_time()),
             State::Leading { until, .. } if now >= self.renew_until => Some(until),
             State::Leading { until, .. } => Some(until.min(self.next_requests)),
         }
@@ -165,81 +173,116 @@ impl Election {
         let purpose = match self.state {
             State::Polling => Purpose::Poll,
             State::Campaigning { term, .. } => Purpose::Elect(term),
-            State::Leading { term, until, .. } if now < self.renew_until.min(until) => {
+            State::Leading { term, until } if now < self.renew_until.min(until) => {
                 Purpose::Renew(term)
             }
             _ => return,
         };
         self.next_requests = now + round.lease.retry_interval();
-        self.votes.retain(|_, sent| now - *sent < round.lease.length());
+        self.votes.retain(|_, vote| now < vote.end());
         let request = VoteRequest { holder: self.holder, purpose, sent: now };
         for voter in round.voters {
-            if round.is_due(self.votes.get(voter).copied()) {
+            if self.votes.get(voter).is_none_or(|vote| vote.needs_renewal(now)) {
                 round.send(*voter, LeaseMessage::VoteRequest(request));
             }
         }
     }
 
-    pub(super) fn handle_request(&mut self, request: VoteRequest, round: &mut Round<'_>) -> Vote {
+    /// Answers a request for a vote that lasts for `lease`.
+    pub(super) fn handle_request(
+        &mut self,
+        request: VoteRequest,
+        lease: LeaseTime,
+        round: &mut Round<'_>,
+    ) -> Vote {
+        if !round.is_voting {
+            return self.voter.refuse(request);
+        }
         match (&self.state, request.purpose) {
+            (_, Purpose::Elect(term) | Purpose::Renew(term)) if term > round.max_term => {
+                if !std::mem::replace(&mut self.has_logged_future_term, true) {
+                    tracing::warn!(
+                        "refusing the term {term}, which lies more than ten years ahead: correct the candidates' clocks"
+                    );
+                }
+                return self.voter.refuse(request);
+            }
             // When two campaigns collide, the candidate with the lower term yields.
             (&State::Campaigning { term, .. }, Purpose::Elect(other)) if other > term => {
                 self.fail_campaign(round);
                 // Release this node's own vote now so that `answer` can grant it to the rival.
                 let release = ReleaseTerm { holder: self.holder, term, work: Work::Stopped };
-                self.handle_release(release, round);
+                self.voter.release(release, round.lease, round.now);
             }
             (_, Purpose::Renew(_)) => self.failures = 0,
             _ => {}
         }
-        self.voter.answer(request, round.lease, round.now)
+        self.voter.answer(request, lease, round.now)
     }
 
-    pub(super) fn handle_release(&mut self, release: ReleaseTerm, round: &Round<'_>) {
-        self.voter.release(release, round.lease, round.now);
+    pub(super) fn handle_release(
+        &mut self,
+        release: ReleaseTerm,
+        holder_lease: LeaseTime,
+        now: Instant,
+    ) {
+        self.voter.release(release, holder_lease, now);
     }
 
-    pub(super) fn handle_vote(&mut self, voter: NameHash, vote: Vote, round: &mut Round<'_>) {
+    /// Counts a vote that lasts for `lease`.
+    pub(super) fn handle_vote(
+        &mut self,
+        voter: NameHash,
+        vote: Vote,
+        lease: LeaseTime,
+        round: &mut Round<'_>,
+    ) {
         let now = round.now;
-        self.highest_term = self.highest_term.max(vote.highest_term);
+        if vote.highest_term <= round.max_term {
+            self.highest_term = self.highest_term.max(vote.highest_term);
+        } else if vote.purpose == Purpose::Poll {
+            // This voter would refuse to elect any plausible term, which would fail the campaign.
+            return;
+        }
+        let granted = VoteLease { requested: vote.sent, lease };
         match (&self.state, vote.purpose) {
             (State::Polling, Purpose::Poll) if vote.is_granted => {
-                let end = self.count(voter, vote, round);
+                let end = self.count(voter, granted, round);
                 if end.is_some_and(|end| now < end) {
                     self.begin_campaign(round);
                 }
             }
-            (&State::Campaigning { term, until, ref free }, Purpose::Elect(asked))
+            (&State::Campaigning { term, since, ref free }, Purpose::Elect(asked))
                 if asked == term =>
             {
-                if now >= until || (!vote.is_granted && free.contains(&voter)) {
+                if now >= campaign_end(since, lease) || (!vote.is_granted && free.contains(&voter))
+                {
                     return self.fail_campaign(round);
                 }
                 if !vote.is_granted {
                     return;
                 }
-                let Some(end) = self.count(voter, vote, round) else { return };
-                let stop_time = round.lease.stop_time();
+                let Some(until) = self.count(voter, granted, round) else { return };
                 // Bypass `enter`, which would clear the votes that the lease is based on.
-                self.state = State::Leading { term, until: end.before(stop_time), stop_time };
+                self.state = State::Leading { term, until };
             }
-            (&State::Leading { term, until, stop_time }, Purpose::Renew(asked))
+            (&State::Leading { term, until }, Purpose::Renew(asked))
                 if asked == term && vote.is_granted && now < until =>
             {
-                let Some(end) = self.count(voter, vote, round) else { return };
-                let until = until.max(end.before(stop_time));
-                self.state = State::Leading { term, until, stop_time };
+                let Some(end) = self.count(voter, granted, round) else { return };
+                self.state = State::Leading { term, until: until.max(end) };
             }
             _ => {}
         }
     }
 
-    /// Records a vote. Returns the time until which a majority of votes is valid, or `None` if
-    /// there is no majority.
-    fn count(&mut self, voter: NameHash, vote: Vote, round: &Round<'_>) -> Option<Instant> {
-        let latest = self.votes.entry(voter).or_insert(vote.sent);
-        *latest = vote.sent.max(*latest);
-        round.promised_until(self.votes.values().copied().collect())
+    /// Records a vote. Returns when a term with the votes so far ends, or `None` if there is no
+    /// majority.
+    fn count(&mut self, voter: NameHash, vote: VoteLease, round: &Round<'_>) -> Option<Instant> {
+        if self.votes.get(&voter).is_none_or(|latest| latest.requested < vote.requested) {
+            self.votes.insert(voter, vote);
+        }
+        round.grant_end(self.votes.values().copied())
     }
 
     fn begin_campaign(&mut self, round: &mut Round<'_>) {
@@ -249,11 +292,8 @@ impl Election {
         let time_of_day = round.unix_millis.saturating_mul(1_000).saturating_add(micros);
         let term = Term(time_of_day.max(self.highest_term.0 + 1)).min(Term::MAX);
         self.highest_term = term;
-        // Limit the campaign's duration. Otherwise another leader could come and go in the
-        // meantime, and this campaign could then win with an older term.
-        let until = round.now + round.lease.length() * 3 / 5;
         let free = self.votes.keys().copied().collect();
-        self.enter(State::Campaigning { term, until, free });
+        self.enter(State::Campaigning { term, since: round.now, free });
     }
 
     fn fail_campaign(&mut self, round: &mut Round<'_>) {
@@ -285,4 +325,10 @@ impl Election {
         self.votes.clear();
         self.next_requests = Instant::default();
     }
+}
+
+/// Returns when a campaign fails. Without this limit, another leader could come and go in the
+/// meantime, and the campaign could then win with an older term.
+fn campaign_end(since: Instant, lease: LeaseTime) -> Instant {
+    since + lease.length() * 3 / 5
 }

@@ -10,6 +10,10 @@
 //! they outnumber the bound. Each has voted within the last lease (rule 3), and had run for a lease
 //! by then (rule 2). So all of them were running one lease ago, which the bound rules out.
 //!
+//! If leases differ, a vote lasts for the shorter lease of holder and voter. Rule 2 must then
+//! outlast the votes of the candidacy that was replaced, so a new candidacy waits for the longest
+//! lease that it sees. In a partition it may not see that lease, so the operator has to wait too.
+//!
 //! This follows PaxosLease (Trencseni, Gazso and Reinhardt, 2012), with a bound in place of a fixed
 //! list of voters. `tests/model/lease.pml` in the repository checks the rules with spin.
 //!
@@ -35,8 +39,8 @@ use crate::membership::Peer;
 use crate::types::check_service_name;
 use crate::wire::{LeaseBody, Work};
 use crate::{
-    CandidacyCommand, CandidacyError, CandidacyId, Goal, LeaseTime, MAX_CANDIDACIES,
-    MAX_PARTICIPANTS, Record, Subject, Usage,
+    CandidacyCommand, CandidacyError, CandidacyId, Goal, LeaseTime, MAX_CANDIDACIES, Record,
+    Subject, Usage,
 };
 
 #[derive(Debug, Default)]
@@ -57,7 +61,7 @@ impl Leases {
         if check_service_name(subject.name()).is_err() {
             return Err(CandidacyError::Name(subject.name().to_owned()));
         }
-        if !(1..=MAX_PARTICIPANTS).contains(&bound) {
+        if !(1..=subject.max_bound()).contains(&bound) {
             return Err(CandidacyError::Bound(bound));
         }
         if self.candidacies.contains_key(&subject) {
@@ -66,8 +70,9 @@ impl Leases {
         if self.candidacies.len() >= MAX_CANDIDACIES {
             return Err(CandidacyError::TooMany);
         }
-        let bound = u16::try_from(bound).expect("MAX_PARTICIPANTS fits");
+        let bound = u16::try_from(bound).expect("the largest bound fits");
         self.candidacies.insert(subject, Candidacy::begin(id, goal, bound, lease, cx));
+        self.set_timer(cx);
         Ok(())
     }
 
@@ -80,15 +85,17 @@ impl Leases {
     ) {
         let mut all = self.candidacies.iter_mut();
         let Some((subject, candidacy)) = all.find(|(_, one)| one.id == id) else { return };
-        if *command == CandidacyCommand::Withdraw {
-            let subject = subject.clone();
-            let candidacy =
-                self.candidacies.remove(&subject).expect("the candidacy was just found");
-            candidacy.end(Work::Stopped, cx);
-        } else {
-            candidacy.handle_command(command, cx);
+        let subject = subject.clone();
+        match command {
+            CandidacyCommand::Withdraw => self.remove(&subject).end(Work::Stopped, cx),
+            CandidacyCommand::Abandon => self.remove(&subject).abandon(cx),
+            _ => candidacy.handle_command(command, cx),
         }
         self.set_timer(cx);
+    }
+
+    fn remove(&mut self, subject: &Subject) -> Candidacy {
+        self.candidacies.remove(subject).expect("the caller has found the candidacy")
     }
 
     pub(crate) fn handle_datagram(&mut self, peer: &Peer, body: LeaseBody, cx: &mut Context<'_>) {

@@ -6,8 +6,10 @@ use std::collections::BTreeMap;
 use crate::wire::{CLAIMS_PER_PAGE, MAX_CLAIMS, RosterDigest, RosterPage, RosterRequest};
 use crate::{Claim, ClaimId, Instant, LeaseTime};
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Roster {
+    /// The voter's own lease. No answer counts for longer.
+    settling_time: LeaseTime,
     listed: BTreeMap<Claim, Listing>,
 }
 
@@ -19,6 +21,11 @@ struct Listing {
 }
 
 impl Roster {
+    pub(super) const fn new(settling_time: LeaseTime) -> Self {
+        Self { settling_time, listed: BTreeMap::new() }
+    }
+
+    /// Lists the request's claim for `lease`, and returns the roster.
     pub(super) fn answer(
         &mut self,
         request: RosterRequest,
@@ -28,26 +35,26 @@ impl Roster {
         self.listed.retain(|_, listing| now < listing.until);
         let settled = request.claim.and_then(|claim| self.list(claim, lease, now));
 
-        let claims: Vec<Claim> = self.listed.keys().copied().collect();
-        let digest = RosterDigest::of(&claims);
-        let total = u16::try_from(claims.len()).expect("MAX_CLAIMS fits");
+        let digest = RosterDigest::of(self.listed.keys());
+        let total = u16::try_from(self.listed.len()).expect("MAX_CLAIMS fits");
         let empty = RosterPage { sent: request.sent, settled, digest, total, claims: Vec::new() };
-        if digest == request.known || claims.is_empty() {
+        if digest == request.known || total == 0 {
             return vec![empty];
         }
+        let claims: Vec<Claim> = self.listed.keys().copied().collect();
         let pages = claims.chunks(CLAIMS_PER_PAGE);
         pages.map(|page| RosterPage { claims: page.to_vec(), ..empty.clone() }).collect()
     }
 
-    /// Keeps a claim listed for one lease period from now. Returns the claim's id once it has been
-    /// listed for a full period, by which time every answer that omitted it has expired.
+    /// Keeps a claim listed for `lease` from now. Returns the claim's id once it has been listed
+    /// for the settling time, by when every answer that omitted it has expired.
     fn list(&mut self, claim: Claim, lease: LeaseTime, now: Instant) -> Option<ClaimId> {
         if self.listed.len() >= MAX_CLAIMS && !self.listed.contains_key(&claim) {
             return None;
         }
         let listing = self.listed.entry(claim).or_insert(Listing { since: now, until: now });
         listing.until = now + lease.length();
-        (now - listing.since >= lease.length()).then_some(claim.id)
+        (now - listing.since >= self.settling_time.length()).then_some(claim.id)
     }
 
     pub(super) fn release(&mut self, id: ClaimId) {

@@ -6,7 +6,7 @@ use rand::rngs::ChaCha8Rng;
 
 use crate::types::NameHash;
 use crate::wire::LeaseMessage;
-use crate::{Instant, LeaseTime};
+use crate::{Instant, LeaseTime, Term};
 
 /// The number of times a release is sent, since releases are not acknowledged. If every copy is
 /// lost, the promise simply expires.
@@ -15,12 +15,36 @@ const RELEASE_COPIES: usize = 3;
 pub(super) struct Round<'a> {
     pub(super) now: Instant,
     pub(super) unix_millis: u64,
+    /// Higher terms come from a broken clock, and would spoil the fencing token for years.
+    pub(super) max_term: Term,
+    /// This candidacy's configured lease.
     pub(super) lease: LeaseTime,
+    /// Whether this candidacy has waited long enough to vote (rule 2).
+    pub(super) is_voting: bool,
     /// The participants to contact, including this node. An inaccurate list cannot affect safety.
     pub(super) voters: &'a [NameHash],
     pub(super) majority: usize,
     pub(super) rng: &'a mut ChaCha8Rng,
     pub(super) outbox: VecDeque<(NameHash, LeaseMessage)>,
+}
+
+/// A vote or roster that this node has received. Its lease is measured from the request, because
+/// the reply may have been delayed arbitrarily.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct VoteLease {
+    pub(super) requested: Instant,
+    /// The shorter lease of holder and voter.
+    pub(super) lease: LeaseTime,
+}
+
+impl VoteLease {
+    pub(super) fn end(self) -> Instant {
+        self.requested + (self.lease.length() - self.lease.drift_margin())
+    }
+
+    pub(super) fn needs_renewal(self, now: Instant) -> bool {
+        now - self.requested >= self.lease.renewal_age()
+    }
 }
 
 impl Round<'_> {
@@ -40,19 +64,12 @@ impl Round<'_> {
         self.now + 2 * self.lease.command_interval()
     }
 
-    /// Returns whether a vote is missing or needs renewing, given when it was last requested.
-    pub(super) fn is_due(&self, last_vote: Option<Instant>) -> bool {
-        last_vote.is_none_or(|sent| self.now - sent >= self.lease.renewal_age())
-    }
-
-    /// Returns the time until which a majority of votes is valid, or `None` if there are too few
-    /// votes. `requested` holds the time at which each vote was requested.
-    ///
-    /// Each lease is measured from the request, because the reply may have been delayed
-    /// arbitrarily.
-    pub(super) fn promised_until(&self, mut requested: Vec<Instant>) -> Option<Instant> {
-        requested.sort_unstable_by(|one, other| other.cmp(one));
-        let oldest = *requested.get(self.majority - 1)?;
-        Some(oldest + (self.lease.length() - self.lease.drift_margin()))
+    /// Returns when a grant that rests on these votes ends, or `None` if they are no majority. A
+    /// majority outlasts the grant by this candidacy's stop time.
+    pub(super) fn grant_end(&self, votes: impl IntoIterator<Item = VoteLease>) -> Option<Instant> {
+        let mut ends: Vec<Instant> = votes.into_iter().map(VoteLease::end).collect();
+        let spare_votes = ends.len().checked_sub(self.majority)?;
+        let (_, majority_end, _) = ends.select_nth_unstable(spare_votes);
+        Some(majority_end.before(self.lease.stop_time()))
     }
 }

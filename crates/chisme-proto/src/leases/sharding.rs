@@ -5,14 +5,15 @@
 //! same two scores for a key, so at most one of them wins it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use rand::RngExt;
 
 use super::roster::Roster;
-use super::round::Round;
+use super::round::{Round, VoteLease};
 use crate::types::NameHash;
 use crate::wire::{LeaseMessage, MAX_CLAIMS, RosterDigest, RosterPage, RosterRequest};
-use crate::{Claim, ClaimId, Grant, Instant, OwnClaim, Record, Right};
+use crate::{Claim, ClaimId, Grant, Instant, LeaseTime, OwnClaim, Record, Right};
 
 #[derive(Debug)]
 pub(super) struct Sharding {
@@ -28,6 +29,8 @@ pub(super) struct Sharding {
     incomplete: BTreeMap<NameHash, Pages>,
     /// Released claims to filter out of stale answers, with the time at which each entry expires.
     released: BTreeMap<ClaimId, Instant>,
+    /// The claims of all answers, minus the released claims. `None` after either has changed.
+    merged: Option<Arc<[Claim]>>,
     next_requests: Instant,
     /// When the application's last `Campaign` command expires.
     renew_until: Instant,
@@ -35,8 +38,7 @@ pub(super) struct Sharding {
 
 #[derive(Debug)]
 struct Answer {
-    /// When the request was sent.
-    sent: Instant,
+    vote: VoteLease,
     settled: Option<ClaimId>,
     digest: RosterDigest,
     claims: BTreeSet<Claim>,
@@ -53,28 +55,29 @@ impl Answer {
         // Poll faster while the claim is settling, because its keys have no owner until this
         // instance learns that it has settled.
         if claim.is_some_and(|claim| self.settled != Some(claim.id)) {
-            return round.now - self.sent >= round.lease.command_interval();
+            return round.now - self.vote.requested >= self.vote.lease.command_interval();
         }
-        round.is_due(Some(self.sent))
+        self.vote.needs_renewal(round.now)
     }
 }
 
 impl Sharding {
-    pub(super) fn new(instance: String, hash_seed: u64, now: Instant) -> Self {
+    pub(super) fn new(instance: String, hash_seed: u64, lease: LeaseTime, now: Instant) -> Self {
         Self {
             instance,
             hash_seed,
             claim: None,
-            roster: Roster::default(),
+            roster: Roster::new(lease),
             answers: BTreeMap::new(),
             incomplete: BTreeMap::new(),
             released: BTreeMap::new(),
+            merged: None,
             next_requests: now,
             renew_until: now,
         }
     }
 
-    pub(super) fn grant(&self, round: &Round<'_>) -> Option<Grant> {
+    pub(super) fn grant(&mut self, round: &Round<'_>) -> Option<Grant> {
         let (own, until) = match self.claim {
             None => (OwnClaim::Absent, self.majority_until(None, round)?),
             Some(claim) => match self.majority_until(Some(claim.id), round) {
@@ -82,35 +85,37 @@ impl Sharding {
                 None => (OwnClaim::Settling, self.majority_until(None, round)?),
             },
         };
-        let right = Right::AssignKeys { claims: self.claims(round).into_iter().collect(), own };
+        let right = Right::AssignKeys { claims: self.claims(), own };
         Some(Grant { right, until, stop_time: round.lease.stop_time() })
     }
 
     /// Returns the time until which a majority of answers is valid. If `settled` is `Some`, an
     /// answer counts only if it reports that claim as settled.
     fn majority_until(&self, settled: Option<ClaimId>, round: &Round<'_>) -> Option<Instant> {
-        let mut requested = Vec::new();
+        let mut votes = Vec::new();
         for answer in self.answers.values() {
             if settled.is_none() || answer.settled == settled {
-                requested.push(answer.sent);
+                votes.push(answer.vote);
             }
         }
-        let until = round.promised_until(requested)?.before(round.lease.stop_time());
+        let until = round.grant_end(votes)?;
         (round.now < until).then_some(until)
     }
 
-    /// Returns the union of the claims in all unexpired answers, minus released claims.
-    fn claims(&self, round: &Round<'_>) -> BTreeSet<Claim> {
+    fn claims(&mut self) -> Arc<[Claim]> {
+        if let Some(merged) = &self.merged {
+            return Arc::clone(merged);
+        }
         let mut claims = BTreeSet::new();
         let mut digests = BTreeSet::new();
         for answer in self.answers.values() {
             // Merge each distinct roster only once, since voters usually agree.
-            if round.now - answer.sent < round.lease.length() && digests.insert(answer.digest) {
+            if digests.insert(answer.digest) {
                 claims.extend(&answer.claims);
             }
         }
         claims.retain(|claim: &Claim| !self.released.contains_key(&claim.id));
-        claims
+        Arc::clone(self.merged.insert(claims.into_iter().collect()))
     }
 
     pub(super) fn campaign(&mut self, round: &Round<'_>) {
@@ -137,11 +142,6 @@ impl Sharding {
         }
     }
 
-    /// Discards the collected answers after a switch to a longer lease.
-    pub(super) fn forget_votes(&mut self) {
-        self.answers.clear();
-    }
-
     /// Sends the requests that are due.
     pub(super) fn step(&mut self, round: &mut Round<'_>) {
         let now = round.now;
@@ -149,9 +149,7 @@ impl Sharding {
             return;
         }
         self.next_requests = now + round.lease.retry_interval();
-        self.answers.retain(|_, answer| now - answer.sent < round.lease.length());
-        self.incomplete.retain(|voter, _| round.voters.contains(voter));
-        self.released.retain(|_, until| now < *until);
+        self.forget_expired(round);
 
         // Withhold the claim until a majority answers. An instance that can send but not receive
         // would otherwise claim keys that it cannot serve.
@@ -166,6 +164,16 @@ impl Sharding {
         }
     }
 
+    fn forget_expired(&mut self, round: &Round<'_>) {
+        let count = self.answers.len() + self.released.len();
+        self.answers.retain(|_, answer| round.now < answer.vote.end());
+        self.released.retain(|_, until| round.now < *until);
+        if self.answers.len() + self.released.len() < count {
+            self.merged = None;
+        }
+        self.incomplete.retain(|voter, _| round.voters.contains(voter));
+    }
+
     /// Returns the time at which [`step`](Self::step) should next be called.
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         (now < self.renew_until).then_some(self.next_requests)
@@ -174,9 +182,17 @@ impl Sharding {
     pub(super) fn handle_request(
         &mut self,
         request: RosterRequest,
+        lease: LeaseTime,
         round: &Round<'_>,
     ) -> Vec<RosterPage> {
-        self.roster.answer(request, round.lease, round.now)
+        let mut pages = self.roster.answer(request, lease, round.now);
+        // The answers of a replaced voter with a longer lease may still count.
+        if !round.is_voting {
+            for page in &mut pages {
+                page.settled = None;
+            }
+        }
+        pages
     }
 
     pub(super) fn handle_release(&mut self, id: ClaimId, round: &Round<'_>) {
@@ -185,17 +201,19 @@ impl Sharding {
         // lease, and that voter's last answer stays valid for another.
         if self.released.len() < MAX_CLAIMS {
             self.released.insert(id, round.now + 2 * round.lease.length());
+            self.merged = None;
         }
     }
 
-    pub(super) fn handle_page(&mut self, voter: NameHash, page: RosterPage) {
+    pub(super) fn handle_page(&mut self, voter: NameHash, page: RosterPage, lease: LeaseTime) {
         let RosterPage { sent, settled, digest, total, claims } = page;
+        let vote = VoteLease { requested: sent, lease };
         if let Some(answer) = self.answers.get_mut(&voter) {
-            if sent < answer.sent {
+            if sent < answer.vote.requested {
                 return;
             }
             if digest == answer.digest {
-                answer.sent = sent;
+                answer.vote = vote;
                 answer.settled = settled;
                 return;
             }
@@ -209,6 +227,7 @@ impl Sharding {
             self.incomplete.insert(voter, pages);
             return;
         }
-        self.answers.insert(voter, Answer { sent, settled, digest, claims: pages.claims });
+        self.answers.insert(voter, Answer { vote, settled, digest, claims: pages.claims });
+        self.merged = None;
     }
 }

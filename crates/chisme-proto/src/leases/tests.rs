@@ -24,16 +24,9 @@ fn release(voter: &mut Voter, term: u64, work: Work, millis: u64) {
 
 /// Returns a voter that granted its vote for term 5 to A at the 10-second mark.
 fn promised() -> Voter {
-    let mut voter = Voter::new(at(0));
+    let mut voter = Voter::new();
     assert!(grants(&mut voter, A, Purpose::Elect(Term(5)), 10_000));
     voter
-}
-
-#[test]
-fn new_voter_waits_for_one_lease() {
-    let mut voter = Voter::new(at(0));
-    assert!(!grants(&mut voter, A, Purpose::Renew(Term(5)), 2_499));
-    assert!(grants(&mut voter, A, Purpose::Renew(Term(5)), 2_500));
 }
 
 #[test]
@@ -46,7 +39,7 @@ fn promise_excludes_others_for_one_lease() {
 
 #[test]
 fn poll_does_not_bind_the_voter() {
-    let mut voter = Voter::new(at(0));
+    let mut voter = Voter::new();
     assert!(grants(&mut voter, A, Purpose::Poll, 10_000));
     assert!(grants(&mut voter, B, Purpose::Elect(Term(1)), 10_000));
 }
@@ -87,9 +80,20 @@ fn release_while_stopping_holds_the_vote_for_the_stop_time() {
 fn claim_settles_after_one_uninterrupted_lease() {
     let claim = Claim { id: ClaimId(7), hash_seed: 0 };
     let request = RosterRequest { claim: Some(claim), known: RosterDigest(0), sent: at(0) };
-    let mut roster = Roster::default();
+    let mut roster = Roster::new(LeaseTime::DEFAULT);
     for (millis, is_settled) in [(0, false), (2_499, false), (2_500, true), (5_000, false)] {
         let pages = roster.answer(request, LeaseTime::DEFAULT, at(millis));
         assert_eq!((pages[0].settled.is_some(), &pages[0].claims[..]), (is_settled, &[claim][..]));
+    }
+}
+
+#[test]
+fn claim_with_a_short_lease_settles_after_the_lease_of_the_voter() {
+    let claim = Claim { id: ClaimId(7), hash_seed: 0 };
+    let request = RosterRequest { claim: Some(claim), known: RosterDigest(0), sent: at(0) };
+    let mut roster = Roster::new(LeaseTime::DEFAULT);
+    for millis in (0..=2_500).step_by(500) {
+        let pages = roster.answer(request, LeaseTime::MIN, at(millis));
+        assert_eq!(pages[0].settled.is_some(), millis == 2_500);
     }
 }

@@ -5,7 +5,6 @@ use crate::{Instant, LeaseTime, Term};
 
 #[derive(Debug)]
 pub(super) struct Voter {
-    started: Instant,
     /// The last promise, which may have expired.
     promise: Option<Promise>,
     highest_term: Term,
@@ -21,25 +20,26 @@ struct Promise {
 }
 
 impl Voter {
-    pub(super) const fn new(now: Instant) -> Self {
-        Self { started: now, promise: None, highest_term: Term::ZERO, released: None }
+    pub(super) const fn new() -> Self {
+        Self { promise: None, highest_term: Term::ZERO, released: None }
     }
 
     /// Returns the earliest time at which this voter is free to vote for any candidate.
-    pub(super) fn free_at(&self, lease: LeaseTime) -> Instant {
-        let promised_until = self.promise.map(|promise| promise.until).unwrap_or_default();
-        promised_until.max(self.first_vote_at(lease))
+    pub(super) fn free_at(&self) -> Instant {
+        self.promise.map(|promise| promise.until).unwrap_or_default()
     }
 
-    /// Returns the time at which this voter may first vote. A new voter waits for one lease period,
-    /// because it may be replacing a voter whose promise has not expired yet.
-    fn first_vote_at(&self, lease: LeaseTime) -> Instant {
-        self.started + lease.length()
+    /// Forgets a term that this voter granted while its clock was years ahead.
+    pub(super) fn forget_terms_above(&mut self, max_term: Term) {
+        if self.highest_term > max_term {
+            self.highest_term = Term::ZERO;
+        }
     }
 
+    /// Grants or refuses a vote that lasts for `lease`.
     pub(super) fn answer(&mut self, request: VoteRequest, lease: LeaseTime, now: Instant) -> Vote {
         let VoteRequest { holder, purpose, sent } = request;
-        let is_granted = self.may_grant(holder, purpose, lease, now);
+        let is_granted = self.may_grant(holder, purpose, now);
         if is_granted && let Purpose::Elect(term) | Purpose::Renew(term) = purpose {
             self.promise = Some(Promise { holder, term, until: now + lease.length() });
             self.highest_term = self.highest_term.max(term);
@@ -47,10 +47,12 @@ impl Voter {
         Vote { purpose, sent, is_granted, highest_term: self.highest_term }
     }
 
-    fn may_grant(&self, holder: Holder, purpose: Purpose, lease: LeaseTime, now: Instant) -> bool {
-        if now < self.first_vote_at(lease) {
-            return false;
-        }
+    pub(super) const fn refuse(&self, request: VoteRequest) -> Vote {
+        let VoteRequest { purpose, sent, .. } = request;
+        Vote { purpose, sent, is_granted: false, highest_term: self.highest_term }
+    }
+
+    fn may_grant(&self, holder: Holder, purpose: Purpose, now: Instant) -> bool {
         let binding = self.promise.filter(|promise| now < promise.until);
         if binding.is_some_and(|promise| promise.holder != holder) {
             return false;
@@ -69,6 +71,7 @@ impl Voter {
         matches!(purpose, Purpose::Renew(_)) || is_repeated || term > self.highest_term
     }
 
+    /// Shortens the promise for a released term. `lease` is the holder's, which sets its stop time.
     pub(super) fn release(&mut self, release: ReleaseTerm, lease: LeaseTime, now: Instant) {
         let ReleaseTerm { holder, term, work } = release;
         self.released = Some((holder, term));

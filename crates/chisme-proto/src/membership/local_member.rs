@@ -197,7 +197,7 @@ impl LocalMember {
     }
 }
 
-/// A session whose timestamp is further in the future than this is assumed to come from a broken
+/// A session or term that is further in the future than this is assumed to come from a broken
 /// clock.
 const TEN_YEARS_MILLIS: u64 = 10 * 365 * 24 * 3600 * 1000;
 /// 2025-01-01 in Unix milliseconds. A clock that reads earlier is assumed to be unset.
@@ -229,12 +229,17 @@ impl Clock {
     }
 
     /// Returns whether a session is more than ten years ahead of this node's clock.
+    pub(crate) fn is_too_far_ahead(&self, session: Session, now: Instant) -> bool {
+        session.unix_millis() > self.latest_plausible_millis(now)
+    }
+
+    /// Returns the time ten years from now, in Unix milliseconds.
     ///
     /// If the clock has been set back to before the startup time, the startup time is used instead.
     /// Members that all started with clocks far in the future therefore still accept each other's
     /// sessions once the clocks are corrected.
-    pub(crate) fn is_too_far_ahead(&self, session: Session, now: Instant) -> bool {
+    pub(crate) fn latest_plausible_millis(&self, now: Instant) -> u64 {
         let today = self.unix_millis(now).max(self.started);
-        session.unix_millis() > today.max(YEAR_2025_MILLIS).saturating_add(TEN_YEARS_MILLIS)
+        today.max(YEAR_2025_MILLIS).saturating_add(TEN_YEARS_MILLIS)
     }
 }

@@ -3,8 +3,12 @@
 use std::fmt;
 use std::time::Duration;
 
-/// The largest allowed bound on the candidates of a job, or on the instances that own keys.
-pub const MAX_PARTICIPANTS: usize = 256;
+/// The largest allowed bound on the candidates of a job.
+pub const MAX_CANDIDATES: usize = 256;
+
+/// The largest allowed bound on the instances that own a service's keys. Each of them polls all the
+/// others, so the service's traffic grows with the square of their number.
+pub const MAX_OWNERS: usize = 64;
 
 /// The maximum number of jobs and sharded services in which one node takes part.
 pub const MAX_CANDIDACIES: usize = 64;
@@ -23,6 +27,13 @@ impl Subject {
     pub fn name(&self) -> &str {
         match self {
             Self::Job(name) | Self::Keys(name) => name,
+        }
+    }
+
+    pub(crate) const fn max_bound(&self) -> usize {
+        match self {
+            Self::Job(_) => MAX_CANDIDATES,
+            Self::Keys(_) => MAX_OWNERS,
         }
     }
 }
@@ -69,6 +80,14 @@ impl LeaseTime {
         self.length() / 5
     }
 
+    /// Returns whether a holder with this lease can use the votes of a voter with lease `voter`.
+    ///
+    /// A vote lasts for the shorter of the two leases. With less than half of the holder's lease,
+    /// the holder's stop time would leave too little time for renewals.
+    pub(crate) fn can_use_votes_of(self, voter: Self) -> bool {
+        voter.length() >= self.length() / 2
+    }
+
     /// Returns the safety margin that a holder deducts from its lease. The margin covers the
     /// holder's clock running 1 % slow while a voter's clock runs 1 % fast.
     pub(crate) fn drift_margin(self) -> Duration {
@@ -105,6 +124,10 @@ impl Term {
     pub(crate) const ZERO: Self = Self(0);
     pub(crate) const MAX: Self = Self(i64::MAX.cast_unsigned());
 
+    pub(crate) fn from_unix_millis(millis: u64) -> Self {
+        Self(millis.saturating_mul(1_000)).min(Self::MAX)
+    }
+
     /// Returns the term as a number.
     pub const fn get(self) -> u64 {
         self.0
@@ -117,8 +140,8 @@ impl fmt::Display for Term {
     }
 }
 
-/// A member's announcement of one of its candidacies. Peers use it to find voters, but no guarantee
-/// depends on it.
+/// A member's announcement of one of its candidacies. Peers use it to find voters, and to report
+/// the state of an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Participant {
@@ -126,17 +149,16 @@ pub struct Participant {
     pub bound: u16,
     /// The lease that this member was configured with.
     pub lease: LeaseTime,
-    /// The longest lease that this member has seen, which it uses.
-    pub lease_in_use: LeaseTime,
+    /// Whether this member votes. A new participant first waits for one lease.
+    pub is_voting: bool,
     /// The term, while this member leads.
     pub term: Option<Term>,
 }
 
 impl Participant {
     pub(crate) fn is_valid(&self) -> bool {
-        (1..=MAX_PARTICIPANTS).contains(&self.bound.into())
+        (1..=MAX_CANDIDATES).contains(&self.bound.into())
             && self.lease.is_valid()
-            && self.lease_in_use.is_valid()
             && self.term <= Some(Term::MAX)
     }
 
@@ -147,28 +169,46 @@ impl Participant {
         largest_bound.max(all.len()) / 2 + 1
     }
 
-    /// Returns the misconfiguration among these participants, if there is one.
-    pub fn conflict(all: &[Self]) -> Option<QuorumConflict> {
-        let smallest = all.iter().map(|one| usize::from(one.bound)).min()?;
-        let largest = all.iter().map(|one| usize::from(one.bound)).max()?;
-        if all.len() > largest {
-            return Some(QuorumConflict::Exceeded { running: all.len(), bound: largest });
+    /// Returns what is wrong with the number and the settings of these participants.
+    pub fn conflicts(all: &[Self]) -> Vec<QuorumConflict> {
+        let mut conflicts = Vec::new();
+        let running = all.len();
+        let majority = Self::majority(all);
+        if running < majority {
+            conflicts.push(QuorumConflict::TooFew { running, majority });
+        }
+        let smallest = all.iter().map(|one| usize::from(one.bound)).min().unwrap_or(0);
+        let largest = all.iter().map(|one| usize::from(one.bound)).max().unwrap_or(0);
+        if running > largest {
+            conflicts.push(QuorumConflict::Exceeded { running, bound: largest });
         }
         if smallest < largest {
-            return Some(QuorumConflict::BoundsDiffer { smallest, largest });
+            conflicts.push(QuorumConflict::BoundsDiffer { smallest, largest });
         }
-        let shortest = all.iter().map(|one| one.lease.length()).min()?;
-        let longest = all.iter().map(|one| one.lease_in_use.length()).max()?;
-        (shortest < longest).then_some(QuorumConflict::LeasesDiffer { shortest, longest })
+        let shortest = all.iter().map(|one| one.lease.length()).min().unwrap_or_default();
+        let longest = all.iter().map(|one| one.lease.length()).max().unwrap_or_default();
+        if shortest < longest {
+            conflicts.push(QuorumConflict::LeasesDiffer { shortest, longest });
+        }
+        conflicts
     }
 }
 
-/// A misconfiguration that could allow two leaders, or two owners of a key.
-///
-/// Participants use the largest values that they see, but cannot see across a network partition.
+/// A mismatch between the participants and their settings. It can leave a job without a leader or a
+/// key without an owner, or allow two of them in a network partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum QuorumConflict {
+    /// Too few participants are up to form a majority of the bound.
+    #[error(
+        "a majority needs {majority} participants, but this node sees only {running}: start more, restore the network, or lower a bound that is too high"
+    )]
+    TooFew {
+        /// The number of participants that are up.
+        running: usize,
+        /// The number of votes that a holder needs.
+        majority: usize,
+    },
     /// More participants are up than the bound allows. A crashed participant counts as up until its
     /// failure is detected.
     #[error(
@@ -188,14 +228,14 @@ pub enum QuorumConflict {
         /// The largest bound.
         largest: usize,
     },
-    /// A participant was started with a shorter lease than the one in use.
+    /// The participants were started with different leases.
     #[error(
-        "the participants have leases from {shortest:?} to {longest:?}, and use the longest: set the same lease on all. To shorten it, stop all participants and wait {longest:?}"
+        "the participants have leases from {shortest:?} to {longest:?}: use the same lease. To shorten it, wait {longest:?} between stopping a participant and starting it again"
     )]
     LeasesDiffer {
         /// The shortest configured lease.
         shortest: Duration,
-        /// The lease in use.
+        /// The longest configured lease.
         longest: Duration,
     },
 }

@@ -7,7 +7,7 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use chisme_proto::{ClusterName, Config, Cookie, KeyRing, MAX_PARTICIPANTS, StretchedCookie};
+use chisme_proto::{ClusterName, Config, Cookie, KeyRing, MAX_CANDIDATES, StretchedCookie};
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
@@ -208,7 +208,7 @@ fn tuning(tuning: &Tuning, nodes: &Nodes, config: &mut Config) -> Checked {
         return wrong("max_members", problem);
     }
     within("record_bytes", tuning.record_bytes.unwrap_or(0), 0..=MAX_RECORD_BYTES)?;
-    within("max_candidates", tuning.max_candidates.unwrap_or(1), 1..=MAX_PARTICIPANTS)?;
+    within("max_candidates", tuning.max_candidates.unwrap_or(1), 1..=MAX_CANDIDATES)?;
     tuning.apply(config).map_err(|error| invalid("", error))
 }
 

@@ -12,7 +12,7 @@ use super::participation::Participation;
 use super::quorum::{CoordinationError, Quorum};
 use crate::driver::Granted;
 use crate::view::latest;
-use crate::{Cluster, Stopped, Term};
+use crate::{Cluster, Job, Stopped, Term};
 
 /// How long a newly won term is kept for a caller to claim. The caller may be busy in another
 /// branch of its `select!` loop when the election is won.
@@ -86,12 +86,20 @@ impl Cluster {
         quorum: impl Into<Quorum>,
     ) -> Result<Candidacy, CoordinationError> {
         let goal = Goal::Lead(job.to_owned());
-        let participation = Participation::begin(self, goal, quorum.into()).await?;
+        let participation = Participation::begin(self, goal, quorum.into(), None).await?;
         let state = Arc::default();
         let grants = participation.grants.clone();
         let mut task = JoinSet::new();
         task.spawn(resign_unclaimed_terms(grants, Arc::clone(&state), participation.resigner()));
         Ok(Candidacy { participation: Arc::new(participation), state, _task: task })
+    }
+
+    /// Returns the jobs that have candidates in this node's view, sorted by name. Does not block.
+    ///
+    /// The list comes from gossip, so it lags behind. Only [`Leader::is_held`] says whether this
+    /// node may work.
+    pub fn jobs(&self) -> Vec<Job> {
+        Job::all(&self.snapshot(), self.channels().clock.wall_clock())
     }
 }
 

@@ -5,11 +5,11 @@
 //! - `quorum`: shared settings and errors
 //! - `participation`: the handle to a candidacy in the core, and its renewal task
 //! - `leader`: candidacies for a job, and the leadership guard
-//! - `jobs`: lists the cluster's elections
+//! - `proxy`: a candidacy whose work runs in another process, for the agent
 //! - `owners`: shards keys across a service's instances
 
-pub(crate) mod jobs;
 pub(crate) mod leader;
 pub(crate) mod owners;
 mod participation;
+pub(crate) mod proxy;
 pub(crate) mod quorum;

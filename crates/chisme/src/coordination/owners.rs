@@ -7,7 +7,7 @@ use chisme_proto::{CandidacyCommand, Claim, Goal, OwnClaim, Participant, Right, 
 use tokio::task::JoinSet;
 
 use super::participation::Participation;
-use super::quorum::{CoordinationError, Quorum, participants};
+use super::quorum::{CoordinationError, Quorum};
 use crate::{
     ChangeError, Cluster, Instance, QuorumConflict, Registration, Service, Stopped, select,
 };
@@ -31,6 +31,8 @@ impl Cluster {
     /// ```
     ///
     /// In a healthy cluster, each key goes to the instance that [`select::owner`] chooses.
+    /// Each instance polls all the others, so the bound is at most
+    /// [`MAX_OWNERS`](crate::MAX_OWNERS). Use `select::owner` for larger services.
     ///
     /// Needs a tokio runtime with time enabled.
     ///
@@ -48,7 +50,7 @@ impl Cluster {
         let name = service.name.clone();
         let hash_seed = select::instance_seed(self.name(), &service);
         let goal = Goal::OwnKeys { service: name.clone(), instance: service.id.clone(), hash_seed };
-        let participation = Participation::begin(self, goal, quorum.into()).await?;
+        let participation = Participation::begin(self, goal, quorum.into(), None).await?;
         let registration = self.register(service).await?;
         let mut renewals = JoinSet::new();
         renewals.spawn(participation.repeat(CandidacyCommand::Campaign, Arc::default()));
@@ -137,12 +139,15 @@ impl Owners {
         matches!(self.right(), Some(Right::AssignKeys { own, .. }) if own != OwnClaim::Settling)
     }
 
-    /// Returns the misconfiguration of the bound or the lease, if any. The node also logs it as a
-    /// warning.
-    pub fn conflict(&self) -> Option<QuorumConflict> {
-        let snapshot = self.cluster().snapshot();
-        let (_, all) = participants(&snapshot, &Subject::Keys(self.shared.service.clone()));
-        Participant::conflict(&all)
+    /// Returns what is wrong with the number of instances, their bounds or their leases. The node
+    /// also logs each conflict as a warning.
+    pub fn conflicts(&self) -> Vec<QuorumConflict> {
+        let subject = Subject::Keys(self.shared.service.clone());
+        let mut participants = Vec::new();
+        for member in self.cluster().snapshot().members() {
+            participants.extend(member.record.candidacies().get(&subject));
+        }
+        Participant::conflicts(&participants)
     }
 
     /// Waits until key ownership may have changed since the last call on this clone returned. The

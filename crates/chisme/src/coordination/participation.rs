@@ -9,25 +9,28 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::quorum::{CoordinationError, Quorum};
-use crate::driver::{Granted, Release, Request};
+use crate::driver::{Granted, LivenessCheck, Release, Request};
 use crate::view::latest;
 use crate::{Cluster, Stopped, Term};
 
-/// A candidacy for leadership or key ownership. Dropping it withdraws the candidacy.
+/// A candidacy for leadership or key ownership. Dropping it ends the candidacy.
 #[derive(Debug)]
 pub(super) struct Participation {
     pub(super) cluster: Cluster,
     id: CandidacyId,
-    lease: LeaseTime,
+    pub(super) lease: LeaseTime,
+    on_drop: Release,
     /// The latest grant from the core. The channel closes when the node stops or starts to leave.
     pub(super) grants: latest::Receiver<Granted>,
 }
 
 impl Participation {
+    /// Begins a candidacy. `liveness` is given if its work runs in another process.
     pub(super) async fn begin(
         cluster: &Cluster,
         goal: Goal,
         quorum: Quorum,
+        liveness: Option<LivenessCheck>,
     ) -> Result<Self, CoordinationError> {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let lease = LeaseTime::new(quorum.lease).ok_or(CoordinationError::Lease(quorum.lease))?;
@@ -36,13 +39,17 @@ impl Participation {
         // waits would drop `Self` and withdraw a candidacy that never began.
         let room = cluster.channels().requests.reserve().await.map_err(|_| Stopped)?;
         let (sender, grants) = latest::channel(Granted::default());
-        // From here on, cancelling this call drops `participation`, which withdraws the candidacy.
-        let participation = Self { cluster: cluster.clone(), id, lease, grants };
+        let on_drop = match liveness {
+            Some(_) => Release::Abandon(id),
+            None => Release::Withdraw(id),
+        };
+        // From here on, cancelling this call drops `participation`, which ends the candidacy.
+        let participation = Self { cluster: cluster.clone(), id, lease, on_drop, grants };
         #[cfg(feature = "simulation")]
         let subject = goal.subject();
         let (answer, result) = oneshot::channel();
         let command = CandidacyCommand::Begin { goal, bound: quorum.bound, lease };
-        room.send(Request::BeginCandidacy { id, command, grants: sender, answer });
+        room.send(Request::BeginCandidacy { id, command, grants: sender, liveness, answer });
         result.await.map_err(|_| Stopped)??;
         #[cfg(feature = "simulation")]
         participation.show_to_simulation(subject, quorum.lease);
@@ -102,7 +109,12 @@ impl Participation {
     pub(super) fn resigner(&self) -> impl Fn(Term) + use<> {
         let releases = self.cluster.channels().releases.clone();
         let id = self.id;
-        move |term| _ = releases.send(Release::Term(id, term))
+        move |term| _ = releases.send(Release::Resign(id, term))
+    }
+
+    /// Ends the candidacy, and releases its votes even if its work ran in another process.
+    pub(super) fn withdraw(mut self) {
+        self.on_drop = Release::Withdraw(self.id);
     }
 
     /// Sends a command, or drops it if the request queue is full. Use this only for commands that
@@ -114,6 +126,6 @@ impl Participation {
 
 impl Drop for Participation {
     fn drop(&mut self) {
-        _ = self.cluster.channels().releases.send(Release::Candidacy(self.id));
+        _ = self.cluster.channels().releases.send(self.on_drop);
     }
 }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use chisme_proto::{CandidacyError, LeaseTime, Participant, Subject};
+use chisme_proto::{CandidacyError, LeaseTime};
 
-use crate::{ChangeError, Member, Snapshot, Stopped};
+use crate::{ChangeError, Stopped};
 
 /// The size of an election and its lease time. Give all participants the same values.
 ///
@@ -31,7 +31,8 @@ impl Quorum {
     /// ones during a rollout.
     ///
     /// A holder needs votes from a majority of that number: 2 of 3, or 3 of 4 or 5. The bound is
-    /// from 1 to [`MAX_PARTICIPANTS`](crate::MAX_PARTICIPANTS).
+    /// from 1 to [`MAX_CANDIDATES`](crate::MAX_CANDIDATES) for a job, and to
+    /// [`MAX_OWNERS`](crate::MAX_OWNERS) for keys.
     pub const fn new(bound: usize) -> Self {
         Self { bound, lease: LeaseTime::DEFAULT.length() }
     }
@@ -41,8 +42,9 @@ impl Quorum {
     /// The first election and the failover after a crash each take one lease. A holder survives a
     /// network outage of 40 % of a lease, and has a fifth of a lease to stop its work.
     ///
-    /// Participants that see different leases log a warning, and use the longest. To shorten a
-    /// lease, stop all participants and wait until the old lease has passed.
+    /// While leases differ, participants log a warning, and a vote lasts for the shorter lease of
+    /// holder and voter. To shorten a lease, wait for the old lease between stopping each
+    /// participant and starting it again.
     #[must_use]
     pub const fn lease(mut self, lease: Duration) -> Self {
         self.lease = lease;
@@ -77,21 +79,4 @@ impl From<Stopped> for CoordinationError {
     fn from(stopped: Stopped) -> Self {
         Self::Change(stopped.into())
     }
-}
-
-/// Returns two parallel lists: the live members that participate in `subject`, and the candidacy
-/// that each of them has announced.
-pub(super) fn participants<'a>(
-    snapshot: &'a Snapshot,
-    subject: &Subject,
-) -> (Vec<&'a Member>, Vec<Participant>) {
-    let mut members = Vec::new();
-    let mut participants = Vec::new();
-    for member in snapshot.members() {
-        if let Some(participant) = member.record.candidacies().get(subject) {
-            members.push(member);
-            participants.push(*participant);
-        }
-    }
-    (members, participants)
 }

@@ -1,11 +1,26 @@
 //! Forwards lease grants from the protocol core to the candidacy handles.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
 
 use chisme_proto::{CandidacyError, CandidacyId, Grant, Instant};
 use tokio::sync::oneshot;
 
 use crate::view::latest;
+
+/// How long the result of a [`LivenessCheck`] is reused, which saves system calls in a burst of
+/// datagrams. No replacement for a candidate can start within this time.
+const LIVENESS_CACHE_TIME: Duration = Duration::from_millis(1);
+
+/// Returns whether the other process that a candidacy stands for is still alive.
+pub(crate) struct LivenessCheck(pub(crate) Box<dyn Fn() -> bool + Send + Sync>);
+
+impl fmt::Debug for LivenessCheck {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("LivenessCheck")
+    }
+}
 
 /// What a candidacy currently holds.
 #[derive(Clone, Debug, Default)]
@@ -35,13 +50,23 @@ impl Granted {
 #[derive(Debug, Default)]
 pub(super) struct Grants {
     channels: BTreeMap<CandidacyId, Channel>,
+    liveness_checked: Instant,
 }
 
 #[derive(Debug)]
 struct Channel {
     grants: latest::Sender<Granted>,
+    liveness: Option<LivenessCheck>,
     /// Reports the result of the `Begin` command. `None` once that result has been sent.
     answer: Option<oneshot::Sender<Result<(), CandidacyError>>>,
+}
+
+impl Channel {
+    fn is_dead(&self) -> bool {
+        // The core would ignore the end of a candidacy that has not begun.
+        let has_begun = self.answer.is_none();
+        has_begun && self.liveness.as_ref().is_some_and(|LivenessCheck(is_alive)| !is_alive())
+    }
 }
 
 /// Clears the grant, so that a handle cannot keep it after the candidacy or the node has ended.
@@ -56,9 +81,10 @@ impl Grants {
         &mut self,
         id: CandidacyId,
         grants: latest::Sender<Granted>,
+        liveness: Option<LivenessCheck>,
         answer: oneshot::Sender<Result<(), CandidacyError>>,
     ) {
-        self.channels.insert(id, Channel { grants, answer: Some(answer) });
+        self.channels.insert(id, Channel { grants, liveness, answer: Some(answer) });
     }
 
     pub(super) fn begun(&mut self, id: CandidacyId, result: Result<(), CandidacyError>) {
@@ -81,6 +107,22 @@ impl Grants {
 
     pub(super) fn close(&mut self, id: CandidacyId) {
         self.channels.remove(&id);
+    }
+
+    /// Closes the candidacies whose process has died, and returns their ids.
+    pub(super) fn close_dead(&mut self, now: Instant) -> Vec<CandidacyId> {
+        if now - self.liveness_checked < LIVENESS_CACHE_TIME {
+            return Vec::new();
+        }
+        self.liveness_checked = now;
+        let mut dead = Vec::new();
+        for (id, channel) in &self.channels {
+            if channel.is_dead() {
+                dead.push(*id);
+            }
+        }
+        self.channels.retain(|id, _| !dead.contains(id));
+        dead
     }
 
     pub(super) fn close_all(&mut self) {

@@ -23,15 +23,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chisme_proto::{
-    Command, ContactReport, Cookie, Input, Instant, KeyId, MemberKeys, Node, NodeState, NotReady,
-    Output, ProbeId, PublishError, RecordError, RequestId, SeedPort, Sibling, StopReason,
+    CandidacyCommand, Command, ContactReport, Cookie, Input, Instant, KeyId, MemberKeys, Node,
+    NodeState, NotReady, Output, ProbeId, PublishError, RecordError, RequestId, SeedPort, Sibling,
+    StopReason,
 };
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
-pub(crate) use self::grants::Granted;
 use self::grants::Grants;
+pub(crate) use self::grants::{Granted, LivenessCheck};
 use self::probe_waits::ProbeWaits;
 pub(crate) use self::publishing::Publisher;
 pub(crate) use self::requests::{Release, Request};
@@ -343,7 +344,15 @@ impl Driver {
     }
 
     fn input(&mut self, input: Input<'_>) {
-        self.node.handle_input(input, self.clock.now());
+        let now = self.clock.now();
+        // A candidate may have died while this process was paused. Its handle would report that
+        // only after the node has answered the waiting vote requests.
+        for id in self.state.grants.close_dead(now) {
+            let abandon = Command::Candidacy(id, CandidacyCommand::Abandon);
+            self.node.handle_input(Input::Command(abandon), now);
+            self.drain_outputs();
+        }
+        self.node.handle_input(input, now);
         if let Some((member, rtt)) = self.node.take_measured() {
             self.clock.context.set_rtt(member, rtt);
             #[cfg(feature = "metrics")]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chisme_proto::{Event as NodeEvent, MemberState, NodeState, StopReason};
+use chisme_proto::{Change, Event as NodeEvent, MemberState, NodeState, StopReason};
 
 use super::Driver;
 use crate::view::clock::Clock;
@@ -82,7 +82,7 @@ impl Driver {
                 published.update(&self.node, &self.clock, changed);
             }
         });
-        if events.iter().any(|queued| !matches!(queued.event, crate::Event::Updated(..))) {
+        if events.iter().any(|queued| affects_gauges(&queued.event)) {
             self.report_gauges();
         }
         for queued in events {
@@ -124,7 +124,7 @@ impl Driver {
     }
 
     /// Updates the metrics gauges. Call this when the view or the seeds may have changed.
-    pub(super) fn report_gauges(&self) {
+    pub(super) fn report_gauges(&mut self) {
         #[cfg(feature = "metrics")]
         {
             use crate::telemetry::metrics;
@@ -132,9 +132,17 @@ impl Driver {
             let snapshot = self.snapshot();
             let health = crate::Health::new(&snapshot, self.node.reach(), self.clock.now());
             metrics::view(&snapshot, health);
+            self.state.metrics.report_jobs(&snapshot, self.platform.time_of_day());
             metrics::seed_contacts(
                 self.seeds.status().iter().map(|seed| seed.contacts.len()).sum(),
             );
         }
+    }
+}
+
+fn affects_gauges(event: &crate::Event) -> bool {
+    match event {
+        crate::Event::Updated(_, changes) => changes.contains(&Change::Candidacies),
+        _ => true,
     }
 }

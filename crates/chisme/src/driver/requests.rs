@@ -12,7 +12,7 @@ use chisme_proto::{
 use tokio::sync::oneshot;
 
 use super::Driver;
-use super::grants::Granted;
+use super::grants::{Granted, LivenessCheck};
 use crate::driver::service_guards::GuardId;
 use crate::net::transport::Addresses;
 use crate::seed::Seeds;
@@ -47,6 +47,7 @@ pub(crate) enum Request {
         id: CandidacyId,
         command: CandidacyCommand,
         grants: latest::Sender<Granted>,
+        liveness: Option<LivenessCheck>,
         answer: oneshot::Sender<Result<(), CandidacyError>>,
     },
     Candidacy(CandidacyId, CandidacyCommand),
@@ -81,10 +82,11 @@ pub(crate) enum Request {
 /// handles all releases before each request. The queue holds at most one release per queued
 /// request, plus a resignation and a withdrawal for each of up to
 /// [`MAX_CANDIDACIES`](chisme_proto::MAX_CANDIDACIES) candidacies.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum Release {
-    Term(CandidacyId, Term),
-    Candidacy(CandidacyId),
+    Resign(CandidacyId, Term),
+    Withdraw(CandidacyId),
+    Abandon(CandidacyId),
 }
 
 impl Driver {
@@ -116,8 +118,8 @@ impl Driver {
             // Skip the request if the caller has cancelled it. The matching withdrawal may already
             // have been handled, in which case a candidacy started now would never end.
             Request::BeginCandidacy { answer, .. } if answer.is_closed() => return,
-            Request::BeginCandidacy { id, command, grants, answer } => {
-                self.state.grants.open(id, grants, answer);
+            Request::BeginCandidacy { id, command, grants, liveness, answer } => {
+                self.state.grants.open(id, grants, liveness, answer);
                 Command::Candidacy(id, command)
             }
             Request::Candidacy(id, command) => {
@@ -178,8 +180,12 @@ impl Driver {
 
     pub(super) fn handle_release(&mut self, release: Release) {
         let command = match release {
-            Release::Term(id, term) => Command::Candidacy(id, CandidacyCommand::Resign(term)),
-            Release::Candidacy(id) => {
+            Release::Resign(id, term) => Command::Candidacy(id, CandidacyCommand::Resign(term)),
+            Release::Abandon(id) => {
+                self.state.grants.close(id);
+                Command::Candidacy(id, CandidacyCommand::Abandon)
+            }
+            Release::Withdraw(id) => {
                 self.state.grants.close(id);
                 Command::Candidacy(id, CandidacyCommand::Withdraw)
             }

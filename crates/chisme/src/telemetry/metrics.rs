@@ -3,15 +3,16 @@
 //! No label contains a member name, so cardinality does not grow with the cluster. No label names
 //! the node either, so use this feature with one node per process.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::SystemTime;
 
-use chisme_proto::{Counters, DownReason, Kind, NodeState};
+use chisme_proto::{Counters, DownReason, Kind, NodeState, Subject};
 use metrics::{
     Counter, Histogram, counter, describe_counter, describe_gauge, describe_histogram, gauge,
     histogram,
 };
 
-use crate::{Event, Health, Member, Snapshot};
+use crate::{Event, Health, Job, Member, Snapshot};
 
 /// Cached handles for the per-datagram metrics. Looking up a series by name would cost more than
 /// processing the datagram.
@@ -23,6 +24,8 @@ pub(crate) struct Metrics {
     /// Each rejection counter and its last reported value, in the same order as
     /// [`Counters::rejections`].
     rejections: Vec<(Counter, u64)>,
+    /// The jobs whose gauges have a value.
+    jobs: BTreeSet<String>,
 }
 
 impl Default for Metrics {
@@ -39,6 +42,7 @@ impl Default for Metrics {
             received: Traffic { direction: "received", by_kind: BTreeMap::new() },
             round_trip: histogram!("chisme_round_trip_seconds"),
             rejections,
+            jobs: BTreeSet::new(),
         }
     }
 }
@@ -52,6 +56,41 @@ impl Metrics {
             }
         }
     }
+
+    /// Updates the gauges of the jobs for which this node is a candidate.
+    pub(crate) fn report_jobs(&mut self, snapshot: &Snapshot, now: SystemTime) {
+        let candidacies = snapshot.local().record.candidacies();
+        if candidacies.is_empty() && self.jobs.is_empty() {
+            return;
+        }
+        let reported = std::mem::take(&mut self.jobs);
+        for job in Job::all(snapshot, now) {
+            let Some(own) = candidacies.get(&Subject::Job(job.name.clone())) else { continue };
+            let spare_votes = job.voters as f64 - job.majority as f64;
+            set_job_gauges(&job.name, f64::from(own.term.is_some()), spare_votes);
+            self.jobs.insert(job.name);
+        }
+        // The facade cannot remove a series.
+        for ended in reported.difference(&self.jobs) {
+            set_job_gauges(ended, f64::NAN, f64::NAN);
+        }
+    }
+}
+
+/// A node that has stopped no longer leads.
+impl Drop for Metrics {
+    fn drop(&mut self) {
+        for job in &self.jobs {
+            set_job_gauges(job, f64::NAN, f64::NAN);
+        }
+    }
+}
+
+fn set_job_gauges(job: &str, leading: f64, spare_votes: f64) {
+    // Prometheus reserves the label `job` for the scrape target.
+    let labels = [("election", job.to_owned())];
+    gauge!("chisme_job_leading", &labels).set(leading);
+    gauge!("chisme_job_spare_votes", &labels).set(spare_votes);
 }
 
 /// Traffic counters for one direction, by datagram kind. A rejected datagram is counted as the kind
@@ -88,6 +127,8 @@ fn describe() {
     describe_gauge!("chisme_members", "Members by state, this node included");
     describe_gauge!("chisme_cut_off", "1 if members are missing and no peer responds");
     describe_gauge!("chisme_seed_contacts", "Addresses resolved from the seeds");
+    describe_gauge!("chisme_job_leading", "1 if this node leads the job");
+    describe_gauge!("chisme_job_spare_votes", "Voters that the job can lose and keep a majority");
     describe_counter!("chisme_member_events_total", "Member state changes");
     describe_counter!("chisme_datagrams_total", "Datagrams by direction and kind");
     describe_counter!("chisme_bytes_total", "Datagram bytes by direction and kind");

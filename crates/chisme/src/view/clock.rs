@@ -52,6 +52,11 @@ impl Clock {
         (self.platform.now() + wait).into()
     }
 
+    /// Reads the wall clock, which may have been adjusted since the node started.
+    pub(crate) fn wall_clock(&self) -> SystemTime {
+        self.platform.time_of_day()
+    }
+
     pub(crate) fn time_of_day(&self, at: Instant) -> SystemTime {
         self.wall_clock_start + Duration::from_nanos(at.as_nanos())
     }

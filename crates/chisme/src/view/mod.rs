@@ -8,6 +8,7 @@ pub(crate) mod fanout;
 pub(crate) mod health;
 pub(crate) mod instance;
 mod instance_index;
+pub(crate) mod job;
 #[cfg(feature = "serde")]
 pub mod json;
 pub(crate) mod latest;

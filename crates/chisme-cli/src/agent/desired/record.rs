@@ -19,11 +19,17 @@ const MAX_REASON_CHARS: usize = 120;
 const LENGTH_BYTES: usize = 6;
 
 impl DesiredState {
-    /// Returns the worst health among the checks in a service's active registration, regardless of
-    /// the service's status.
-    pub(crate) fn health_of(&self, id: &str) -> Option<Health> {
-        let active = self.services.get(id)?.active()?;
-        Some(worst(active.checks.iter())?.result.health)
+    /// Returns the status that a service is published with, or `None` if it is not registered.
+    pub(crate) fn service_status(&self, id: &str) -> Option<ServiceStatus> {
+        let service = self.services.get(id)?;
+        let active = service.active()?;
+        let checks = service.active_checks().chain(self.node_checks.values());
+        Some(status(active.wanted_status(), worst(checks)))
+    }
+
+    /// Returns the status that the node's checks and maintenance mode give to a healthy service.
+    pub(crate) fn node_status(&self) -> ServiceStatus {
+        status(ServiceStatus::Running, worst(self.node_checks.values()))
     }
 
     /// Builds the record that the node publishes. Failure reasons and addresses detected by probes
@@ -35,12 +41,11 @@ impl DesiredState {
         let of_node = worst(self.node_checks.values());
         for (id, service) in &self.services {
             let Some(active) = service.active() else { continue };
-            let own: Vec<&Check> = active.checks.iter().chain(service.checks.values()).collect();
-            let worst = worst(own.iter().copied().chain(of_node));
+            let worst = worst(service.active_checks().chain(of_node));
             let status = status(active.wanted_status(), worst);
             record.services.insert(active.definition.clone().status(status));
 
-            if let Some(ip) = own.iter().find_map(|check| check.result.address) {
+            if let Some(ip) = service.active_checks().find_map(|check| check.result.address) {
                 addresses.push((id, ip));
             }
             if status != active.wanted_status()

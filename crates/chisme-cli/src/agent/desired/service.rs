@@ -90,6 +90,12 @@ impl LocalService {
         self.configured.is_none() && self.registrations.is_empty() && self.checks.is_empty()
     }
 
+    /// Returns the service's own checks that decide its published status.
+    pub(super) fn active_checks(&self) -> impl Iterator<Item = &Check> {
+        let probes = self.active().into_iter().flat_map(|active| &active.checks);
+        probes.chain(self.checks.values())
+    }
+
     pub(super) fn all_checks(&self) -> impl Iterator<Item = &Check> {
         let probes = self.registrations.iter().flat_map(|registration| &registration.checks);
         probes.chain(self.checks.values())

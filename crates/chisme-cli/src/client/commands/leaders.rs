@@ -17,16 +17,17 @@ pub(crate) async fn list(agent: &Client, json: bool) -> anyhow::Result<ExitCode>
     }
     let mut table = Table::new(
         stdout_has_colours(),
-        &["JOB", "LEADER", "MAJORITY", "LEASE", "TERM", "CANDIDATES"],
+        &["JOB", "LEADER", "MAJORITY", "VOTERS", "LEASE", "TERM", "CANDIDATES"],
     );
     for job in jobs {
-        if let Some(conflict) = job.conflict {
-            complain(&format!("{}: {conflict}", job.name));
+        for problem in &job.problems {
+            complain(&format!("{}: {problem}", job.name));
         }
         table.add_row([
             job.name.into(),
             or_dash(job.leader.unwrap_or_default()).into(),
             job.majority.to_string().into(),
+            job.voters.to_string().into(),
             format!("{:?}", Duration::from_millis(job.lease_ms)).into(),
             or_dash(job.term.map(|term| term.to_string()).unwrap_or_default()).into(),
             job.candidates.join(",").into(),

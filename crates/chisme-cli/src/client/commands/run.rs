@@ -1,7 +1,6 @@
 //! `chisme run`: runs a program and keeps its service registered while the program is healthy. With
 //! `--leader`, the program runs only while this node is the job's leader.
 
-use std::cell::Cell;
 use std::io::{IsTerminal, stdin};
 use std::os::unix::process::CommandExt;
 use std::pin::pin;
@@ -15,13 +14,13 @@ use chisme_terminal::UsageError;
 use rustix::process::{Pid, Signal, getpid, kill_process};
 use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithOrigin;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::api::health_check::{CheckPlan, CheckTarget};
 use crate::api::leaders::CandidacyRequest;
 use crate::api::services::ServiceSpec;
-use crate::client::candidacy::{Candidacy, NOT_RENEWED, Term};
+use crate::client::candidacy::{Candidacy, NOT_RENEWED, Phase, Term};
 use crate::client::connection::MAX_WAIT_TIMEOUT;
 use crate::client::lease::{LEASE_TTL, Registration, validate};
 use crate::client::stdio::notice;
@@ -58,21 +57,20 @@ pub(crate) async fn run(args: &RunArgs, target: &Target) -> anyhow::Result<ExitC
     let spec = spec(args)?;
     let registration = spec.as_ref().map(|(id, spec)| Registration::new(id, spec, target));
     let kind = if args.leader.is_some() { Program::Leader } else { Program::Service };
-    let is_stopping = &Cell::new(false);
-    let mut runner = Runner {
-        args,
-        registration,
-        is_stopping,
-        signals: listen(kind)?,
-        orphans: Orphans::adopt()?,
-    };
+    let mut runner =
+        Runner { args, registration, signals: listen(kind)?, orphans: Orphans::adopt()? };
     let status = match args.leader.as_deref().zip(args.max_candidates) {
         Some((job, max_candidates)) => {
             let service = spec.as_ref().map(|(id, _)| id.clone());
-            let request = CandidacyRequest { max_candidates, lease: args.lease, service };
-            let mut candidacy = Candidacy::new(job, request, is_stopping, target);
+            let request = CandidacyRequest {
+                max_candidates,
+                lease: args.lease,
+                service,
+                start_timeout: args.start_timeout,
+            };
+            let mut candidacy = Candidacy::new(job, request, target);
             let status = runner.run_as_leader(&mut candidacy).await;
-            tokio::join!(candidacy.resign(None), runner.deregister());
+            tokio::join!(candidacy.withdraw(), runner.deregister());
             status?
         }
         None => runner.run_as_service().await?,
@@ -104,8 +102,6 @@ fn spec(args: &RunArgs) -> anyhow::Result<Option<(String, ServiceSpec)>> {
 struct Runner<'a> {
     args: &'a RunArgs,
     registration: Option<Registration<'a>>,
-    /// Whether a termination signal has been received.
-    is_stopping: &'a Cell<bool>,
     signals: mpsc::Receiver<Signal>,
     /// Lets this process terminate the program if the supervisor is killed.
     orphans: Orphans,
@@ -124,11 +120,12 @@ impl Runner<'_> {
     async fn run_as_service(&mut self) -> anyhow::Result<u8> {
         let (supervisor, group) =
             start_supervisor(this_program()?, Program::Service, &self.args.command)?;
+        let phase = watch::Sender::new(Phase::Running);
         let status = tokio::select! {
             // When running as PID 1 in a container, this also reaps orphaned processes.
             status = in_background(move || wait_for(supervisor)) => status,
             // Unlike a leader, a plain service has effectively no stop timeout.
-            () = self.manage_program(supervisor, MAX_WAIT_TIMEOUT) => 1,
+            () = self.manage_program(supervisor, &phase, MAX_WAIT_TIMEOUT) => 1,
         };
         self.deregister().await;
         if status > SIGNAL_EXIT_BASE {
@@ -156,7 +153,7 @@ impl Runner<'_> {
                     Signal::HUP if has_terminal => return Ok(0),
                     _ => continue,
                 },
-                elected = candidacy.elected() => elected?,
+                term = candidacy.elected() => term,
             };
             notice(&format!(
                 "this node is the leader in term {}: starting the program",
@@ -166,7 +163,7 @@ impl Runner<'_> {
                 Outcome::Finished(status) => return Ok(status),
                 Outcome::Deposed(why) => {
                     notice(&format!("this node lost leadership and stopped the program: {why}"));
-                    tokio::join!(candidacy.resign(Some(term.number)), self.deregister());
+                    tokio::join!(candidacy.resign(term.number), self.deregister());
                 }
             }
         }
@@ -184,6 +181,7 @@ impl Runner<'_> {
         command.stdin(input).env(TERM_VARIABLE, term.number.to_string());
         let (supervisor, group) = start_supervisor(command, Program::Leader, &self.args.command)?;
         let mut exit = pin!(in_background(move || wait_for(supervisor)));
+        let phase = watch::Sender::new(Phase::Running);
         let outcome = tokio::select! {
             status = &mut exit => {
                 if deadlines.has_stopped_program() {
@@ -192,11 +190,11 @@ impl Runner<'_> {
                     Outcome::Finished(status)
                 }
             }
-            () = self.manage_program(supervisor, self.args.stop_timeout) => {
+            () = self.manage_program(supervisor, &phase, self.args.stop_timeout) => {
                 os::kill_supervisor(supervisor);
                 Outcome::Finished(exit.await)
             }
-            why = candidacy.renew_until_lost(&mut term, |deadline| deadlines.extend(deadline)) => {
+            why = candidacy.renew_until_lost(&mut term, &phase, |new| deadlines.extend(new)) => {
                 deadlines.end_term();
                 // The supervisor should stop the program by the deadline. If the supervisor hangs,
                 // kill it.
@@ -211,12 +209,20 @@ impl Runner<'_> {
         let mut groups = vec![group];
         groups.extend(deadlines.group_to_clean_up());
         self.orphans.terminate(&groups, Duration::ZERO);
+        if let Phase::HandingOver(why) = phase.borrow().clone() {
+            return Ok(Outcome::Deposed(why));
+        }
         Ok(outcome)
     }
 
     /// Keeps the service registered and forwards signals, draining the service before termination.
     /// Completes once `stop_timeout` has elapsed since the termination signal was forwarded.
-    async fn manage_program(&mut self, supervisor: Pid, stop_timeout: Duration) {
+    async fn manage_program(
+        &mut self,
+        supervisor: Pid,
+        phase: &watch::Sender<Phase>,
+        stop_timeout: Duration,
+    ) {
         let registration = self.registration.as_ref();
         let keep = async {
             match registration {
@@ -226,11 +232,10 @@ impl Runner<'_> {
         };
         let signals = &mut self.signals;
         let forward = async {
-            let signal = pass_on_until_end(signals, supervisor).await;
-            self.is_stopping.set(true);
+            let signal = pass_on_until_stop(signals, supervisor, phase).await;
             if let Some(registration) = registration {
                 let has_drained = registration.drain().await;
-                let drain = self.args.drain.unwrap_or(DEFAULT_DRAIN + registration.dns_ttl());
+                let drain = drain_time(self.args, registration);
                 let drain = if has_drained { drain } else { Duration::ZERO };
                 wait_for_drain(drain, signal, signals, supervisor).await;
             }
@@ -273,6 +278,30 @@ fn start_supervisor(
     let supervisor = supervisor.spawn().context("cannot start a process")?;
     let id = Pid::from_raw(supervisor.id().cast_signed()).context("the process has no id")?;
     Ok((id, if shares_group { getpid() } else { id }))
+}
+
+fn drain_time(args: &RunArgs, registration: &Registration<'_>) -> Duration {
+    match args.drain {
+        Some(drain) => drain,
+        // Clients have no other instance to turn to until the successor has started.
+        None if args.leader.is_some() => Duration::ZERO,
+        None => DEFAULT_DRAIN + registration.dns_ttl(),
+    }
+}
+
+/// Like [`pass_on_until_end`], but also returns SIGTERM when the agent asks for a handover.
+async fn pass_on_until_stop(
+    signals: &mut mpsc::Receiver<Signal>,
+    supervisor: Pid,
+    phase: &watch::Sender<Phase>,
+) -> Signal {
+    let mut phases = phase.subscribe();
+    let signal = tokio::select! {
+        signal = pass_on_until_end(signals, supervisor) => signal,
+        _ = phases.wait_for(|phase| *phase != Phase::Running) => return Signal::TERM,
+    };
+    phase.send_replace(Phase::Exiting);
+    signal
 }
 
 /// Forwards signals to the program until a termination signal arrives, and returns that signal

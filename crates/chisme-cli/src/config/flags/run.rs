@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chisme::MAX_PARTICIPANTS;
+use chisme::MAX_CANDIDATES;
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
 
@@ -23,13 +23,17 @@ pub(crate) struct RunArgs {
     /// Maximum number of candidates for the job that can run at the same time. A leader needs a
     /// majority of this number.
     #[arg(long, value_name = "N", requires = "leader")]
-    #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..=MAX_PARTICIPANTS as u64))]
+    #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..=MAX_CANDIDATES as u64))]
     pub(crate) max_candidates: Option<usize>,
     /// Lease time of the job, from 1s to 60s. Failover after a crash takes this long, and a leader
     /// survives a network outage of 40 % of it. Use the same value on all candidates.
     /// [default: 2.5s]
     #[arg(long, value_name = "TIME", requires = "leader", value_parser = values::lease)]
     pub(crate) lease: Option<Duration>,
+    /// How long a leader's service may take to pass its health check before the next candidate
+    /// takes over. [default: 5m]
+    #[arg(long, value_name = "TIME", requires_all = ["leader", "service"], value_parser = values::duration)]
+    pub(crate) start_timeout: Option<Duration>,
     /// How long a leader's program may take to exit after SIGTERM before it is killed and the next
     /// candidate takes over.
     #[arg(long, value_name = "TIME", default_value = "10s", requires = "leader", value_parser = values::duration)]
@@ -38,7 +42,7 @@ pub(crate) struct RunArgs {
     pub(crate) instance: InstanceArgs,
     /// How long the program keeps running after SIGTERM drains the service, so that proxies and DNS
     /// caches can catch up. A second signal skips the wait. [default: 5s plus the agent's
-    /// --dns-ttl]
+    /// --dns-ttl, or 0s with --leader]
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     pub(crate) drain: Option<Duration>,
     /// Program to run, and its arguments.

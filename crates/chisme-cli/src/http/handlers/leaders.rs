@@ -1,19 +1,19 @@
 //! Lists leaders and lets client programs run as candidates in leader elections.
 
-use axum::Json;
-use axum::extract::{Path, Query, State};
-use axum::http::StatusCode;
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use hyper::upgrade::OnUpgrade;
 
-use super::services::MAX_HOLDER_BYTES;
-use crate::agent::candidacies::RenewError;
+use crate::api::leaders::{CANDIDACY_PROTOCOL, CandidacyRequest, Job};
 #[cfg(test)]
-use crate::api::leaders::Role;
-use crate::api::leaders::{CandidacyRequest, Candidate, Job};
-use crate::http::errors::{invalid, problem};
+use crate::api::status::Problem;
+use crate::http::errors::problem;
 use crate::http::extract::{HandlerState, JsonBody};
 #[cfg(test)]
-use crate::http::openapi::responses::{Done, Forbidden, Held, Invalid, Malformed, Unavailable};
+use crate::http::openapi::responses::{Forbidden, Malformed, Unavailable};
+use crate::http::server::upgraded_socket;
 
 /// List the jobs that have candidates, with their leaders.
 #[cfg_attr(test, utoipa::path(
@@ -28,64 +28,46 @@ pub(crate) async fn jobs(State(shared): State<HandlerState>) -> Response {
     Json(jobs).into_response()
 }
 
-/// Become a candidate for a job, or renew the candidacy.
+/// Become a candidate for a job, for as long as this connection is open. Unix socket only.
 ///
-/// `holder` is required. Repeat the same request every 200 ms, or every 80 ms for a lease of 1 s.
-/// While the candidate waits, the agent holds each request for that long. A waiting candidacy ends
-/// one lease after its last request, and after 2.5 s at the latest.
+/// Send `Connection: upgrade` and `Upgrade: chisme-candidacy`. The connection then carries lines of
+/// JSON. The agent sends a `Role` first, and then one for each `Action`. Send `campaign` or `renew`
+/// every 200 ms, or every 80 ms for a lease of 1 s.
 ///
-/// A term ends `time_left_ms` after you sent the last request that returned `leading`, or with any
-/// other response. Stop the work within `stop_time_ms` from then.
+/// A term ends `time_left_ms` after you sent the last action that returned `leading`, or when you
+/// are `deposed`. Stop the work within `stop_time_ms` from then. A closed connection does not
+/// shorten the term.
 #[cfg_attr(test, utoipa::path(
-    put, path = "/v1/leaders/{name}",
-    params(("name" = String, Path, description = "The name of the job."), Candidate),
+    post, path = "/v1/leaders/{name}",
+    params(("name" = String, Path, description = "The name of the job.")),
     request_body = CandidacyRequest,
     responses(
-        (status = 200, description = "The role of the candidate", body = Role),
-        Malformed, Forbidden, Held, Invalid, Unavailable,
+        (status = 101, description = "The connection now carries the candidacy"),
+        (status = 426, description = "The request lacks the `Upgrade` header", body = Problem),
+        Malformed, Forbidden,
     ),
 ))]
-pub(crate) async fn renew(
+pub(crate) async fn candidacy(
     State(shared): State<HandlerState>,
     Path(job): Path<String>,
-    Query(Candidate { holder, .. }): Query<Candidate>,
+    headers: HeaderMap,
+    upgrade: Option<Extension<OnUpgrade>>,
     JsonBody(request): JsonBody<CandidacyRequest>,
 ) -> Response {
-    let Some(holder) = valid(holder) else { return missing_holder() };
-    let service =
-        request.service.as_ref().and_then(|id| shared.agent.registry.state().health_of(id));
-    match shared.agent.candidacies.renew(&job, &holder, &request, service).await {
-        Ok(role) => Json(role).into_response(),
-        Err(error @ RenewError::Held(_)) => problem(StatusCode::CONFLICT, error.to_string()),
-        Err(error) if error.is_temporary() => {
-            problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+    let protocol = [(header::CONNECTION, "upgrade"), (header::UPGRADE, CANDIDACY_PROTOCOL)];
+    let is_wanted = headers.get(header::UPGRADE).is_some_and(|name| name == CANDIDACY_PROTOCOL);
+    let Some(Extension(upgrade)) = upgrade.filter(|_| is_wanted) else {
+        let error = format!("a candidacy needs the header Upgrade: {CANDIDACY_PROTOCOL}");
+        return (protocol, problem(StatusCode::UPGRADE_REQUIRED, error)).into_response();
+    };
+    tokio::spawn(async move {
+        let served = match upgraded_socket(upgrade).await {
+            Ok(socket) => shared.agent.candidacies.serve(&job, request, socket).await,
+            Err(error) => Err(error),
+        };
+        if let Err(error) = served {
+            tracing::debug!(%error, job, "a candidate's connection failed");
         }
-        Err(error) => invalid(error),
-    }
-}
-
-/// End a candidacy, or only one term. Stop the work first.
-#[cfg_attr(test, utoipa::path(
-    delete, path = "/v1/leaders/{name}",
-    params(("name" = String, Path, description = "The name of the job."), Candidate),
-    responses(Done, Forbidden, Invalid),
-))]
-pub(crate) async fn resign(
-    State(shared): State<HandlerState>,
-    Path(job): Path<String>,
-    Query(Candidate { holder, term }): Query<Candidate>,
-) -> Response {
-    let Some(holder) = valid(holder) else { return missing_holder() };
-    shared.agent.candidacies.resign(&job, &holder, term);
-    Json(()).into_response()
-}
-
-fn valid(holder: Option<String>) -> Option<String> {
-    holder.filter(|holder| (1..=MAX_HOLDER_BYTES).contains(&holder.len()))
-}
-
-fn missing_holder() -> Response {
-    invalid(format!(
-        "a candidate needs ?holder= with a random string of at most {MAX_HOLDER_BYTES} bytes"
-    ))
+    });
+    (StatusCode::SWITCHING_PROTOCOLS, protocol).into_response()
 }

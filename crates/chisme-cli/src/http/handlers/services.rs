@@ -18,7 +18,7 @@ use crate::http::openapi::responses::{
 };
 
 /// The maximum length of a lease's holder string, which the agent stores in its state file.
-pub(super) const MAX_HOLDER_BYTES: usize = 256;
+const MAX_HOLDER_BYTES: usize = 256;
 
 /// List the service instances of all members in any status, including those of down members.
 ///

@@ -1,13 +1,13 @@
 //! Serves the status page, the readiness and liveness probes, the metrics and the status report.
 
 use axum::Json;
-use axum::extract::State;
+use axum::extract::{Query, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use chisme::{Health, NodeState};
+use chisme::{Cluster, Health, NodeState, Subject};
 use tokio::task::JoinSet;
 
-use crate::api::status::Readiness;
+use crate::api::status::{Readiness, ReadinessQuery};
 use crate::http::access::Access;
 use crate::http::errors::or_stopped;
 use crate::http::extract::HandlerState;
@@ -25,25 +25,40 @@ const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; connect-src 'self'; i
 /// Readiness probe: whether the agent has joined the cluster, or is its first node.
 #[cfg_attr(test, utoipa::path(
     get, path = "/ready",
+    params(ReadinessQuery),
     responses(
         (status = 200, description = "The agent is ready", body = Readiness),
         (status = 503, description = "The agent is not ready", body = Readiness),
     ),
 ))]
-pub(crate) async fn ready(State(shared): State<HandlerState>) -> Response {
-    let cluster = &shared.agent.cluster;
-    let (ready, reason) = match cluster.readiness() {
-        Err(why) => (false, why.to_string()),
-        Ok(()) if cluster.health().state == NodeState::First => {
-            (true, "the node is the first of its cluster".to_owned())
-        }
-        Ok(()) => (true, "the node has joined the cluster".to_owned()),
+pub(crate) async fn ready(
+    State(shared): State<HandlerState>,
+    Query(query): Query<ReadinessQuery>,
+) -> Response {
+    let (status, reason) = match readiness(&shared.agent.cluster, query.candidate) {
+        Ok(reason) => (StatusCode::OK, reason.to_owned()),
+        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, reason),
     };
-    let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    (status, Json(Readiness { ready, reason })).into_response()
+    (status, Json(Readiness { ready: status.is_success(), reason })).into_response()
 }
 
-/// The status page: members, services, seeds and events.
+/// Returns why the agent is ready, or why it is not.
+fn readiness(cluster: &Cluster, job: Option<String>) -> Result<&'static str, String> {
+    cluster.readiness().map_err(|why| why.to_string())?;
+    if let Some(job) = job.map(Subject::Job) {
+        return match cluster.snapshot().local().record.candidacies().get(&job) {
+            Some(candidate) if candidate.is_voting => Ok("the candidate can vote"),
+            Some(_) => Err(format!("the candidate for {job} waits for one lease before it votes")),
+            None => Err(format!("this agent has no candidate for {job}")),
+        };
+    }
+    match cluster.health().state {
+        NodeState::First => Ok("the node is the first of its cluster"),
+        _ => Ok("the node has joined the cluster"),
+    }
+}
+
+/// The status page: members, services, jobs, seeds and events.
 #[cfg_attr(test, utoipa::path(
     get, path = "/",
     responses((status = 200, description = "HTML", body = String, content_type = "text/html")),

@@ -13,6 +13,7 @@ use utoipa::OpenApi;
 use super::consul::{agent, catalog, health};
 use super::handlers::{events, keys, leaders, members, messages, services, status, tags};
 use super::{prometheus_sd, router};
+use crate::api::leaders::{Action, Role};
 use crate::api::status::Problem;
 
 #[derive(OpenApi)]
@@ -52,8 +53,7 @@ use crate::api::status::Problem;
         services::set_status,
         services::deregister,
         leaders::jobs,
-        leaders::renew,
-        leaders::resign,
+        leaders::candidacy,
         tags::tags,
         tags::set_tags,
         tags::change_tags,
@@ -69,7 +69,7 @@ use crate::api::status::Problem;
         health::service,
         health::any_state,
     ),
-    components(schemas(Problem))
+    components(schemas(Problem, Action, Role))
 )]
 struct Api;
 

@@ -4,10 +4,10 @@ use bincode::{BorrowDecode, Encode};
 
 use crate::{Claim, ClaimId, Instant, LeaseTime, Subject, Term};
 
-/// The maximum number of claims in a voter's roster. This is twice the participant limit, because a
+/// The maximum number of claims in a voter's roster. This is twice the owner limit, because a
 /// crashed instance's claim stays on the roster until its lease expires, alongside the claim of the
 /// new instance.
-pub(crate) const MAX_CLAIMS: usize = 2 * crate::MAX_PARTICIPANTS;
+pub(crate) const MAX_CLAIMS: usize = 2 * crate::MAX_OWNERS;
 
 /// The maximum number of claims per datagram, chosen to fit the minimum MTU even with
 /// maximum-length names.
@@ -17,8 +17,7 @@ pub(crate) const CLAIMS_PER_PAGE: usize = 12;
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct LeaseBody {
     pub(crate) subject: Subject,
-    /// The lease duration that the sender uses. The receiver adopts this duration if its own is
-    /// shorter.
+    /// The sender's configured lease. A vote lasts for the shorter lease of holder and voter.
     pub(crate) lease: LeaseTime,
     pub(crate) message: LeaseMessage,
 }
@@ -118,8 +117,8 @@ pub(crate) struct RosterPage {
 pub(crate) struct RosterDigest(pub(crate) u64);
 
 impl RosterDigest {
-    pub(crate) fn of(claims: &[Claim]) -> Self {
-        Self(claims.iter().fold(0, |digest, claim| digest ^ claim.id.0))
+    pub(crate) fn of<'a>(claims: impl IntoIterator<Item = &'a Claim>) -> Self {
+        Self(claims.into_iter().fold(0, |digest, claim| digest ^ claim.id.0))
     }
 }
 

@@ -67,8 +67,7 @@ fn messages() {
 
 #[test]
 fn record_with_candidacies() {
-    let (lease, lease_in_use) = (LeaseTime::MIN, LeaseTime::DEFAULT);
-    let leader = Participant { bound: 3, lease, lease_in_use, term: Some(TERM) };
+    let leader = Participant { bound: 3, lease: LeaseTime::MIN, is_voting: true, term: Some(TERM) };
     let mut record = Record::default();
     record.candidacies.insert(Subject::Job("job".to_owned()), leader);
     record
@@ -92,7 +91,7 @@ fn values_beyond_their_limits_are_malformed() {
         (LeaseTime(60_001), LeaseMessage::ReleaseClaim(CLAIM.id)),
         (LeaseTime::DEFAULT, high_term),
         (LeaseTime::DEFAULT, page(vec![CLAIM], 0)),
-        (LeaseTime::DEFAULT, page(vec![CLAIM], 513)),
+        (LeaseTime::DEFAULT, page(vec![CLAIM], 129)),
     ] {
         let body = Body::Lease(LeaseBody { subject: subject.clone(), lease, message });
         let mut datagram = envelope::start();
@@ -108,6 +107,6 @@ fn longest_page_fits_the_shortest_datagram() {
     sender.endpoints.set("[2001:db8::7]:4747".parse().expect("valid"));
     let subject = Subject::Keys("s".repeat(MAX_SERVICE_NAME_BYTES));
     let mut sections = Vec::new();
-    body(subject, page(vec![CLAIM; CLAIMS_PER_PAGE], 512)).append_to(&sender, &mut sections);
+    body(subject, page(vec![CLAIM; CLAIMS_PER_PAGE], 128)).append_to(&sender, &mut sections);
     assert!(sections.len() + MAX_DATAGRAM - MAX_BODY <= MIN_DATAGRAM);
 }

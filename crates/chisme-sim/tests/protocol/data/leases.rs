@@ -90,6 +90,29 @@ fn term_increases_despite_clock_skew() {
     builder.check(few_seeds(3, 50), replace_frozen_leaders);
 }
 
+#[test]
+fn term_from_a_clock_that_is_years_ahead_is_refused() {
+    const YEAR_MILLIS: u64 = 365 * 24 * 3_600 * 1_000;
+    Simulation::builder().check(few_seeds(2, 20), |cluster| {
+        let today = elect(cluster, LeaseTime::DEFAULT).get() / 1_000;
+        cluster.run_for(secs(5));
+        cluster.command("n0", Command::SetClock(today + 20 * YEAR_MILLIS));
+        run_candidates(cluster, &["n0"]);
+        if leading_term(cluster).is_some() {
+            cluster.fail("no leader while only n0 campaigns");
+        }
+        run_candidates(cluster, &NODES);
+        if leading_term(cluster).is_none_or(|term| term.get() / 1_000 > today + YEAR_MILLIS) {
+            cluster.fail("a leader with a term of this year");
+        }
+        cluster.command("n0", Command::SetClock(today));
+        run_candidates(cluster, &["n0"]);
+        if term_of(cluster, "n0").is_none() {
+            cluster.fail("that n0 leads once its clock is corrected");
+        }
+    });
+}
+
 /// Enters all nodes in the election, and returns the first term as soon as it begins.
 fn elect(cluster: &mut Simulation, lease: LeaseTime) -> Term {
     for label in NODES {

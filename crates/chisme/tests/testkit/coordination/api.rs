@@ -1,11 +1,12 @@
 //! The contracts of `Candidacy`, `Leader` and `Owners`: cancellation, sharing and errors.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use chisme::testing::Network;
 use chisme::{
-    Candidacy, CandidacyError, Cluster, CoordinationError, Leader, MAX_CANDIDACIES, Quorum,
-    Service, Stopped, Subject,
+    Candidacy, CandidacyError, Cluster, CoordinationError, Leader, MAX_CANDIDACIES, ProxyCandidacy,
+    Quorum, Service, Stopped, Subject,
 };
 use chisme_sim::{millis, secs};
 use tokio::time::{Instant, sleep, timeout};
@@ -212,6 +213,8 @@ async fn full_record_leaves_room_for_all_candidacies() {
 async fn invalid_arguments_are_refused() {
     let cluster = single_node().await;
     assert_eq!(cluster.lead("job", 0).await.err(), Some(CandidacyError::Bound(0).into()));
+    let too_many = cluster.own_keys(Service::new("carts", 1), 65).await;
+    assert_eq!(too_many.err(), Some(CandidacyError::Bound(65).into()));
     let name = CandidacyError::Name("a b".to_owned());
     assert_eq!(cluster.lead("a b", 1).await.err(), Some(name.into()));
     for lease in [millis(999), millis(60_001)] {
@@ -223,4 +226,43 @@ async fn invalid_arguments_are_refused() {
     assert_eq!(cluster.lead("job", 1).await.err(), Some(twice.into()));
     sleep(secs(5)).await;
     assert!(leader.is_held(), "the refused call has not withdrawn the first");
+}
+
+/// After a pause of the agent, its node may run before the task that drops the candidacy.
+#[tokio::test(start_paused = true)]
+async fn proxy_stops_voting_when_its_process_dies_even_if_it_is_not_dropped() {
+    let lab = Lab::of(1, 1, &Spec::candidate(3)).await;
+    let cluster = node("b", lab.network.host("b")).start().await.expect("start the node");
+    let is_alive = Arc::new(AtomicBool::new(true));
+    let shared = Arc::clone(&is_alive);
+    let proxy =
+        ProxyCandidacy::begin(&cluster, "job", 3.into(), move || shared.load(Ordering::SeqCst));
+    let _proxy = proxy.await.expect("valid arguments");
+    lab.wait_for_leader().await;
+    is_alive.store(false, Ordering::SeqCst);
+    sleep(millis(2_500)).await;
+    assert_eq!(lab.leader(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn dropped_proxy_keeps_its_term_even_if_the_node_leaves() {
+    let mut lab = Lab::new(1);
+    let cluster = node("a", lab.network.host("a")).start().await.expect("start the node");
+    let voter = node("b", lab.network.host("b")).start().await.expect("start the node");
+    let _witness = voter.candidacy("job", 3).await.expect("valid arguments");
+    let proxy =
+        ProxyCandidacy::begin(&cluster, "job", 3.into(), || true).await.expect("valid arguments");
+    sleep(secs(3)).await;
+    proxy.campaign();
+    let term = proxy.elected(None).await.expect("the node runs");
+    lab.start("c", &Spec::candidate(3)).await;
+    for _ in 0..20 {
+        proxy.renew(term);
+        sleep(proxy.interval()).await;
+    }
+    let work_ends = Instant::now() + proxy.term().expect("it leads").time_left + proxy.stop_time();
+    drop(proxy);
+    cluster.leave().await;
+    lab.wait_for_leader().await;
+    assert!(Instant::now() >= work_ends);
 }

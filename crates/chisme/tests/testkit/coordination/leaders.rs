@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chisme::{Cluster, Quorum, QuorumConflict};
+use chisme::{Cluster, JobProblem, Quorum, QuorumConflict};
 use chisme_sim::{millis, secs};
 use tokio::time::{Instant, sleep};
 
@@ -174,7 +174,10 @@ async fn leader_stays_when_the_majority_grows() {
     sleep(secs(20)).await;
     let job = lab.job_on("a");
     assert_eq!(job.majority, 4);
-    assert_eq!(job.conflict, Some(QuorumConflict::BoundsDiffer { smallest: 5, largest: 7 }));
+    assert_eq!(
+        job.problems,
+        [JobProblem::Quorum(QuorumConflict::BoundsDiffer { smallest: 5, largest: 7 })]
+    );
     assert!(lab.observed().terms.len() == 1 && lab.leader().is_some());
 }
 
@@ -183,36 +186,33 @@ async fn too_many_candidates_are_reported_and_count_while_they_are_up() {
     let lab = Lab::with_leader(1, 4, 3).await;
     let job = lab.job_on("a");
     assert_eq!(job.majority, 3);
-    assert_eq!(job.conflict, Some(QuorumConflict::Exceeded { running: 4, bound: 3 }));
+    assert_eq!(
+        job.problems,
+        [JobProblem::Quorum(QuorumConflict::Exceeded { running: 4, bound: 3 })]
+    );
 }
 
 #[tokio::test(start_paused = true)]
-async fn longest_lease_is_used_until_all_candidates_have_stopped() {
-    let mut lab = Lab::with_leader(1, 2, 3).await;
-    sleep(secs(20)).await;
-    lab.start("c", &Spec::candidate(Quorum::new(3).lease(secs(10)))).await;
-    sleep(secs(20)).await;
-    assert_eq!(lab.observed().terms.len(), 1, "a longer lease does not depose the leader");
-    let conflict = QuorumConflict::LeasesDiffer { shortest: millis(2_500), longest: secs(10) };
-    for host in ["a", "b", "c"] {
-        assert_eq!((lab.job_on(host).lease, lab.job_on(host).conflict), (secs(10), Some(conflict)));
-    }
+async fn too_few_candidates_are_reported() {
+    let lab = Lab::of(1, 3, &Spec::candidate(10)).await;
+    sleep(secs(2)).await;
+    assert_eq!(lab.job_on("a").voters, 0, "new candidates do not vote");
+    sleep(secs(2)).await;
+    let too_few = JobProblem::Quorum(QuorumConflict::TooFew { running: 3, majority: 6 });
+    assert_eq!((lab.job_on("a").voters, lab.job_on("a").problems), (3, vec![too_few]));
+}
 
-    lab.end("c", End::Graceful).await;
-    lab.start("c", &Spec::candidate(3)).await;
-    sleep(secs(20)).await;
-    lab.end(lab.leader().expect("a leader"), End::Kill).await;
-    assert!(lab.wait_for_leader().await >= secs(8));
-
-    for host in lab.others("") {
-        lab.end(host, End::Graceful).await;
-    }
-    sleep(secs(10)).await;
-    for host in ["a", "b", "c"] {
-        lab.start(host, &Spec::candidate(3)).await;
-    }
-    assert!(lab.wait_for_leader().await <= millis(3_500));
-    assert_eq!(lab.job_on("a").conflict, None);
+/// Each side of a partition has a whole bound of candidates.
+#[tokio::test(start_paused = true)]
+async fn two_leaders_are_reported() {
+    let lab = Lab::new(1);
+    lab.network.partition(&["a"], &["b"]);
+    let a = node("a", lab.network.host("a")).start().await.expect("start the node");
+    let b = node("b", lab.network.host("b")).start().await.expect("start the node");
+    let _leaders = [a.lead("job", 1).await, b.lead("job", 1).await];
+    lab.network.heal();
+    let two = JobProblem::TwoLeaders(a.name().clone(), b.name().clone());
+    lab.wait_until("they are reported", || a.jobs()[0].problems.contains(&two)).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,5 +5,6 @@
 mod api;
 mod lab;
 mod leaders;
+mod lease_changes;
 mod owners;
 mod random_faults;

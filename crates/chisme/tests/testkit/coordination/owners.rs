@@ -1,7 +1,7 @@
 //! Tests how keys are assigned to instances and handed over.
 
 use chisme::testing::Network;
-use chisme::{Quorum, Service, ServiceStatus, select};
+use chisme::{MAX_OWNERS, Owners, Quorum, Service, ServiceStatus, select};
 use chisme_sim::{millis, secs};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -158,7 +158,7 @@ async fn many_instances_divide_the_keys_under_packet_loss() {
 async fn keys_that_leave_and_return_between_two_calls_are_a_change() {
     let lab = settled(1, 3, 3).await;
     let key = (0..KEYS).find(|key| lab.owners_of(*key) == ["a"]).expect("each host owns keys");
-    let owners = chisme::Owners::clone(&lab.owners_on("a"));
+    let owners = Owners::clone(&lab.owners_on("a"));
     owners.changed().await.expect("the first call returns");
     timeout(secs(10), owners.changed()).await.expect_err("a renewal is no change");
 
@@ -169,4 +169,27 @@ async fn keys_that_leave_and_return_between_two_calls_are_a_change() {
     sleep(secs(5)).await;
     assert_eq!(lab.owners_of(key), ["a"]);
     timeout(secs(1), owners.changed()).await.expect("a change").expect("the node runs");
+}
+
+/// Checks the guide's figure for the traffic of the largest service.
+#[tokio::test(start_paused = true)]
+#[ignore = "slow: a long simulation"]
+async fn each_owner_sends_about_700_bytes_a_second_to_each_other() {
+    let network = Network::new(1);
+    let first = node("a", network.host("a")).start().await.expect("start the node");
+    let mut all = vec![first.own_keys(Service::new("carts", 80), MAX_OWNERS).await];
+    for number in 1..MAX_OWNERS {
+        let host = format!("h{number}");
+        let cluster = node(&host, network.host(&host)).start().await.expect("start the node");
+        all.push(cluster.own_keys(Service::new("carts", 80), MAX_OWNERS).await);
+    }
+    sleep(secs(6)).await;
+    assert!(all.iter().all(|owners| owners.as_ref().is_ok_and(Owners::has_majority)));
+    let before = first.status().await.expect("the node runs").node.counters.bytes_sent;
+    sleep(secs(2)).await;
+    let after = first.status().await.expect("the node runs").node.counters.bytes_sent;
+    let per_second = (after - before) / 2;
+    println!("each of {MAX_OWNERS} owners sends {per_second} bytes a second");
+    // The guide's figure includes UDP and IP headers, which add a quarter.
+    assert!(per_second < 38_000);
 }

@@ -1,6 +1,7 @@
 //! Checks the documented guarantees under random, overlapping faults: at most one leader, at most
 //! one owner per key, and increasing terms.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chisme::{Quorum, ServiceStatus};
@@ -8,7 +9,7 @@ use chisme_sim::{millis, secs};
 use rand::rngs::ChaCha8Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::lab::{End, JobApi, Lab, Spec, for_seeds};
 use crate::HOSTS;
@@ -21,6 +22,12 @@ struct Run {
     /// The hosts in this run. Each runs at most one process at a time.
     hosts: Vec<&'static str>,
     lease: Duration,
+    /// Each process gets this lease or `lease`. In half of the runs, they are the same.
+    long_lease: Duration,
+    /// The lease of each host's last process.
+    leases: BTreeMap<&'static str, Duration>,
+    /// When each host's last process ended.
+    ended: BTreeMap<&'static str, Instant>,
     names: u32,
 }
 
@@ -29,7 +36,17 @@ impl Run {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let hosts = HOSTS[..*[3, 3, 4, 5].choose(&mut rng).expect("not empty")].to_vec();
         let lease = *[secs(1), millis(2_500), secs(4)].choose(&mut rng).expect("not empty");
-        Self { lab: Lab::new(seed), rng, hosts, lease, names: 0 }
+        let long_lease = lease * *[1, 1, 2, 3].choose(&mut rng).expect("not empty");
+        Self {
+            lab: Lab::new(seed),
+            rng,
+            hosts,
+            lease,
+            long_lease,
+            leases: BTreeMap::new(),
+            ended: BTreeMap::new(),
+            names: 0,
+        }
     }
 
     fn pick<T: Copy>(&mut self, options: &[T]) -> T {
@@ -56,10 +73,22 @@ impl Run {
                 name: format!("web{}", self.names),
                 clock_rate: self.pick(&[0.99, 1.01]),
                 job: Some(self.pick(&[JobApi::Lead, JobApi::Candidacy])),
-                ..Spec::instance(Quorum::new(self.hosts.len()).lease(self.lease))
+                ..Spec::instance(Quorum::new(self.hosts.len()).lease(self.next_lease(host)))
             };
             self.lab.start(host, &spec).await;
         }
+    }
+
+    /// Picks a lease. It is shorter than the host's last one only after a pause of the difference.
+    fn next_lease(&mut self, host: &'static str) -> Duration {
+        let mut lease = self.pick(&[self.lease, self.lease, self.long_lease]);
+        if let Some(&last) = self.leases.get(host)
+            && self.ended[host].elapsed() + lease < last
+        {
+            lease = last;
+        }
+        self.leases.insert(host, lease);
+        lease
     }
 
     async fn end(&mut self, hosts: &[&'static str]) {
@@ -67,6 +96,7 @@ impl Run {
         for host in hosts {
             if self.lab.processes.contains_key(host) {
                 self.lab.end(host, how).await;
+                self.ended.insert(host, Instant::now());
             }
         }
         if self.rng.random_bool(0.7) {
