@@ -76,7 +76,7 @@ def single_leader(history: History) -> Cases:
     Kind.TIMING,
     Quote("A host that is in maintenance or fails a node check hands its jobs over."),
 )
-def maintenance_moves_the_job(history: History) -> Cases:
+def maintenance_moves_job(history: History) -> Cases:
     """Soon after the leader's host enters maintenance, only other hosts run the program."""
     terms = [term for term in history.all(Led) if term.job is Job.COMMAND]
     for round_ in history.single_fault_rounds(Fault.MAINTENANCE):

@@ -390,12 +390,12 @@ def restarted_node_leads_too(sample: SampleRun) -> None:
 
 
 @breaks(operations.single_leader, "two leaders that knew each other")
-@breaks(operations.maintenance_moves_the_job, "stayed", Fault.MAINTENANCE)
+@breaks(operations.maintenance_moves_job, "stayed", Fault.MAINTENANCE)
 def program_works_in_maintenance(sample: SampleRun) -> None:
     sample.add(Led(2, node=1, until=7, job=Job.COMMAND))
 
 
-@breaks(operations.maintenance_moves_the_job, "no successor", Fault.MAINTENANCE)
+@breaks(operations.maintenance_moves_job, "no successor", Fault.MAINTENANCE)
 def nobody_takes_over(sample: SampleRun) -> None:
     sample.remove(sample.find(Led, job=Job.COMMAND))
 

@@ -323,9 +323,25 @@ fn program_works_until_its_deadline_after_the_agent_crashes() {
     terms_after(0, &dir);
     agent.crash();
     // Any earlier stop has another reason, including one that the new agent would give.
-    let _restarted = agent.spec().clone().start_ready();
+    let _restarted = agent.spec().clone().runtime_dir(agent.dir()).start_ready();
     command.expect("the term was not renewed in time");
     terms_after(1, &dir);
+}
+
+#[test]
+#[ignore = "slow: waits for a lease"]
+fn termination_signal_during_a_handover_ends_the_command() {
+    let loopback = Loopback::new();
+    let (agent, _) = agent(&loopback, 1, &[]);
+    let dir = temp_dir();
+    let script = "trap ': >stopping' TERM; : >ready; until [ -e done ]; do sleep 0.1; done; exit 7";
+    let mut command = single_candidate(&agent, &dir, &["--stop-timeout", "100s"], script);
+    until("the program runs", || dir.path().join("ready").exists());
+    Api::of(agent.dir()).send("PUT", "/v1/agent/maintenance?enable=true", "", "");
+    until("the handover begins", || dir.path().join("stopping").exists());
+    command.signal(Signal::QUIT);
+    std::fs::write(dir.path().join("done"), "").expect("write the file");
+    assert_eq!(command.expect_end(), Some(7));
 }
 
 /// Linux only: elsewhere, `chisme run` cannot kill a child that has left the process group.

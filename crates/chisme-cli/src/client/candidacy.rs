@@ -54,6 +54,13 @@ pub(super) enum Phase {
     HandingOver(String),
 }
 
+impl Phase {
+    pub(super) fn handover_reason(&self) -> Option<String> {
+        let Self::HandingOver(reason) = self else { return None };
+        Some(reason.clone())
+    }
+}
+
 impl<'a> Candidacy<'a> {
     pub(super) fn new(job: &'a str, request: CandidacyRequest, target: &Target) -> Self {
         let lease = request.lease.and_then(LeaseTime::new).unwrap_or(LeaseTime::DEFAULT);

@@ -93,14 +93,16 @@ impl Candidacies {
             for problem in &job.problems {
                 problems.push(format!("the job {name}: {problem}"));
             }
-            if let Err(why) = host
-                && job.leader.is_none()
-                && job.candidates.contains(self.cluster.name())
-            {
-                problems.push(format!(
-                    "the job {name} has no leader, and this node does not campaign: {why}"
-                ));
+            if job.leader.is_some() || job.voters < job.majority {
+                continue;
             }
+            let cause = match host {
+                Err(why) if job.candidates.contains(self.cluster.name()) => {
+                    format!("this node does not campaign, because {why}")
+                }
+                _ => "if this lasts longer than a lease, see the logs of its candidates".to_owned(),
+            };
+            problems.push(format!("the job {name} has no leader: {cause}"));
         }
         problems.truncate(MAX_PROBLEMS);
         problems

@@ -120,7 +120,13 @@ impl Session {
         match self.check_health() {
             Ok(()) => self.renew(term),
             Err(why) if why.is_planned() => Role::HandingOver { term, reason: why.to_string() },
-            Err(why) => Role::Deposed { term, reason: why.to_string() },
+            Err(why) => {
+                tracing::warn!(
+                    service = self.request.service,
+                    "ending the term {term} of a leader: {why}"
+                );
+                Role::Deposed { term, reason: why.to_string() }
+            }
         }
     }
 

@@ -6,10 +6,11 @@ use std::os::unix::process::CommandExt;
 use std::pin::pin;
 use std::process::{Command, ExitCode};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
-use chisme::{in_background, shutdown_signal};
+use chisme::in_background;
 use chisme_terminal::UsageError;
 use rustix::process::{Pid, Signal, getpid, kill_process};
 use signal_hook::iterator::SignalsInfo;
@@ -108,11 +109,11 @@ struct Runner<'a> {
 }
 
 /// How a leadership term ended.
-enum Outcome {
-    /// The program exited with the given status.
-    Finished(u8),
-    /// Leadership was lost for the given reason.
-    Deposed(String),
+struct Outcome {
+    /// The program's exit status.
+    status: u8,
+    /// Why leadership was lost or handed over, unless the program ended first.
+    lost: Option<String>,
 }
 
 impl Runner<'_> {
@@ -140,15 +141,16 @@ impl Runner<'_> {
         // Ignore Ctrl-Z, which would suspend lease renewal while the program keeps running.
         signal_hook::flag::register(Signal::TSTP.as_raw(), Arc::default())?;
         let has_terminal = stdin().is_terminal();
-        // Listen for shutdown separately because `run_term` consumes `self.signals`. A shutdown
-        // signal received during a term must also prevent the next term.
-        let mut shutdown = pin!(shutdown_signal());
+        // `run_term` consumes the signals of its term, but they must also prevent the next term.
+        let must_exit = Arc::<AtomicBool>::default();
+        for signal in TERMINATING_SIGNALS {
+            signal_hook::flag::register(signal.as_raw(), Arc::clone(&must_exit))?;
+        }
         loop {
             let term = tokio::select! {
                 biased;
-                () = &mut shutdown => return Ok(0),
                 Some(signal) = self.signals.recv() => match signal {
-                    Signal::QUIT => return Ok(0),
+                    _ if TERMINATING_SIGNALS.contains(&signal) => return Ok(0),
                     // Exit on a terminal hang-up. Without a terminal, SIGHUP only means "reload".
                     Signal::HUP if has_terminal => return Ok(0),
                     _ => continue,
@@ -159,13 +161,13 @@ impl Runner<'_> {
                 "this node is the leader in term {}: starting the program",
                 term.number
             ));
-            match self.run_term(candidacy, term).await? {
-                Outcome::Finished(status) => return Ok(status),
-                Outcome::Deposed(why) => {
-                    notice(&format!("this node lost leadership and stopped the program: {why}"));
-                    tokio::join!(candidacy.resign(term.number), self.deregister());
-                }
+            let Outcome { status, lost } = self.run_term(candidacy, term).await?;
+            let Some(why) = lost else { return Ok(status) };
+            notice(&format!("this node lost leadership and stopped the program: {why}"));
+            if must_exit.load(Ordering::SeqCst) {
+                return Ok(status);
             }
+            tokio::join!(candidacy.resign(term.number), self.deregister());
         }
     }
 
@@ -184,34 +186,31 @@ impl Runner<'_> {
         let phase = watch::Sender::new(Phase::Running);
         let outcome = tokio::select! {
             status = &mut exit => {
-                if deadlines.has_stopped_program() {
-                    Outcome::Deposed(NOT_RENEWED.to_owned())
-                } else {
-                    Outcome::Finished(status)
-                }
+                let expired = deadlines.has_stopped_program().then(|| NOT_RENEWED.to_owned());
+                Outcome { status, lost: expired.or(phase.borrow().handover_reason()) }
             }
             () = self.manage_program(supervisor, &phase, self.args.stop_timeout) => {
                 os::kill_supervisor(supervisor);
-                Outcome::Finished(exit.await)
+                Outcome { status: exit.await, lost: phase.borrow().handover_reason() }
             }
             why = candidacy.renew_until_lost(&mut term, &phase, |new| deadlines.extend(new)) => {
                 deadlines.end_term();
                 // The supervisor should stop the program by the deadline. If the supervisor hangs,
                 // kill it.
-                if timeout(term.deadline.time_to_stop(), &mut exit).await.is_err() {
-                    os::kill_supervisor(supervisor);
-                    exit.await;
-                }
-                Outcome::Deposed(why)
+                let status = match timeout(term.deadline.time_to_stop(), &mut exit).await {
+                    Ok(status) => status,
+                    Err(_) => {
+                        os::kill_supervisor(supervisor);
+                        exit.await
+                    }
+                };
+                Outcome { status, lost: Some(why) }
             }
         };
         // The supervisor may have been killed before it cleaned up the program's own process group.
         let mut groups = vec![group];
         groups.extend(deadlines.group_to_clean_up());
         self.orphans.terminate(&groups, Duration::ZERO);
-        if let Phase::HandingOver(why) = phase.borrow().clone() {
-            return Ok(Outcome::Deposed(why));
-        }
         Ok(outcome)
     }
 
@@ -243,7 +242,10 @@ impl Runner<'_> {
             _ = kill_process(supervisor, signal);
             let end = Instant::now() + stop_timeout.min(MAX_WAIT_TIMEOUT);
             while let Ok(signal) = timeout_at(end, pass_on_until_end(signals, supervisor)).await {
-                _ = kill_process(supervisor, signal);
+                // A handover has already sent SIGTERM, and many programs abort on a second one.
+                if phase.send_replace(Phase::Exiting) == Phase::Exiting {
+                    _ = kill_process(supervisor, signal);
+                }
             }
         };
         tokio::select! {
