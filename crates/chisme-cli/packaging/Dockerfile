@@ -8,6 +8,8 @@ COPY --chown=65532:65532 run /run/chisme
 USER 65532:65532
 # Use a subdirectory that the agent creates itself, so that a volume can be mounted at /run/chisme.
 ENV CHISME_RUNTIME_DIR=/run/chisme/agent
+# For `docker exec CONTAINER chisme members`.
+ENV PATH=$PATH:/
 EXPOSE 4747/udp 4747/tcp 4780/tcp
 ENTRYPOINT ["/chisme"]
 CMD ["agent"]

@@ -36,7 +36,7 @@ build_binary() {
     # Pass --target to keep RUSTFLAGS away from build scripts and proc macros, which cannot be
     # static.
     RUSTFLAGS=$flags "$target/tools/bin/cargo-auditable" auditable build --profile dist --locked --target "$host" \
-        --manifest-path "$root/Cargo.toml" --package chisme-cli --features grpc >&2
+        --manifest-path "$root/Cargo.toml" --package chisme-cli >&2
     binary=$target/$host/dist/chisme
 }
 
@@ -53,7 +53,7 @@ generate_notices() {
     # their repositories.
     cargo fetch --locked --manifest-path "$root/Cargo.toml"
     "$target/tools/bin/cargo-about" generate --frozen --fail --config "$here/about.toml" \
-        --manifest-path "$here/../Cargo.toml" --features grpc --target "$(rustc --print host-tuple)" \
+        --manifest-path "$here/../Cargo.toml" --target "$(rustc --print host-tuple)" \
         --output-file "$work/notices" "$here/notices.hbs" >&2
     [ "$(uname -s)" != Linux ] || libc_notice >>"$work/notices"
     mv "$work/notices" "$notices"

@@ -1,13 +1,13 @@
 # A cluster of agents in containers: `docker compose up --scale node=5`
 # The agents discover each other through the name `node`, which the container engine's DNS resolves
 # to all containers.
-version: "3.8"
 services:
   node:
     image: ${CHISME_IMAGE:-chisme}
     environment:
       CHISME_SNAME: node # followed by @ and the container ID
-      CHISME_COOKIE: ${CHISME_COOKIE:-for-trying-out-only}
+      # The agents refuse to start without it: export CHISME_COOKIE=$(chisme cookie --print)
+      CHISME_COOKIE: ${CHISME_COOKIE:-}
       CHISME_ENCRYPT: "true"
       CHISME_CONNECT: node
       CHISME_HTTP: "[::]:4780" # all addresses

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use chisme::ServiceStatus;
-use chisme_terminal::{exit_code, out};
+use chisme_terminal::{complain, exit_code, out};
 use clap::FromArgMatches;
 
 use crate::api::messages::PublishRequest;
@@ -15,7 +15,7 @@ use crate::client::commands::{
     connect, events, keys, leaders, members, messages, run, services, status, tags, wait, watch,
 };
 use crate::client::connection::{exit_status, find_agent};
-use crate::config::cookie::generate::generate;
+use crate::config::cookie::generate::{generate, random_line};
 use crate::config::flags::{self, Cli, Command, KeysCommand, ServicesCommand, TagsCommand, Target};
 use crate::config::settings::origin::Sources;
 use crate::demo;
@@ -55,9 +55,17 @@ fn dispatch(command: Command, target: &Target, argv: &[OsString]) -> anyhow::Res
             }
             supervisor::supervise(parent, program, &command)
         }
-        Command::Cookie { output } => {
+        Command::Cookie { print: true, .. } => {
+            out(&random_line()?)?;
+            Ok(ExitCode::SUCCESS)
+        }
+        Command::Cookie { output, print: false } => {
+            // On stdout, `CHISME_COOKIE=$(chisme cookie)` would make the path the secret.
             let path = generate(output)?;
-            out(&format!("{}\n", path.display()))?;
+            complain(&format!(
+                "created {}: copy it to every node, or use --print to get a cookie on stdout",
+                path.display()
+            ));
             Ok(ExitCode::SUCCESS)
         }
         Command::Completions { shell } => {
@@ -94,7 +102,7 @@ async fn run_client_command(command: Command, target: &Target) -> anyhow::Result
     match command {
         Command::Connect { peer } => connect::connect(&agent, &peer).await,
         Command::Nodes => members::nodes(&agent).await,
-        Command::Members { json } => members::members(&agent, json).await,
+        Command::Members(args) => members::members(&agent, &args).await,
         Command::Leaders { json } => leaders::list(&agent, json).await,
         Command::Watch => watch::watch(&agent).await,
         Command::Events { json } => events::events(&agent, json).await,
@@ -115,7 +123,6 @@ async fn run_client_command(command: Command, target: &Target) -> anyhow::Result
             KeysCommand::Rotate { cookie_file, timeout, without_missing } => {
                 keys::rotate::rotate(agent, cookie_file.as_deref(), timeout, without_missing).await
             }
-            KeysCommand::List { json } => keys::list::list(&agent, json).await,
             KeysCommand::Revoke { key: Some(key), without_missing, .. } => {
                 keys::revoke::revoke(&agent, key, without_missing).await
             }
@@ -124,9 +131,9 @@ async fn run_client_command(command: Command, target: &Target) -> anyhow::Result
                 keys::revoke::revoke_others(&agent, &keep, without_missing).await
             }
         },
-        Command::Tags { command } => match command {
+        Command::Tags { command: None, json } => tags::list(&agent, json).await,
+        Command::Tags { command: Some(command), .. } => match command {
             TagsCommand::Set { replace, tags } => tags::set(&agent, tags, replace).await,
-            TagsCommand::List { json } => tags::list(&agent, json).await,
             TagsCommand::Unset { keys } => tags::unset(&agent, &keys).await,
         },
         Command::Services { command: None, json } => services::list(&agent, json).await,

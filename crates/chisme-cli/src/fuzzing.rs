@@ -23,6 +23,7 @@ use crate::agent::metrics::Metrics;
 use crate::agent::refusals::Refusals;
 use crate::agent::registry::handle::Registry;
 use crate::agent::state::AgentState;
+use crate::agent::watchers::Watchers;
 pub use crate::dns::fuzzing::NameServer;
 use crate::http::access::Access;
 use crate::http::router::{self, router};
@@ -146,10 +147,12 @@ async fn start_node(dir: &Path) -> Arc<AgentState> {
     let path = dir.join("state");
     let registry =
         Registry::start(cluster.clone(), DesiredState::default(), path, dialer).expect("a thread");
+    let catalog = Catalog::follow(&cluster, Retention::default());
     Arc::new(AgentState {
         dns_ttl: Duration::ZERO,
         max_members: chisme_proto::DEFAULT_MAX_MEMBERS,
-        catalog: Catalog::follow(&cluster, Retention::default()),
+        watchers: Watchers::start(cluster.clone(), Arc::clone(&catalog)),
+        catalog,
         metrics: Metrics::default(),
         registry: registry.clone(),
         candidacies: Candidacies::new(cluster.clone(), registry),

@@ -1,8 +1,9 @@
 //! Tests the agent's status page in a real browser.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use crate::harness::{Browser, Net, Spec, until};
+use crate::harness::files::write_private;
+use crate::harness::{Agent, Browser, Net, Spec, cpu_lock, temp_dir, until};
 
 #[test]
 #[ignore = "needs root, ip, nft and Chromium"]
@@ -41,5 +42,58 @@ fn page_shows_a_partition_while_it_lasts() {
     net.heal();
     browser.expect("a member answers this node again");
     until("the mark is gone", || !is_marked(&mut browser));
+    assert_eq!(browser.errors(), [Value::Null; 0]);
+}
+
+/// Starts 60 agents with five services each. The last ten run on the second host.
+fn large_cluster(net: &Net) -> Vec<Agent> {
+    let dir = temp_dir();
+    let mut agents = Vec::new();
+    for number in 0..60 {
+        let host = net.host(if number < 50 { 1 } else { 2 });
+        let config = dir.path().join(number.to_string());
+        let services = (0..5).map(|n| format!("[[service]]\nname = 's{number}-{n}'\nport = 80\n"));
+        write_private(&config, &services.collect::<String>());
+        let spec = Spec::named(&format!("n{number}")).on(host).seeds(&["10.77.0.1:5000"]);
+        let spec = spec.bind(&format!("{}:{}", host.ip(), 5000 + number)).cookie(&"5a".repeat(32));
+        let http = format!("localhost:{}", 6000 + number);
+        agents.push(
+            spec.args(&["--http", &http, "--config", &config.to_string_lossy()]).start_ready(),
+        );
+    }
+    agents
+}
+
+#[test]
+#[ignore = "needs root, ip, nft and Chromium"]
+fn first_screen_of_a_large_cluster_shows_what_is_wrong() {
+    cpu_lock::acquire();
+    let net = Net::build(2);
+    let _agents = large_cluster(&net);
+    let mut browser = Browser::open(net.host(1).command("sh"), "http://127.0.0.1:6000/");
+    browser.expect("300, with 300 instances");
+    browser.eval("document.querySelector('[data-key=s55-0] summary').click()");
+    browser.expect("10.77.0.2:80");
+    browser.eval(
+        "getSelection().selectAllChildren(document.querySelector('#members [data-key^=n55] td'))",
+    );
+
+    net.partition(&[1], &[2]);
+    browser.expect("10 members down, 50 services without a healthy instance");
+    for (first_row, text) in
+        [("#members tbody tr", "down"), ("#services summary", "0 of 1 healthy")]
+    {
+        let row = format!("document.querySelector('{first_row}')");
+        let seen = format!(
+            "[{row}.innerText.includes('{text}'), {row}.getBoundingClientRect().bottom < innerHeight]"
+        );
+        assert_eq!(browser.eval(&seen), json!([true, true]), "{first_row}");
+    }
+    assert_eq!(browser.eval("document.body.scrollHeight < 3 * innerHeight"), true);
+    assert_eq!(browser.eval("getSelection().toString().trim()"), "n55@chisme.test");
+    assert_eq!(browser.eval("document.querySelector('details[open]').dataset.key"), "s55-0");
+
+    browser.eval("byId('filter').value = 'n55@'; byId('filter').dispatchEvent(new Event('input'))");
+    assert_eq!(browser.eval("document.querySelectorAll('#members tbody tr, details').length"), 6);
     assert_eq!(browser.errors(), [Value::Null; 0]);
 }

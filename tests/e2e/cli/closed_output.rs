@@ -29,7 +29,7 @@ fn end(mut child: Child) -> Option<i32> {
 #[test]
 fn closed_stderr_keeps_exit_status() {
     let dir = temp_dir();
-    for (arguments, status) in [(&["nodes"][..], 1), (&["ping", "no name"], 2)] {
+    for (arguments, status) in [(&["nodes"][..], 1), (&["instances", "no name"], 2)] {
         let child = command(dir.path(), arguments).stderr(broken_pipe()).spawn().expect("spawn");
         assert_eq!(end(child), Some(status), "{arguments:?}");
     }

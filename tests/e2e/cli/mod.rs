@@ -2,6 +2,7 @@
 
 mod closed_output;
 mod demo;
+mod habits;
 mod help;
 mod inspection;
 mod leader;

@@ -75,9 +75,9 @@ fn invalid_seeds_and_addresses_are_rejected() {
             .run()
             .expect_refused(&["some where", flag]);
     }
-    with_cookie(&["--sname", "n1", "--bind", "198.51.100.7"]).run().expect_refused(&[&format!(
-        "this host has no address 198.51.100.7; it has {INTERFACE} (127.0.0.1)"
-    )]);
+    let foreign = with_cookie(&["--sname", "n1", "--bind", "198.51.100.7"]).run();
+    let problem = format!("this host has no address 198.51.100.7; it has {INTERFACE} (127.0.0.1)");
+    assert!(!foreign.succeeded() && foreign.stderr.contains(&problem), "{foreign}");
     with_cookie(&["--sname", "n1", "--advertise", "0.0.0.0:4747"])
         .run()
         .expect_refused(&["0.0.0.0:4747", "--advertise"]);
@@ -156,7 +156,7 @@ fn new_cookie_file_is_private_and_works() {
     let text = fs::read_to_string(path).expect("read the file");
     let mode = fs::metadata(path).expect("read the metadata").permissions().mode() & 0o777;
     assert_eq!(mode, 0o400);
-    assert!(text.trim().len() >= 32 && !printed.contains(text.trim()), "{printed}");
+    assert!(text.trim().len() >= 32 && printed.is_empty(), "{printed}");
     assert!(
         !chisme(dir.path(), &["cookie", "--output", path]).succeeded(),
         "nothing is overwritten"

@@ -219,18 +219,23 @@ fn invalid_tag_or_service_is_rejected() {
         (vec!["tags", "set", "zone"], &["\"zone\"", "KEY=VALUE"][..]),
         (vec!["tags", "set", "a=1", "a=2"], &["\"a\"", "twice"]),
         (vec!["tags", "set", "two words=x"], &["\"two words\"", "' '"]),
-        (vec!["tags", "unset", "zone"], &["\"zone\"", "no tags"]),
         (vec!["services", "register", "billing"], &["--port"]),
         (vec!["services", "register", "billing", "--port", "0"], &["0"]),
         (register("b!", &[]), &["\"b!\"", "'!'"]),
         (register("billing", &["--meta", "x"]), &["--meta", "\"x\""]),
         (register("billing", &["--status", "up"]), &["\"up\"", "draining"]),
         (vec!["services", "status", "billing", "up"], &["\"up\"", "draining"]),
-        (vec!["services", "drain", "mail"], &["\"mail\"", "not registered"]),
-        (vec!["services", "deregister", "mail"], &["\"mail\"", "not registered"]),
         (vec!["instances", "b!"], &["\"b!\"", "'!'"]),
     ] {
         chisme(pair.dir(0), &arguments).expect_refused(quotes);
+    }
+    for (arguments, problem) in [
+        (["tags", "unset", "zone"], "no tags"),
+        (["services", "drain", "mail"], "not registered"),
+        (["services", "deregister", "mail"], "not registered"),
+    ] {
+        let run = chisme(pair.dir(0), &arguments);
+        assert!(run.status == Some(1) && run.stderr.contains(problem), "{run}");
     }
     assert_eq!(pair.observed()["tags"], json!({}));
 }

@@ -110,6 +110,31 @@ fn consul_client_waits_for_changes() {
 }
 
 #[test]
+#[ignore = "slow: waits for longer than other requests may take"]
+fn blocking_query_waits_as_long_as_it_asks() {
+    let loopback = Loopback::new();
+    let (_agent, api) = agent(&loopback, 1, &[]);
+    let first = api.get("/v1/health/service/web");
+    let started = Instant::now();
+    let same = api.get(&format!("/v1/health/service/web?index={}&wait=28s", index(&first)));
+    assert_eq!(same.status, 200);
+    assert!(started.elapsed() >= Duration::from_secs(28));
+}
+
+#[test]
+fn node_is_found_by_its_host_and_has_indexes() {
+    let loopback = Loopback::new();
+    let (agent, api) = agent(&loopback, 1, &[]);
+    put(&agent, "/v1/agent/check/register", &json!({ "Name": "disk", "TTL": "1h" }));
+    for name in ["n1@chisme.test", "n1.chisme.test", "n1", "chisme.test"] {
+        assert!(api.get(&format!("/v1/health/node/{name}")).body.contains("critical"), "{name}");
+    }
+    assert_eq!(rows(&api.get("/v1/health/node/other")), 0);
+    let node = &api.get("/v1/catalog/nodes").json()[0];
+    assert!(node["CreateIndex"].is_u64() && node["ModifyIndex"].is_u64(), "{node}");
+}
+
+#[test]
 fn blocking_query_returns_when_only_a_check_changes() {
     let loopback = Loopback::new();
     let (agent, _) = agent(&loopback, 1, &[]);

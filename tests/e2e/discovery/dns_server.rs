@@ -2,7 +2,31 @@
 
 use std::net::UdpSocket;
 
-use crate::harness::{Loopback, Spec, chisme};
+use std::process::Command;
+
+use serde_json::json;
+
+use super::fixtures::put;
+use crate::harness::http::agent;
+use crate::harness::{Loopback, Run, Spec, chisme};
+
+#[test]
+#[ignore = "needs dig"]
+fn large_udp_response_is_sent_on_loopback() {
+    let loopback = Loopback::new();
+    let server = loopback.http(2);
+    let (agent, _) = agent(&loopback, 1, &["--dns", &server.to_string()]);
+    for port in 1..=60 {
+        put(&agent, &format!("/v1/services/web-{port}"), &json!({ "name": "web", "port": port }));
+    }
+    let question = format!(
+        "@{} -p {} +short +ignore +bufsize=8192 web.service.chisme.internal SRV",
+        server.ip(),
+        server.port()
+    );
+    let answers = Run::of(Command::new("dig").args(question.split(' '))).expect_success();
+    assert_eq!(answers.lines().count(), 60);
+}
 
 #[test]
 fn wrong_dns_settings_are_rejected() {

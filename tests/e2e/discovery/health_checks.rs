@@ -92,6 +92,20 @@ fn expect_status(api: &Api, id: &str, status: &str, reason: &str) {
 }
 
 #[test]
+fn http_check_fails_while_the_body_stalls() {
+    let loopback = Loopback::new();
+    let (agent, api) = agent(&loopback, 1, &[]);
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let url = format!("http://{}/", listener.local_addr().expect("bound"));
+    let check = json!({ "target": url, "interval": "1h", "timeout": "500ms" });
+    put(&agent, "/v1/services/web", &json!({ "port": 80, "check": check }));
+    let (mut stream, _) = listener.accept().expect("the check connects");
+    read_request(&stream);
+    _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nall");
+    expect_status(&api, "web", "starting", "500ms");
+}
+
+#[test]
 fn http_checks_send_method_headers_and_body_without_leaking_them() {
     let fixture = AgentFixture::new();
     let server = WebServer::start(&fixture.loopback);

@@ -63,6 +63,7 @@ impl Project {
     fn compose(&self, arguments: &[&str]) -> String {
         let mut command = compose_command();
         let command = command.args(["--project-name", &self.name, "--file", &self.file]);
+        command.env("CHISME_COOKIE", "5a".repeat(32));
         run(command.env("CHISME_IMAGE", IMAGE).env("CHISME_HTTP_WRITE", "true").args(arguments))
     }
 
@@ -125,7 +126,7 @@ impl Node {
     /// exit status, which is nonzero for an empty result.
     fn query(&self, command: &str) -> Value {
         let mut docker = Command::new("docker");
-        let docker = docker.args(["exec", &self.id, "/chisme"]).args(command.split(' '));
+        let docker = docker.args(["exec", &self.id, "chisme"]).args(command.split(' '));
         let run = Run::of(docker.arg("--json"));
         serde_json::from_str(&run.stdout).unwrap_or_default()
     }
@@ -172,6 +173,7 @@ fn containers_form_cluster_and_survive_faults() {
     assert_eq!(nodes.len(), 5);
     expect_complete(&nodes);
     let formed = started.elapsed();
+    assert_eq!(project.compose(&["exec", "-T", "node", "chisme", "nodes"]).lines().count(), 4);
     let port = docker(&["port", &nodes[0].id, "4780"]);
     let published = Api::Tcp(port.lines().next().expect("a port").to_owned());
     assert_eq!(published.get("/ready").status, 200);

@@ -135,7 +135,7 @@ mod linux {
     use super::{Target, read};
     use crate::harness::http::Api;
     use crate::harness::wait::DEADLINE;
-    use crate::harness::{Agent, Loopback, cpu_lock, secs, until};
+    use crate::harness::{Agent, Loopback, cpu_lock, until};
 
     /// The number of connections in a flood. It exceeds the HTTP listener's connection limit.
     const FLOOD: usize = 1400;
@@ -186,24 +186,30 @@ mod linux {
 
     #[test]
     #[ignore = "needs 4,096 open files"]
+    fn blocking_query_frees_its_place_when_the_client_has_gone() {
+        cpu_lock::acquire();
+        let target = Target::start(Loopback::with_own_addresses());
+        let path = target.blocking_query();
+        for _ in 0..8 {
+            let _waiting: Vec<TcpStream> = (0..250).map(|_| target.send(2, &path)).collect();
+            body(&target.get(2, "/v1/members"));
+        }
+        assert_eq!(target.evictions(), 0);
+    }
+
+    #[test]
+    #[ignore = "needs 4,096 open files"]
     fn thousand_blocking_queries_wait() {
         cpu_lock::acquire();
         let target = Target::start(Loopback::with_own_addresses());
         let path = target.blocking_query();
-        let started = Instant::now();
         let waiting: Vec<TcpStream> = (0..1000).map(|_| target.send(2, &path)).collect();
         // Requests from one address are handled in order. Once this request returns, all the
         // queries above must therefore be waiting for a change.
         body(&target.get(2, "/v1/members"));
         target.put("/v1/services/web", &json!({ "port": 80 }));
         for stream in waiting {
-            let mut rows = body(&read(stream));
-            if rows == json!([]) {
-                // On a slow machine, the query may have hit its 20 s limit before the change. Retry
-                // it.
-                assert!(started.elapsed() >= secs(20), "the query has not waited");
-                rows = body(&target.get(2, &path));
-            }
+            let rows = body(&read(stream));
             assert_eq!(rows[0]["Service"]["Port"], 80);
         }
         assert_eq!(target.evictions(), 0);

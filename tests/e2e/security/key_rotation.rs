@@ -408,7 +408,8 @@ fn forgotten_member_does_not_block_a_rotation() {
     rotating.agents[2].crash();
     let first = &rotating.agents[0];
     until("the agent is down", || first.view().len() == 1);
-    first.run(&["forget", "n2@chisme.test"]).expect_refused(&["n2@chisme.test is not down"]);
+    let alive = first.run(&["forget", "n2@chisme.test"]);
+    assert!(alive.status == Some(1) && alive.stderr.contains("is not down"), "{alive}");
     let stopped = first.run(&["keys", "rotate", "--timeout", "1s"]);
     assert!(stopped.stderr.contains("chisme forget"), "{stopped}");
     first.run(&["forget", "n3@chisme.test"]).expect_success();

@@ -92,6 +92,14 @@ pub(crate) fn lacks_records(snapshot: &Snapshot) -> bool {
     snapshot.members().iter().any(|member| !member.is_record_known)
 }
 
+/// Returns the tags by which Consul's `near` sorts: those of `--prefer`, or else the usual ones.
+pub(crate) fn locality_keys(snapshot: &Snapshot) -> Vec<String> {
+    match snapshot.preference().keys() {
+        [] => ["node", "zone", "region"].map(String::from).into(),
+        keys => keys.to_vec(),
+    }
+}
+
 pub(crate) struct Catalog {
     cluster: Cluster,
     retention: Retention,

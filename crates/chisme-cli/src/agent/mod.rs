@@ -8,7 +8,7 @@
 //! | timeouts that exclude freezes | `clock` |
 //! | configuration reload | `reload` |
 //! | seeds from files and commands | `seed_sources`, `seed_command`, `shell` |
-//! | the service catalog for DNS and the API | `catalog` |
+//! | the service catalog for DNS and the API, and blocking queries | `catalog`, `watchers` |
 //! | leader election for client programs | `candidacies` |
 //! | key rotation through cookie files | `cookies`, `cookie_watcher` |
 //! | the tokens that allow writes | `token_file` |
@@ -36,3 +36,4 @@ pub(crate) mod seed_sources;
 mod shell;
 pub(crate) mod state;
 pub(crate) mod token_file;
+pub(crate) mod watchers;

@@ -11,6 +11,7 @@ use super::seed_sources::SeedSources;
 use super::state::AgentState;
 use crate::config::seed_setting;
 use crate::config::settings::Settings;
+use crate::config::warnings::warnings;
 
 /// Holds the current settings and applies the differences on reload.
 pub(crate) struct Reloader {
@@ -69,8 +70,8 @@ impl Reloader {
         // rejected as too large. There is no need to wait until they are saved, since a restart
         // applies the configuration file again.
         state.registry.submit(configuration(&settings)?).await?;
-        let has_new_record = settings.services != self.settings.services
-            || settings.sources.file.tags != self.settings.sources.file.tags;
+        let has_new_record =
+            settings.services != self.settings.services || settings.tags != self.settings.tags;
         if has_new_record {
             tracing::info!("SIGHUP: reloaded the tags and services from the configuration file");
         }
@@ -100,6 +101,9 @@ impl Reloader {
             tracing::warn!(
                 "SIGHUP: `{key}` has changed, but cannot be reloaded: restart the agent to apply it"
             );
+        }
+        for warning in warnings(&settings) {
+            tracing::warn!("SIGHUP: {warning}");
         }
         cluster.refresh_seeds().await?;
 

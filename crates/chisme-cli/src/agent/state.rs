@@ -18,6 +18,7 @@ use super::notices::{self, Notices};
 use super::refusals::Refusals;
 use super::registry::handle::Registry;
 use super::token_file::TokenFile;
+use super::watchers::Watchers;
 use crate::api::status::{KeyRow, SeedRow, StatusReport};
 use crate::config::cookie::save::CookieFile;
 use crate::config::settings::Settings;
@@ -33,6 +34,8 @@ pub(crate) struct AgentState {
     pub(crate) max_members: usize,
     /// The cluster's services, as served by DNS and the API.
     pub(crate) catalog: Arc<Catalog>,
+    /// The blocking queries that wait for a change of the catalog.
+    pub(crate) watchers: Watchers,
     pub(crate) metrics: Metrics,
     /// The local node's tags, services and health checks.
     pub(crate) registry: Registry,
@@ -201,7 +204,7 @@ impl AgentState {
         report.problems.extend(self.cookie_problems.lock().clone());
         report.problems.extend(origins.weak_retired_key(&status.keys));
         if let Some(file) = &self.token_file {
-            report.problems.extend(file.read().await.problems);
+            report.problems.extend(file.read().await.problems.clone());
         }
         let notices = self.notices.lock();
         report.problems.extend(notices.mismatches(report.health.state, SystemTime::now()));

@@ -146,8 +146,6 @@ pub(crate) enum ParseCheckError {
         "the check has {0} bytes, and at most {MAX_CHECK_BYTES} are allowed: put a long command into a script"
     )]
     TooLong(usize),
-    #[error("this build does not support gRPC checks: rebuild with `--features grpc`")]
-    WithoutGrpc,
     #[error("a method, headers and a body need an http:// or https:// check")]
     NotHttp,
 }
@@ -189,9 +187,6 @@ impl CheckTarget {
                 let (server, service) = rest.split_once('/').unwrap_or((rest, ""));
                 if !has_port(server) || service.len() > MAX_GRPC_SERVICE_BYTES {
                     return Err(unknown);
-                }
-                if !cfg!(feature = "grpc") {
-                    return Err(ParseCheckError::WithoutGrpc);
                 }
                 Ok(Self::Grpc { server: server.to_owned(), service: service.to_owned() })
             }

@@ -48,7 +48,7 @@ pub(crate) struct ContactRow {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct PingRequest {
-    /// The member's name, as `name@host`.
+    /// The member: `name@host`, or only its name or host if that is unique.
     pub(crate) name: String,
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct PingRequest {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ForgetRequest {
-    /// The member's name, as `name@host`.
+    /// The member: `name@host`, or only its name or host if that is unique.
     pub(crate) name: String,
 }
 

@@ -11,6 +11,7 @@ pub(crate) mod http_request;
 pub(crate) mod json_lines;
 pub(crate) mod keys;
 pub(crate) mod leaders;
+pub(crate) mod member_names;
 pub(crate) mod members;
 pub(crate) mod messages;
 pub(crate) mod service_tags;

@@ -55,6 +55,9 @@ pub(crate) enum ClientError {
     /// The change has taken effect, but the agent could not save it yet.
     #[error("{0}")]
     NotSaved(String),
+    /// The named service or member does not exist.
+    #[error("{0}")]
+    NotFound(String),
     /// The request itself is invalid.
     #[error("{0}")]
     Invalid(String),
@@ -165,9 +168,8 @@ impl Client {
             Err(_) => format!("the agent answered {status}"),
         };
         Err(match status {
-            StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND | StatusCode::UNPROCESSABLE_ENTITY => {
-                ClientError::Invalid(why)
-            }
+            StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY => ClientError::Invalid(why),
+            StatusCode::NOT_FOUND => ClientError::NotFound(why),
             StatusCode::INSUFFICIENT_STORAGE => ClientError::NotSaved(why),
             _ => ClientError::Refused(why),
         })

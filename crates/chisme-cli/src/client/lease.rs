@@ -21,8 +21,14 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(3);
 /// The timeout for drain and deregistration requests during shutdown.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Validates a service locally, before contacting the agent.
+/// Validates a service locally, before contacting the agent, and points out doubtful tags.
 pub(super) fn validate(service: &Service) -> Result<(), UsageError> {
+    // Traefik's `key=value` tags often contain commas.
+    for tag in service.tags.iter().filter(|tag| tag.contains(',') && !tag.contains('=')) {
+        chisme_terminal::complain(&format!(
+            "note: {tag:?} is one tag: repeat --tag to set several"
+        ));
+    }
     let record = Record::default().with_service(service.clone());
     record.check().map_err(|problem| UsageError::new(problem.to_string()))
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use chisme::seed::Seed;
-use chisme::{Instance, Member, NodeName};
+use chisme::{Instance, Member};
 use hyper::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 
@@ -112,13 +112,13 @@ impl Client {
     }
 
     /// Makes the agent ping the member `name`.
-    pub(crate) async fn ping(&self, name: &NodeName) -> Result<PingAnswer, ClientError> {
-        self.call(Method::POST, "/v1/ping", &PingRequest { name: name.to_string() }).await
+    pub(crate) async fn ping(&self, name: &str) -> Result<PingAnswer, ClientError> {
+        self.call(Method::POST, "/v1/ping", &PingRequest { name: name.to_owned() }).await
     }
 
     /// Permanently removes a down member from the cluster.
-    pub(crate) async fn forget(&self, name: &NodeName) -> Result<(), ClientError> {
-        self.call(Method::POST, "/v1/forget", &ForgetRequest { name: name.to_string() }).await
+    pub(crate) async fn forget(&self, name: &str) -> Result<(), ClientError> {
+        self.call(Method::POST, "/v1/forget", &ForgetRequest { name: name.to_owned() }).await
     }
 
     /// Returns the status of the agent.

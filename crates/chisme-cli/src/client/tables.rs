@@ -7,9 +7,24 @@ use chisme_terminal::Table;
 
 use super::colours;
 
+/// Whether the member table has a TAGS column.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Tags {
+    Shown,
+    Hidden,
+}
+
 /// Renders one row per member. The REASON column appears only if a member is down.
-pub(super) fn member_table(members: &[Member], now: SystemTime, has_colours: bool) -> String {
+pub(super) fn member_table(
+    members: &[Member],
+    tags: Tags,
+    now: SystemTime,
+    has_colours: bool,
+) -> String {
     let mut titles = vec!["NAME", "ADDRESS", "STATE", "SINCE", "FAMILY", "RTT"];
+    if tags == Tags::Shown {
+        titles.push("TAGS");
+    }
     let has_reasons = members.iter().any(|member| member.down_cause.is_some());
     if has_reasons {
         titles.push("REASON");
@@ -34,6 +49,9 @@ pub(super) fn member_table(members: &[Member], now: SystemTime, has_colours: boo
             member.family().into(),
             or_dash(rtt).into(),
         ];
+        if tags == Tags::Shown {
+            row.push(or_dash(pairs(&member.record.tags).join(",")).into());
+        }
         match &member.down_cause {
             Some(cause) => row.push(cause.to_string().into()),
             None if has_reasons => row.push("-".into()),
@@ -42,6 +60,10 @@ pub(super) fn member_table(members: &[Member], now: SystemTime, has_colours: boo
         table.add_row(row);
     }
     table.render()
+}
+
+fn pairs(tags: &chisme::Tags) -> Vec<String> {
+    tags.iter().map(|(key, value)| format!("{key}={value}")).collect()
 }
 
 /// Replaces an empty cell with a dash so that scripts can split rows on whitespace.
@@ -90,10 +112,6 @@ pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String
         if service.id != service.name {
             name += &format!(" ({})", service.id);
         }
-        let mut metadata = Vec::new();
-        for (key, value) in &service.metadata {
-            metadata.push(format!("{key}={value}"));
-        }
         table.add_row([
             name.into(),
             node.into(),
@@ -102,7 +120,7 @@ pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String
             or_dash(service.version.clone()).into(),
             service.weight.to_string().into(),
             or_dash(service.tags.join(",")).into(),
-            or_dash(metadata.join(" ")).into(),
+            or_dash(pairs(&service.metadata).join(" ")).into(),
         ]);
     }
     table.render()
@@ -128,24 +146,27 @@ mod tests {
         busy.endpoints = Endpoints::default();
         let now = humantime::parse_rfc3339("2026-11-23T16:02:03Z").expect("valid");
         let members = [local, down, busy];
-        let text = member_table(&members, now, false);
+        let text = member_table(&members, Tags::Hidden, now, false);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines.len(), 4, "{text}");
         assert!(lines[1].starts_with("n1@a (this node)") && lines[1].contains("1h 2m"), "{text}");
         assert!(lines[2].contains("10.0.0.7:4747") && lines[2].contains("down"), "{text}");
         assert!(lines[2].ends_with("1.250 ms") && lines[3].ends_with('-'), "{text}");
         assert!(lines[3].contains("  suspect, busy  "), "{text}");
-        assert!(!text.contains('\x1b') && member_table(&members, now, true).contains('\x1b'));
+        assert!(
+            !text.contains('\x1b')
+                && member_table(&members, Tags::Hidden, now, true).contains('\x1b')
+        );
     }
 
     #[test]
     fn table_has_reasons_only_while_a_member_is_down() {
         let mut members = ["n1@a", "n2@a"].map(|name| Member::started(name, 1));
-        let text = member_table(&members, SystemTime::UNIX_EPOCH, false);
+        let text = member_table(&members, Tags::Hidden, SystemTime::UNIX_EPOCH, false);
         assert!(text.lines().next().is_some_and(|titles| titles.ends_with("RTT")), "{text}");
         members[1].state = MemberState::Down;
         members[1].down_cause = Some(DownCause::new(DownReason::ProcessExited, Duration::ZERO));
-        let text = member_table(&members, SystemTime::UNIX_EPOCH, false);
+        let text = member_table(&members, Tags::Hidden, SystemTime::UNIX_EPOCH, false);
         let column = text.find("REASON").expect("a title");
         let cells: Vec<&str> = text.lines().map(|line| &line[column..]).collect();
         assert_eq!(cells, ["REASON", "-", "the process exited"]);

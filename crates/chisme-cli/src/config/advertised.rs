@@ -6,6 +6,7 @@ use std::str::FromStr;
 use chisme::seed::{Resolver, Seed};
 
 use super::host_address::{self, HostAddress};
+use super::socket_address;
 
 /// One entry of `--advertise`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +24,7 @@ impl FromStr for Advertised {
             Ok(address) => return Ok(Self::Address(address)),
             Err(error) => error,
         };
-        let (host, port) = host_address::split(text.trim(), 0);
+        let (host, port) = socket_address::split(text.trim(), 0);
         let has_letter = host.contains(|character: char| character.is_ascii_alphabetic());
         if has_letter && !host.contains(':') && format!("dns+{host}").parse::<Seed>().is_ok() {
             return Ok(Self::HostName(host.to_owned(), port));
@@ -87,12 +88,8 @@ async fn addresses_of(host: &str, resolver: &Resolver) -> Result<Vec<IpAddr>, St
             "cannot resolve {host}: {error}; it is no interface either: this host has {interfaces}"
         )
     })?;
-    // Drop loopback addresses unless the host is `localhost`, because Debian's /etc/hosts maps the
-    // machine's own name to 127.0.1.1.
-    let wants_loopback = host.eq_ignore_ascii_case("localhost");
-    ips.retain(|ip| {
-        ip.is_loopback() == wants_loopback && !ip.is_unspecified() && !ip.is_multicast()
-    });
+    // Debian's /etc/hosts maps the machine's own name to 127.0.1.1.
+    ips.retain(|ip| !ip.is_loopback() && !ip.is_unspecified() && !ip.is_multicast());
     if ips.is_empty() {
         return Err(format!(
             "{host} has no address that other hosts can reach: check DNS and /etc/hosts"

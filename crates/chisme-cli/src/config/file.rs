@@ -26,6 +26,9 @@ const MAX_CONFIG_BYTES: u64 = 4 * chisme::MAX_RECORD_BYTES as u64;
 /// that setting to its default.
 const REQUIRED_ON_RELOAD: [&[&str]; 3] = [&["cookie", "cookie_file"], &["encrypt"], &["connect"]];
 
+/// The remedy for a setting that was appended to a file, and has so become part of its last table.
+pub(super) const MOVE_SETTING: &str = "move the setting above the first [table]";
+
 /// A parsed configuration file.
 #[derive(Default)]
 pub(crate) struct ConfigFile {
@@ -107,23 +110,30 @@ impl ConfigFile {
 
     fn parse(text: &str) -> Result<Self, String> {
         let document = DeTable::parse(text).map_err(|error| with_line(text, &error))?;
-        let tables: Tables = toml::from_str(text).map_err(|error| with_line(text, &error))?;
+        let tables: Tables = toml::from_str(text).map_err(|error| in_table(text, &error))?;
         let known = flags::settings();
-        let mut settings = BTreeMap::new();
+        let mut settings: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (key, value) in document.get_ref().iter() {
             let line = line_at(text, key.span().start);
-            let key = key.get_ref().to_string();
+            let key = setting_key(key.get_ref()).to_owned();
             if key == "tags" || key == "service" {
                 continue;
             }
             // Reject the `config` key because one configuration file cannot include another.
             let setting = known.iter().find(|setting| *setting.get_id() == *key && key != "config");
             let Some(setting) = setting else {
-                return Err(format!("line {line}: unknown key `{key}`: expected {}", keys(&known)));
+                let advice = match flags::similar_setting(&key) {
+                    Some(similar) if similar != "config" => format!("did you mean `{similar}`?"),
+                    _ => format!("expected {}", keys(&known)),
+                };
+                return Err(format!("line {line}: unknown key `{key}`: {advice}"));
             };
             let texts = texts(value.get_ref(), setting)
                 .map_err(|expected| format!("line {line}, `{key}`: {expected}"))?;
-            settings.insert(key, texts);
+            settings.entry(key).or_default().extend(texts);
+        }
+        if tables.tags.contains_key("cookie") {
+            return Err(format!("`cookie` would be published to all clients: {MOVE_SETTING}"));
         }
         Ok(Self {
             path: PathBuf::new(),
@@ -200,6 +210,31 @@ fn keys(known: &[Arg]) -> String {
         }
     }
     keys + "or one of the tables `tags` and `service`"
+}
+
+/// Resolves the alias `seed`.
+fn setting_key(key: &str) -> &str {
+    if key == "seed" { "connect" } else { key }
+}
+
+pub(super) fn is_setting(key: &str) -> bool {
+    flags::settings().iter().any(|setting| setting.get_id() == setting_key(key))
+}
+
+/// Describes an error in `[tags]` or `[[service]]`, and points out a misplaced setting.
+fn in_table(text: &str, error: &toml::de::Error) -> String {
+    let start = error.span().map_or(0, |span| span.start);
+    let line = text.lines().nth(line_at(text, start) - 1).unwrap_or_default();
+    let key = line.split('=').next().unwrap_or_default().trim();
+    let problem = with_line(text, error);
+    if key == "[service]" {
+        return format!("{problem}; write [[service]], with two brackets");
+    }
+    if is_setting(key) {
+        format!("{problem}; if you mean the agent's `{key}`, {MOVE_SETTING}")
+    } else {
+        problem
+    }
 }
 
 fn with_line(text: &str, error: &toml::de::Error) -> String {

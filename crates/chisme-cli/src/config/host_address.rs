@@ -10,7 +10,9 @@ use chisme::{DEFAULT_PORT, IpNet};
 use chisme_terminal::io_message;
 use if_addrs::Interface;
 
-/// An unresolved local address: either `IP:PORT`, or an interface or network with an optional port,
+use super::socket_address::{self, split};
+
+/// An unresolved local address: an address, interface or network with an optional port,
 /// such as `eth1` or `10.0.0.0/8:4747`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HostAddress(String);
@@ -32,26 +34,25 @@ impl HostAddress {
     /// # Errors
     /// Fails if this host has no such interface or address. The error lists the available ones.
     pub(crate) fn resolve(&self, default_port: u16) -> Result<Vec<SocketAddr>, String> {
-        let found = find(&self.0, default_port);
+        let problem = match socket_address::parse(&self.0, default_port) {
+            Ok(addr) => return Ok(vec![addr]),
+            Err(problem) => problem,
+        };
+        let found =
+            find_among(&if_addrs::get_if_addrs().unwrap_or_default(), &self.0, default_port);
         if found.is_empty() {
-            if let Ok(ip) = self.0.trim_matches(['[', ']']).parse() {
-                return Err(format!(
-                    "{}; to advertise the address of a gateway, add a port: IP:PORT or [IPV6]:PORT",
-                    not_here(ip)
-                ));
-            }
             return Err(format!(
-                "expected IP:PORT or [IPV6]:PORT, or a local interface or network; this host has {}",
+                "{problem}. A local interface or network works too; this host has {}",
                 list()
             ));
         }
         Ok(found)
     }
 
-    /// Returns whether the resolved address may change over time. Only a literal `IP:PORT` is
+    /// Returns whether the resolved address may change over time. Only a literal address is
     /// considered fixed.
     pub(crate) fn may_change(&self) -> bool {
-        self.0.parse::<SocketAddr>().is_err()
+        socket_address::parse(&self.0, 0).is_err()
     }
 }
 
@@ -71,24 +72,16 @@ pub(crate) fn bind_error(
     anyhow::anyhow!("cannot bind {addr} (set by {origin}): {problem}")
 }
 
-fn not_here(ip: IpAddr) -> String {
+pub(super) fn not_here(ip: IpAddr) -> String {
     format!("this host has no address {ip}; it has {}", list())
 }
 
-fn find(text: &str, default_port: u16) -> Vec<SocketAddr> {
-    if let Ok(addr) = text.parse() {
-        return vec![addr];
+/// Returns whether a socket on this host can be bound to `ip`.
+pub(super) fn is_local(ip: IpAddr) -> bool {
+    if ip.is_loopback() || ip.is_unspecified() {
+        return true;
     }
-    let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
-    if let Ok(ip) = text.trim_matches(['[', ']']).parse::<IpAddr>() {
-        // Accept an IP address without a port only if it belongs to this host. This rejects
-        // `fd00::7:4747`, which is a valid IP address but probably a typo for `[fd00::7]:4747`.
-        let is_ours = ip.is_loopback() || ip.is_unspecified();
-        if is_ours || interfaces.iter().any(|interface| interface.ip() == ip) {
-            return vec![SocketAddr::new(ip, default_port)];
-        }
-    }
-    find_among(&interfaces, text, default_port)
+    if_addrs::get_if_addrs().unwrap_or_default().iter().any(|interface| interface.ip() == ip)
 }
 
 fn find_among(interfaces: &[Interface], text: &str, default_port: u16) -> Vec<SocketAddr> {
@@ -107,15 +100,6 @@ fn find_among(interfaces: &[Interface], text: &str, default_port: u16) -> Vec<So
         }
     }
     found
-}
-
-/// Splits off an optional `:PORT` suffix. IPv6 addresses and networks are left intact.
-pub(super) fn split(text: &str, default_port: u16) -> (&str, u16) {
-    let Some((selector, port)) = text.rsplit_once(':') else { return (text, default_port) };
-    match port.parse() {
-        Ok(port) if !selector.contains(':') => (selector, port),
-        _ => (text, default_port),
-    }
 }
 
 /// Returns whether `ip` is link-local. Such addresses are skipped because a peer would also need to
@@ -185,6 +169,10 @@ mod tests {
     /// The name of the loopback interface.
     const LO: &str = if cfg!(target_os = "linux") { "lo" } else { "lo0" };
 
+    fn find(text: &str, default_port: u16) -> Vec<SocketAddr> {
+        HostAddress(text.to_owned()).resolve(default_port).unwrap_or_default()
+    }
+
     #[test]
     fn loopback_is_found_by_name_network_and_address() {
         let loopback: SocketAddr = ([127, 0, 0, 1], 4747).into();
@@ -197,14 +185,10 @@ mod tests {
             assert_eq!(find(text, 4747), [SocketAddr::new(ip, 4747)]);
         }
         assert_eq!(find(&format!("{LO}:9"), 4747)[0].port(), 9);
-        for text in ["nowhere", "localhost", "198.51.100.0/24", "198.51.100.7", "fd00::7:4747", ""]
-        {
+        for text in ["nowhere", "198.51.100.0/24", "fd00::7:4747", ""] {
             assert_eq!(find(text, 4747), [], "{text}");
         }
         assert!(list().contains(&format!("{LO} (127.0.0.1)")), "{}", list());
-        let error = "198.51.100.7".parse::<HostAddress>().expect_err("of another host");
-        let expected = format!("this host has no address 198.51.100.7; it has {LO} (");
-        assert!(error.starts_with(&expected), "{error}");
     }
 
     #[test]

@@ -12,4 +12,6 @@ pub(crate) mod host_address;
 mod node_name;
 pub(crate) mod seed_setting;
 pub(crate) mod settings;
+mod socket_address;
 pub(crate) mod tokens;
+pub(crate) mod warnings;

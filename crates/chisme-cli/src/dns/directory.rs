@@ -182,17 +182,26 @@ fn draw(weight: u16) -> f64 {
 
 fn members(snapshot: &Snapshot) -> Tree<Option<usize>> {
     let mut members = Tree::default();
+    let mut hosts = Tree::default();
     let mut short_names = Tree::default();
     let mut host_names = Tree::default();
     let mut whole_names = Tree::default();
     for (index, member) in snapshot.members().iter().enumerate() {
         let tree = if member.state.is_up() { &mut short_names } else { &mut members };
         tree.add(&names::of(member.name.local()), index);
+        if member.state.is_up() {
+            let host = member.name.host();
+            hosts.add(&names::of(host), index);
+            if let Some((short_host, _)) = host.split_once('.') {
+                hosts.add(&names::of(short_host), index);
+            }
+        }
         host_names.add(&names::host_name(&member.name), index);
         whole_names.add(&names::of_member(&member.name), index);
     }
     // Later entries win a name collision. Members that are up override members that are down, and
     // full names override everything else because SRV records point to them.
+    members.0.append(&mut hosts.0);
     members.0.append(&mut short_names.0);
     members.0.append(&mut host_names.0);
     members.0.append(&mut whole_names.0);

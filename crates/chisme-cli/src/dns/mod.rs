@@ -19,5 +19,5 @@ pub(crate) mod static_zone;
 mod tests;
 mod zone;
 
-pub(crate) use self::names::{host_name, is_host_name_of, notes};
+pub(crate) use self::names::{host_name, notes};
 pub(crate) use self::server::Server;

@@ -22,11 +22,6 @@ pub(crate) fn host_name(name: &NodeName) -> String {
     of(&labels.join("."))
 }
 
-/// Returns whether `text` identifies the member `name`, as a Consul node name or as `name@host`.
-pub(crate) fn is_host_name_of(text: &str, name: &NodeName) -> bool {
-    text == name.as_str() || text.eq_ignore_ascii_case(&host_name(name))
-}
-
 /// Returns the label for `ip` under `addr.DOMAIN`. As in Consul, the label is the address's bytes
 /// in hexadecimal.
 pub(super) fn of_ip(ip: IpAddr) -> String {

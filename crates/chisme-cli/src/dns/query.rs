@@ -6,6 +6,8 @@ use hickory_proto::op::{
 use hickory_proto::rr::{DNSClass, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinDecoder, BinEncodable};
 
+use crate::process::os::MAX_LOOPBACK_DATAGRAM;
+
 /// The maximum UDP response size for a client without EDNS (RFC 1035, section 4.2.1).
 const PLAIN_UDP_BYTES: usize = 512;
 
@@ -19,6 +21,8 @@ const MAX_TCP_BYTES: usize = u16::MAX as usize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Transport {
     Udp,
+    /// UDP from this host, where large datagrams are not fragmented.
+    LoopbackUdp,
     Tcp,
 }
 
@@ -49,7 +53,10 @@ impl Query {
     pub(super) fn limit(&self, transport: Transport) -> usize {
         match (transport, &self.edns) {
             (Transport::Tcp, _) => MAX_TCP_BYTES,
-            (Transport::Udp, None) => PLAIN_UDP_BYTES,
+            (Transport::Udp | Transport::LoopbackUdp, None) => PLAIN_UDP_BYTES,
+            (Transport::LoopbackUdp, Some(edns)) => {
+                usize::from(edns.max_payload()).clamp(PLAIN_UDP_BYTES, MAX_LOOPBACK_DATAGRAM)
+            }
             (Transport::Udp, Some(edns)) => {
                 usize::from(edns.max_payload().min(MAX_UDP_BYTES)).max(PLAIN_UDP_BYTES)
             }

@@ -53,7 +53,7 @@ pub(super) fn write(query: &Query, answer: &Answer, zone: &Zone, transport: Tran
         Some(complete) if complete.len() <= limit => return complete,
         _ => complete.map(|complete| complete.len()),
     };
-    metadata.truncation = transport == Transport::Udp;
+    metadata.truncation = transport != Transport::Tcp;
     encode_longest_prefix(query, metadata, &entries, complete_len, limit)
 }
 

@@ -160,7 +160,8 @@ impl UdpResponder {
             self.rate_limited.increment(1);
             return response::truncated(query).into();
         }
-        let reply = panics::isolate(|| (self.respond)(query, Transport::Udp, Source::Ip(client)));
+        let transport = if client.is_loopback() { Transport::LoopbackUdp } else { Transport::Udp };
+        let reply = panics::isolate(|| (self.respond)(query, transport, Source::Ip(client)));
         let reply = reply.unwrap_or_default();
         self.limit.add(client, reply.message.as_ref().map_or(0, Vec::len));
         reply

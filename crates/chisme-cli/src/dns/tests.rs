@@ -129,7 +129,7 @@ fn resolve(
         .expect("an answer");
     let limit = match transport {
         Transport::Udp => payload.unwrap_or(512).min(1232),
-        Transport::Tcp => u16::MAX,
+        Transport::Tcp | Transport::LoopbackUdp => u16::MAX,
     };
     assert!(answer.len() <= usize::from(limit), "{} bytes", answer.len());
     let answer = Message::from_vec(&answer).expect("valid");

@@ -143,7 +143,7 @@ async fn check_token(file: &TokenFile, credentials: &Credentials) -> Result<(), 
     if credentials.is_empty() {
         return Err(Denied::MissingToken);
     }
-    if credentials.are_in(&file.read().await) { Ok(()) } else { Err(Denied::WrongToken) }
+    if credentials.are_in(&*file.read().await) { Ok(()) } else { Err(Denied::WrongToken) }
 }
 
 /// Waits until a subscription's token is removed from the token file.

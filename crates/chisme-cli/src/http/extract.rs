@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::body::Bytes;
-use axum::extract::{FromRequest, Request};
+use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::StatusCode;
+use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use serde::de::DeserializeOwned;
 use tokio::sync::Mutex;
@@ -40,5 +41,26 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for JsonBody<T> {
                 Err(problem(StatusCode::BAD_REQUEST, chisme_terminal::with_causes(&error)))
             }
         }
+    }
+}
+
+/// Refuses filter parameters on a list that has none, which would otherwise look filtered.
+pub(super) struct NoFilter;
+
+impl<S: Send + Sync> FromRequestParts<S> for NoFilter {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Response> {
+        const FILTERS: [&str; 5] = ["tag", "node-meta", "filter", "status", "state"];
+        let query = parts.uri.query().unwrap_or_default();
+        for (key, _) in url::form_urlencoded::parse(query.as_bytes()) {
+            if FILTERS.contains(&&*key) {
+                let error = format!(
+                    "this list has no parameter {key:?}: use /v1/health/service/NAME?tag=TAG or /v1/catalog/nodes?node-meta=KEY:VALUE"
+                );
+                return Err(problem(StatusCode::BAD_REQUEST, error));
+            }
+        }
+        Ok(Self)
     }
 }

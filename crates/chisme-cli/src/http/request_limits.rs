@@ -17,6 +17,9 @@ use crate::agent::clock::within;
 /// ports.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(25);
 
+/// The paths of blocking queries, which end at their own `wait` time.
+const BLOCKING_PATHS: [&str; 2] = ["/v1/health/", "/v1/catalog/"];
+
 /// The maximum request body size. This is enough for the largest record, including the overhead of
 /// JSON quoting and escaping.
 const MAX_BODY_BYTES: usize = 4 * chisme::MAX_RECORD_BYTES;
@@ -37,7 +40,11 @@ pub(crate) async fn limit_request(request: Request, next: Next) -> Response {
         }
         Err(_) => return problem(StatusCode::REQUEST_TIMEOUT, "the body timed out"),
     };
+    let may_block = BLOCKING_PATHS.iter().any(|prefix| parts.uri.path().starts_with(prefix));
     let answer = next.run(Request::from_parts(parts, Body::from(body)));
+    if may_block {
+        return answer.await;
+    }
     // Don't count time that the agent spends frozen. Otherwise a nearly complete request would time
     // out as soon as the agent resumes, and the client would not know whether it took effect.
     match within(RESPONSE_TIMEOUT, answer).await {

@@ -30,6 +30,7 @@ pub(crate) fn router(agent: Arc<AgentState>, access: Access) -> Router {
     let shared = HandlerState { agent, reporting: Arc::default(), access };
     router
         .fallback(fallback)
+        .method_not_allowed_fallback(wrong_method)
         .layer(middleware::from_fn(schedule))
         .layer(middleware::from_fn(limit_request))
         .layer(middleware::from_fn_with_state(
@@ -116,6 +117,10 @@ fn consul_routes() -> Vec<(&'static str, MethodRouter<HandlerState>)> {
         ("/v1/status/leader", get(agent::leader)),
         ("/v1/status/peers", get(agent::peers)),
     ]
+}
+
+async fn wrong_method() -> Response {
+    problem(StatusCode::METHOD_NOT_ALLOWED, "wrong method: use one from the Allow header")
 }
 
 async fn fallback(uri: Uri) -> Response {

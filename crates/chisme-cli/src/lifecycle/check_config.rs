@@ -9,9 +9,9 @@ use chisme_terminal::{Table, complain, out, stdout_has_colours};
 use super::node_builder::{builder, resolve_advertised, start_error};
 use crate::agent::registry::restore::configuration;
 use crate::config::cookie::in_use::Cookies;
-use crate::config::flags;
 use crate::config::settings::Settings;
 use crate::config::tokens::Tokens;
+use crate::config::{flags, warnings};
 
 /// Validates the agent's settings and prints each with its origin.
 pub(crate) fn check(argv: &[OsString]) -> anyhow::Result<ExitCode> {
@@ -44,6 +44,8 @@ pub(crate) fn check(argv: &[OsString]) -> anyhow::Result<ExitCode> {
     }
     out(&format!("{}\n", table.render()))?;
     let mut warnings = cookies.warnings();
+    warnings.extend(warnings::warnings(&settings));
+    warnings.extend(warnings::foreign_addresses(&settings));
     if let Some(path) = &settings.args.http_token_file {
         warnings.extend(Tokens::read(path).problems);
     }

@@ -39,10 +39,12 @@ use crate::agent::reload;
 use crate::agent::seed_sources::SeedSources;
 use crate::agent::state::{AgentState, Origins};
 use crate::agent::token_file::TokenFile;
+use crate::agent::watchers::Watchers;
 use crate::config::advertised::Advertised;
 use crate::config::cookie::in_use::Cookies;
 use crate::config::flags::EventFormat;
 use crate::config::settings::Settings;
+use crate::config::warnings::warnings;
 use crate::http::access::Access;
 use crate::http::router::router;
 use crate::http::server::{Http, Server, bind_http};
@@ -72,7 +74,10 @@ pub(crate) fn run(argv: &[OsString]) -> anyhow::Result<ExitCode> {
     let versions = FileVersions::of(&settings.cookie_files());
     let cookies = Cookies::read(&settings.cookie, &settings.args)?;
 
-    let log = logging::start(settings.args.log.clone())?;
+    let log = logging::start(settings.args.log.clone(), settings.args.log_format)?;
+    for warning in warnings(&settings) {
+        tracing::warn!("{warning}");
+    }
     let stdout = match settings.args.events {
         Some(EventFormat::Json) => {
             Some(LogWriter::to("stdout", std::io::stdout()).context("cannot start a thread")?)
@@ -126,7 +131,6 @@ async fn run_node(
     let mut seeds = SeedSources::new(resolver.clone());
     let cluster =
         start(&settings, &record, &cookies, &peer_marker, siblings_receiver, &mut seeds).await?;
-    let retention = retention(&settings);
     tokio::spawn(peer_marker.follow(cluster.clone()));
     let events = cluster.events();
     let dialer = Dialer::new(Resolver::new(resolver_settings(&settings)));
@@ -145,10 +149,12 @@ async fn run_node(
     };
     claim.publish(node.clone())?;
     let origins = Origins::of(&settings, &cookie_state, &cluster, &BTreeMap::new()).await;
+    let catalog = Catalog::follow(&cluster, retention(&settings));
     let state = Arc::new(AgentState {
         dns_ttl: settings.args.dns_ttl,
         max_members: settings.args.max_members.unwrap_or(chisme_proto::DEFAULT_MAX_MEMBERS),
-        catalog: Catalog::follow(&cluster, retention),
+        watchers: Watchers::start(cluster.clone(), Arc::clone(&catalog)),
+        catalog,
         metrics,
         registry: registry.clone(),
         candidacies: Candidacies::new(cluster.clone(), registry.clone()),
@@ -197,14 +203,18 @@ async fn run_node(
     finish_node(&ended, &state.cluster, record_events).await;
     systemd.abort();
     if !matches!(ended, Err(Ended::Forced(_))) {
-        // Finish saving state first because a new agent with this name can start as soon as the
-        // control socket is gone.
-        state.registry.close().await;
-        stop.send_replace(true);
-        // No timeout is needed here, since each server limits its own shutdown time.
-        servers.join_all().await;
+        stop_servers(&state.registry, &stop, servers).await;
     }
     exit_code(ended, state.cluster.name())
+}
+
+async fn stop_servers(registry: &Registry, stop: &watch::Sender<bool>, servers: JoinSet<()>) {
+    // Finish saving state first because a new agent with this name can start as soon as the control
+    // socket is gone.
+    registry.close().await;
+    stop.send_replace(true);
+    // No timeout is needed here, since each server limits its own shutdown time.
+    servers.join_all().await;
 }
 
 /// Keeps the advertised addresses up to date, if they can change.

@@ -5,7 +5,7 @@ pub(crate) mod log_writer;
 use anyhow::Context;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
-use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
 use self::log_writer::LogWriter;
@@ -13,8 +13,18 @@ use self::log_writer::LogWriter;
 /// The default `--log` filter, which silences noise from dependencies.
 pub(crate) const DEFAULT_FILTER: &str = "info,foca=warn,hickory_proto=error,hickory_resolver=error";
 
+/// The value of `--log-format`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Format {
+    Text,
+    Json,
+}
+
 /// Parses the value of `--log`: a level, or `target=level,...`.
 pub(crate) fn filter(text: &str) -> Result<Targets, String> {
+    if text == "json" {
+        return Err("expected a level: for JSON, use --log-format json".to_owned());
+    }
     for part in text.split(',') {
         // Validate bare levels here because `Targets` would parse a misspelled level as a target.
         if !part.contains('=') && (part.is_empty() || part.parse::<LevelFilter>().is_err()) {
@@ -27,18 +37,18 @@ pub(crate) fn filter(text: &str) -> Result<Targets, String> {
 const INVALID_FILTER: &str = "expected off, error, warn, info, debug, trace, or target=level,...";
 
 /// Starts logging to stderr. Flush the returned writer before the process exits.
-pub(crate) fn start(filter: Targets) -> anyhow::Result<LogWriter> {
+pub(crate) fn start(filter: Targets, format: Format) -> anyhow::Result<LogWriter> {
     let lines =
         LogWriter::to("stderr", std::io::stderr()).context("cannot start the log thread")?;
-    let format = tracing_subscriber::fmt::layer()
-        .with_ansi(chisme_terminal::stderr_has_colours())
-        .with_writer({
-            let lines = lines.clone();
-            move || lines.clone()
-        });
+    let writer = lines.clone();
+    let layer = tracing_subscriber::fmt::layer().with_writer(move || writer.clone());
+    let layer = match format {
+        Format::Text => layer.with_ansi(chisme_terminal::stderr_has_colours()).boxed(),
+        Format::Json => layer.json().flatten_event(true).with_span_list(false).boxed(),
+    };
     tracing_subscriber::registry()
         .with(filter)
-        .with(format)
+        .with(layer)
         .try_init()
         .context("logging is already initialized")?;
     Ok(lines)

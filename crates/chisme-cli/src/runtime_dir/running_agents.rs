@@ -12,6 +12,7 @@ use super::claim::{Claim, is_listening};
 use super::directory::RuntimeDir;
 use super::no_agent_hint::no_agent_message;
 use super::node_file::{NodeFile, read_node};
+use crate::api::member_names;
 
 /// The maximum number of node files to read from the directory.
 const MAX_NODES: usize = 1024;
@@ -90,27 +91,25 @@ impl RuntimeDir {
         if all.is_empty() {
             bail!(no_agent_message(&self.path));
         }
-        let mut chosen = all.clone();
-        if let Some(wanted) = wanted {
-            chosen
-                .retain(|node| node.name == wanted || node.name.split('@').next() == Some(wanted));
-        }
-        let error = match chosen.as_slice() {
-            [node] => return Ok(self.path.join(&node.socket)),
-            [] => {
-                format!("no agent named {:?}; running: {}", wanted.unwrap_or_default(), names(&all))
-            }
-            several => format!(
-                "several agents are running: choose one of {} with --node NAME or CHISME_NODE",
-                names(several)
-            ),
+        let chosen = match wanted {
+            Some(wanted) => member_names::find(wanted, &all, |node| &node.name),
+            None => all.iter().collect(),
         };
-        Err(UsageError::new(error).into())
+        match chosen[..] {
+            [node] => Ok(self.path.join(&node.socket)),
+            [] => {
+                bail!("no agent named {:?}; running: {}", wanted.unwrap_or_default(), names(&all))
+            }
+            _ => bail!(UsageError::new(format!(
+                "several agents are running: choose one of {} with --node NAME or CHISME_NODE",
+                names(chosen)
+            ))),
+        }
     }
 }
 
-fn names(nodes: &[NodeFile]) -> String {
-    let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
+fn names<'a>(nodes: impl IntoIterator<Item = &'a NodeFile>) -> String {
+    let names: Vec<&str> = nodes.into_iter().map(|node| node.name.as_str()).collect();
     names.join(", ")
 }
 

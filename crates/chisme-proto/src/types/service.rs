@@ -19,6 +19,7 @@ pub struct Service {
     pub id: String,
     /// An IP address or a host name. If empty, the service uses its member's addresses. `0.0.0.0`
     /// and `::` select only the member's IPv4 or IPv6 addresses.
+    /// `::ffff:0.0.0.0` selects one address: IPv4 if the caller can reach it, and otherwise IPv6.
     pub address: String,
     /// Labels that select instances in DNS and in the Consul API, such as `primary`.
     pub tags: Vec<String>,

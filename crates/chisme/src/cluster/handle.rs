@@ -53,8 +53,18 @@ const CONNECT_RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 /// Dropping the future of a method that is documented as cancel safe has no effect, so you can use
 /// it in `tokio::select!`. If you cancel any other method, the operation may or may not take
 /// effect.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Cluster(Arc<Inner>);
+
+impl fmt::Debug for Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Cluster")
+            .field("name", &self.name().as_str())
+            .field("state", &self.health().state)
+            .field("members", &self.snapshot().live())
+            .finish_non_exhaustive()
+    }
+}
 
 #[derive(Debug)]
 struct Inner {

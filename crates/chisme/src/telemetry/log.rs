@@ -28,12 +28,7 @@ pub(crate) fn event(event: &Event) {
         Event::Recovered(m) => tracing::info!(peer = %m.name, "member recovered"),
         Event::Down(m) => down(m),
         Event::Left(m) => tracing::info!(peer = %m.name, "member left"),
-        Event::Updated(m, changes) => {
-            tracing::info!(peer = %m.name, addr = %m.endpoints, "member changed: {}", list(changes));
-            if m.is_local {
-                check_service_addresses(m, changes);
-            }
-        }
+        Event::Updated(m, changes) => updated(m, changes),
         Event::Unreachable(m) => tracing::warn!(
             peer = %m.name, addr = %m.endpoints,
             "member unreachable: it is up, but this node cannot reach any of its addresses, so its services are left out of answers unless most instances are in doubt"
@@ -72,6 +67,24 @@ pub(crate) fn event(event: &Event) {
         Event::Stopped(reason) => tracing::info!(?reason, "stopped"),
         _ => {}
     }
+}
+
+fn updated(member: &Member, changes: &[Change]) {
+    let peer = &member.name;
+    let addr = &member.endpoints;
+    // Every node sees every change of a tag or service, which can be hundreds a second.
+    if changes.iter().any(is_about_membership) {
+        tracing::info!(%peer, %addr, "member changed: {}", list(changes));
+    } else {
+        tracing::debug!(%peer, %addr, "member changed: {}", list(changes));
+    }
+    if member.is_local {
+        check_service_addresses(member, changes);
+    }
+}
+
+const fn is_about_membership(change: &Change) -> bool {
+    matches!(change, Change::Addresses | Change::RecordKnown | Change::RecordUnknown)
 }
 
 /// Warns about each local service that was just registered with, or moved to, a loopback address.

@@ -155,7 +155,10 @@ impl Member {
             return false;
         }
         match service.address.parse::<IpAddr>() {
-            Ok(ip) => ip.is_unspecified() || self.endpoints.all().any(|addr| addr.ip() == ip),
+            Ok(ip) => {
+                ip.to_canonical().is_unspecified()
+                    || self.endpoints.all().any(|addr| addr.ip() == ip)
+            }
             Err(_) => service.address.is_empty() || service.address == self.name.host(),
         }
     }
@@ -187,6 +190,10 @@ impl Member {
             return ips;
         }
         let Ok(own) = service.address.parse::<IpAddr>() else { return Vec::new() };
+        if own == std::net::Ipv4Addr::UNSPECIFIED.to_ipv6_mapped() {
+            ips.truncate(1);
+            return ips;
+        }
         if !own.is_unspecified() {
             return vec![own];
         }
@@ -207,5 +214,22 @@ impl Member {
     /// Returns the value of the member's `zone` tag.
     pub fn zone(&self) -> Option<&str> {
         self.record.tags.get("zone")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mapped_wildcard_prefers_ipv4_and_falls_back_to_ipv6() {
+        let service = Service::new("web", 80).address("::ffff:0.0.0.0");
+        let mut member = Member::started("a@h", 1);
+        member.endpoints = Endpoints::default();
+        for reachable in ["[fd00::1]:4747", "10.0.0.1:4747"] {
+            let addr: std::net::SocketAddr = reachable.parse().expect("an address");
+            member.endpoints.set(addr);
+            assert_eq!(member.ips_of(&service), [addr.ip()]);
+        }
     }
 }

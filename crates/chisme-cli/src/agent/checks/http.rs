@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use data_encoding::BASE64;
-use http_body_util::Full;
+use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Body;
 use hyper::header::{
     ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderValue, LOCATION, USER_AGENT,
@@ -22,6 +22,9 @@ use crate::api::health_check::CheckPlan;
 
 /// The maximum number of redirects that a check follows, as in Go's HTTP client.
 const MAX_REDIRECTS: usize = 10;
+
+/// How much of a response body a check reads before it hangs up.
+const MAX_BODY_BYTES: usize = 1024 * 1024;
 
 /// Runs an HTTP check. As in Consul, status 429 is a warning.
 ///
@@ -162,5 +165,10 @@ where
     // Dropping the `JoinSet` closes the connection when the check finishes or times out.
     let mut task = JoinSet::new();
     task.spawn(connection);
-    Ok(sender.send_request(request).await?.into_parts().0)
+    let (head, body) = sender.send_request(request).await?.into_parts();
+    // Read the body, so that the service sees no broken pipe, and a stall runs into the timeout.
+    // As in Consul, only the status counts if the body is cut short.
+    let mut body = Limited::new(body, MAX_BODY_BYTES);
+    while let Some(Ok(_)) = body.frame().await {}
+    Ok(head)
 }

@@ -4,7 +4,6 @@
 //! `published` verifies that the service also listens on its published address, and `location`
 //! detects services that run on the container's host.
 
-#[cfg(feature = "grpc")]
 mod grpc;
 mod http;
 pub(crate) mod location;

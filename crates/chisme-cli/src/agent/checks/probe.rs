@@ -42,13 +42,8 @@ async fn run_target(plan: &CheckPlan, dialer: &Dialer) -> Result<CheckResult, Fa
         CheckTarget::Http(uri) => return http::check(dialer, uri, plan).await,
         CheckTarget::Port => return Err("this check needs a service".into()),
         CheckTarget::Tcp(server) => _ = dialer.connect(server).await?,
-        #[cfg(feature = "grpc")]
         CheckTarget::Grpc { server, service } => {
             super::grpc::check(dialer, server, service).await?
-        }
-        #[cfg(not(feature = "grpc"))]
-        CheckTarget::Grpc { .. } => {
-            return Err(crate::api::health_check::ParseCheckError::WithoutGrpc.into());
         }
         CheckTarget::Command(command) => run_command(command).await?,
     }

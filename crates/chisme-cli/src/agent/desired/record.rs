@@ -125,7 +125,7 @@ fn add_details(
 /// Returns whether a service has an explicit address, rather than using its node's addresses.
 pub(crate) fn has_own_address(service: &Service) -> bool {
     match service.address.parse::<IpAddr>() {
-        Ok(ip) => !ip.is_unspecified(),
+        Ok(ip) => !ip.to_canonical().is_unspecified(),
         Err(_) => !service.address.is_empty(),
     }
 }

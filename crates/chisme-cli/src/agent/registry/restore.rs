@@ -36,7 +36,8 @@ pub(crate) struct Restored {
 /// Fails if the change is refused even when applied to an empty state.
 pub(crate) fn configuration(settings: &Settings) -> Result<Change, UsageError> {
     let file = &settings.sources.file;
-    let change = Change::Configure { tags: file.tags.clone(), services: settings.services.clone() };
+    let change =
+        Change::Configure { tags: settings.tags.clone(), services: settings.services.clone() };
     match DesiredState::default().apply(change.clone(), RunTime::default()) {
         Ok(_) => Ok(change),
         Err(refusal) => {

@@ -4,20 +4,28 @@ use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
 use anyhow::Context;
-use chisme::{MemberState, NodeName};
+use chisme::MemberState;
 use chisme_terminal::{complain, out, stdout_has_colours};
 
 use crate::client::connection::{Client, ClientError};
-use crate::client::tables::member_table;
+use crate::client::tables::{Tags, member_table};
+use crate::config::flags::MembersArgs;
 
 /// Runs `chisme members`.
-pub(crate) async fn members(agent: &Client, json: bool) -> anyhow::Result<ExitCode> {
-    let members = agent.members().await?;
-    if json {
+pub(crate) async fn members(agent: &Client, args: &MembersArgs) -> anyhow::Result<ExitCode> {
+    let mut members = agent.members().await?;
+    for (key, value) in &args.tag {
+        members.retain(|member| member.record.tags.get(key) == Some(value));
+    }
+    if members.is_empty() {
+        complain("no member has these tags: see `chisme members --show-tags`");
+    }
+    if args.json {
         out(&format!("{}\n", serde_json::to_string(&members)?))?;
         return Ok(ExitCode::SUCCESS);
     }
-    out(&format!("{}\n", member_table(&members, SystemTime::now(), stdout_has_colours())))?;
+    let tags = if args.show_tags { Tags::Shown } else { Tags::Hidden };
+    out(&format!("{}\n", member_table(&members, tags, SystemTime::now(), stdout_has_colours())))?;
     for problem in agent.status().await?.problems {
         complain(&problem);
     }
@@ -32,7 +40,7 @@ pub(crate) async fn nodes(agent: &Client) -> anyhow::Result<ExitCode> {
 }
 
 /// Runs `chisme ping`.
-pub(crate) async fn ping(agent: &Client, name: &NodeName) -> anyhow::Result<ExitCode> {
+pub(crate) async fn ping(agent: &Client, name: &str) -> anyhow::Result<ExitCode> {
     let answer = agent.ping(name).await?;
     match answer.rtt_ns {
         Some(nanos) => {
@@ -60,10 +68,10 @@ pub(crate) async fn forget_all(agent: &Client, down_for: Duration) -> anyhow::Re
             kept += 1;
             continue;
         }
-        match agent.forget(&member.name).await {
+        match agent.forget(member.name.as_str()).await {
             Ok(()) => out(&format!("{}\n", member.name))?,
             // The member has returned or expired in the meantime.
-            Err(ClientError::Invalid(_)) => {}
+            Err(ClientError::NotFound(_)) => {}
             Err(error) => return Err(error.into()),
         }
     }

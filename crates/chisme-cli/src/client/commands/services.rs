@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use chisme::{Instance, shutdown_signal};
-use chisme_terminal::{out, stdout_has_colours};
+use chisme_terminal::{complain, out, stdout_has_colours};
 
 use crate::api::services::ServiceSpec;
 use crate::client::connection::{
@@ -60,7 +60,13 @@ pub(crate) async fn register(args: &RegisterArgs, target: &Target) -> anyhow::Re
 pub(crate) async fn instances(agent: &Client, name: &str, json: bool) -> anyhow::Result<ExitCode> {
     let instances = agent.instances(name).await?;
     print(&instances, json)?;
-    Ok(if instances.is_empty() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    if instances.is_empty() {
+        complain(&format!(
+            "no instance of {name} is available: `chisme services` lists all, with their status"
+        ));
+        return Ok(ExitCode::FAILURE);
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Runs `chisme instances --watch`, which reprints the instances whenever they change. Fails when

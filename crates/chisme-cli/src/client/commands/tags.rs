@@ -2,11 +2,11 @@
 
 use std::process::ExitCode;
 
-use chisme_terminal::{UsageError, escape_controls, out};
+use chisme_terminal::{complain, escape_controls, out};
 
 use crate::api::services::TagChanges;
 use crate::client::connection::{Client, exit_status};
-use crate::config::flags::values::unique;
+use crate::config::flags::values::{joined_tags, unique};
 
 /// Runs `chisme tags set`.
 pub(crate) async fn set(
@@ -15,6 +15,9 @@ pub(crate) async fn set(
     replace: bool,
 ) -> anyhow::Result<ExitCode> {
     let tags = unique(tags)?;
+    for problem in tags.iter().filter_map(|(key, value)| joined_tags(key, value)) {
+        complain(&format!("note: {problem}: pass several tags as separate arguments"));
+    }
     if replace {
         return exit_status(agent.set_tags(&tags).await);
     }
@@ -22,7 +25,7 @@ pub(crate) async fn set(
     exit_status(agent.change_tags(&changes).await)
 }
 
-/// Runs `chisme tags unset`. Returns a usage error if any of the keys does not exist.
+/// Runs `chisme tags unset`. Fails if any of the keys does not exist.
 pub(crate) async fn unset(agent: &Client, keys: &[String]) -> anyhow::Result<ExitCode> {
     let tags = agent.tags().await?;
     let mut changes = TagChanges::new();
@@ -30,15 +33,14 @@ pub(crate) async fn unset(agent: &Client, keys: &[String]) -> anyhow::Result<Exi
         if !tags.contains_key(key) {
             let there: Vec<&str> = tags.keys().map(String::as_str).collect();
             let there = if there.is_empty() { "no tags".to_owned() } else { there.join(", ") };
-            let error = format!("KEY: unknown tag {key:?}; the agent has {there}");
-            return Err(UsageError::new(error).into());
+            anyhow::bail!("unknown tag {key:?}; the agent has {there}");
         }
         changes.insert(key.clone(), None);
     }
     exit_status(agent.change_tags(&changes).await)
 }
 
-/// Runs `chisme tags list`.
+/// Runs `chisme tags`.
 pub(crate) async fn list(agent: &Client, json: bool) -> anyhow::Result<ExitCode> {
     let tags = agent.tags().await?;
     if json {

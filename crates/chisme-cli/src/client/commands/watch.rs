@@ -15,7 +15,7 @@ use crate::api::events::EventLine;
 use crate::api::status::StatusReport;
 use crate::client::colours;
 use crate::client::connection::{AGENT_STOPPED, Client, ClientError, next_events};
-use crate::client::tables::{age, member_table, service_table};
+use crate::client::tables::{Tags, age, member_table, service_table};
 use crate::process::signals::interrupted;
 
 /// How often to redraw when no events arrive, which keeps the displayed ages current.
@@ -160,7 +160,11 @@ fn lines(
         lines.push(escape_controls(problem));
     }
     lines.push(String::new());
-    add_table(&mut lines, &member_table(&frame.members, now, has_colours), height / 2);
+    add_table(
+        &mut lines,
+        &member_table(&frame.members, Tags::Hidden, now, has_colours),
+        height / 2,
+    );
     if !frame.services.is_empty() {
         lines.push(String::new());
         add_table(&mut lines, &service_table(&frame.services, has_colours), height / 4);

@@ -1,6 +1,6 @@
 //! Chooses where the cookie comes from: a flag, a named file or a default file.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use chisme_terminal::UsageError;
 
@@ -25,7 +25,7 @@ impl CookieSources {
     /// others. There is no fallback to later sources.
     pub(crate) fn find(&self) -> Result<LoadedCookie, UsageError> {
         if let Some((origin, text)) = &self.text {
-            return checked(&text.0, origin.clone());
+            return from_text(&text.0, origin);
         }
         if let Some((origin, path)) = &self.file {
             let what = name_of(path);
@@ -80,6 +80,38 @@ impl CookieSources {
             None => default_files().into_iter().find(|path| path.exists()),
         }
     }
+}
+
+fn from_text(text: &str, origin: &str) -> Result<LoadedCookie, UsageError> {
+    if text.trim().is_empty() {
+        return Err(UsageError::new(format!(
+            "{origin}: the cookie is empty: `chisme cookie --print` prints a new one, which all nodes must share"
+        )));
+    }
+    if names_a_file(text.trim()) {
+        return Err(UsageError::new(format!(
+            "{origin} is the path of a file, which strangers can guess: to read the cookie from that file, use --cookie-file or CHISME_COOKIE_FILE"
+        )));
+    }
+    if (text.starts_with("$(") && text.ends_with(')'))
+        || (text.starts_with("${") && text.ends_with('}'))
+    {
+        return Err(UsageError::new(format!(
+            "{origin} is a shell expression that was not expanded, which strangers can guess: set it to the output of `chisme cookie --print`"
+        )));
+    }
+    checked(text, origin.to_owned())
+}
+
+fn names_a_file(text: &str) -> bool {
+    let path = Path::new(text);
+    if path.is_file() || text.starts_with("~/") || text.starts_with("./") {
+        return true;
+    }
+    // The file may be a secret that is not mounted. A Base64 cookie can start with a slash too, but
+    // hardly with the name of a top-level directory.
+    let top_level: PathBuf = path.components().take(2).collect();
+    path.is_absolute() && top_level.is_dir()
 }
 
 fn default_files() -> Vec<PathBuf> {

@@ -42,6 +42,10 @@ pub(crate) struct AgentArgs {
     /// Cluster name. Nodes in different clusters ignore each other.
     #[arg(long, value_name = "NAME", default_value = "default", help_heading = "Name")]
     pub(crate) cluster: ClusterName,
+    /// Tag of this node, such as zone=eu-1 (repeatable). It overrides the same key in the
+    /// configuration file's tags.
+    #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = values::listed_pair, help_heading = "Name")]
+    pub(crate) tag: Vec<(String, String)>,
 
     // Cookie
     /// The cookie (the cluster's shared secret) as text. Other users can see it in `ps`, so prefer
@@ -65,6 +69,7 @@ pub(crate) struct AgentArgs {
     /// Encrypt datagrams in addition to authenticating them. With false or true, the agent accepts
     /// both unencrypted and encrypted datagrams; with required, it drops unencrypted datagrams.
     #[arg(long, value_name = "false|true|required", default_value_t, help_heading = "Cookie")]
+    #[arg(num_args = 0..=1, default_missing_value = "true", value_parser = values::encryption)]
     pub(crate) encrypt: Encryption,
 
     // Network
@@ -73,7 +78,7 @@ pub(crate) struct AgentArgs {
     /// [default: all addresses, port 4747 or the next free one up to 4762]
     #[arg(
         long,
-        value_name = "ADDR:PORT|eth1|NETWORK",
+        value_name = "ADDR[:PORT]|eth1|NETWORK",
         value_delimiter = ',',
         help_heading = "Network"
     )]
@@ -94,7 +99,7 @@ pub(crate) struct AgentArgs {
     /// detected]
     #[arg(
         long,
-        value_name = "ADDR:PORT|eth1|NETWORK|HOST",
+        value_name = "ADDR[:PORT]|eth1|NETWORK|HOST",
         value_delimiter = ',',
         help_heading = "Network"
     )]
@@ -103,27 +108,29 @@ pub(crate) struct AgentArgs {
     /// (SRV), dns+name[:port], dnssrv+name or name@host[:port]. file:PATH and exec:COMMAND read
     /// seeds from a file or a command's output; `none` disables seeding. [default:
     /// $CLUSTER_DNS_NAME, else malla.local]
-    #[arg(long, value_name = "SEED", num_args = 1.., help_heading = "Network")]
+    #[arg(long, visible_alias = "seed", value_name = "SEED", num_args = 1.., help_heading = "Network")]
     pub(crate) connect: Vec<SeedList>,
     /// Report ready only when a ready node has accepted the agent, or when it has tried its seeds
     /// and none rejects it. An agent without peers also waits for unresponsive seeds. Enable this
     /// if the seeds list all running nodes, as on Kubernetes.
-    #[arg(long, value_name = "BOOL", action = ArgAction::Set, default_value_t = false, help_heading = "Network")]
+    #[arg(long, value_name = "BOOL", default_value_t = false, help_heading = "Network")]
+    #[arg(action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true", value_parser = values::switch)]
     pub(crate) require_seeds: bool,
     /// DNS server for resolving seeds and health checks, instead of the system resolver
     /// (repeatable).
     #[arg(
         long,
-        value_name = "ADDR:PORT",
+        value_name = "ADDR[:PORT]",
         value_delimiter = ',',
-        value_parser = values::server,
+        value_parser = values::name_server,
         help_heading = "Network"
     )]
     pub(crate) dns_server: Vec<SocketAddr>,
     /// Keep idle TCP connections (lifelines) to three members, and accept lifelines on the same
     /// port number as UDP. A closed lifeline reveals a process crash immediately. With false, a
     /// pause of this agent counts as a dead host.
-    #[arg(long, value_name = "BOOL", action = ArgAction::Set, default_value_t = true, help_heading = "Network")]
+    #[arg(long, value_name = "BOOL", default_value_t = true, help_heading = "Network")]
+    #[arg(action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true", value_parser = values::switch)]
     pub(crate) lifelines: bool,
 
     // Members
@@ -171,13 +178,14 @@ pub(crate) struct AgentArgs {
 
     // HTTP
     /// Address to serve the HTTP API on, including /ready and /metrics. Anyone who can reach it can
-    /// read the cluster state. [default: none, only the Unix socket]
-    #[arg(long, value_name = "ADDR:PORT", value_parser = values::address, help_heading = "HTTP")]
+    /// read the cluster state. The default port is 4780. [default: none, only the Unix socket]
+    #[arg(long, value_name = "ADDR[:PORT]", value_parser = values::http_address, help_heading = "HTTP")]
     pub(crate) http: Option<SocketAddr>,
-    /// Allow clients of --http to register services, publish messages and take leadership across
-    /// the cluster, and to stop the agent. Without --http-token-file, only connections between two
-    /// loopback addresses can write.
-    #[arg(long, value_name = "BOOL", action = ArgAction::Set, default_value_t = false, help_heading = "HTTP")]
+    /// Allow clients of --http to register services and publish messages across the cluster, and
+    /// to stop the agent. Without --http-token-file, only connections between two loopback
+    /// addresses can write.
+    #[arg(long, value_name = "BOOL", default_value_t = false, help_heading = "HTTP")]
+    #[arg(action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true", value_parser = values::switch)]
     pub(crate) http_write: bool,
     /// File with one token per line, of at least 16 characters. Writes and message subscriptions on
     /// --http then need one of these tokens, from any address. Changes to the file apply at once.
@@ -185,9 +193,9 @@ pub(crate) struct AgentArgs {
     pub(crate) http_token_file: Option<PathBuf>,
 
     // DNS
-    /// Address to serve DNS service discovery on, over UDP and TCP, such as 127.0.0.1:8600.
-    /// [default: none]
-    #[arg(long, value_name = "ADDR:PORT", value_parser = values::address, help_heading = "DNS")]
+    /// Address to serve DNS service discovery on, over UDP and TCP, such as localhost. The default
+    /// port is 8600. [default: none]
+    #[arg(long, value_name = "ADDR[:PORT]", value_parser = values::dns_address, help_heading = "DNS")]
     pub(crate) dns: Option<SocketAddr>,
     /// Domain that the DNS server answers for, as in billing.service.chisme.internal.
     #[arg(long, value_name = "DOMAIN", value_parser = values::domain, default_value = "chisme.internal", help_heading = "DNS")]
@@ -205,7 +213,8 @@ pub(crate) struct AgentArgs {
     pub(crate) events: Option<EventFormat>,
     /// Leave the cluster and exit when standard input closes. Use it if another program starts the
     /// agent with a pipe, so that the agent does not outlive that program.
-    #[arg(long, value_name = "BOOL", action = ArgAction::Set, default_value_t = false, help_heading = "Process")]
+    #[arg(long, value_name = "BOOL", default_value_t = false, help_heading = "Process")]
+    #[arg(action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true", value_parser = values::switch)]
     pub(crate) exit_on_stdin_close: bool,
     /// Log level on stderr: off, error, warn, info, debug, trace, or target=level,...
     #[arg(
@@ -216,6 +225,9 @@ pub(crate) struct AgentArgs {
         help_heading = "Process"
     )]
     pub(crate) log: Targets,
+    /// Format of the log: text, or json for one object per line.
+    #[arg(long, value_name = "FORMAT", default_value = "text", help_heading = "Process")]
+    pub(crate) log_format: logging::Format,
     /// Directory for the agent's Unix socket. [default: $XDG_RUNTIME_DIR/chisme, else
     /// /run/user/UID/chisme, else /tmp/chisme-UID]
     #[arg(long, value_name = "DIR", help_heading = "Process")]
@@ -228,8 +240,8 @@ pub(crate) struct AgentArgs {
 }
 
 /// The settings that SIGHUP reloads. Changing any other setting requires a restart.
-pub(crate) const RELOADABLE_SETTINGS: [&str; 5] =
-    ["cookie", "cookie_file", "accept_cookie_file", "encrypt", "connect"];
+pub(crate) const RELOADABLE_SETTINGS: [&str; 6] =
+    ["cookie", "cookie_file", "accept_cookie_file", "encrypt", "connect", "tag"];
 
 /// Returns the clap definition of each agent setting.
 pub(crate) fn settings() -> Vec<Arg> {

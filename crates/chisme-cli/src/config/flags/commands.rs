@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chisme::NodeName;
 use chisme::seed::Seed;
 use clap::{Args, Parser, Subcommand};
 
@@ -75,13 +74,28 @@ pub(crate) struct Cli {
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Agent selection")]
 pub(crate) struct Target {
-    /// Agent to use, as name or name@host; required only if several agents run on this host.
+    /// Agent to use, as name@host or a unique part of it; required only if several agents run on
+    /// this host.
     #[arg(long, value_name = "NAME", global = true)]
     pub(crate) node: Option<String>,
     /// Directory that contains the agents' Unix sockets. [default: $XDG_RUNTIME_DIR/chisme, else
     /// /run/user/UID/chisme, else /tmp/chisme-UID]
     #[arg(long, value_name = "DIR", global = true)]
     pub(crate) runtime_dir: Option<PathBuf>,
+}
+
+/// The arguments of `chisme members`.
+#[derive(Args, Debug)]
+pub(crate) struct MembersArgs {
+    /// List only the members with this tag (repeatable).
+    #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
+    pub(crate) tag: Vec<(String, String)>,
+    /// Add a column with each member's tags.
+    #[arg(long, visible_alias = "tags")]
+    pub(crate) show_tags: bool,
+    /// Print JSON.
+    #[arg(long)]
+    pub(crate) json: bool,
 }
 
 /// The arguments of `chisme subscribe`.
@@ -154,13 +168,9 @@ pub(crate) enum Command {
     Nodes,
     /// List all members with their addresses, state, time in that state, address family and
     /// round-trip time.
-    #[command(after_help = "Example:\n  \
+    #[command(after_help = "Examples:\n  chisme members --tag zone=eu-1 --show-tags\n  \
         chisme members --json | jq -r '.[] | select(.state == \"down\") | .name'")]
-    Members {
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
-    },
+    Members(MembersArgs),
     /// Show a live view of members, services and recent events in the terminal. Press q or Ctrl-C
     /// to quit.
     #[command(after_help = "Example:\n  chisme watch\n\n\
@@ -168,10 +178,13 @@ pub(crate) enum Command {
     Watch,
     /// List, set or remove this node's tags, which are visible to all members.
     #[command(after_help = "Examples:\n  chisme tags set zone=eu-1 rack=b7\n  \
-        chisme tags list\n  chisme tags unset rack")]
+        chisme tags\n  chisme tags unset rack")]
     Tags {
         #[command(subcommand)]
-        command: TagsCommand,
+        command: Option<TagsCommand>,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
     },
     /// List the services of all members, in any status, or manage this node's services.
     #[command(after_help = "Examples:\n  \
@@ -239,9 +252,9 @@ pub(crate) enum Command {
     /// Measure the round-trip time to a member over the cluster protocol.
     #[command(after_help = "Example:\n  chisme ping node2@myhost")]
     Ping {
-        /// Member to ping, as name@host.
+        /// Member to ping: name@host, or only its name or host if that is unique.
         #[arg(value_name = "NAME")]
-        name: NodeName,
+        name: String,
     },
     /// Remove a failed member from the cluster for good, for example after its host was
     /// decommissioned.
@@ -252,9 +265,9 @@ pub(crate) enum Command {
         after_help = "Examples:\n  chisme forget node2@myhost\n  chisme forget --down-for 1h"
     )]
     Forget {
-        /// Down member to remove, as name@host.
+        /// Down member to remove: name@host, or only its name or host if that is unique.
         #[arg(value_name = "NAME", required_unless_present = "down_for")]
-        name: Option<NodeName>,
+        name: Option<String>,
         /// Remove all members that have been down for at least this long.
         #[arg(long, value_name = "DURATION", value_parser = values::duration, conflicts_with = "name")]
         down_for: Option<Duration>,
@@ -284,12 +297,17 @@ pub(crate) enum Command {
     /// Re-resolve the seeds now instead of waiting for the next scheduled lookup.
     #[command(after_help = "Example:\n  chisme refresh")]
     Refresh,
-    /// Generate a random cookie file (64 hexadecimal digits, mode 0400).
-    #[command(after_help = "Example:\n  chisme cookie && scp -p ~/.chisme.cookie otherhost:")]
+    /// Generate a random cookie file (64 hexadecimal digits, mode 0400). Prints nothing on stdout
+    /// without --print.
+    #[command(after_help = "Examples:\n  chisme cookie && scp -p ~/.chisme.cookie otherhost:\n  \
+        export CHISME_COOKIE=$(chisme cookie --print)")]
     Cookie {
         /// File to create; it must not already exist. [default: ~/.chisme.cookie]
         #[arg(long, short, value_name = "FILE", env = "CHISME_COOKIE_OUTPUT")]
         output: Option<PathBuf>,
+        /// Print a new cookie instead of creating a file.
+        #[arg(long, conflicts_with = "output")]
+        print: bool,
     },
     /// Print a shell completion script.
     #[command(after_help = "Example:\n  \
@@ -326,13 +344,6 @@ pub(crate) enum TagsCommand {
         /// Tags to set, such as zone=eu-1.
         #[arg(value_name = "KEY=VALUE", required = true, value_parser = values::pair)]
         tags: Vec<(String, String)>,
-    },
-    /// List this node's tags. Use `chisme members --json` for the tags of other members.
-    #[command(after_help = "Example:\n  chisme tags list --json")]
-    List {
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
     },
     /// Remove tags from this node.
     #[command(after_help = "Example:\n  chisme tags unset zone")]

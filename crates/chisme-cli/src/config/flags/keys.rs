@@ -31,13 +31,6 @@ pub(crate) enum KeysCommand {
         #[arg(long)]
         without_missing: bool,
     },
-    /// List the cluster's keys and how many members use each key.
-    #[command(after_help = "Example:\n  chisme keys list --json")]
-    List {
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
-    },
     /// Revoke a key on all members, for example because its cookie has leaked or is no longer used.
     #[command(
         after_help = "Examples:\n  chisme keys revoke 8157f998\n  chisme keys revoke --others --cookie-file new"

@@ -1,11 +1,12 @@
 //! Defines the command line. `commands` lists the subcommands, and the larger command groups have
 //! their own modules.
 //!
-//! `agent` defines the agent's settings, `parser` parses a command line, and `values` parses
-//! individual values.
+//! `agent` defines the agent's settings, `parser` parses a command line, `values` parses
+//! individual values, and `hints` suggests fixes.
 
 mod agent;
 mod commands;
+mod hints;
 mod keys;
 mod parser;
 #[cfg(test)]
@@ -15,7 +16,8 @@ mod services;
 pub(crate) mod values;
 
 pub(crate) use self::agent::{AgentArgs, EventFormat, RELOADABLE_SETTINGS, settings};
-pub(crate) use self::commands::{Cli, Command, SubscribeArgs, TagsCommand, Target};
+pub(crate) use self::commands::{Cli, Command, MembersArgs, SubscribeArgs, TagsCommand, Target};
+pub(crate) use self::hints::similar_setting;
 pub(crate) use self::keys::KeysCommand;
 pub(crate) use self::parser::{
     definition, flag, is_on_command_line, is_set, parse, remove_secrets, variable, wrong_key,

@@ -4,11 +4,16 @@ use std::env;
 use std::ffi::OsString;
 use std::sync::LazyLock;
 
-use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgMatches, CommandFactory};
 
 use super::agent::settings;
 use super::commands::Cli;
+use super::hints::with_hint;
+
+/// The commands after which `list` is optional.
+const NOUNS: [&str; 8] =
+    ["nodes", "members", "tags", "services", "instances", "leaders", "keys", "events"];
 
 /// Parses the command-line arguments, falling back to environment variables for absent flags.
 pub(crate) fn parse(argv: &[OsString]) -> Result<ArgMatches, clap::Error> {
@@ -19,41 +24,29 @@ pub(crate) fn parse(argv: &[OsString]) -> Result<ArgMatches, clap::Error> {
         argv.remove(1);
         argv.push("--help".into());
     }
-    definition().try_get_matches_from(&argv).map_err(|mut error| {
-        if let Some(tip) = tip(&error, &argv) {
-            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
-        }
-        error
-    })
+    let mut parsed = definition().try_get_matches_from(&argv);
+    // Parse first, because `list` may also be the name of a service.
+    if parsed.is_err()
+        && let Some(position) = optional_list(&argv)
+    {
+        argv.remove(position);
+        parsed = definition().try_get_matches_from(&argv);
+    }
+    parsed.map_err(|error| with_hint(error, &argv, definition()))
 }
 
-/// Suggests a fix for an unknown command or flag that users may know from similar tools.
-fn tip(error: &clap::Error, argv: &[OsString]) -> Option<String> {
-    if let Some(ContextValue::String(command)) = error.get(ContextKind::InvalidSubcommand) {
-        return match command.as_str() {
-            "sim" => Some("the simulator is a separate program: `chisme-sim play`".to_owned()),
-            "join" => {
-                Some("to join a running agent to a cluster, use `chisme connect PEER`".to_owned())
-            }
-            "version" => Some("`chisme --version` prints the version".to_owned()),
-            _ => None,
-        };
-    }
-    if error.kind() != ErrorKind::UnknownArgument {
-        return None;
-    }
-    let Some(ContextValue::String(flag)) = error.get(ContextKind::InvalidArg) else { return None };
-    for argument in argv {
-        let argument = argument.to_string_lossy();
-        // Look for an Erlang-style single-dash flag such as `-sname`, which clap reports as `-s`.
-        let Some(name) = argument.strip_prefix('-') else { continue };
-        let is_word = name.len() > 1 && name.starts_with(|first: char| first.is_ascii_alphabetic());
-        if is_word && argument.starts_with(flag.as_str()) {
-            let flag = if argument == "-setcookie" { "-cookie" } else { &*argument };
-            return Some(format!("write -{flag}, with two dashes"));
+/// Returns the position of the word `list`, if it follows a command that lists things.
+fn optional_list(argv: &[OsString]) -> Option<usize> {
+    let noun = argv.iter().position(|word| NOUNS.iter().any(|noun| word == noun))?;
+    let mut position = noun + 1;
+    loop {
+        match argv.get(position)?.to_str()? {
+            "list" => return Some(position),
+            "--node" | "--runtime-dir" => position += 2,
+            word if word.starts_with('-') => position += 1,
+            _ => return None,
         }
     }
-    None
 }
 
 /// Returns the definition of all commands and flags.
@@ -76,8 +69,12 @@ fn with_variable(flag: Arg) -> Arg {
     flag.env(variable)
 }
 
-/// Returns the environment variable for a flag: `CHISME_MAX_MEMBERS` for `max_members`.
+/// Returns the environment variable for a flag: `CHISME_MAX_MEMBERS` for `max_members`. For
+/// `connect`, returns the alias `CHISME_SEED` if only that is set.
 pub(crate) fn variable(key: &str) -> String {
+    if key == "connect" && !is_set("CHISME_CONNECT") && is_set("CHISME_SEED") {
+        return "CHISME_SEED".to_owned();
+    }
     format!("CHISME_{}", key.to_ascii_uppercase())
 }
 

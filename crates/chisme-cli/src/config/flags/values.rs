@@ -11,17 +11,31 @@ use chisme_terminal::UsageError;
 use chisme_terminal::parse_duration;
 
 use crate::config::dns_domain::Domain;
+use crate::config::socket_address;
 
-/// Parses `IP:PORT`.
-pub(super) fn address(text: &str) -> Result<SocketAddr, String> {
-    text.trim().parse().map_err(|_| {
-        "expected IP:PORT or [IPV6]:PORT, as in 127.0.0.1:4780 or [fd00::7]:4780".to_owned()
-    })
+const DEFAULT_HTTP_PORT: u16 = 4780;
+const DEFAULT_DNS_PORT: u16 = 8600;
+const NAME_SERVER_PORT: u16 = 53;
+
+pub(super) fn switch(text: &str) -> Result<bool, String> {
+    match text.to_ascii_lowercase().as_str() {
+        "true" | "yes" | "on" | "1" => Ok(true),
+        "false" | "no" | "off" | "0" => Ok(false),
+        _ => Err("expected true or false".to_owned()),
+    }
 }
 
-/// Parses a server address, rejecting port 0.
-pub(super) fn server(text: &str) -> Result<SocketAddr, String> {
-    let server = address(text)?;
+pub(super) fn http_address(text: &str) -> Result<SocketAddr, String> {
+    socket_address::parse(text, DEFAULT_HTTP_PORT)
+}
+
+pub(super) fn dns_address(text: &str) -> Result<SocketAddr, String> {
+    socket_address::parse(text, DEFAULT_DNS_PORT)
+}
+
+/// Parses `--dns-server`, rejecting port 0.
+pub(super) fn name_server(text: &str) -> Result<SocketAddr, String> {
+    let server = socket_address::parse(text, NAME_SERVER_PORT)?;
     if server.port() == 0 {
         return Err("expected a port above 0".to_owned());
     }
@@ -135,12 +149,35 @@ pub(super) fn pair(text: &str) -> Result<(String, String), String> {
     }
 }
 
+/// Parses one entry of the agent's `--tag`.
+pub(super) fn listed_pair(text: &str) -> Result<(String, String), String> {
+    pair(text).map_err(|problem| {
+        format!(
+            "{problem}. Commas separate tags, so set a value with a comma under [tags] in --config"
+        )
+    })
+}
+
+/// Returns a warning if a tag's value seems to contain further tags.
+pub(crate) fn joined_tags(key: &str, value: &str) -> Option<String> {
+    let (_, rest) = value.split_once([',', ' ', ';'])?;
+    rest.contains('=').then(|| format!("{key} is one tag, with the value {value:?}"))
+}
+
+/// Parses `--encrypt`, which takes the key itself in Consul and Serf.
+pub(super) fn encryption(text: &str) -> Result<chisme::Encryption, String> {
+    text.parse()
+        .map_err(|_| "expected false, true or required; the key comes from the cookie".to_owned())
+}
+
 /// Collects `KEY=VALUE` pairs into a map, rejecting duplicate keys.
 pub(crate) fn unique(pairs: Vec<(String, String)>) -> Result<BTreeMap<String, String>, UsageError> {
     let mut map = BTreeMap::new();
     for (key, value) in pairs {
         if map.contains_key(&key) {
-            return Err(UsageError::new(format!("KEY=VALUE: {key:?} is given twice")));
+            return Err(UsageError::new(format!(
+                "the key {key:?} is given twice: keep one KEY=VALUE"
+            )));
         }
         map.insert(key, value);
     }

@@ -14,7 +14,7 @@ use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use chisme::NodeName;
+use chisme::{NodeName, Record};
 use chisme_proto::MAX_SEEDS;
 use chisme_terminal::UsageError;
 use clap::{ArgMatches, FromArgMatches};
@@ -52,6 +52,8 @@ pub(crate) struct Settings {
     pub(crate) advertise: Vec<SocketAddr>,
     /// The seeds. Empty for `--connect none`.
     pub(crate) seeds: Vec<SeedSetting>,
+    /// The tags from the configuration file and `--tag`.
+    pub(crate) tags: BTreeMap<String, String>,
     /// The services defined in the configuration file, keyed by ID.
     pub(crate) services: BTreeMap<String, ServiceSpec>,
 }
@@ -101,6 +103,7 @@ impl Settings {
             bind: bind_addresses(&args, &sources)?,
             advertise,
             seeds: seeds(&args, &sources)?,
+            tags: tags(&args, &sources)?,
             services,
             matches,
             sources,
@@ -174,6 +177,15 @@ fn node_name(args: &AgentArgs, sources: &Sources) -> Result<NodeName, UsageError
     Err(UsageError::new(format!(
         "{short_origin} \"{short}\" and {long_origin} \"{long}\": a node has one name, short or long; set only one"
     )))
+}
+
+fn tags(args: &AgentArgs, sources: &Sources) -> Result<BTreeMap<String, String>, UsageError> {
+    let mut tags = sources.file.tags.clone();
+    tags.extend(flags::values::unique(args.tag.clone())?);
+    match Record::default().with_tags((&tags).into()).check() {
+        Ok(()) => Ok(tags),
+        Err(problem) => Err(UsageError::new(format!("{}: {problem}", sources.origin("tag")))),
+    }
 }
 
 fn cookie_sources(args: &AgentArgs, sources: &Sources) -> Result<CookieSources, UsageError> {

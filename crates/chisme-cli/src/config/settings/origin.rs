@@ -92,6 +92,9 @@ impl Sources {
         if flags::is_on_command_line(key, &self.argv) {
             return Origin::Flag(flags::flag(key));
         }
+        if key == "connect" && flags::is_on_command_line("seed", &self.argv) {
+            return Origin::Flag(flags::flag("seed"));
+        }
         let variable = flags::variable(key);
         if flags::is_set(&variable) {
             return Origin::Variable(variable);

@@ -79,7 +79,7 @@ fn none_turns_seeding_off() {
 fn invalid_setting_is_quoted_with_origin() {
     for (flag, value, part) in [
         ("--sname", "n 1@a", "' ' is not allowed"),
-        ("--bind", "localhost", "IP:PORT"),
+        ("--bind", "nowhere", "IP:PORT"),
         ("--dns-server", "10.0.0.7:0", "a port above 0"),
         ("--cluster", "a b", "' ' is not allowed"),
         ("--events", "xml", "expected json"),
@@ -87,7 +87,7 @@ fn invalid_setting_is_quoted_with_origin() {
         ("--down-after", "499ms", "from 500ms to 5m"),
         ("--down-after", "301s", "from 500ms to 5m"),
         ("--max-freeze", "3s", "from 4s"),
-        ("--lifelines", "no", "true or false"),
+        ("--lifelines", "maybe", "true or false"),
         ("--allow", "10.0.0.1", "such as 10.0.0.0/8"),
         ("--max-members", "0", "above 0"),
         ("--max-members", "many", "above 0"),

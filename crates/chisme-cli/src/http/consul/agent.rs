@@ -12,9 +12,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::check_status::CheckStatus;
-use super::definition::{
-    ANY_IPV4, CheckDefinition, CheckUpdate, ServiceDefinition, parse, shorten,
-};
+use super::definition::{CheckDefinition, CheckUpdate, ServiceDefinition, parse, shorten};
 use super::parameters::{ConsulQuery, parse_switch};
 use super::rows::{AgentConfig, AgentSelf, CheckRow, MemberRow, ServiceRow};
 use crate::agent::desired::change::{Change, OtherChecks, Scope};
@@ -147,14 +145,10 @@ pub(crate) async fn register_service(
         Some(Ok(false)) | None => OtherChecks::Keep,
         Some(Err(error)) => return problem(StatusCode::BAD_REQUEST, error),
     };
-    let (mut service, checks) = match parse(body).and_then(ServiceDefinition::translate) {
+    let (service, checks) = match parse(body).and_then(ServiceDefinition::translate) {
         Ok(translated) => translated,
         Err(error) => return problem(StatusCode::BAD_REQUEST, error),
     };
-    let has_ipv4 = shared.agent.cluster.snapshot().local().endpoints.v4.is_some();
-    if service.address == ANY_IPV4 && !has_ipv4 {
-        service.address.clear();
-    }
     apply(&shared, Change::RegisterWithChecks { service, checks, others }).await
 }
 

@@ -10,16 +10,13 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::response::{IntoResponse, Response};
-use chisme::{Change, Event, Events, Snapshot};
-use tokio::time::{Instant, sleep};
+use chisme::Snapshot;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::parameters::ConsulQuery;
-use crate::agent::catalog::Unavailable;
+use crate::agent::catalog::{Listing, Unavailable};
 use crate::agent::state::AgentState;
-
-/// How long to wait after an event before recomputing the response, so that a burst of changes is
-/// handled in one pass.
-const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(100);
+use crate::agent::watchers::{DEBOUNCE_INTERVAL, Topic};
 
 /// The number of low bits of an index that hold the response's hash. The remaining bits hold a
 /// timestamp. The whole index is limited to 53 bits, because JavaScript rounds larger integers.
@@ -60,73 +57,58 @@ fn next_index(known: Option<u64>, hash: u64) -> u64 {
 /// elapses. Returns the current index and snapshot.
 ///
 /// The `index` callback must use [`index_of`] to hash the response that a given snapshot would
-/// produce. `service` is the name of the queried service, if any.
+/// produce. `topic` is the part of the catalog that the response is built from.
 pub(super) async fn wait_for_change(
     agent: &AgentState,
     api: Api,
     query: &ConsulQuery,
-    service: Option<&str>,
+    topic: Topic,
     index: impl Fn(&Snapshot) -> u64,
 ) -> Result<(u64, Arc<Snapshot>), Unavailable> {
-    let mut deadline = Instant::now() + query.wait;
+    let deadline = Instant::now() + query.wait;
     loop {
-        // Subscribe before reading the snapshot so that no change is missed. Skip the first event,
-        // which is only the initial snapshot.
-        let mut events = agent.cluster.events();
-        events.next().await;
+        // Subscribe before reading the checks so that no change is missed.
         let mut check_changes = agent.registry.check_changes();
         let listing = agent.catalog.listing()?;
-        if let Some(name) = service {
-            listing.check_known(name)?;
-        }
-        let expires_in = listing.expires_in.unwrap_or(Duration::MAX);
-        let snapshot = match service {
-            // Fast path: a complete listing can answer any query.
-            _ if listing.is_complete => listing.snapshot,
-            Some(name) if !query.select(&listing.snapshot, Some(name)).is_empty() => {
-                listing.with_service(name)?
-            }
-            _ => listing.complete()?,
-        };
+        let snapshot = usable_snapshot(listing.clone(), query, &topic)?;
         let present = next_index(query.known, index(&snapshot));
         if query.known != Some(present) || Instant::now() >= deadline {
             return Ok((present, snapshot));
         }
+        let lists_local_checks = api == Api::Health && concerns_this_node(&topic, &snapshot);
         // Release the snapshot so that waiting requests do not keep old snapshots in memory.
         drop(snapshot);
-        let wait = expires_in.min(deadline.duration_since(Instant::now()));
+        let watched = match query.near.as_deref() {
+            None | Some("_agent") => topic.clone(),
+            // The order also depends on the tags of the named node.
+            Some(_) => Topic::Members,
+        };
         tokio::select! {
-            event = next_relevant(&mut events, service) => match event {
-                None | Some(Event::Stopped(_)) => deadline = Instant::now(),
-                Some(_) => sleep(DEBOUNCE_INTERVAL).await,
-            },
-            // There is no cluster event if a check changes without affecting its service's status.
-            Ok(()) = check_changes.changed(), if api == Api::Health => {
-                sleep(DEBOUNCE_INTERVAL).await;
-            }
-            () = sleep(wait) => {}
+            () = agent.watchers.changed(watched, listing) => {}
+            // The catalog stays the same if a check changes without affecting its service's status.
+            Ok(()) = check_changes.changed(), if lists_local_checks => sleep(DEBOUNCE_INTERVAL).await,
+            () = sleep_until(deadline) => {}
         }
     }
 }
 
-/// Waits for an event that may affect `service`, or for any event if `service` is `None`.
-async fn next_relevant(events: &mut Events, service: Option<&str>) -> Option<Event> {
-    loop {
-        let event = events.next().await?;
-        if service.is_none_or(|name| is_relevant(&event, name)) {
-            return Some(event);
-        }
+/// Returns the snapshot, unless a client could mistake an unknown result for an empty one.
+fn usable_snapshot(
+    listing: Listing,
+    query: &ConsulQuery,
+    topic: &Topic,
+) -> Result<Arc<Snapshot>, Unavailable> {
+    let Topic::Service(name) = topic else { return listing.complete() };
+    listing.check_known(name)?;
+    if listing.is_complete || query.select(&listing.snapshot, Some(name)).is_empty() {
+        return listing.complete();
     }
+    listing.with_service(name)
 }
 
-fn is_relevant(event: &Event, service: &str) -> bool {
-    let Event::Updated(_, changes) = event else { return true };
-    changes.iter().any(|change| may_affect(change, service))
-}
-
-fn may_affect(change: &Change, service: &str) -> bool {
-    let Change::Service { old, new, .. } = change else { return true };
-    old.iter().chain(new).any(|changed| changed.has_name(service))
+fn concerns_this_node(topic: &Topic, snapshot: &Snapshot) -> bool {
+    let Topic::Service(name) = topic else { return true };
+    snapshot.all_instances(name).iter().any(|instance| instance.member.is_local)
 }
 
 /// Adds the index and the other headers that Consul clients expect.
@@ -137,28 +119,4 @@ pub(super) fn with_index(index: u64, answer: impl IntoResponse) -> Response {
         ("x-consul-lastcontact", "0".to_owned()),
     ];
     (headers, answer).into_response()
-}
-
-#[cfg(test)]
-mod tests {
-    use chisme::{Member, Record, Service};
-
-    use super::*;
-
-    #[test]
-    fn blocking_query_ignores_only_changes_to_other_services() {
-        let web = Record::default().with_service(Service::new("Web", 80).id("1"));
-        let renamed = Record::default().with_service(Service::new("db", 80).id("1"));
-        for (other, expected) in [
-            (Record::default(), true),
-            (renamed, true),
-            (web.clone().with_tags([("zone", "a")].into()), true),
-            (web.clone().with_service(Service::new("db", 5432)), false),
-        ] {
-            for changes in [other.changes_since(&web), web.changes_since(&other)] {
-                let event = Event::Updated(Member::started("b@h", 1), changes);
-                assert_eq!(is_relevant(&event, "web"), expected, "{event:?}");
-            }
-        }
-    }
 }

@@ -9,11 +9,11 @@ use chisme::{Instance, Snapshot};
 use serde_json::json;
 
 use super::blocking_query::{Api, index_of, wait_for_change, with_index};
-use super::parameters::ConsulQuery;
+use super::parameters::{ConsulQuery, nodes_named};
 use super::rows::{CatalogRow, NodeRow, ServiceRow};
 use crate::agent::catalog;
+use crate::agent::watchers::Topic;
 use crate::api::service_tags::tags;
-use crate::dns::is_host_name_of;
 use crate::http::extract::HandlerState;
 use crate::http::json_list::list;
 #[cfg(test)]
@@ -31,9 +31,10 @@ pub(crate) async fn service_names(
     State(shared): State<HandlerState>,
     query: ConsulQuery,
 ) -> Answer {
-    let changed = wait_for_change(&shared.agent, Api::Catalog, &query, None, |snapshot| {
-        index_of(&tags_by_service(snapshot, &query))
-    });
+    let changed =
+        wait_for_change(&shared.agent, Api::Catalog, &query, Topic::Services, |snapshot| {
+            index_of(&tags_by_service(snapshot, &query))
+        });
     let (index, snapshot) = changed.await?;
     Ok(with_index(index, Json(tags_by_service(&snapshot, &query))))
 }
@@ -49,9 +50,13 @@ pub(crate) async fn service_instances(
     Path(name): Path<String>,
     query: ConsulQuery,
 ) -> Answer {
-    let changed = wait_for_change(&shared.agent, Api::Catalog, &query, Some(&name), |snapshot| {
-        index_of(&query.select(snapshot, Some(&name)))
-    });
+    let changed = wait_for_change(
+        &shared.agent,
+        Api::Catalog,
+        &query,
+        Topic::Service(name.clone()),
+        |snapshot| index_of(&query.select(snapshot, Some(&name))),
+    );
     let (index, snapshot) = changed.await?;
     let entries = query.select(&snapshot, Some(&name));
     let instances: Vec<_> = entries.iter().map(|entry| entry.instance.clone()).collect();
@@ -67,14 +72,15 @@ pub(crate) async fn datacenters(State(shared): State<HandlerState>) -> Json<[Str
 }
 
 pub(crate) async fn nodes(State(shared): State<HandlerState>, query: ConsulQuery) -> Answer {
-    let changed = wait_for_change(&shared.agent, Api::Catalog, &query, None, |snapshot| {
-        let mut indexes = Vec::new();
-        for member in snapshot.members().iter().filter(|member| query.includes_member(member)) {
-            let ips: Vec<_> = member.service_ips().collect();
-            indexes.push(index_of(&(member.name.as_str(), ips, &member.record.tags)));
-        }
-        index_of(&indexes)
-    });
+    let changed =
+        wait_for_change(&shared.agent, Api::Catalog, &query, Topic::Members, |snapshot| {
+            let mut indexes = Vec::new();
+            for member in snapshot.members().iter().filter(|member| query.includes_member(member)) {
+                let ips: Vec<_> = member.service_ips().collect();
+                indexes.push(index_of(&(member.name.as_str(), ips, &member.record.tags)));
+            }
+            index_of(&indexes)
+        });
     let (index, snapshot) = changed.await?;
     let mut positions: Vec<usize> = (0..snapshot.members().len()).collect();
     if let Some(near) = query.near(&snapshot) {
@@ -95,15 +101,16 @@ pub(crate) async fn node(
     query: ConsulQuery,
 ) -> Answer {
     let cluster_name = &shared.agent.cluster_name;
-    let changed = wait_for_change(&shared.agent, Api::Catalog, &query, None, |snapshot| {
-        index_of(&node_with_services(snapshot, &name, cluster_name))
-    });
+    let changed =
+        wait_for_change(&shared.agent, Api::Catalog, &query, Topic::Members, |snapshot| {
+            index_of(&node_with_services(snapshot, &name, cluster_name))
+        });
     let (index, snapshot) = changed.await?;
     Ok(with_index(index, Json(node_with_services(&snapshot, &name, cluster_name))))
 }
 
 fn node_with_services(snapshot: &Snapshot, name: &str, cluster: &str) -> Option<serde_json::Value> {
-    let member = snapshot.members().iter().find(|member| is_host_name_of(name, &member.name))?;
+    let member = *nodes_named(name, snapshot).first()?;
     let mut services = BTreeMap::new();
     for service in member.record.services.values() {
         if member.is_out_of_reach(service) {

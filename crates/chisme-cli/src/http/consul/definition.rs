@@ -1,7 +1,8 @@
 //! Parses Consul service and check definitions and translates them to chisme's types.
 //!
 //! Consul ignores the case of field names, and clients rely on that. An unsupported field is
-//! rejected if it would change the meaning of a check.
+//! rejected if it would change the meaning of a check. So is a field that Consul does not know,
+//! which may be a misspelled check.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,8 +24,22 @@ pub(super) const EXTRA_PREFIX: &str = "consul.";
 pub(super) const TAGGED_ADDRESSES_KEY: &str = "consul.TaggedAddresses";
 pub(super) const TAG_OVERRIDE_KEY: &str = "consul.EnableTagOverride";
 
-/// A placeholder service address that stands for the node's IPv4 address.
-pub(super) const ANY_IPV4: &str = "0.0.0.0";
+/// The service address that stands for one address of the node, preferably IPv4.
+const NODE_ADDRESS: &str = "::ffff:0.0.0.0";
+
+/// The fields of a service and of a check that Consul accepts, and that have no effect here.
+const IGNORED_SERVICE_FIELDS: [&str; 7] =
+    ["token", "namespace", "partition", "locality", "proxy", "socketpath", "ports"];
+const IGNORED_CHECK_FIELDS: [&str; 8] = [
+    "token",
+    "namespace",
+    "partition",
+    "outputmaxsize",
+    "failuresbeforewarning",
+    "h2pingusetls",
+    "proxyhttp",
+    "proxygrpc",
+];
 
 /// Consul's default check timeout.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -53,12 +68,16 @@ pub(super) struct ServiceDefinition {
     checks: Vec<CheckDefinition>,
     kind: String,
     connect: Option<Value>,
+    #[serde(flatten)]
+    others: BTreeMap<String, Value>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Weights {
     passing: Option<u16>,
+    #[serde(flatten)]
+    others: BTreeMap<String, Value>,
 }
 
 /// The body of `/v1/agent/check/register`, or a check in a service definition.
@@ -130,6 +149,19 @@ fn normalize(value: Value) -> Value {
     Value::Object(normalized)
 }
 
+fn refuse_unknown(
+    fields: &BTreeMap<String, Value>,
+    ignored: &[&str],
+    examples: &str,
+) -> Result<(), String> {
+    match fields.keys().find(|field| !ignored.contains(&field.as_str())) {
+        Some(field) => {
+            Err(format!("unknown field {:?}: expected a field such as {examples}", shorten(field)))
+        }
+        None => Ok(()),
+    }
+}
+
 pub(super) fn shorten(text: &str) -> String {
     text.chars().take(MAX_TEXT_CHARS).collect()
 }
@@ -137,14 +169,23 @@ pub(super) fn shorten(text: &str) -> String {
 impl ServiceDefinition {
     /// Converts the definition to a chisme service and its checks.
     pub(super) fn translate(self) -> Result<(Service, Vec<NewCheck>), String> {
+        refuse_unknown(
+            &self.others,
+            &IGNORED_SERVICE_FIELDS,
+            "Name, ID, Address, Port, Tags, Meta, Weights, Check or Checks",
+        )?;
+        refuse_unknown(&self.weights.others, &["warning"], "Passing or Warning")?;
         let uses_connect = self.connect.is_some_and(|connect| connect != json!({}));
         if uses_connect || !self.kind.is_empty() {
             return Err("Connect, proxies and gateways are not supported".to_owned());
         }
         let id = if self.id.is_empty() { &self.name } else { &self.id };
-        // As in Consul, a service without an address uses only its node's IPv4 address.
-        let address = if self.address.is_empty() { ANY_IPV4 } else { &self.address };
+        // As in Consul, a service without an address uses only one address of its node.
+        let address = if self.address.is_empty() { NODE_ADDRESS } else { &self.address };
         let weight = self.weights.passing.unwrap_or(1);
+        if weight == 0 {
+            return Err("the Passing weight must be at least 1".to_owned());
+        }
         let mut service =
             Service::new(&self.name, self.port).id(id).address(address).weight(weight);
         service.tags = self.tags.into_iter().filter(|tag| !tag.is_empty()).collect();
@@ -157,10 +198,9 @@ impl ServiceDefinition {
             service = service.metadata(TAG_OVERRIDE_KEY, "");
         }
 
-        let mut definitions: Vec<CheckDefinition> =
-            self.check.into_iter().chain(self.checks).collect();
-        // Drop blank checks, which some clients send even if no check is configured.
-        definitions.retain(|definition| !definition.is_blank());
+        // Some clients send a blank `Check` if none is configured.
+        let check = self.check.filter(|check| !check.is_blank());
+        let definitions: Vec<CheckDefinition> = check.into_iter().chain(self.checks).collect();
         let is_single = definitions.len() == 1;
         let mut checks: Vec<NewCheck> = Vec::new();
         for (number, mut definition) in (1..).zip(definitions) {
@@ -238,8 +278,7 @@ impl CheckDefinition {
         if self.has_target() || !self.id.is_empty() || !self.name.is_empty() {
             return false;
         }
-        let mut unsupported = Self::UNSUPPORTED.iter().chain(&Self::SCRIPT);
-        if unsupported.any(|field| self.others.contains_key(*field)) {
+        if self.others.keys().any(|field| !IGNORED_CHECK_FIELDS.contains(&field.as_str())) {
             return false;
         }
         let times = [&self.ttl, &self.interval, &self.timeout];
@@ -262,9 +301,14 @@ impl CheckDefinition {
         {
             return Err(format!("the field {field:?} of a check is not supported"));
         }
+        refuse_unknown(
+            &self.others,
+            &IGNORED_CHECK_FIELDS,
+            "TTL, HTTP, TCP, GRPC, Interval or Timeout",
+        )?;
         if let Some(ttl) = time("TTL", self.ttl.as_ref())? {
-            if self.has_target() {
-                return Err("a check cannot have both a TTL and a target".to_owned());
+            if self.has_target() || time("Interval", self.interval.as_ref())?.is_some() {
+                return Err("a check cannot have both a TTL and a target or an Interval".to_owned());
             }
             return Ok(CheckKind::Ttl(ttl));
         }
@@ -334,18 +378,30 @@ mod tests {
         let (service, checks) = translate(json!({
             "ID": "web-1", "name": "web", "PORT": 80, "Tags": null, "Meta": {"Zone_A": "x"}, "Kind": "",
             "Check": {"TTL": "", "HTTP": "http://a/", "interval": "1s", "Header": {}, "Method": "GET"},
-            "checks": [{"ttl": 5_000_000_000_u64, "CheckID": "beat"}, {"Interval": "0s", "TTL": 0}],
+            "checks": [{"ttl": 5_000_000_000_u64, "CheckID": "beat"}],
         }))
         .expect("valid");
         assert_eq!(
             service,
-            Service::new("web", 80).id("web-1").address("0.0.0.0").metadata("Zone_A", "x")
+            Service::new("web", 80).id("web-1").address(NODE_ADDRESS).metadata("Zone_A", "x")
         );
         assert_eq!(
             [&checks[0].definition.id, &checks[1].definition.id],
             ["service:web-1:1", "beat"]
         );
         assert_eq!(checks[1].definition.kind, CheckKind::Ttl(Duration::from_secs(5)));
+    }
+
+    #[test]
+    fn only_fields_that_consul_knows_are_ignored() {
+        let check = json!({"TTL": "1s", "OutputMaxSize": 9, "FailuresBeforeWarning": 2});
+        let known = json!({"Name": "web", "Token": "t", "Weights": {"Warning": 1}, "Check": check});
+        assert_eq!(translate(known).expect("valid").1.len(), 1);
+        let blank = json!({"Interval": "0s", "TTL": 0});
+        assert!(translate(json!({"Name": "web", "Check": blank})).is_ok());
+        assert!(translate(json!({"Name": "web", "Checks": [blank]})).is_err());
+        let error = translate(json!({"Name": "web", "HealthCheck": check})).expect_err("unknown");
+        assert!(error.contains("\"healthcheck\"") && error.contains("Check or Checks"), "{error}");
     }
 
     #[test]
@@ -359,6 +415,8 @@ mod tests {
             (json!({"HTTP": "http://a/", "Interval": "1s", "Header": {"a": ["\n"]}}), "header a"),
             (json!({"HTTP": "http://a/"}), "needs an Interval"),
             (json!({"TTL": "soon"}), "invalid TTL"),
+            (json!({"URL": "http://a/"}), "unknown field \"url\""),
+            (json!({"TTL": "1s", "Interval": "1s"}), "both"),
         ] {
             let error = translate(json!({"Name": "web", "Check": check})).expect_err(why);
             assert!(error.contains(why), "{error}");

@@ -13,10 +13,11 @@ use chisme::{Instance, Member, Snapshot};
 
 use super::blocking_query::{Api, index_of, wait_for_change, with_index};
 use super::check_status::CheckStatus;
-use super::parameters::ConsulQuery;
+use super::parameters::{ConsulQuery, nodes_named};
 use super::rows::{CheckRow, HealthRow};
 use crate::agent::catalog;
-use crate::dns::{host_name, is_host_name_of};
+use crate::agent::state::AgentState;
+use crate::agent::watchers::Topic;
 use crate::http::errors::problem;
 use crate::http::extract::HandlerState;
 use crate::http::json_list::list;
@@ -56,10 +57,16 @@ pub(crate) async fn service(
     Path(name): Path<String>,
     query: ConsulQuery,
 ) -> Answer {
-    let changed = wait_for_change(&shared.agent, Api::Health, &query, Some(&name), |snapshot| {
-        let entries = query.select(snapshot, Some(&name));
-        service_index(&entries, &CheckRow::registered(&shared.agent))
-    });
+    let changed = wait_for_change(
+        &shared.agent,
+        Api::Health,
+        &query,
+        Topic::Service(name.clone()),
+        |snapshot| {
+            let entries = query.select(snapshot, Some(&name));
+            service_index(&entries, &CheckRow::registered(&shared.agent))
+        },
+    );
     let (index, snapshot) = changed.await?;
     let entries = query.select(&snapshot, Some(&name));
     let keys: Vec<_> =
@@ -119,19 +126,16 @@ pub(crate) async fn node(
     Path(name): Path<String>,
     query: ConsulQuery,
 ) -> Answer {
-    // Also accept chisme's `name@host` form, by converting it to the Consul node name.
-    let name =
-        if name.contains('@') { name.parse().map_or(name, |name| host_name(&name)) } else { name };
     answer(&shared, query, Selection { node: Some(name), ..Selection::default() }).await
 }
 
 async fn answer(shared: &HandlerState, query: ConsulQuery, selection: Selection) -> Answer {
-    let name = selection.service.as_deref();
-    let changed = wait_for_change(&shared.agent, Api::Health, &query, name, |snapshot| {
-        checks_index(snapshot, &query, &selection, &CheckRow::registered(&shared.agent))
+    let topic = selection.service.clone().map_or(Topic::Members, Topic::Service);
+    let changed = wait_for_change(&shared.agent, Api::Health, &query, topic, |snapshot| {
+        checks_index(snapshot, &query, &selection, &selection.registered(&shared.agent, snapshot))
     });
     let (index, snapshot) = changed.await?;
-    let registered = CheckRow::registered(&shared.agent);
+    let registered = selection.registered(&shared.agent, &snapshot);
     let keys = check_keys(&snapshot, &query, &selection, &registered);
     let rows = list(&shared.agent.cluster, snapshot, keys, move |snapshot, key| {
         let row = match key {
@@ -165,7 +169,7 @@ fn checks_index(
             listed.push(row);
         }
         // A check with another status is not listed, but still hides its instance's check.
-        if selection.includes_subject(row) {
+        if selection.includes_service(row) {
             checked_services.push(&row.service_id);
         }
     }
@@ -223,15 +227,26 @@ fn has_own_checks(member: &Member, service_id: &str, registered: &[CheckRow]) ->
 }
 
 impl Selection {
+    /// Returns the checks that are registered on this agent, unless another node is selected.
+    fn registered(&self, agent: &AgentState, snapshot: &Snapshot) -> Arc<[CheckRow]> {
+        if let Some(node) = &self.node
+            && !nodes_named(node, snapshot).iter().any(|member| member.is_local)
+        {
+            return Arc::default();
+        }
+        CheckRow::registered(agent)
+    }
+
     /// Returns the snapshot indexes of the members whose `serfHealth` check is selected.
     fn members(&self, snapshot: &Snapshot, query: &ConsulQuery) -> Vec<usize> {
         let mut indexes = Vec::new();
         if self.service.is_some() {
             return indexes;
         }
+        let named = self.node.as_ref().map(|node| nodes_named(node, snapshot));
+        let named: Option<BTreeSet<_>> = named.map(|all| all.iter().map(|one| &one.name).collect());
         for (index, member) in snapshot.members().iter().enumerate() {
-            let is_named =
-                self.node.as_ref().is_none_or(|node| is_host_name_of(node, &member.name));
+            let is_named = named.as_ref().is_none_or(|names| names.contains(&member.name));
             if is_named && query.includes_member(member) {
                 indexes.push(index);
             }
@@ -267,18 +282,13 @@ impl Selection {
     }
 
     fn includes(&self, row: &CheckRow) -> bool {
-        self.includes_subject(row) && self.status.is_none_or(|status| row.status == status)
+        self.includes_service(row) && self.status.is_none_or(|status| row.status == status)
     }
 
-    /// Returns whether the check's node and service are selected, whatever its status.
-    fn includes_subject(&self, row: &CheckRow) -> bool {
-        matches_filter(self.node.as_deref(), &row.node)
-            && matches_filter(self.service.as_deref(), &row.service_name)
+    /// Returns whether the check's service is selected, whatever its status.
+    fn includes_service(&self, row: &CheckRow) -> bool {
+        self.service.as_ref().is_none_or(|name| name.eq_ignore_ascii_case(&row.service_name))
     }
-}
-
-fn matches_filter(filter: Option<&str>, name: &str) -> bool {
-    filter.is_none_or(|wanted| wanted.eq_ignore_ascii_case(name))
 }
 
 #[cfg(test)]

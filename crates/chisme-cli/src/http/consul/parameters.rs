@@ -10,22 +10,21 @@ use chisme::select::Preference;
 use chisme::{Instance, Member, Snapshot};
 use chisme_terminal::parse_duration;
 
+use crate::agent::catalog::locality_keys;
+use crate::api::member_names;
 use crate::api::service_tags::has_tag;
-use crate::dns::is_host_name_of;
+use crate::dns::host_name;
 use crate::http::errors::problem;
 use crate::http::extract::HandlerState;
 use crate::http::service_entries::{self, Entry};
 
-/// The maximum time that a blocking query waits. It must stay below the API's 25 s response
-/// timeout. Consul clients ask to wait for minutes, but accept an earlier response.
-const MAX_WAIT: Duration = Duration::from_secs(20);
+/// How long a blocking query waits by default and at most, as in Consul.
+const DEFAULT_WAIT: Duration = Duration::from_secs(5 * 60);
+const MAX_WAIT: Duration = Duration::from_secs(10 * 60);
 
 /// The maximum total number of `tag` and `node-meta` parameters. This bounds CPU time, since every
 /// filter is checked against every instance.
 const MAX_FILTERS: usize = 32;
-
-/// The tags that `near` sorts by when `--prefer` is not set.
-const DEFAULT_NEAR_KEYS: [&str; 3] = ["node", "zone", "region"];
 
 /// The query parameters of a Consul request.
 #[derive(Debug, PartialEq, Eq)]
@@ -34,7 +33,7 @@ pub(crate) struct ConsulQuery {
     /// The `X-Consul-Index` of an earlier response. The request blocks until the response changes.
     #[cfg_attr(test, param(rename = "index"))]
     pub(super) known: Option<u64>,
-    /// How long to wait for a change, such as 10s; at most 20 s.
+    /// How long to wait for a change, such as 10s. Default: 5m; at most 10m.
     #[cfg_attr(test, param(value_type = Option<String>))]
     pub(super) wait: Duration,
     /// Only instances with this tag, such as `primary`. May be repeated.
@@ -48,7 +47,7 @@ pub(crate) struct ConsulQuery {
     only_passing: bool,
     /// Sorts the instances by their distance from `_agent` or from this node, by the tags of
     /// `--prefer`, or else by `node,zone,region`.
-    near: Option<String>,
+    pub(super) near: Option<String>,
 }
 
 impl ConsulQuery {
@@ -56,7 +55,7 @@ impl ConsulQuery {
     pub(super) fn parse(parameters: Vec<(String, String)>, cluster: &str) -> Result<Self, String> {
         let mut query = Self {
             known: None,
-            wait: MAX_WAIT,
+            wait: DEFAULT_WAIT,
             tags: Vec::new(),
             member_tags: Vec::new(),
             only_passing: false,
@@ -71,6 +70,9 @@ impl ConsulQuery {
                 "wait" => query.wait = parse_wait(&value)?,
                 "near" => query.near = Some(value),
                 "tag" => query.tags.push(value),
+                "node-meta" if value.contains('=') && !value.contains(':') => {
+                    return Err(format!("invalid node-meta {value:?}: expected KEY:VALUE"));
+                }
                 "node-meta" => {
                     let (key, value) = value.split_once(':').unwrap_or((&value, ""));
                     query.member_tags.push((key.to_owned(), value.to_owned()));
@@ -122,13 +124,9 @@ impl ConsulQuery {
     pub(super) fn near(&self, snapshot: &Snapshot) -> Option<Preference> {
         let origin = match self.near.as_deref()? {
             "_agent" => snapshot.local(),
-            node => snapshot.members().iter().find(|one| is_host_name_of(node, &one.name))?,
+            node => *nodes_named(node, snapshot).first()?,
         };
-        let mut keys = snapshot.preference().keys().to_vec();
-        if keys.is_empty() {
-            keys = DEFAULT_NEAR_KEYS.map(String::from).into();
-        }
-        Some(Preference::near(origin, keys))
+        Some(Preference::near(origin, locality_keys(snapshot)))
     }
 
     fn includes(&self, instance: &Instance) -> bool {
@@ -143,6 +141,17 @@ impl ConsulQuery {
     }
 }
 
+/// Returns the members that a client means by a node name. A host name may stand for several.
+pub(super) fn nodes_named<'a>(text: &str, snapshot: &'a Snapshot) -> Vec<&'a Member> {
+    let members = snapshot.members();
+    let found = member_names::find(text, members, |member| member.name.as_str());
+    if !found.is_empty() {
+        return found;
+    }
+    // An unusual name is shortened or otherwise changed to make a host name.
+    members.iter().filter(|member| text.eq_ignore_ascii_case(&host_name(&member.name))).collect()
+}
+
 fn parse_index(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| {
         format!("invalid index {text:?}: expected the X-Consul-Index of an earlier response")
@@ -152,7 +161,7 @@ fn parse_index(text: &str) -> Result<u64, String> {
 fn parse_wait(text: &str) -> Result<Duration, String> {
     match parse_duration(text) {
         // As in Consul, zero means the default.
-        Ok(Duration::ZERO) => Ok(MAX_WAIT),
+        Ok(Duration::ZERO) => Ok(DEFAULT_WAIT),
         Ok(wait) => Ok(wait.min(MAX_WAIT)),
         Err(_) => Err(format!("invalid wait {text:?}: expected a duration such as 10s or 5m")),
     }
@@ -226,7 +235,8 @@ mod tests {
             near: None,
         };
         assert_eq!(query, Ok(expected));
-        for long in ["wait=120000ms", "wait=1m0s", "wait=0s", "wait=", "index=&cached="] {
+        assert_eq!(parse("wait=1h").map(|query| query.wait), Ok(MAX_WAIT));
+        for long in ["wait=300000ms", "wait=5m0s", "wait=0s", "wait=", "index=&cached="] {
             assert_eq!(parse(long), parse(""), "{long}");
         }
     }

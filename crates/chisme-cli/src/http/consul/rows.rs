@@ -15,13 +15,14 @@ use chisme::{Instance, Member, MemberState, Service, ServiceStatus};
 use serde::Serialize;
 use serde_json::Value;
 
+use super::blocking_query::index_of;
 use super::check_status::CheckStatus;
 use super::definition::{EXTRA_PREFIX, TAG_OVERRIDE_KEY, TAGGED_ADDRESSES_KEY};
 use crate::agent::desired::record::FAILURE_KEY;
 use crate::agent::state::AgentState;
 use crate::api::service_tags::tags;
 use crate::dns::host_name;
-use crate::http::service_entries::Exclusion;
+use crate::http::service_entries::{Entry, Exclusion};
 
 /// The response of `/v1/agent/self`.
 #[derive(Debug, Serialize)]
@@ -74,6 +75,10 @@ pub(super) struct NodeRow {
     datacenter: String,
     tagged_addresses: BTreeMap<&'static str, String>,
     meta: BTreeMap<String, String>,
+    /// Always 1.
+    create_index: u64,
+    /// A hash of the row, which changes when the row does.
+    modify_index: u64,
 }
 
 /// A service on a member.
@@ -159,6 +164,11 @@ pub(super) struct CatalogRow {
     service_address: String,
     service_port: u16,
     service_weights: Weights,
+    service_enable_tag_override: bool,
+    /// Always 1.
+    create_index: u64,
+    /// A hash of the row, which changes when the row does.
+    modify_index: u64,
 }
 
 /// Returns a member's first address, preferring IPv4, or an empty string if it has none.
@@ -176,6 +186,7 @@ impl NodeRow {
             let family = if ip.is_ipv4() { "lan_ipv4" } else { "lan_ipv6" };
             tagged_addresses.insert(family, ip.to_string());
         }
+        let modify_index = index_of(&(&tagged_addresses, &member.record.tags));
         Self {
             id: member.name.to_string(),
             node: host_name(&member.name),
@@ -183,6 +194,8 @@ impl NodeRow {
             datacenter: cluster.to_owned(),
             tagged_addresses,
             meta: member.record.tags.to_map(),
+            create_index: 1,
+            modify_index,
         }
     }
 }
@@ -346,6 +359,9 @@ impl CatalogRow {
             service_address: service.address,
             service_port: service.port,
             service_weights: service.weights,
+            service_enable_tag_override: service.enable_tag_override,
+            create_index: node.create_index,
+            modify_index: index_of(&Entry { instance, exclusion: None }),
         }
     }
 }

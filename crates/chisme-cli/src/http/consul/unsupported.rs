@@ -24,7 +24,7 @@ const GROUPS: [(&[&str], &str); 5] = [
             "snapshot",
             "internal",
         ],
-        "register services under /v1/agent/service; the Consul migration guide lists the supported paths",
+        "check the spelling. Look services up at /v1/health/service/NAME, and register them at /v1/agent/service/register; the Consul migration guide lists all paths",
     ),
 ];
 

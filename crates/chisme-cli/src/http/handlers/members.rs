@@ -1,19 +1,21 @@
 //! Handlers for the member list and for connect, ping, forget, refresh, leave and block requests.
 
 use axum::extract::State;
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use chisme::seed::Seed;
-use chisme::{ConnectError, NodeName};
+use chisme::{ConnectError, MemberState, NodeName, Snapshot};
 
+use crate::api::member_names;
 use crate::api::members::{
     BlockRequest, ConnectAnswer, ConnectRequest, ContactRow, ForgetRequest, PingAnswer, PingRequest,
 };
-use crate::http::errors::{invalid, or_stopped};
-use crate::http::extract::{HandlerState, JsonBody};
+use crate::http::errors::{invalid, or_stopped, problem};
+use crate::http::extract::{HandlerState, JsonBody, NoFilter};
 use crate::http::json_list::list;
 #[cfg(test)]
-use crate::http::openapi::responses::{Done, Forbidden, Invalid, Malformed, Unavailable};
+use crate::http::openapi::responses::{Done, Forbidden, Invalid, Malformed, NotFound, Unavailable};
 use crate::http::server::Connection;
 
 /// List all members, including those that are down or have left.
@@ -21,7 +23,7 @@ use crate::http::server::Connection;
     get, path = "/v1/members",
     responses((status = 200, description = "The members", body = Vec<chisme::json::Member>)),
 ))]
-pub(crate) async fn members(State(shared): State<HandlerState>) -> Response {
+pub(crate) async fn members(State(shared): State<HandlerState>, _: NoFilter) -> Response {
     let snapshot = shared.agent.cluster.snapshot();
     let keys = (0..snapshot.live() + snapshot.departed().len()).collect();
     list(&shared.agent.cluster, snapshot, keys, |snapshot, index| {
@@ -34,7 +36,7 @@ pub(crate) async fn members(State(shared): State<HandlerState>) -> Response {
     get, path = "/v1/nodes",
     responses((status = 200, description = "The names", body = Vec<String>)),
 ))]
-pub(crate) async fn nodes(State(shared): State<HandlerState>) -> Response {
+pub(crate) async fn nodes(State(shared): State<HandlerState>, _: NoFilter) -> Response {
     let snapshot = shared.agent.cluster.snapshot();
     let keys = (0..snapshot.live()).collect();
     list(&shared.agent.cluster, snapshot, keys, |snapshot, index: usize| {
@@ -75,20 +77,21 @@ pub(crate) async fn connect(
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/ping",
     request_body = PingRequest,
-    responses((status = 200, description = "The result", body = PingAnswer), Malformed, Forbidden, Invalid),
+    responses((status = 200, description = "The result", body = PingAnswer), Malformed, Forbidden, NotFound, Invalid),
 ))]
 pub(crate) async fn ping(
     State(shared): State<HandlerState>,
     JsonBody(request): JsonBody<PingRequest>,
 ) -> Response {
-    if let Err(error) = NodeName::parse(&request.name) {
-        return invalid(error);
-    }
-    if request.name == shared.agent.cluster.name().as_str() {
-        let error = Some(format!("{} is this node itself", request.name));
+    let name = match find_member(&shared.agent.cluster.snapshot(), &request.name) {
+        Ok(name) => name,
+        Err(error) => return error.into_response(),
+    };
+    if name == *shared.agent.cluster.name() {
+        let error = Some(format!("{name} is this node itself"));
         return Json(PingAnswer { rtt_ns: None, error }).into_response();
     }
-    let answer = match shared.agent.cluster.ping(&request.name).await {
+    let answer = match shared.agent.cluster.ping(name.as_str()).await {
         Ok(rtt) => PingAnswer {
             rtt_ns: Some(u64::try_from(rtt.as_nanos()).unwrap_or(u64::MAX)),
             error: None,
@@ -104,26 +107,61 @@ pub(crate) async fn ping(
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/forget",
     request_body = ForgetRequest,
-    responses(Done, Malformed, Forbidden, Invalid, Unavailable),
+    responses(Done, Malformed, Forbidden, NotFound, Invalid, Unavailable),
 ))]
 pub(crate) async fn forget(
     State(shared): State<HandlerState>,
     Extension(connection): Extension<Connection>,
     JsonBody(request): JsonBody<ForgetRequest>,
 ) -> Response {
-    let name = match NodeName::parse(&request.name) {
+    let name = match find_member(&shared.agent.cluster.snapshot(), &request.name) {
         Ok(name) => name,
-        Err(error) => return invalid(error),
+        Err(error) => return error.into_response(),
     };
     match shared.agent.cluster.forget(&name).await {
         Ok(true) => {
             tracing::info!("forgetting {name}: requested from {}", connection.source);
             Json(()).into_response()
         }
-        Ok(false) => invalid(format!(
-            "{name} is not down in this agent's list: only an agent that lists it as down can forget it"
-        )),
+        Ok(false) => problem(
+            StatusCode::NOT_FOUND,
+            format!(
+                "{name} is not down in this agent's list: only an agent that lists it as down can forget it"
+            ),
+        ),
         Err(stopped) => or_stopped::<()>(Err(stopped)),
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+enum LookupError {
+    #[error("no member is named {0:?}: `chisme members` lists the names")]
+    Unknown(String),
+    #[error("several members match, such as {0} and {1}: use the full name")]
+    Ambiguous(NodeName, NodeName),
+}
+
+impl IntoResponse for LookupError {
+    fn into_response(self) -> Response {
+        match self {
+            Self::Unknown(_) => problem(StatusCode::NOT_FOUND, self.to_string()),
+            Self::Ambiguous(..) => invalid(self),
+        }
+    }
+}
+
+fn find_member(snapshot: &Snapshot, text: &str) -> Result<NodeName, LookupError> {
+    let members = snapshot.members().iter().chain(snapshot.departed());
+    // A member that has left must not make the name of its replacement ambiguous.
+    let present = members.clone().filter(|member| member.state != MemberState::Left);
+    let mut found = member_names::find(text, present, |member| member.name.as_str());
+    if found.is_empty() {
+        found = member_names::find(text, members, |member| member.name.as_str());
+    }
+    match found[..] {
+        [] => Err(LookupError::Unknown(text.to_owned())),
+        [member] => Ok(member.name.clone()),
+        [one, other, ..] => Err(LookupError::Ambiguous(one.name.clone(), other.name.clone())),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::api::health_check::CheckTarget;
 use crate::api::services::{Holder, ServiceSpec, StatusChange};
 use crate::http::access::Access;
 use crate::http::errors::{changed, invalid, problem};
-use crate::http::extract::{HandlerState, JsonBody};
+use crate::http::extract::{HandlerState, JsonBody, NoFilter};
 use crate::http::json_list::list;
 #[cfg(test)]
 use crate::http::openapi::responses::{
@@ -27,7 +27,7 @@ const MAX_HOLDER_BYTES: usize = 256;
     get, path = "/v1/services",
     responses((status = 200, description = "The instances", body = Vec<chisme::json::Instance>)),
 ))]
-pub(crate) async fn services(State(shared): State<HandlerState>) -> Response {
+pub(crate) async fn services(State(shared): State<HandlerState>, _: NoFilter) -> Response {
     let snapshot = shared.agent.catalog.overview();
     let instances: Vec<_> = snapshot.services().into_values().flatten().collect();
     list(&shared.agent.cluster, snapshot, instances, |_, instance| Some(instance))
@@ -45,6 +45,7 @@ pub(crate) async fn services(State(shared): State<HandlerState>) -> Response {
 ))]
 pub(crate) async fn instances(
     State(shared): State<HandlerState>,
+    _: NoFilter,
     Path(name): Path<String>,
 ) -> Response {
     let snapshot = match shared.agent.catalog.listing().and_then(|all| all.with_service(&name)) {

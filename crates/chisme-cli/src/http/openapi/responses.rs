@@ -38,7 +38,7 @@ pub(crate) struct BadQuery(Problem);
 #[response(status = 403)]
 pub(crate) struct Forbidden(Problem);
 
-/// The service is not registered on this node.
+/// There is no such local service, or no such member.
 #[derive(IntoResponses)]
 #[response(status = 404)]
 pub(crate) struct NotFound(Problem);

@@ -17,6 +17,9 @@ use socket2::SockRef;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
+/// The largest UDP payload that fits the loopback MTU, over IPv6 too.
+pub(crate) const MAX_LOOPBACK_DATAGRAM: usize = 65_488;
+
 /// The maximum number of events to drain in one pass: the default size of the inotify queue.
 const MAX_EVENTS: usize = 16_384;
 

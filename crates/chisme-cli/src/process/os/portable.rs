@@ -15,6 +15,9 @@ use rustix::process::{
 use signal_hook::low_level::siginfo::Origin;
 use socket2::SockRef;
 
+/// The largest UDP payload on loopback. macOS refuses datagrams over 9,216 bytes.
+pub(crate) const MAX_LOOPBACK_DATAGRAM: usize = 8_192;
+
 /// How often to check whether the parent process is still running.
 const PARENT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -266,3 +266,9 @@ async fn dropped_proxy_keeps_its_term_even_if_the_node_leaves() {
     lab.wait_for_leader().await;
     assert!(Instant::now() >= work_ends);
 }
+
+#[tokio::test(start_paused = true)]
+async fn debug_output_of_a_cluster_is_one_line() {
+    let text = format!("{:?}", single_node().await);
+    assert!(text.contains("@a") && text.len() <= 100, "{text}");
+}
