@@ -65,6 +65,21 @@ fn higher_incarnation_refutes_down() {
 }
 
 #[test]
+fn successor_that_was_never_seen_up_does_not_leave_again() {
+    let (mut members, id) = one_member();
+    apply(&mut members, id, MemberState::Alive, 0);
+    members.set_record(&id, None, at(0));
+    apply(&mut members, id, MemberState::Left, 0);
+    let successor = Id { session: Session::from_u64(6), ..id };
+    for state in [MemberState::Down, MemberState::Left] {
+        let change = members.apply(successor, Status::new(state, 0), Details::default(), at(1));
+        assert_eq!(change.expect("it is newer").events, []);
+        let shown = members.get(&successor).and_then(|entry| members.view(entry));
+        assert_eq!(shown.map(|view| view.state), Some(MemberState::Left));
+    }
+}
+
+#[test]
 fn user_can_forget_a_member_that_is_down() {
     let (mut members, id) = one_member();
     let forgotten = Status::forgotten(1);

@@ -85,10 +85,15 @@ impl Members {
         if entry.is_record_awaited() {
             return Vec::new();
         }
-        let state = entry.status.shown();
+        let mut state = entry.status.shown();
         if old_view.is_none() && !state.is_up() {
             // Users never saw the member come up, so don't report its departure.
             return Vec::new();
+        }
+        // The same goes for a successor of a member that has left. If it were listed as down
+        // without an event, its own leave would be a second `Left` in a row.
+        if !state.is_up() && old_view.as_ref().is_some_and(|old| old.state == MemberState::Left) {
+            state = MemberState::Left;
         }
         entry.shown = Some(state);
         let view = self.at(index).and_then(|entry| self.view(entry));
