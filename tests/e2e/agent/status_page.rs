@@ -56,7 +56,7 @@ fn large_cluster(net: &Net) -> Vec<Agent> {
         write_private(&config, &services.collect::<String>());
         let spec = Spec::named(&format!("n{number}")).on(host).seeds(&["10.77.0.1:5000"]);
         let spec = spec.bind(&format!("{}:{}", host.ip(), 5000 + number)).cookie(&"5a".repeat(32));
-        let http = format!("localhost:{}", 6000 + number);
+        let http = format!("localhost:{}", 8000 + number);
         agents.push(
             spec.args(&["--http", &http, "--config", &config.to_string_lossy()]).start_ready(),
         );
@@ -70,7 +70,7 @@ fn first_screen_of_a_large_cluster_shows_what_is_wrong() {
     cpu_lock::acquire();
     let net = Net::build(2);
     let _agents = large_cluster(&net);
-    let mut browser = Browser::open(net.host(1).command("sh"), "http://127.0.0.1:6000/");
+    let mut browser = Browser::open(net.host(1).command("sh"), "http://127.0.0.1:8000/");
     browser.expect("300, with 300 instances");
     browser.eval("document.querySelector('[data-key=s55-0] summary').click()");
     browser.expect("10.77.0.2:80");
