@@ -262,8 +262,11 @@ mod tests {
                 let status = api.agent.request(Socket::Control, request.as_bytes(), limit);
                 let status = status.unwrap_or_else(|| panic!("no response to {request}"));
                 assert!(![403, 405, 500].contains(&status), "{status} for {request}");
-                // Only the empty input is guaranteed to name a registered service.
-                assert!(status != 404 || !input.is_empty(), "{status} for {request}");
+                // Only the empty input is guaranteed to name a registered service. No input names a
+                // member, because the agent has no peers.
+                let needs_member = ["/v1/ping", "/v1/forget"].contains(&operation.path.as_str());
+                let may_be_unknown = needs_member || !input.is_empty();
+                assert!(status != 404 || may_be_unknown, "{status} for {request}");
                 most_services = most_services.max(api.agent.restart_state());
             }
         }
