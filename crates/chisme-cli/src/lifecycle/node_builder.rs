@@ -27,6 +27,9 @@ pub(super) async fn start(
 ) -> anyhow::Result<Cluster> {
     let mut builder =
         builder(settings, record, cookies).siblings(siblings).had_peers(peer_marker.exists);
+    if let Some(session) = peer_marker.session {
+        builder = builder.previous_session(session);
+    }
     if cookies.file.lock().path.is_some() {
         let file = Arc::clone(&cookies.file);
         builder = builder.save_cookie(move |cookie| save(&file, &cookie));

@@ -1,14 +1,15 @@
 //! Records that the agent had peers, so that after a restart it does not assume it is the first
 //! node of a new cluster.
 //!
-//! The marker is an empty file in the runtime directory.
+//! The marker is a file in the runtime directory. It holds the session that the peers knew, so that
+//! the next process can choose a higher one.
 
 use std::fs;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chisme::{Cluster, MemberState, NodeState, Snapshot, in_background};
+use chisme::{Cluster, MemberState, NodeState, Session, Snapshot, in_background};
 
 /// How often to poll the node's state while it is joining. Polling is needed because the node can
 /// finish joining without emitting an event.
@@ -17,11 +18,15 @@ const JOINING_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct PeerMarker {
     path: PathBuf,
     pub(super) exists: bool,
+    /// `None` if the marker is missing or damaged.
+    pub(super) session: Option<Session>,
 }
 
 impl PeerMarker {
     pub(super) fn read(path: PathBuf) -> Self {
-        Self { exists: path.exists(), path }
+        let text = fs::read_to_string(&path).unwrap_or_default();
+        let session = text.parse().ok().map(Session::from_u64);
+        Self { exists: path.exists(), session, path }
     }
 
     /// Keeps the marker up to date until the node stops.
@@ -31,7 +36,7 @@ impl PeerMarker {
             let state = cluster.health().state;
             let snapshot = cluster.snapshot();
             if knows_its_peers(state, &snapshot) {
-                self.set(has_peers(&snapshot)).await;
+                self.set(has_peers(&snapshot).then_some(snapshot.local().session)).await;
             }
             let is_joining = state == NodeState::Joining;
             tokio::select! {
@@ -43,20 +48,21 @@ impl PeerMarker {
         }
     }
 
-    async fn set(&mut self, has_peers: bool) {
-        if std::mem::replace(&mut self.exists, has_peers) == has_peers {
+    /// Writes the marker with `session`, or removes it.
+    async fn set(&mut self, session: Option<Session>) {
+        if self.exists == session.is_some() && self.session == session {
             return;
         }
+        self.exists = session.is_some();
+        self.session = session;
         let path = self.path.clone();
         // Write in the background so that a slow disk cannot block this thread, which also runs the
         // health checks and serves the control socket.
-        let result =
-            in_background(
-                move || {
-                    if has_peers { fs::write(path, "") } else { fs::remove_file(path) }
-                },
-            )
-            .await;
+        let result = in_background(move || match session {
+            Some(session) => fs::write(path, session.to_u64().to_string()),
+            None => fs::remove_file(path),
+        })
+        .await;
         if let Err(error) = result
             && error.kind() != ErrorKind::NotFound
         {

@@ -76,7 +76,7 @@ pub struct Builder {
     max_freeze: Option<Duration>,
     pub(super) cadence: SeedCadence,
     pub(super) versions: VersionRange,
-    pub(super) session: Option<Session>,
+    pub(super) previous_session: Option<Session>,
     pub(super) siblings: Option<watch::Receiver<Vec<Sibling>>>,
     pub(super) record: Record,
     pub(super) max_members: Option<usize>,
@@ -123,7 +123,7 @@ impl Builder {
             max_freeze: None,
             cadence: SeedCadence::default(),
             versions: VersionRange::default(),
-            session: None,
+            previous_session: None,
             siblings: None,
             record: Record::default(),
             max_members: None,
@@ -376,10 +376,11 @@ impl Builder {
         self
     }
 
-    /// Sets the session, for tests. Default: the current time and random bits.
+    /// Sets the session of this node's previous process. The new session is higher, even if the
+    /// clock was set back.
     #[doc(hidden)]
-    pub fn session(mut self, session: Session) -> Self {
-        self.session = Some(session);
+    pub fn previous_session(mut self, session: Session) -> Self {
+        self.previous_session = Some(session);
         self
     }
 

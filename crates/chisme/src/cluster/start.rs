@@ -26,6 +26,9 @@ use crate::view::{fanout, latest};
 /// The capacity of the driver's request queue.
 const REQUEST_CAPACITY: usize = 64;
 
+/// How far a new session may be ahead of the clock: five years, half of what peers accept.
+const MAX_SESSION_LEAD_MILLIS: u64 = 5 * 365 * 24 * 60 * 60 * 1_000;
+
 /// The parts of a [`Cluster`] handle that become available once the sockets are open.
 type Opened = (Channels, FixedSettings);
 
@@ -45,12 +48,8 @@ impl Builder {
         let platform = Arc::clone(&self.platform);
         // Create the session before stretching the cookie, which is slow. Sessions contain a
         // timestamp and should sort in the order in which their processes started.
-        let session = match self.session {
-            Some(session) => session,
-            None => {
-                Session::new(platform.unix_millis(), random_number(&*platform, &self.name)? as u32)
-            }
-        };
+        let started = session_start(platform.unix_millis(), self.previous_session);
+        let session = Session::new(started, random_number(&*platform, &self.name)? as u32);
         let (sender, opened) = oneshot::channel();
         let (stop, stop_signal) = latest::channel(());
         let (on_end, sockets) = latest::channel(());
@@ -124,6 +123,13 @@ impl Builder {
         let random = platform.random_bytes(&self.name).map_err(StartError::System)?;
         let node = Node::new(config, identity, random, clock.now());
         let mut node = node.map_err(|error| StartError::Config(error.to_string()))?;
+        if self.previous_session.is_some() {
+            // The node has taken the time from its session, which may be ahead of the clock.
+            node.handle_input(
+                Input::Command(Command::SetClock(platform.unix_millis())),
+                clock.now(),
+            );
+        }
         if !has_seeds {
             // Report an empty lookup now, so that a node without seeds is ready when `start`
             // returns.
@@ -222,6 +228,16 @@ async fn bind(
         }
     }
     Err(StartError::NoFreePort { last, error })
+}
+
+/// Returns the timestamp for a new session. If it were lower than that of the `previous` session,
+/// the node would have to change its session after joining, which some peers report as a restart.
+fn session_start(unix_millis: u64, previous: Option<Session>) -> u64 {
+    let earliest = previous.map_or(0, |session| session.unix_millis() + 1);
+    if earliest > unix_millis + MAX_SESSION_LEAD_MILLIS {
+        return unix_millis;
+    }
+    unix_millis.max(earliest)
 }
 
 fn warn_unless_default(port: u16) {
