@@ -89,6 +89,6 @@ impl Instance {
     /// Returns whether calls may fail because the member is suspect, or because the service is at
     /// the address of a member that is unreachable from this node.
     pub fn is_in_doubt(&self) -> bool {
-        self.member.is_in_doubt_for(&self.service)
+        self.member.offer(Some(&self.service)).is_in_doubt()
     }
 }

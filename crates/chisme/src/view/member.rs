@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use chisme_proto::selection::Offer;
 use chisme_proto::{
     Change, DownCause, Endpoints, MemberState, MemberView, NodeName, Reachability, Record, Service,
     Session,
@@ -142,31 +143,27 @@ impl Member {
     /// [unreachable](Self::reachability) from this node. A member that was not probed yet is not in
     /// doubt.
     pub fn is_in_doubt(&self) -> bool {
-        self.state != MemberState::Alive || self.reachability == Reachability::Unreachable
+        self.offer(None).is_in_doubt()
     }
 
-    /// Like [`is_in_doubt`](Self::is_in_doubt), but for one of the member's services. Ignores the
-    /// member's reachability if the service is at a different address.
-    pub(super) fn is_in_doubt_for(&self, service: &Service) -> bool {
-        if self.state != MemberState::Alive {
-            return true;
-        }
-        if self.reachability != Reachability::Unreachable {
-            return false;
-        }
-        match service.address.parse::<IpAddr>() {
-            Ok(ip) => {
-                ip.to_canonical().is_unspecified()
-                    || self.endpoints.all().any(|addr| addr.ip() == ip)
-            }
-            Err(_) => service.address.is_empty() || service.address == self.name.host(),
+    /// Returns the input of the selection rule for this member, or for one of its services.
+    #[inline]
+    pub(super) fn offer<'a>(&'a self, service: Option<&'a Service>) -> Offer<'a> {
+        Offer {
+            name: &self.name,
+            state: self.state,
+            endpoints: &self.endpoints,
+            reachability: self.reachability,
+            is_on_this_host: self.is_on_this_host,
+            service,
+            weight: service.map_or(1, |service| service.weight),
         }
     }
 
     /// Returns whether one of the member's services has a loopback address on another host. A
     /// client that used this address would call its own host.
     pub fn is_out_of_reach(&self, service: &Service) -> bool {
-        !self.is_on_this_host && service.has_loopback_address()
+        self.offer(Some(service)).is_out_of_reach()
     }
 
     /// Returns the addresses at which this host reaches the member's services, IPv4 first.

@@ -31,6 +31,7 @@ impl Preference {
     }
 
     /// Returns the position of the first key that matches, or the number of keys if none does.
+    #[inline]
     pub fn distance(&self, member: &Member) -> usize {
         let Some(origin) = &self.origin else { return 0 };
         let position = self.keys.iter().position(|key| matches(key, origin, member));

@@ -19,6 +19,7 @@
 
 use std::cmp::Reverse;
 
+use chisme_proto::selection::{self, Offer};
 use chisme_proto::{NodeName, Service};
 use rand::RngExt;
 
@@ -107,42 +108,11 @@ impl<C: Candidate> Candidate for &C {
 /// 3. A candidate is excluded if a nearer candidate is not in doubt. In a last known view, any
 ///    nearer candidate excludes it.
 pub fn best<'a, C: Candidate>(candidates: &'a [C], preference: &Preference) -> Vec<&'a C> {
-    let mut group = Vec::with_capacity(candidates.len());
-    let mut in_doubt = 0;
-    let mut is_last_view = false;
-    for one in candidates {
-        if takes_requests(one) {
-            group.push(one);
-            in_doubt += usize::from(is_in_doubt(one));
-            is_last_view |= !one.member().state.is_up();
-        }
-    }
-    if in_doubt > 0 && in_doubt * 2 <= group.len() && !is_last_view {
-        group.retain(|one| !is_in_doubt(*one));
-    }
-    if preference.keys().is_empty() {
-        return group;
-    }
-    let trusted = group.iter().filter(|one| is_last_view || !is_in_doubt(*one));
-    if let Some(nearest) = trusted.map(|one| preference.distance(one.member())).min() {
-        group.retain(|one| preference.distance(one.member()) <= nearest);
-    }
-    group
+    selection::best(candidates, offer_of, |one| preference.distance(one.member()))
 }
 
-fn is_in_doubt(candidate: &impl Candidate) -> bool {
-    match candidate.service() {
-        Some(service) => candidate.member().is_in_doubt_for(service),
-        None => candidate.member().is_in_doubt(),
-    }
-}
-
-fn takes_requests(candidate: &impl Candidate) -> bool {
-    if candidate.weight() == 0 {
-        return false;
-    }
-    let Some(service) = candidate.service() else { return true };
-    service.status.accepts_requests() && !candidate.member().is_out_of_reach(service)
+fn offer_of(candidate: &impl Candidate) -> Offer<'_> {
+    Offer { weight: candidate.weight(), ..candidate.member().offer(candidate.service()) }
 }
 
 /// Returns the candidate whose process started first. All nodes that see the same candidates agree

@@ -1,0 +1,89 @@
+//! The rule for which instances of a service get requests, shared by the library and the simulator.
+//! `chisme::select::best` documents it for users.
+
+use std::net::IpAddr;
+
+use crate::types::{Endpoints, MemberState, NodeName, Reachability, Service};
+
+/// What the rule reads of a service instance, or of a member, as the calling node sees it.
+#[derive(Clone, Copy, Debug)]
+pub struct Offer<'a> {
+    /// The member's name.
+    pub name: &'a NodeName,
+    /// The member's state.
+    pub state: MemberState,
+    /// The member's addresses.
+    pub endpoints: &'a Endpoints,
+    /// Whether the member answers the calling node directly.
+    pub reachability: Reachability,
+    /// Whether the member runs on the calling node's host.
+    pub is_on_this_host: bool,
+    /// The service, or `None` if the member itself is offered.
+    pub service: Option<&'a Service>,
+    /// The relative share of the requests.
+    pub weight: u16,
+}
+
+/// Returns the candidates that should get requests, in their original order. `distance` is lower
+/// for nearer candidates, and the same for all if the caller has no preference.
+pub fn best<'a, C>(
+    candidates: &'a [C],
+    offer: impl Fn(&'a C) -> Offer<'a>,
+    distance: impl Fn(&'a C) -> usize,
+) -> Vec<&'a C> {
+    let mut group = Vec::with_capacity(candidates.len());
+    let mut in_doubt = 0;
+    // Only an isolated agent lists members that are down: they are its last known view.
+    let mut is_last_view = false;
+    for one in candidates {
+        let offer = offer(one);
+        if offer.takes_requests() {
+            group.push(one);
+            in_doubt += usize::from(offer.is_in_doubt());
+            is_last_view |= !offer.state.is_up();
+        }
+    }
+    // If most are in doubt, the fault is more likely the caller's (Envoy's panic threshold).
+    if in_doubt > 0 && in_doubt * 2 <= group.len() && !is_last_view {
+        group.retain(|one| !offer(one).is_in_doubt());
+    }
+    let trusted = group.iter().filter(|one| is_last_view || !offer(one).is_in_doubt());
+    if let Some(nearest) = trusted.map(|one| distance(one)).min() {
+        group.retain(|one| distance(one) <= nearest);
+    }
+    group
+}
+
+impl Offer<'_> {
+    /// Returns whether calls may fail, because the member is suspect or unreachable. The member's
+    /// reachability does not matter for a service at a different address.
+    #[inline]
+    pub fn is_in_doubt(&self) -> bool {
+        if self.state != MemberState::Alive {
+            return true;
+        }
+        self.reachability == Reachability::Unreachable && self.is_at_members_address()
+    }
+
+    /// Returns whether the service has a loopback address on another host.
+    #[inline]
+    pub fn is_out_of_reach(&self) -> bool {
+        !self.is_on_this_host && self.service.is_some_and(Service::has_loopback_address)
+    }
+
+    #[inline]
+    fn takes_requests(&self) -> bool {
+        if self.weight == 0 || self.is_out_of_reach() {
+            return false;
+        }
+        self.service.is_none_or(|service| service.status.accepts_requests())
+    }
+
+    fn is_at_members_address(&self) -> bool {
+        let Some(service) = self.service else { return true };
+        let Ok(ip) = service.address.parse::<IpAddr>() else {
+            return service.address.is_empty() || service.address == self.name.host();
+        };
+        ip.to_canonical().is_unspecified() || self.endpoints.all().any(|addr| addr.ip() == ip)
+    }
+}
