@@ -60,7 +60,6 @@ fn responses_match_the_openapi_schema() {
         ("post", "/v1/connect", json!({ "peer": loopback.at(2) })),
         ("post", "/v1/ping", json!({ "name": "n2@chisme.test" })),
         ("post", "/v1/messages/{name}", json!({ "data": "user:42" })),
-        ("post", "/v1/block", json!({ "addrs": [] })),
     ];
     for (method, path, body) in &bodies {
         let operation = &description["paths"][path][method];

@@ -78,10 +78,8 @@ pub(crate) struct PingAnswer {
 /// Addresses to block. Replaces the previous list.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct BlockRequest {
     /// The addresses to block. An empty list unblocks all addresses.
-    #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub(crate) addrs: Vec<SocketAddr>,
 }
 

@@ -23,7 +23,8 @@ pub(crate) const OPENAPI: &str = include_str!("openapi.json");
 
 /// Builds the router and middleware stack for a listener.
 pub(crate) fn router(agent: Arc<AgentState>, access: Access) -> Router {
-    let mut router = Router::new();
+    // The demo partitions its agents with this route. It is not part of the API.
+    let mut router = Router::new().route("/v1/block", post(members::block));
     for (path, methods) in routes().into_iter().chain(consul_routes()) {
         router = router.route(path, methods);
     }
@@ -77,7 +78,6 @@ fn routes() -> Vec<(&'static str, MethodRouter<HandlerState>)> {
         ("/v1/forget", post(members::forget)),
         ("/v1/refresh", post(members::refresh)),
         ("/v1/leave", post(members::leave)),
-        ("/v1/block", post(members::block)),
         ("/v1/keys", get(keys::keys).post(keys::add_key)),
         ("/v1/keys/{key}", put(keys::use_key).delete(keys::revoke_key)),
         ("/v1/prometheus", get(prometheus_sd::targets)),

@@ -28,6 +28,11 @@ pub enum Warning {
         /// The kernel's error message.
         error: String,
     },
+    /// A test or the demo has told this node to drop traffic.
+    FaultInjected {
+        /// The addresses whose traffic is dropped.
+        blocked: Vec<SocketAddr>,
+    },
 }
 
 impl fmt::Display for Warning {
@@ -47,6 +52,10 @@ impl fmt::Display for Warning {
             Self::ProxyIntercepts { from } => write!(
                 f,
                 "a proxy intercepts this node's TCP port (members connect from {from}), so a dead host looks frozen and is detected late: exclude the port from the service mesh, inbound and outbound"
+            ),
+            Self::FaultInjected { blocked } => write!(
+                f,
+                "fault injection blocks all traffic with {blocked:?}: restart this node to end it"
             ),
             Self::SendFails { to, error } => write!(
                 f,

@@ -160,6 +160,7 @@ impl Driver {
             }
             Request::Block { addrs, answer } => {
                 self.state.blocked = addrs.into_iter().take(MAX_BLOCKED).collect();
+                self.state.warnings.set_blocked(self.state.blocked.iter().copied().collect());
                 let _ = answer.send(());
                 return;
             }

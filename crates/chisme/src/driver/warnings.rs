@@ -1,4 +1,4 @@
-//! Adds failed sends to the node's [`Warning`]s, and logs each kind of warning once.
+//! Adds failed sends and injected faults to the node's [`Warning`]s, and logs each kind once.
 
 use std::io;
 use std::mem::{Discriminant, discriminant};
@@ -21,6 +21,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(3_600);
 #[derive(Default)]
 pub(super) struct Warnings {
     failed_sends: Option<FailedSends>,
+    injected_fault: Option<Warning>,
     /// When each kind was last logged.
     logged: Vec<(Discriminant<Warning>, Instant)>,
 }
@@ -41,8 +42,14 @@ impl Warnings {
         self.failed_sends = Some(FailedSends { first, last: now, count, warning });
     }
 
+    pub(super) fn set_blocked(&mut self, blocked: Vec<SocketAddr>) {
+        self.injected_fault =
+            if blocked.is_empty() { None } else { Some(Warning::FaultInjected { blocked }) };
+    }
+
     pub(super) fn current(&self, node: &Node, now: Instant) -> Vec<Warning> {
         let mut warnings = node.warnings();
+        warnings.extend(self.injected_fault.clone());
         if let Some(failures) = self.recent_failures(now)
             && failures.last - failures.first >= SEND_FAILURE_THRESHOLD
             && failures.count >= MIN_SEND_FAILURES

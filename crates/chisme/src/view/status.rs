@@ -24,7 +24,7 @@ pub struct Status {
     pub not_sent: u64,
     /// The number of socket errors while reading. After each, the node pauses reading for 10 ms.
     pub not_received: u64,
-    /// The number of datagrams dropped because of `chisme block`.
+    /// The number of datagrams dropped by fault injection.
     #[doc(hidden)]
     pub blocked: u64,
 }

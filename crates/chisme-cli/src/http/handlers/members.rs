@@ -186,12 +186,7 @@ pub(crate) async fn leave(
     Json(())
 }
 
-/// Inject a fault: drop all datagrams from and to these addresses.
-#[cfg_attr(test, utoipa::path(
-    post, path = "/v1/block",
-    request_body = BlockRequest,
-    responses(Done, Malformed, Forbidden, Unavailable),
-))]
+/// Injects a fault: drops all datagrams from and to these addresses.
 pub(crate) async fn block(
     State(shared): State<HandlerState>,
     JsonBody(request): JsonBody<BlockRequest>,

@@ -43,7 +43,6 @@ use crate::api::status::Problem;
         members::forget,
         members::refresh,
         members::leave,
-        members::block,
         events::events,
         messages::messages,
         messages::publish,
