@@ -114,14 +114,14 @@ def inject(fault, agent, candidate, hosts):
         case "kill -9 of chisme run":
             candidate.kill()
         case "dead host":
-            agent.host.crash()
+            agent.host.power_off()
         case "partition":
-            agent.host.unplug()
+            agent.host.partition()
         case "partition at 30 % loss":
             for host in hosts:
                 host.set_rules([f"iif eth0 {loss_rule(30)}"])
             time.sleep(5)
-            agent.host.unplug()
+            agent.host.partition()
         case "frozen agent":
             agent.process.send_signal(SIGSTOP)
         case "frozen chisme run":

@@ -16,7 +16,7 @@ SIZE = {"width": 1280, "height": 900}
 # The scene to show. The playground restores its state from the URL fragment.
 STATE = {
     "scenario": "", "nodes": 12, "seed": 7, "detectors": ["chisme", "down-1s"], "now": 5_750_000, "playing": False, "speed": 1,
-    "faults": [{"at": 1_000_000, "kind": "kill", "nodes": [7]}, {"at": 2_000_000, "kind": "cut", "nodes": [1, 2, 3]}],
+    "faults": [{"at": 1_000_000, "kind": "kill", "nodes": [7]}, {"at": 2_000_000, "kind": "partition", "nodes": [1, 2, 3]}],
 }
 
 

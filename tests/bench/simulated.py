@@ -168,7 +168,7 @@ def detection_times(result):
     for point in result["points"]:
         setting = point["point"]["config.down_after"]
         for quantile in ["p50", "p99"]:
-            figures[f"{setting} host_crash.{quantile}"] = show(point["summary"]["last_detection"][quantile], 2, "s")
+            figures[f"{setting} dead_host.{quantile}"] = show(point["summary"]["last_detection"][quantile], 2, "s")
     return figures
 
 
@@ -208,9 +208,9 @@ TABLES = {
 }
 
 
-def host_crash(simulator, nodes):
+def dead_host(simulator, nodes):
     changes = settings(f"nodes.count={nodes}", "nodes.acquainted=true")
-    return simulator.run(f"crash-{nodes}", "crash-one", "--seeds", "1..5" if nodes < LARGE else "1", *changes)
+    return simulator.run(f"crash-{nodes}", "power-off-one", "--seeds", "1..5" if nodes < LARGE else "1", *changes)
 
 
 def crash_figures(result):
@@ -218,8 +218,8 @@ def crash_figures(result):
     return {
         "sent_at_rest": show(summary["bytes_at_rest"], 0, "B/s"),
         "datagrams_peak": show(summary["peak_per_second"], 0),
-        "host_crash.p50": show(summary["last_detection"]["p50"], 1, "s"),
-        "host_crash.max": show(summary["last_detection"]["max"], 1, "s"),
+        "dead_host.p50": show(summary["last_detection"]["p50"], 1, "s"),
+        "dead_host.max": show(summary["last_detection"]["max"], 1, "s"),
     }
 
 
@@ -241,7 +241,7 @@ def capacity(simulator, file, *sizes):
             "expect={ false_downs = 0 }",
         )
         results = {
-            "crash": host_crash(simulator, nodes),
+            "crash": dead_host(simulator, nodes),
             "known": simulator.run(f"known-{nodes}", "known-to-all", "--seeds", "1", *settings(count)),
             "start": simulator.run(f"start-{nodes}", "bootstrap", *start),
             "restart": simulator.run(f"restart-{nodes}", "rolling-restart", "--seeds", "1", *restart),

@@ -33,11 +33,11 @@ def row(label, cells):
 
 def capacity(*sizes):
     cells = (
-        "{sent_at_rest} | {datagrams_peak} | {host_crash.p50}, {host_crash.max} | {process_crash}"
+        "{sent_at_rest} | {datagrams_peak} | {dead_host.p50}, {dead_host.max} | {process_crash}"
         " | {tag_change} | {start} | {restart.sent} | {restart.false_downs}"
     )
     return [
-        "| Members | Idle traffic | Peak datagrams/s | Host crash: p50, max | Process crash"
+        "| Members | Idle traffic | Peak datagrams/s | Dead host: p50, max | Process crash"
         " | Tag change | Cold start | Rolling restart traffic | False downs |",
         "|---:|---|---|---|---|---|---|---|---|",
         *[row(size, cells) for size in sizes],

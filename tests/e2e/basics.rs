@@ -79,7 +79,7 @@ fn dns_and_http_serve_an_instance_until_its_agent_crashes() {
     until("HTTP has both instances", || ports_from_http(&site) == [9002, 9003]);
 
     let marks = cluster.marks();
-    cluster[3].crash();
+    cluster[3].kill();
     cluster.expect_all("down", &cluster[3].name, &marks);
     until("DNS has only the survivor", || ports_from_dns(&site) == [9002]);
     until("HTTP has only the survivor", || ports_from_http(&site) == [9002]);
@@ -114,7 +114,7 @@ fn leader_is_elected_and_replaced_after_a_crash() {
     });
     let (old, old_term) = until_some("a leader runs the job", || latest_leader(&log));
 
-    cluster[old].crash();
+    cluster[old].kill();
     let (_, new_term) = until_some("another leader runs the job", || {
         latest_leader(&log).filter(|(host, _)| *host != old)
     });
@@ -128,10 +128,13 @@ fn latest_leader(log: &NamedTempFile) -> Option<(usize, u64)> {
     Some((host.parse().expect("a host"), term.parse().expect("a term")))
 }
 
-/// Replaces the list of addresses whose traffic the agent drops.
+/// Replaces the list of addresses whose traffic the agent drops, and checks that its status says so.
 fn block(agent: &Agent, addrs: &[String]) {
     let body = json!({ "addrs": addrs }).to_string();
     assert_eq!(Api::of(agent.dir()).send("POST", "/v1/block", "", &body).status, 200);
+    let problems = Api::of(agent.dir()).get("/v1/status").json()["problems"].to_string();
+    assert_eq!(problems.contains("fault injection"), !addrs.is_empty(), "{problems}");
+    assert!(addrs.iter().all(|addr| problems.contains(addr)), "{problems}");
 }
 
 /// Returns the sorted ports of `billing` in the SRV records that n1 serves.

@@ -20,7 +20,7 @@ count = 8
 [[fault]]
 at = "5s"
 for = "20s"
-cut = { off = "half" }
+partition = { off = "half" }
 "#;
 
 /// A folder with one scenario named `split`.

@@ -31,9 +31,9 @@ fn list_reports_invalid_files_and_folders() {
     };
     nowhere(&["list", "--dir", "not-there"]).expect_refused(&["not-there", "--dir"]);
     nowhere(&["run", "crash-onne"]).expect_refused(&["crash-onne", "`chisme-sim list`"]);
-    let there = ["run", "crash-one", "--dir", "not-there"];
-    nowhere(&there).expect_refused(&["crash-one", "not-there", "--dir"]);
-    dir.sim(&["run", "crash-one"]).expect_refused(&["crash-one", "list --dir"]);
+    let there = ["run", "power-off-one", "--dir", "not-there"];
+    nowhere(&there).expect_refused(&["power-off-one", "not-there", "--dir"]);
+    dir.sim(&["run", "power-off-one"]).expect_refused(&["power-off-one", "list --dir"]);
     std::fs::write(dir.file("bad.toml"), "nonsense = 1").expect("write the file");
     let run = dir.sim(&["list"]);
     assert!(run.status == Some(2) && run.stderr.contains("bad.toml"), "{run}");

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chisme_sim::outcome::{Expected, Truth, Verdict};
+use chisme_sim::outcome::{Expected, ImpactKind, Truth, Verdict};
 use chisme_sim::scenario::Scenario;
 use chisme_sim::{Counts, HistoryPart, Live, describe_cause};
 use serde::Serialize;
@@ -20,6 +20,8 @@ const MAX_FLIGHTS: usize = 100_000;
 pub(crate) struct History {
     pub(crate) network: Network,
     pub(crate) settings: Settings,
+    /// The zone of each shown node. Empty if the scenario has no zones.
+    pub(crate) zones: Vec<String>,
     pub(crate) faults: Vec<Fault>,
     pub(crate) runs: Vec<Part>,
 }
@@ -42,11 +44,11 @@ pub(crate) struct Settings {
 /// A fault, with the nodes that it affects.
 #[derive(Debug, Serialize)]
 pub(crate) struct Fault {
-    from: i64,
+    pub(crate) from: i64,
     /// When the fault ends. `None` if it is permanent, or its end is not known yet.
-    to: Option<i64>,
+    pub(crate) to: Option<i64>,
     kind: &'static str,
-    label: String,
+    pub(crate) label: String,
     nodes: Vec<usize>,
 }
 
@@ -58,6 +60,18 @@ struct ExpectedViews {
     classes: Vec<usize>,
     /// Indexed by the observer's class, then by the subject's class.
     expected: Vec<Vec<Expected>>,
+}
+
+/// A moment at which the job or the service stopped or started working.
+#[derive(Debug, PartialEq, Serialize)]
+struct Impact {
+    at: i64,
+    /// `job` or `service`.
+    about: &'static str,
+    works: bool,
+    /// The new leader, if it is shown.
+    leader: Option<usize>,
+    text: String,
 }
 
 /// One time slice of a single detector's run.
@@ -75,19 +89,21 @@ pub(crate) struct Part {
     /// Message deliveries, as `(time, receiver, sender, message number)`. If the message number is
     /// `None`, the entry is a report of missed messages.
     receipts: Vec<(i64, usize, usize, Option<u64>)>,
+    /// When the job or the service stopped or started working.
+    impacts: Vec<Impact>,
     /// Counter samples, as `(time, counters)`.
     pub(crate) counts: Vec<(i64, Counts)>,
     /// Why the run ended early, if it did.
-    ended: Option<String>,
+    pub(crate) ended: Option<String>,
 }
 
 /// The sorted list of nodes to draw. The page identifies a node by its index in this list.
 pub(crate) struct ShownNodes(pub(crate) Vec<usize>);
 
 impl ShownNodes {
-    /// Picks up to [`MAX_NODES`] of the `count` nodes, preferring those affected by faults.
+    /// Picks up to [`MAX_NODES`] of the `count` nodes, preferring candidates and fault targets.
     pub(crate) fn of(run: &Live, count: usize) -> Self {
-        let mut shown = BTreeSet::new();
+        let mut shown: BTreeSet<usize> = run.candidates().into_iter().take(MAX_NODES / 4).collect();
         for fault in run.faults() {
             // Skip faults that affect many nodes, since they would crowd out all other nodes.
             if fault.nodes.len() <= MAX_NODES / 2 {
@@ -101,6 +117,14 @@ impl ShownNodes {
             shown.insert(node);
         }
         Self(shown.into_iter().take(MAX_NODES).collect())
+    }
+
+    /// Returns the zone of each shown node, or an empty list if there are no `zones`.
+    pub(crate) fn zones(&self, zones: &[String]) -> Vec<String> {
+        if zones.is_empty() {
+            return Vec::new();
+        }
+        self.0.iter().map(|node| zones[node % zones.len()].clone()).collect()
     }
 
     fn index_of(&self, node: u32) -> Option<usize> {
@@ -213,6 +237,16 @@ impl Part {
         for (at, truth) in &events.truths {
             self.truths.push(ExpectedViews::of(seconds_to_micros(*at), truth, shown));
         }
+        for impact in &events.impacts {
+            let (about, works, leader) = match impact.kind {
+                ImpactKind::NoLeader => ("job", false, None),
+                ImpactKind::Leader(node) => ("job", true, shown.0.binary_search(&node).ok()),
+                ImpactKind::BadAnswers => ("service", false, None),
+                ImpactKind::GoodAnswers => ("service", true, None),
+            };
+            let at = seconds_to_micros(impact.at);
+            self.impacts.push(Impact { at, about, works, leader, text: impact.text.clone() });
+        }
         for receipt in &events.receipts {
             if let Some(node) = shown.index_of(receipt.node)
                 && let Some(from) = shown.index_of(receipt.from)
@@ -269,9 +303,16 @@ fn in_words(label: &str) -> String {
         rest = after;
     }
     words += rest;
-    let words: Vec<&str> =
-        words.split(' ').map(|word| if word == "rest" { "the others" } else { word }).collect();
-    words.join(" ").replace('+', ", ")
+    let mut text = String::new();
+    for word in words.replace("zone:", "zone ").replace('+', ", ").split_inclusive([' ', ',', ':'])
+    {
+        text += &match word.trim_end_matches([' ', ',', ':']) {
+            "rest" => word.replace("rest", "the others"),
+            "leader" => format!("the {word}"),
+            _ => word.to_owned(),
+        };
+    }
+    text
 }
 
 #[cfg(test)]
@@ -280,15 +321,16 @@ mod tests {
 
     #[test]
     fn fault_labels_use_display_names() {
-        assert_eq!(in_words("cut off node[3]+node[5..8]"), "cut off n3, n5 to n7");
-        assert_eq!(in_words("crash node[1..]"), "crash n1 and all after it");
-        assert_eq!(in_words("cut from rest to node[0]"), "cut from the others to n0");
+        assert_eq!(in_words("partition of node[3]+node[5..8]"), "partition of n3, n5 to n7");
+        assert_eq!(in_words("kill node[1..]"), "kill n1 and all after it");
+        assert_eq!(in_words("from zone:a to rest: loss"), "from zone a to the others: loss");
+        assert_eq!(in_words("kill leader+node[1]"), "kill the leader, n1");
     }
 
     #[test]
     fn large_clusters_draw_faulty_nodes_first() {
         let text = "why = ''\nexpected = ''\nsource = ''\nnodes = { count = 200, acquainted = true }\n\
-                    fault = [{ at = '1s', crash = 'node[150]' }]";
+                    fault = [{ at = '1s', power_off = 'node[150]' }]";
         let scenario = Scenario::parse("large", text).expect("valid");
         let mut run = Live::new(&scenario, 1).expect("valid");
         let shown = ShownNodes::of(&run, 200);

@@ -17,8 +17,6 @@ why = "A cluster without faults."
 expected = "All views stay right."
 source = "none"
 nodes = { count = 12 }
-# When a process is killed, its host stays up and closes the process's connections.
-network = { port_unreachable = true }
 "#;
 
 const HTML: &str = "text/html; charset=utf-8";

@@ -14,7 +14,7 @@ use crate::experiment::{
     COUNTER_INTERVAL, DETECTORS, Detector, Experiment, MAX_FAULTS, RequestError,
 };
 use crate::history::{History, MAX_NODES, Network, Part, Settings, ShownNodes, faults_of, micros};
-use crate::page;
+use crate::page::{self, Introduction, summary};
 
 /// The maximum length of an experiment, in virtual time.
 pub(crate) const MAX_DURATION: Duration = Duration::from_secs(60 * 60);
@@ -45,8 +45,8 @@ pub(crate) struct Simulations {
 /// An experiment that has been simulated up to time `at`.
 struct Simulation {
     experiment: Experiment,
-    network: Network,
-    settings: Settings,
+    /// The scenario of the first detector.
+    scenario: Scenario,
     at: i64,
     runs: Vec<Live>,
 }
@@ -98,11 +98,11 @@ impl Simulations {
         let mut runs = Vec::new();
         for detector in &experiment.detectors {
             let scenario = self.scenario(&experiment, detector)?;
-            first.get_or_insert((Network::of(&scenario), Settings::of(&scenario)));
             runs.push(Live::new(&scenario, experiment.seed)?);
+            first.get_or_insert(scenario);
         }
-        let (network, settings) = first.ok_or(RequestError::NoDetector)?;
-        let mut simulation = Simulation { experiment, network, settings, at: -1, runs };
+        let scenario = first.ok_or(RequestError::NoDetector)?;
+        let mut simulation = Simulation { experiment, scenario, at: -1, runs };
         if let Ok(from) = u64::try_from(from) {
             simulation.advance_to(Duration::from_micros(from));
         }
@@ -170,14 +170,19 @@ impl Simulations {
 
     /// Renders a self-contained HTML report of an experiment, up to `request.to`.
     pub(crate) fn report(&self, request: Request) -> Result<String, RequestError> {
-        let text = self.save(&request.experiment)?;
+        let details = self.save(&request.experiment)?;
         let length = Duration::from_micros(request.to);
         let mut experiment = request.experiment.clone();
         let history = self.history(request)?;
+        let run = &history.runs[0];
+        let scenario = self.scenario(&experiment, &run.detector)?;
+        let mut paragraphs = Vec::from(summary::what_happened(&scenario, &history, length));
+        paragraphs.extend(run.ended.iter().map(|cause| format!("This run failed: {cause}.")));
+        let introduction = Introduction { paragraphs, details, has_failed: run.ended.is_some() };
         // Drop the faults here because the report reads them from the history.
         experiment.faults.clear();
         let names = (0..experiment.nodes).map(|node| format!("n{node}")).collect();
-        Ok(page::with_history(&text, &experiment, names, length, &history))
+        Ok(page::with_history(&introduction, &experiment, names, length, &history))
     }
 }
 
@@ -207,7 +212,13 @@ impl Simulation {
         }
         let parts = run_all(jobs);
         let faults = faults_of(&self.runs[0], shown);
-        History { network: self.network.clone(), settings: self.settings, faults, runs: parts }
+        History {
+            network: Network::of(&self.scenario),
+            settings: Settings::of(&self.scenario),
+            zones: shown.zones(&self.scenario.nodes.zones),
+            faults,
+            runs: parts,
+        }
     }
 }
 
@@ -246,7 +257,8 @@ mod tests {
         }
     }
 
-    const CUT: &str = "[[fault]]\nat = '1500000us'\nfor = '6s'\ncut = { off = 'node[0]+node[1]' }";
+    const CUT: &str =
+        "[[fault]]\nat = '1500000us'\nfor = '6s'\npartition = { off = 'node[0]+node[1]' }";
 
     /// The page fetches the history in slices. Together, they must match the history of an
     /// uninterrupted run.
@@ -316,7 +328,7 @@ mod tests {
         assert!(refused(|one| one.detectors.clear()).contains("no detector"));
         assert!(refused(|one| one.detectors = vec!["down-1s".to_owned(); 9]).contains("too many"));
         let everybody = |one: &mut Experiment| {
-            one.faults = vec!["cut = { off = 'all' }".parse().expect("TOML")];
+            one.faults = vec!["partition = { off = 'all' }".parse().expect("TOML")];
         };
         assert!(refused(everybody).contains("includes every node"));
     }

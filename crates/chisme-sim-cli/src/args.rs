@@ -58,7 +58,7 @@ pub(crate) enum Command {
     },
     /// Replay one run of a scenario from its random seed, and print the full results.
     #[command(after_help = "Examples:\n  chisme-sim replay split-half-heal --seed 7 -v\n  \
-        chisme-sim replay crash-one --seed 3 --report run.html")]
+        chisme-sim replay power-off-one --seed 3 --report run.html")]
     Replay(Box<ReplayArgs>),
     /// Fuzz the protocol: run random scenarios until one fails.
     #[command(after_help = "Examples:\n  chisme-sim swarm --for 10m\n  \

@@ -93,10 +93,6 @@ link! {
     mtu: Option<usize>, Mtu => mtu.map(|it| SettingValue::text(format!("mtu {it} B")));
     /// Holds all datagrams back until the fault ends. The other settings still apply to them.
     clog: bool, Clog => clog.then(|| SettingValue::text("clogged"));
-    /// Whether a machine with no running process replies with ICMP port unreachable. This can only
-    /// be set for the whole network.
-    port_unreachable: bool, PortUnreachable =>
-        port_unreachable.then(|| SettingValue::text("port_unreachable"));
     /// How the link treats TCP connections.
     tcp: Option<Tcp>, Tcp => tcp.map(|it| SettingValue::text(format!("tcp {it:?}").to_lowercase()));
     /// Whether a firewall at the receiver rejects everything: it answers datagrams with ICMP port

@@ -6,7 +6,7 @@
 //!
 //! # Faults, state and assertions
 //!
-//! Failures to inject: [`kill`](Simulation::kill), [`crash`](Simulation::crash),
+//! Failures to inject: [`kill`](Simulation::kill), [`power_off`](Simulation::power_off),
 //! [`restart`](Simulation::restart), [`leave`](Simulation::leave), [`freeze`](Simulation::freeze)
 //! and [`thaw`](Simulation::thaw); [`partition`](Simulation::partition),
 //! [`partition_oneway`](Simulation::partition_oneway), [`isolate`](Simulation::isolate),
@@ -52,7 +52,7 @@
 //! use chisme_sim::{Sweep, outcome::Verdict, scenario::Scenario, worst};
 //!
 //! let text = r#"
-//!     why = "A process that dies is noticed."
+//!     why = "A host that dies is noticed."
 //!     expected = "Each node declares it down once."
 //!     source = "none"
 //!     nodes = { count = 8 }
@@ -60,9 +60,9 @@
 //!
 //!     [[fault]]
 //!     at = "2s"
-//!     crash = "node[3]"
+//!     power_off = "node[3]"
 //! "#;
-//! let scenario = Scenario::parse("crash", text)?;
+//! let scenario = Scenario::parse("dead-host", text)?;
 //! let results = Sweep::new(1..=4).run(&scenario, |_| ());
 //! assert_eq!(worst(&results), Verdict::Passed);
 //! assert_eq!(results[0].summary().detection.count, 4 * 7);
@@ -97,7 +97,7 @@ pub use chisme_proto::{DownCause, DownReason, Record, Service};
 pub use faults::FaultId;
 pub use lab::{
     Counts, HistoryPart, Judged, Live, Patience, Point, Progress, Results, Shrunk, Spread, Summary,
-    Sweep, judge_targets, no_longer_missed, outcome, run, shrink, swarm, worst,
+    Sweep, judge_targets, no_longer_missed, outcome, run, sentences, shrink, swarm, worst,
 };
 pub use simulation::{Simulation, SimulationBuilder, check, few_seeds, seeds};
 pub use world::{Datagram, Network, ProcessLog, Setup, describe, describe_cause, dissect, keys};

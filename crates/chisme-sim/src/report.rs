@@ -86,6 +86,8 @@ fn of_run(run: &Outcome) -> Map<String, Value> {
         "seed": run.seed,
         "point": run.point,
         "expectations": run.expectations,
+        "job": run.figures.job,
+        "answers": run.figures.answers,
         "sent": run.figures.sent,
         "marks": run.effect_counts,
         "hash": format!("{:016x}", run.hash),

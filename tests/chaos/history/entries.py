@@ -17,12 +17,12 @@ class Fault(Enum):
     """The kinds of fault that the lab injects. `lab/faults.py` describes each one."""
 
     KILL = "kill"
-    LEAVE = "leave"
+    TERMINATE = "terminate"
     RESTART_ALL = "restart_all"
-    POWER = "power"
+    POWER_OFF = "power_off"
     FREEZE = "freeze"
     PARTITION = "partition"
-    ONE_WAY = "one_way"
+    PARTITION_ONEWAY = "partition_oneway"
     PARTIAL = "partial"
     LOSS = "loss"
     ADDRESS = "address"
@@ -148,7 +148,7 @@ class Stopped(Entry):
 
 
 @dataclass(frozen=True)
-class PowerLost(Entry):
+class PoweredOff(Entry):
     """The host dies silently and loses its runtime directory."""
 
     node: int

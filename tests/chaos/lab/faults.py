@@ -66,7 +66,7 @@ async def kill(context: Context) -> None:
     await asyncio.gather(*restarts)
 
 
-async def leave(context: Context) -> None:
+async def terminate(context: Context) -> None:
     """Restarts agents gracefully, one after the other, or most of them at once."""
     if context.is_first or context.rng.random() < 0.3:
         hosts = context.take_hosts(len(context.cluster.hosts) - 2)
@@ -90,7 +90,7 @@ async def restart_all(context: Context) -> None:
     await asyncio.gather(*restarts)
 
 
-async def power(context: Context) -> None:
+async def power_off(context: Context) -> None:
     """Powers a host off and boots it again. No packets reach its peers as it goes down."""
     downtime = 13 if context.is_single else context.rng.choice([1, 5, 20])
     for host in context.take_hosts(1):
@@ -137,7 +137,7 @@ async def partition(context: Context) -> None:
     await _impair(context, Impairment(blocked=links), seconds)
 
 
-async def one_way(context: Context) -> None:
+async def partition_oneway(context: Context) -> None:
     """Drops all packets from one side to the other, but none in the opposite direction."""
     sources, targets = context.rng.sample(context.split_nodes(), 2)
     links = [Link(source, target) for source in sources for target in targets]
@@ -229,12 +229,12 @@ class Recipe:
 
 RECIPES = {
     Fault.KILL: Recipe(kill, single_weight=1, mixed_weight=3),
-    Fault.LEAVE: Recipe(leave, single_weight=1, mixed_weight=3),
+    Fault.TERMINATE: Recipe(terminate, single_weight=1, mixed_weight=3),
     Fault.RESTART_ALL: Recipe(restart_all, single_weight=0, mixed_weight=1),
-    Fault.POWER: Recipe(power, single_weight=1, mixed_weight=2),
+    Fault.POWER_OFF: Recipe(power_off, single_weight=1, mixed_weight=2),
     Fault.FREEZE: Recipe(freeze, single_weight=2, mixed_weight=2),
     Fault.PARTITION: Recipe(partition, single_weight=1, mixed_weight=3),
-    Fault.ONE_WAY: Recipe(one_way, single_weight=0, mixed_weight=1),
+    Fault.PARTITION_ONEWAY: Recipe(partition_oneway, single_weight=0, mixed_weight=1),
     Fault.PARTIAL: Recipe(partial, single_weight=1, mixed_weight=1),
     Fault.LOSS: Recipe(loss, single_weight=1, mixed_weight=2),
     Fault.ADDRESS: Recipe(address, single_weight=1, mixed_weight=1),

@@ -13,7 +13,7 @@ from history.entries import (
     Exited,
     Frozen,
     Panicked,
-    PowerLost,
+    PoweredOff,
     Process,
     Started,
     Stopped,
@@ -138,7 +138,7 @@ class Host:
         The caller must first disconnect the host from the network.
         """
         self.boot += 1
-        self._recorder.add(PowerLost(self._recorder.now(), self.node))
+        self._recorder.add(PoweredOff(self._recorder.now(), self.node))
         await self.stop(signal.SIGKILL)
         async with self._program_lock:
             await self._stop_program(signal.SIGKILL)

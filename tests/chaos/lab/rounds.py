@@ -84,7 +84,7 @@ async def _play_faultless_round(cluster: Cluster) -> None:
 async def _play_round(
     cluster: Cluster, faults: list[Fault], is_first: bool, options: Options, rng: random.Random
 ) -> None:
-    if set(faults) == {Fault.LEAVE}:
+    if set(faults) == {Fault.TERMINATE}:
         # This round must cause no `missed` events, so first wait for any that are still due from
         # the previous round.
         await asyncio.sleep(WARM_UP)

@@ -12,7 +12,7 @@ DEAD_HOST_DETECTION_SECONDS = 12
 
 @promise(Kind.TIMING, Quote("A member that leaves gracefully is reported as left, not down."))
 def leave_is_not_down(history: History) -> Cases:
-    yield from check_nobody_down(history, Fault.LEAVE)
+    yield from check_nobody_down(history, Fault.TERMINATE)
 
 
 @promise(Kind.TIMING, Quote("A process that freezes for up to 10 s is not reported down."))
@@ -41,7 +41,7 @@ def bystander_is_not_down(history: History) -> Cases:
     """While the network is healthy, unaffected agents emit no `down` or `left` events for each
     other.
     """
-    process_faults = {Fault.KILL, Fault.POWER, Fault.LEAVE, Fault.FREEZE, Fault.CLOCK}
+    process_faults = {Fault.KILL, Fault.POWER_OFF, Fault.TERMINATE, Fault.FREEZE, Fault.CLOCK}
     for round_ in history.rounds:
         bystanders = set(history.nodes)
         bystanders -= {entry.process.node for entry in history.during(round_, Stopped)}
@@ -63,7 +63,7 @@ def crash_is_detected(history: History) -> Cases:
 
 @promise(Kind.TIMING, Quote("A dead host is reported down by all members within 12 s."))
 def dead_host_is_detected(history: History) -> Cases:
-    yield from _check_detection(history, Fault.POWER, DEAD_HOST_DETECTION_SECONDS)
+    yield from _check_detection(history, Fault.POWER_OFF, DEAD_HOST_DETECTION_SECONDS)
 
 
 def _check_detection(history: History, fault: Fault, seconds: float) -> Cases:

@@ -12,7 +12,7 @@ from history.entries import (
     LinksChanging,
     Missed,
     Outcome,
-    PowerLost,
+    PoweredOff,
     Process,
     Published,
     ReaderEntry,
@@ -268,7 +268,7 @@ def _is_known(history: History, due: Message, got: Message, reader: Process, tim
 
 def _may_be_first(history: History, process: Process, time: float) -> bool:
     """Returns whether the host has had no peers since it lost power."""
-    losses = [lost.time for lost in history.all(PowerLost) if lost.node == process.node]
+    losses = [lost.time for lost in history.all(PoweredOff) if lost.node == process.node]
     boot = max((lost for lost in losses if lost < time), default=None)
     if boot is None:
         return False

@@ -85,7 +85,7 @@ def partition_causes_missed(history: History) -> Cases:
 def no_needless_missed(history: History) -> Cases:
     """In a round with no faults other than graceful restarts, only a join may cause `missed`."""
     for round_ in history.rounds:
-        if not {Fault.LEAVE}.issuperset(round_.faults):
+        if not {Fault.TERMINATE}.issuperset(round_.faults):
             continue
         for node in history.nodes:
             needless = []

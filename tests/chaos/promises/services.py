@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from history.entries import (
     Deregistering,
     OwnServices,
-    PowerLost,
+    PoweredOff,
     Recovering,
     Registered,
     Stopped,
@@ -68,7 +68,7 @@ def _end(
     """Returns the time of the service's next `kind` entry or the host's next power loss, whichever
     comes first.
     """
-    ends = [entry.time for entry in history.all(PowerLost) if entry.node == begin.node]
+    ends = [entry.time for entry in history.all(PoweredOff) if entry.node == begin.node]
     for entry in history.all(kind):
         if (entry.node, entry.service) == (begin.node, begin.service):
             ends.append(entry.time)

@@ -44,7 +44,7 @@ class Mutation:
 MUTATIONS: list[Mutation] = []
 
 
-def breaks(promise: Promise, cause: str, fault: Fault = Fault.LEAVE) -> Callable[[Edit], Edit]:
+def breaks(promise: Promise, cause: str, fault: Fault = Fault.TERMINATE) -> Callable[[Edit], Edit]:
     def register(edit: Edit) -> Edit:
         MUTATIONS.append(Mutation(promise, cause, fault, edit))
         return edit
@@ -199,12 +199,12 @@ def return_causes_no_missed(sample: SampleRun) -> None:
     sample.remove(sample.find(Missed, node=2, time=13))
 
 
-@breaks(missed.no_needless_missed, "during leave")
+@breaks(missed.no_needless_missed, "during terminate")
 def graceful_restart_causes_missed(sample: SampleRun) -> None:
     sample.add_missed(13, node=2)
 
 
-@breaks(missed.no_needless_missed, "during leave")
+@breaks(missed.no_needless_missed, "during terminate")
 def missed_comes_long_after_joining(sample: SampleRun) -> None:
     sample.add_missed(25, node=3, run=2)
 
@@ -294,7 +294,7 @@ def restart_is_concealed(sample: SampleRun) -> None:
 # Failure detection
 
 
-@breaks(detection.leave_is_not_down, "during leave", Fault.LEAVE)
+@breaks(detection.leave_is_not_down, "during terminate", Fault.TERMINATE)
 @breaks(detection.frozen_is_not_down, "during freeze", Fault.FREEZE)
 @breaks(detection.loss_is_not_down, "during loss", Fault.LOSS)
 @breaks(detection.clock_jump_is_not_down, "during clock", Fault.CLOCK)
@@ -313,7 +313,7 @@ def crash_is_detected_late(sample: SampleRun) -> None:
     sample.change(sample.find(MemberEvent, node=1, kind="down"), time=12.5)
 
 
-@breaks(detection.dead_host_is_detected, "slow", Fault.POWER)
+@breaks(detection.dead_host_is_detected, "slow", Fault.POWER_OFF)
 def dead_host_is_detected_late(sample: SampleRun) -> None:
     sample.change(sample.find(MemberEvent, node=1, kind="down"), time=23.5)
 

@@ -72,7 +72,7 @@ class SampleRun:
             self._snapshot(0.5, Process(node, 1))
         for number, node in enumerate([1, 1, 1, 3, 3], start=1):
             self._deliver_everywhere(2 * number, Process(node, 1), number)
-        self._restart_n3("down" if fault in (Fault.KILL, Fault.POWER) else "left")
+        self._restart_n3("down" if fault in (Fault.KILL, Fault.POWER_OFF) else "left")
         self._fail_shop()
         self.add(Rotated(14, began=13.5, process=Process(1, 1), status=0, output=""))
         self._deliver_everywhere(14, Process(3, 2), number=6)

@@ -44,7 +44,7 @@ class Harness(unittest.TestCase):
         self.assertEqual(figures["missed_per_loss_round"], 1)
 
     def test_report_explains_a_broken_promise(self) -> None:
-        sample = SampleRun(Fault.LEAVE)
+        sample = SampleRun(Fault.TERMINATE)
         mutations.terms_overlap(sample)
         histories = [sample.history()]
         verdicts = judge(histories)

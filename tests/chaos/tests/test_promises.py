@@ -9,7 +9,7 @@ from history.entries import (
     Frozen,
     MemberEvent,
     Missed,
-    PowerLost,
+    PoweredOff,
     Process,
     Rotated,
     RoundBegan,
@@ -68,7 +68,7 @@ class Checkers(unittest.TestCase):
         self.assertEqual(covered, {promise.name for promise in all_promises()})
 
     def test_failed_rotation_may_lock_out_a_member_that_it_names(self) -> None:
-        sample = SampleRun(Fault.LEAVE)
+        sample = SampleRun(Fault.TERMINATE)
         mutations.rotation_only_warns_of_lockout(sample)
         sample.change(sample.find(Rotated), status=1)
         self.assertEqual(status(operations.key_rotation, sample), Status.HELD)
@@ -79,17 +79,17 @@ class Conditions(unittest.TestCase):
     """The checkers honour the exemptions on the guarantees page."""
 
     def test_message_is_due_when_the_partition_has_healed(self) -> None:
-        sample = SampleRun(Fault.LEAVE)
+        sample = SampleRun(Fault.TERMINATE)
         mutations.message_is_lost(sample)
         mutations.member_is_missing(sample)
         self.assertEqual(status(messages.no_silent_loss, sample), Status.NOT_EXERCISED)
 
-        (whole,) = SampleRun(Fault.LEAVE).find(Checkpoint)
+        (whole,) = SampleRun(Fault.TERMINATE).find(Checkpoint)
         sample.add(RoundBegan(41, [Fault.CLOCK]), replace(whole, time=50))
         self.assertEqual(status(messages.no_silent_loss, sample), Status.BROKEN)
 
     def test_message_may_be_lost_if_its_sender_stops_in_another_cluster(self) -> None:
-        sample = SampleRun(Fault.LEAVE)
+        sample = SampleRun(Fault.TERMINATE)
         mutations.message_is_lost_with_its_sender(sample)
         sample.change(sample.find(Snapshot, run=1), up=[1, 2], members_up=2)
         sample.change(sample.find(Snapshot, node=3, run=1), up=[3], members_up=1)
@@ -99,13 +99,13 @@ class Conditions(unittest.TestCase):
         self.assertEqual(status(messages.no_silent_loss, sample), Status.BROKEN)
 
     def test_last_member_may_confirm_alone(self) -> None:
-        sample = SampleRun(Fault.LEAVE)
+        sample = SampleRun(Fault.TERMINATE)
         mutations.isolated_sender_confirms(sample)
         sample.add(Stopped(14.5, Process(1, 1), "SIGTERM"), Stopped(14.5, Process(3, 2), "SIGTERM"))
         self.assertEqual(status(messages.publish_confirmation, sample), Status.NOT_EXERCISED)
 
     def test_node_that_was_left_alone_may_get_missed(self) -> None:
-        sample = SampleRun(Fault.LEAVE)
+        sample = SampleRun(Fault.TERMINATE)
         mutations.graceful_restart_causes_missed(sample)
         sample.change(sample.find(MemberEvent, node=2, kind="left"), members_up=1)
         self.assertEqual(status(missed.no_needless_missed, sample), Status.HELD)
@@ -122,8 +122,8 @@ class Conditions(unittest.TestCase):
         self.assertEqual(status(services.failed_service_stays_out, sample), Status.BROKEN)
 
     def test_power_loss_ends_a_registration(self) -> None:
-        sample = SampleRun(Fault.POWER)
-        sample.add(PowerLost(11, node=3))
+        sample = SampleRun(Fault.POWER_OFF)
+        sample.add(PoweredOff(11, node=3))
         self.assertEqual(status(services.services_are_kept, sample), Status.NOT_EXERCISED)
 
     def test_member_that_was_down_may_turn_out_to_have_left(self) -> None:
@@ -151,9 +151,9 @@ class Verdicts(unittest.TestCase):
         self.assertEqual(not_exercised(verdicts), [promise.name for promise in all_promises()])
 
     def test_broken_promise_fails_the_run_and_lists_each_cause(self) -> None:
-        restarted = SampleRun(Fault.LEAVE)
+        restarted = SampleRun(Fault.TERMINATE)
         mutations.restarted_node_leads_too(restarted)
-        overlap = SampleRun(Fault.LEAVE)
+        overlap = SampleRun(Fault.TERMINATE)
         mutations.terms_overlap(overlap)
         verdict = judge_promise(operations.single_leader, [restarted.history(), overlap.history()])
         self.assertEqual(verdict.status, Status.BROKEN)
@@ -161,4 +161,4 @@ class Verdicts(unittest.TestCase):
         self.assertFalse(has_passed([verdict]))
 
     def test_valid_history_passes(self) -> None:
-        self.assertTrue(has_passed(judge([SampleRun(Fault.LEAVE).history()])))
+        self.assertTrue(has_passed(judge([SampleRun(Fault.TERMINATE).history()])))

@@ -74,7 +74,7 @@ fn agent_replaces_stale_socket_after_a_crash() {
     let loopback = Loopback::new();
     let spec = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(dir.path());
     let mut agent = spec.start_ready();
-    agent.crash();
+    agent.kill();
     let run = chisme(dir.path(), &["nodes"]);
     assert_eq!(run.status, Some(1), "nobody is there: {run}");
     let mut agent = spec.start_ready();

@@ -82,7 +82,7 @@ fn forget_and_leave_log_their_client() {
     let (n1, api) = agent(&loopback, 1, &["--http-write", "true"]);
     let (mut n2, _) = agent(&loopback, 2, &[]);
     n1.expect_view(&[&n2.name]);
-    n2.crash();
+    n2.kill();
     let body = format!(r#"{{"name": "{}"}}"#, n2.name);
     until("the member is forgotten", || api.send("POST", "/v1/forget", "", &body).status == 200);
     n1.expect_log(&["forgetting n2@chisme.test: requested from 127."]);

@@ -113,7 +113,7 @@ fn commands_share_one_grammar() {
         let run = first.run(&missing.split(' ').collect::<Vec<_>>());
         assert!(run.status == Some(1) && !run.stderr.is_empty(), "{run}");
     }
-    second.crash();
+    second.kill();
     until("a short name forgets it", || first.run(&["forget", "n2"]).succeeded());
 }
 

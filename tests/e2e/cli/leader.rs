@@ -105,7 +105,7 @@ fn expect_no_overlap_after_faults(in_child: &str) {
             election.agents[leader].signal(Signal::TERM);
             election.agents[leader].signal(Signal::INT);
         },
-        |election, leader| election.agents[leader].crash(),
+        |election, leader| election.agents[leader].kill(),
         |election, leader| election.agents[leader].freeze(),
     ];
     std::thread::scope(|scope| {
@@ -137,7 +137,7 @@ fn expect_stop_without_a_majority(in_child: &str) {
     assert_eq!(election.agents[leader].run(&["services", "--json"]).stdout.trim(), "[]");
 
     for other in (0..3).filter(|other| *other != leader) {
-        election.agents[other].crash();
+        election.agents[other].kill();
     }
     // Only look at the latest term, because on a busy machine the node may have lost leadership
     // earlier too.
@@ -321,7 +321,7 @@ fn program_works_until_its_deadline_after_the_agent_crashes() {
     let dir = temp_dir();
     let command = single_candidate(&agent, &dir, &[], "exec sleep 600");
     terms_after(0, &dir);
-    agent.crash();
+    agent.kill();
     // Any earlier stop has another reason, including one that the new agent would give.
     let _restarted = agent.spec().clone().runtime_dir(agent.dir()).start_ready();
     command.expect("the term was not renewed in time");

@@ -92,7 +92,7 @@ fn large_cluster_forms_and_detects_crash() {
     cluster.expect_complete();
 
     let marks = cluster.marks();
-    cluster[17].crash();
+    cluster[17].kill();
     let gone = cluster[17].name.clone();
     cluster.expect_all("down", &gone, &marks);
     for (name, changes) in cluster.changes_since(&marks) {

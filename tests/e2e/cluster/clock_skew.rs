@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::harness::{Agent, Loopback, Spec, holds_for, secs};
+use crate::harness::{Agent, Loopback, Spec, holds_for, secs, until};
 
 /// Shifts the agent's wall clock by the offset `by`.
 fn with_clock_offset(spec: Spec, by: &str) -> Spec {
@@ -31,7 +31,7 @@ fn node_rejoins_after_clock_was_set_back() {
 
     let mut before = two.start_ready();
     one.expect_view(&[&before.name]);
-    before.crash();
+    before.kill();
     let after = back.start_ready();
     after.expect_view(&[&one.name]);
     expect_clock_in(&after, "a day ago");
@@ -39,6 +39,35 @@ fn node_rejoins_after_clock_was_set_back() {
     holds_for("the new process stays up", secs(12), || {
         one.view().contains(&after.name) && after.view().contains(&one.name)
     });
+}
+
+/// A peer that has not seen the old process cannot correct the session. If another peer did so
+/// later, the first would report a second restart.
+#[test]
+#[ignore = "needs libfaketime"]
+fn agent_starts_above_its_previous_session_after_clock_was_set_back() {
+    let loopback = Loopback::new();
+    let dir = tempfile::tempdir().expect("create a temp dir");
+    let runtime_dir = dir.path().join("run");
+    let spec = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(&runtime_dir);
+    let mut before = spec.start_ready();
+    let mut peer = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start_ready();
+    let old_session = session(&before);
+    until("the session is saved", || {
+        let files = std::fs::read_dir(&runtime_dir).expect("list the directory").flatten();
+        let mut texts = files.filter_map(|file| std::fs::read_to_string(file.path()).ok());
+        texts.any(|text| text == old_session.to_string())
+    });
+    before.kill();
+    peer.kill();
+    let after = with_clock_offset(spec, "-1d").start_ready();
+    expect_clock_in(&after, "yesterday");
+    assert!(session(&after) > old_session);
+}
+
+fn session(agent: &Agent) -> u64 {
+    let status = agent.status();
+    u64::from_str_radix(status["session"].as_str().expect("a session"), 16).expect("hexadecimal")
 }
 
 #[test]

@@ -38,7 +38,7 @@ fn down_reason_appears_in_log_cli_api_and_metrics() {
     events.expect(&["snapshot"]);
     json_events.expect(&["snapshot"]);
 
-    victim.crash();
+    victim.kill();
     survivor.expect("down", &victim.name);
 
     survivor.expect_log(&["member down: the process exited", "reason=process_exited"]);
@@ -76,7 +76,7 @@ fn agent_names_the_member_that_detected_the_failure() {
     // Freeze the bystander so that its own probes cannot detect the crash. It has no lifelines
     // either, so it must learn of the crash by gossip.
     bystander.freeze();
-    victim.crash();
+    victim.kill();
     detector.expect("down", &victim.name);
     bystander.thaw();
     bystander.expect("down", &victim.name);

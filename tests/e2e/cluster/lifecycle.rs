@@ -12,7 +12,7 @@ fn all_members_notice_crash_and_restart() {
     let spec = cluster[3].spec().clone();
 
     let marks = cluster.marks();
-    cluster[3].crash();
+    cluster[3].kill();
     cluster.expect_all("down", &victim, &marks);
     cluster.replace(3, &spec);
     cluster.expect_complete();
@@ -80,7 +80,7 @@ fn restart_replaces_old_process() {
     let mut cluster = Cluster::complete_from_dns(&net, &dns, 4);
     let spec = cluster[2].spec().clone();
     let marks = cluster.marks();
-    cluster[2].crash();
+    cluster[2].kill();
     cluster.replace(2, &spec);
     cluster.expect_all("up", &spec.name, &marks);
     let names = cluster.names();

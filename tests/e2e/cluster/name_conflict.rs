@@ -45,6 +45,6 @@ fn older_node_yields_until_the_name_is_free() {
     a.expect_view(&[&b.name, &newer.name]);
     b.expect_view(&[&a.name, &newer.name]);
     newer.expect_view(&[&a.name, &b.name]);
-    newer.crash();
+    newer.kill();
     older.expect_view(&[&a.name, &b.name]);
 }

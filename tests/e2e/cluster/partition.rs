@@ -39,10 +39,10 @@ fn isolated_node_returns_without_disturbing_others() {
     let lost = cluster[2].name.clone();
 
     let marks = cluster.marks();
-    net.unplug(2);
+    net.link_down(2);
     cluster.expect_all("down", &lost, &marks);
     cluster[2].expect_view(&[]);
-    net.plug(2);
+    net.link_up(2);
     cluster.expect_views(&cluster.names());
     expect_only_down_and_up(&cluster, &marks, &lost);
     expect_stable(&cluster);
@@ -55,7 +55,7 @@ fn indirect_probes_bridge_broken_link() {
     let dns = Dns::start(&net);
     let cluster = Cluster::complete_from_dns(&net, &dns, 5);
     let marks = cluster.marks();
-    net.cut_one_way(&[1], &[2]);
+    net.partition_oneway(&[1], &[2]);
     holds_for("indirect probes keep all members up", secs(20), || {
         cluster.is_unchanged_since(&marks)
     });
@@ -73,7 +73,7 @@ fn node_that_cannot_send_is_down() {
     let mute = cluster[1].name.clone();
 
     let marks = cluster.marks();
-    net.cut_one_way(&[1], &[2, 3, 4, 5]);
+    net.partition_oneway(&[1], &[2, 3, 4, 5]);
     cluster.expect_all("down", &mute, &marks);
     let others = cluster.names_without(&mute);
     cluster.expect_views(&others);

@@ -30,7 +30,7 @@ fn message_reaches_subscribers_of_other_agent() {
     });
 
     // Both subscribers must survive an agent restart and report `missed`.
-    two.crash();
+    two.kill();
     let _two = again.start_ready();
     lines.expect(&["\"missed\""]);
     copies.expect(&["missed"]);
@@ -53,8 +53,8 @@ fn restarted_agent_without_seeds_does_not_publish_alone() {
     one.expect("up", &two.name);
     until("the agent remembers its peer", || dir.path().join("n1@chisme.test.peers").exists());
 
-    one.crash();
-    two.crash();
+    one.kill();
+    two.kill();
     let one = seedless.start_ready();
     let run = one.run(&["publish", "cache", "user:42"]);
     assert_eq!(run.status, Some(1), "{run}");

@@ -67,7 +67,7 @@ fn checks_survive_an_agent_crash() {
     put(&Api::of(fixture.path()), "service/register", &web(&check));
     expect_passing(&Api::of(fixture.path()), true);
 
-    agent.crash();
+    agent.kill();
     let _agent = fixture.start(&[]);
     expect_passing(&Api::of(fixture.path()), true);
     drop(listener);
@@ -109,7 +109,7 @@ fn ending_maintenance_does_not_resume_a_paused_service() {
     agent.run(&["services", "register", "web", "--port", "2"]).expect_success();
     assert_eq!(fixture.services(), ["db paused", "web paused"]);
 
-    agent.crash();
+    agent.kill();
     let _agent = fixture.start(&[]);
     assert_eq!(fixture.services(), ["db paused", "web paused"]);
     put(&api, "maintenance?enable=false", &Value::Null);

@@ -236,7 +236,7 @@ mod linux {
         let check = format!("exec:test -e {}", sign.path().display());
         let service = ["services", "register", "billing", "--port", "9000", "--check", &check];
         fixture.agents[1].run(&service).expect_success();
-        fixture.agents[2].crash();
+        fixture.agents[2].kill();
         until("the killed one is gone", || fixture.instances() == 1);
         drop(sign);
         until("the failing one is gone", || fixture.instances() == 0);

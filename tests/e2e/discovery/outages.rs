@@ -73,7 +73,7 @@ fn instances_of_a_crashed_member_stay_listed_as_critical() {
 
 fn expect_critical_instance_after_crash(loopback: &Loopback) {
     let (mut agents, api) = cluster(loopback, &[]);
-    agents[2].crash();
+    agents[2].kill();
     agents[0].expect("down", &agents[2].name);
     until("the service is critical", || health(&api, "web") == instances(true, false));
     assert_eq!(health(&api, "web?passing"), [("n2".to_owned(), true)]);
@@ -88,7 +88,7 @@ fn expect_critical_instance_after_crash(loopback: &Loopback) {
 fn critical_instances_are_removed_after_the_down_retention() {
     let loopback = Loopback::new();
     let (mut agents, api) = cluster(&loopback, &["--down-retention", "1s"]);
-    agents[2].crash();
+    agents[2].kill();
     until("the service is gone", || health(&api, "web") == [("n2".to_owned(), true)]);
 }
 

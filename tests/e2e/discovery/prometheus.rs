@@ -69,7 +69,7 @@ fn follow_agents(program: &Path, sd_key: &str, arguments: &[&str]) -> Value {
         })
     };
     let labels = expect(5).remove(&loopback.http(2).to_string());
-    agents[4].crash();
+    agents[4].kill();
     expect(4);
     let crashed = loopback.http(5).to_string();
     let all = program.get("/api/v1/targets?state=active").body;

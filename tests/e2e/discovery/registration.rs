@@ -104,7 +104,7 @@ fn held_service_is_registered_again_after_an_agent_restart() {
     let hold = start(dir.path(), &["services", "register", "job", "--port", "80", "--hold"]);
     until("the service is registered", is_registered);
     let _n2 = start_agent(2);
-    n1.crash();
+    n1.kill();
     hold.expect("job is not registered: no agent");
     let _n1 = start_agent(1);
     until("the service is registered again", is_registered);

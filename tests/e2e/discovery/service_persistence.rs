@@ -42,7 +42,7 @@ fn agent_restarts_with_all_its_services() {
     until("nine checks have succeeded", || {
         fixture.has(&["checked running", "file draining", "mail running 2", "web draining"])
     });
-    for end in [Agent::leave, Agent::crash] {
+    for end in [Agent::leave, Agent::kill] {
         run(&["services", "drain", "checked", "--until-restart"]);
         until("others see it", || {
             fixture.has(&["checked draining", "file draining", "mail running 2", "web draining"])
@@ -151,7 +151,7 @@ fn first_record_after_a_restart_has_the_saved_results() {
     let other = other.start_ready();
     let api = Api::of(other.dir());
     put(&agent, "/v1/agent/service/register", &with_ttl("web", "critical"));
-    for end in [Agent::crash, Agent::leave] {
+    for end in [Agent::kill, Agent::leave] {
         other.expect_view(&[&agent.name]);
         end(&mut agent);
         until("the agent has left", || other.view().is_empty());
@@ -186,7 +186,7 @@ fn failed_save_applies_the_change_reports_an_error_and_is_retried() {
 
     fs::remove_dir(fixture.path().join(UNFINISHED_FILE)).expect("remove the directory");
     until("the agent has tried again", || !is_reported(&agent));
-    agent.crash();
+    agent.kill();
     let _agent = fixture.start(&[]);
     assert_eq!(fixture.services(), ["job running", "web draining"]);
 }
@@ -252,7 +252,7 @@ fn deleted_state_file_is_written_again_with_its_checks() {
     until("the state file is recreated", || path.exists());
     fs::remove_dir_all(fixture.path()).expect("remove the directory");
     until("the state file and its directory are recreated", || path.exists());
-    agent.crash();
+    agent.kill();
     let _agent = fixture.start(&[]);
     assert_eq!(fixture.services(), ["web failing"]);
 }

@@ -217,7 +217,7 @@ impl Agent {
 
     /// Kills the agent with SIGKILL.
     #[track_caller]
-    pub(crate) fn crash(&mut self) {
+    pub(crate) fn kill(&mut self) {
         self.child.kill().expect("the process is there");
         self.child.wait().expect("wait for the child");
     }

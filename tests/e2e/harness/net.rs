@@ -172,12 +172,12 @@ impl Net {
 
     /// Drops all frames between the two groups, in both directions.
     pub(crate) fn partition(&self, left: &[u8], right: &[u8]) {
-        self.cut_one_way(left, right);
-        self.cut_one_way(right, left);
+        self.partition_oneway(left, right);
+        self.partition_oneway(right, left);
     }
 
     /// Drops all frames from one group to the other, but not in the other direction.
-    pub(crate) fn cut_one_way(&self, from: &[u8], to: &[u8]) {
+    pub(crate) fn partition_oneway(&self, from: &[u8], to: &[u8]) {
         let mut pairs = Vec::new();
         for from in from {
             for to in to {
@@ -189,12 +189,12 @@ impl Net {
     }
 
     /// Disconnects a host from the bridge.
-    pub(crate) fn unplug(&self, number: u8) {
+    pub(crate) fn link_down(&self, number: u8) {
         in_namespace(&self.switch(), &format!("link set p{number} down"));
     }
 
     /// Reconnects a host to the bridge.
-    pub(crate) fn plug(&self, number: u8) {
+    pub(crate) fn link_up(&self, number: u8) {
         in_namespace(&self.switch(), &format!("link set p{number} up"));
     }
 

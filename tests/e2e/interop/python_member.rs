@@ -51,7 +51,7 @@ fn python_implementation_joins_real_agents() {
     until("the suspicion is refuted", || seen(&one)["state"] == "alive");
     assert_eq!(one.count("down", NAME), 0);
 
-    two.crash();
+    two.kill();
     python.expect("down n2@chisme.test");
 
     python.signal(Signal::TERM);

@@ -17,7 +17,7 @@ fn node_keeps_name_at_new_address() {
     let mut cluster = Cluster::complete_from_dns(&net, &dns, 4);
     let moved = cluster[2].name.clone();
 
-    cluster[2].crash();
+    cluster[2].kill();
     Cluster::publish(&net, &dns, &[1, 3, 4, 5]);
     cluster.replace(2, &Spec::named("n2").on(net.host(5)).dns(&dns).seeds(&[NAME]));
     cluster.expect_complete();
@@ -82,7 +82,7 @@ fn reused_address_belongs_to_new_member() {
     let mut cluster = Cluster::complete_from_dns(&net, &dns, 4);
     let old = cluster[3].name.clone();
 
-    cluster[3].crash();
+    cluster[3].kill();
     let heir = Spec::named("heir").on(net.host(3)).dns(&dns).seeds(&[NAME]);
     cluster.replace(3, &heir);
     let heir = heir.name;

@@ -43,7 +43,7 @@ fn dead_host_is_detected_despite_middlebox_responses() {
     let mut cluster = Cluster::of((1..=4).map(|number| spec(number).start()).collect());
     cluster.expect_complete();
     let marks = cluster.marks();
-    net.unplug(4);
+    net.link_down(4);
     let name = cluster[4].name.clone();
     cluster.expect_dead_host(&name, &marks);
 }

@@ -57,7 +57,7 @@ fn containers_on_three_hosts_do_not_depend_on_the_seed() {
         let pings = [cluster[2].run(&["ping", &rest[1]]), cluster[3].run(&["ping", &rest[0]])];
         pings.iter().all(Run::succeeded)
     });
-    cluster[1].crash();
+    cluster[1].kill();
     cluster[2].expect_view(&[&rest[1]]);
     cluster[3].expect_view(&[&rest[0]]);
     holds_for("the other members stay connected", LONG, || {
@@ -90,7 +90,7 @@ fn restarted_container_with_published_port_returns() {
     let mut cluster = Cluster::of(vec![agent(&net, 1), spec.start()]);
     cluster.expect_complete();
 
-    cluster[2].crash();
+    cluster[2].kill();
     set_inner_address(container, "172.17.0.10");
     publish(router, "172.17.0.10", &["udp", "tcp"]);
     cluster.replace(2, &spec);

@@ -52,7 +52,7 @@ fn pause_and_crash_are_recognised_with_one_port_and_no_icmp() {
     let marks = cluster.marks();
     cluster[3].freeze();
     cluster.expect_all("busy", &victim, &marks);
-    cluster[3].crash();
+    cluster[3].kill();
     for number in [1, 2] {
         cluster[number].expect_log(&["member down", "process_exited"]);
         assert_eq!(problems(&cluster[number]), "[]");

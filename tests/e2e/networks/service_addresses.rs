@@ -258,7 +258,7 @@ fn calls_stay_in_the_zone_until_it_has_no_instance() {
 
     near.run(&["services", "drain", "billing"]).expect_success();
     expect_calls(net.host(1), &caller, &[3]);
-    middle.crash();
+    middle.kill();
     expect_calls(net.host(1), &caller, &[2]);
     until("`services` shows the instance of the down member", || {
         caller.run(&["services"]).stdout.contains(&format!("{} (down)", middle.name))

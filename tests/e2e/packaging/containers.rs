@@ -26,13 +26,9 @@ fn docker(arguments: &[&str]) -> String {
 }
 
 /// Returns the Compose plugin's command, or else the standalone program's.
-fn compose_command() -> Command {
-    if !Run::of(Command::new("docker").args(["compose", "version"])).succeeded() {
-        return Command::new("docker-compose");
-    }
-    let mut command = Command::new("docker");
-    command.arg("compose");
-    command
+fn compose_program() -> &'static str {
+    let plugin = Run::of(Command::new("docker").args(["compose", "version"]));
+    if plugin.succeeded() { "docker compose" } else { "docker-compose" }
 }
 
 /// Builds the image from the binary under test. Unlike a release build, that binary is dynamically
@@ -61,7 +57,8 @@ struct Project {
 
 impl Project {
     fn compose(&self, arguments: &[&str]) -> String {
-        let mut command = compose_command();
+        let mut command = Command::new("env");
+        command.args(compose_program().split(' '));
         let command = command.args(["--project-name", &self.name, "--file", &self.file]);
         command.env("CHISME_COOKIE", "5a".repeat(32));
         run(command.env("CHISME_IMAGE", IMAGE).env("CHISME_HTTP_WRITE", "true").args(arguments))
@@ -70,6 +67,28 @@ impl Project {
     /// Scales the project to `count` containers.
     fn scale(&self, count: usize) {
         self.compose(&["up", "--detach", "--scale", &format!("node={count}")]);
+    }
+
+    /// Runs the commands of the simulation guide, and checks that they split and heal the cluster.
+    fn follow_partition_recipe(&self, nodes: &[Node]) {
+        let guide = include_str!("../../../crates/chisme-book/src/how-to/simulate.md");
+        let (_, recipe) = guide.split_once("## Partition a Compose cluster").expect("the section");
+        let mut blocks = recipe.split("```").filter_map(|block| block.strip_prefix("sh\n"));
+        let setup = blocks.next().expect("the guide defines a function");
+        for expected in [[2, 2, 3, 3, 3], [5; 5]] {
+            let commands = format!("{setup}{}", blocks.next().expect("the guide calls it"));
+            // The test runs as root already, and sudo may not be installed.
+            let commands = commands.replace("sudo ", "");
+            let mut shell = Command::new("sh");
+            shell.env("COMPOSE_FILE", &self.file).env("COMPOSE_PROJECT_NAME", &self.name);
+            let compose = compose_program();
+            run(shell.args(["-ec", &commands.replace("docker compose", compose)]));
+            until(&format!("the nodes see {expected:?} members"), || {
+                let mut up: Vec<_> = nodes.iter().map(Node::up).collect();
+                up.sort_unstable();
+                up == expected
+            });
+        }
     }
 
     fn nodes(&self) -> Vec<Node> {
@@ -122,6 +141,11 @@ impl Node {
         self.query("status")["health"]["alive"].as_u64().unwrap_or_default()
     }
 
+    /// Returns how many members are alive or suspect, including the agent itself.
+    fn up(&self) -> usize {
+        docker(&["exec", &self.id, "chisme", "nodes"]).lines().count() + 1
+    }
+
     /// Runs a client command in the container and returns its JSON output or null. Ignores the
     /// exit status, which is nonzero for an empty result.
     fn query(&self, command: &str) -> Value {
@@ -159,7 +183,7 @@ fn expect_complete(nodes: &[Node]) {
 }
 
 #[test]
-#[ignore = "needs root, Docker Compose, nsenter and python3"]
+#[ignore = "needs root, Docker Compose, nsenter, nft and python3"]
 fn containers_form_cluster_and_survive_faults() {
     cpu_lock::acquire();
     let packaging = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging");
@@ -179,6 +203,8 @@ fn containers_form_cluster_and_survive_faults() {
     assert_eq!(published.get("/ready").status, 200);
     assert_eq!(published.send("POST", "/v1/leave", "", "").status, 403);
     assert_eq!(nodes[0].query("status")["encrypt"], "true");
+
+    project.follow_partition_recipe(&nodes);
 
     let services = [0, 1].map(|n| nodes[n].start_service());
     until("all know both services", || nodes.iter().all(|node| node.services() == Some(2)));

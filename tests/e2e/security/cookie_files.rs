@@ -13,7 +13,7 @@ fn authenticates(cluster: &RotatingAgents, cookie: &str) -> bool {
     let mut stranger = stranger.no_seeds().start_ready();
     stranger.run(&["connect", &cluster.loopback.at(1)]);
     let is_answered = stranger.counter("datagrams_received") > 0;
-    stranger.crash();
+    stranger.kill();
     is_answered
 }
 
@@ -82,7 +82,7 @@ fn initial_placeholder_cookie_is_withdrawn_or_reported() {
         restarted.expect_log(&["reloaded the cookies"]);
         assert_eq!(roles(&restarted).len(), 1 + usize::from(is_used));
         assert_eq!(has_problem(&restarted, "still lets strangers join"), is_used);
-        restarted.crash();
+        restarted.kill();
     }
 }
 

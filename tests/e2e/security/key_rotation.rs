@@ -84,7 +84,7 @@ fn old_cookie_is_accepted_until_it_is_revoked() {
     first.run(&again).expect_refused(&[&old, "was revoked"]);
 
     let [first, second, mut third] = agents;
-    third.crash();
+    third.kill();
     until("the crash is seen", || first.view().len() == 1);
     write(Path::new(&file("last")), &"77".repeat(32));
     let refused = first.run(&others[..5]);
@@ -144,7 +144,7 @@ fn one_command_changes_the_cookie_of_all_agents() {
     rotating.agents[0].expect_log(&["the cookie was revoked"]);
     fs::copy(rotating.file(2), rotating.file(1)).expect("copy the file");
     // A restarted agent rejoins with the cookie that it saved.
-    rotating.agents[1].crash();
+    rotating.agents[1].kill();
     let restarted = rotating.spec(2).start_ready();
     restarted.expect_view(&["n1@chisme.test"]);
 
@@ -281,7 +281,7 @@ fn rotation_fails_if_a_member_crashes_before_the_last_step() {
     let mut third = rotating.agents.remove(2);
     let first = &rotating.agents[0];
     let failed = run_with_pause(first, &["keys", "rotate", "--timeout", "1s"], "\"only\"", || {
-        third.crash();
+        third.kill();
         first.expect_view(&["n2@chisme.test"]);
     });
     assert!(failed.status == Some(1) && failed.stderr.contains("missing: n3"), "{failed}");
@@ -389,8 +389,8 @@ fn cookie_file_shared_by_two_clusters_is_not_replaced() {
 #[test]
 fn members_that_have_been_down_for_long_are_forgotten_together() {
     let mut rotating = RotatingAgents::start();
-    rotating.agents[1].crash();
-    rotating.agents[2].crash();
+    rotating.agents[1].kill();
+    rotating.agents[2].kill();
     let first = &rotating.agents[0];
     until("both agents are down", || first.view().is_empty());
     assert_eq!(first.run(&["forget", "--down-for", "1h"]).expect_success(), "");
@@ -405,7 +405,7 @@ fn members_that_have_been_down_for_long_are_forgotten_together() {
 #[ignore = "slow: waits for real timeouts"]
 fn forgotten_member_does_not_block_a_rotation() {
     let mut rotating = RotatingAgents::start();
-    rotating.agents[2].crash();
+    rotating.agents[2].kill();
     let first = &rotating.agents[0];
     until("the agent is down", || first.view().len() == 1);
     let alive = first.run(&["forget", "n2@chisme.test"]);

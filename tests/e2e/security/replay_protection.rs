@@ -37,7 +37,7 @@ fn recorded_datagrams_are_rejected_by_other_nodes() {
     assert!(addressed.len() > 3);
     recorded.expect_rejected("n1 rejects the datagrams for n2", &recorded.one, &first, &addressed);
 
-    recorded.two.crash();
+    recorded.two.kill();
     let spec = recorded.two.spec().clone();
     recorded.two = spec.start_ready();
     recorded.two.expect_view(&[&recorded.one.name]);

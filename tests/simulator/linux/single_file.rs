@@ -28,7 +28,7 @@ fn copied_link_repeats_a_partition_in_the_file_and_natively() {
     first.set("seed", "7");
     first.set("speed", "5");
     first.press("Half");
-    first.press("Cut off");
+    first.press("Partition");
     first.page.expect("(cut off) down.");
     first.press("Pause");
     first.page.allow_clipboard();

@@ -14,7 +14,7 @@ const CONTROLS: &str = "['down-after', 'max-freeze'] \
 
 /// Waits until the first result card shows a number for `label`, and returns the number.
 #[track_caller]
-fn figure(all: &mut Playground, label: &str) -> f64 {
+pub(super) fn figure(all: &mut Playground, label: &str) -> f64 {
     let script = format!(
         "parseFloat([...document.querySelectorAll('#runs dt')] \
          .find(one => one.innerText.startsWith({label:?}))?.nextSibling.innerText.replace(',', ''))"
@@ -22,7 +22,7 @@ fn figure(all: &mut Playground, label: &str) -> f64 {
     until_some(label, || all.page.eval(&script).as_f64())
 }
 
-fn seek(all: &mut Playground, seconds: f64) {
+pub(super) fn seek(all: &mut Playground, seconds: f64) {
     all.set("scrub", &(seconds * 1e6).to_string());
     until("the page shows that moment", || (all.time() - seconds).abs() < 0.001);
 }
@@ -31,12 +31,13 @@ fn seek(all: &mut Playground, seconds: f64) {
 #[ignore = "needs Chromium"]
 fn views_are_wrong_until_a_partition_or_its_end_is_detected() {
     let half = [0, 1, 2, 3, 4, 5];
-    let faults = json!([{ "at": 1_000_000, "lasts": 19_000_000, "kind": "cut", "nodes": half }]);
+    let faults =
+        json!([{ "at": 1_000_000, "lasts": 19_000_000, "kind": "partition", "nodes": half }]);
     let mut all = Playground::open_at_25_seconds(&faults);
     let took = figure(&mut all, "Partition detected");
     for (time, text) in [
         (1.0, "72 views are incorrect"),
-        (took + 0.998, "views are incorrect"),
+        (took + 0.998, " incorrect"),
         (took + 1.002, "All views are correct"),
         (20.0, "72 views are incorrect"),
         (25.0, "All views are correct"),
@@ -65,7 +66,7 @@ fn overlapping_one_way_cuts_are_partitions() {
 #[test]
 #[ignore = "needs Chromium"]
 fn bridge_is_not_a_partition_until_its_relay_dies() {
-    let bridge = "fault=[{ at = '1s', cut = { bridge = 'node[0]' } }]";
+    let bridge = "fault=[{ at = '1s', partition = { bridge = 'node[0]' } }]";
     let mut all = Playground::open(&[bridge]);
     until("the partition has begun", || all.time() > 2.0);
     seek(&mut all, 1.5);

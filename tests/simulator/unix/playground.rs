@@ -37,25 +37,25 @@ fn playground_buttons_inject_faults() {
     all.press("n3");
     all.press("n5");
     for (button, fault) in [
-        ("Cut off", "Cut off n5"),
-        ("Cut inbound", "Cut from the others to n5"),
-        ("Cut outbound", "Cut from n5 to the others"),
+        ("Partition", "Partition of n5"),
+        ("Drop inbound", "One-way partition from the others to n5"),
+        ("Drop outbound", "One-way partition from n5 to the others"),
     ] {
         all.press(button);
         all.page.expect(&format!("{fault}."));
         all.press("End");
-        all.page.expect(&format!("Ended: {}", fault.replace("Cut", "cut")));
+        all.page.expect(&format!("Ended: {}", fault.to_lowercase()));
     }
-    // The "Leave" button also works on a frozen node.
+    // The "Terminate" button also works on a frozen node.
     all.press("Freeze");
     all.page.expect("n5 is frozen.");
-    all.press("Leave");
+    all.press("Terminate");
     all.page.expect("All others know that n5 has left.");
     // n5 has exited, so the actions that need a running process are disabled.
     let disabled = "[...document.querySelectorAll('[data-act]:disabled')].map(b => b.innerText)";
     assert_eq!(
         all.page.eval(disabled),
-        json!(["Kill", "Freeze", "Pause host", "Leave", "Send message"])
+        json!(["Kill", "Power off", "Terminate", "Freeze", "Pause host", "Send message"])
     );
     all.finish();
 }
@@ -64,7 +64,7 @@ fn playground_buttons_inject_faults() {
 #[ignore = "needs Chromium"]
 fn playground_explains_wrong_views() {
     let faults = json!([
-        { "at": 5_000_000, "kind": "cut", "nodes": [1, 2] },
+        { "at": 5_000_000, "kind": "partition", "nodes": [1, 2] },
         { "at": 12_000_000, "kind": "freeze", "nodes": [6] },
         // No node has noticed this yet, so some views are wrong.
         { "at": 24_500_000, "kind": "pause", "nodes": [3] },
@@ -74,7 +74,10 @@ fn playground_explains_wrong_views() {
     all.page.expect(": frozen for ");
     let story = all.page.eval(STORY);
     let story = story.as_str().expect("a string");
-    assert!(story.contains("n1 (cut off) down.") && !story.contains("it is running"), "{story}");
+    assert!(
+        story.contains("n1 (partitioned) down.") && !story.contains("it is running"),
+        "{story}"
+    );
     // The cut-off nodes suspect n6 earlier than the majority does. The event log must not merge
     // these suspicions into "All others suspect n6".
     assert!(!story.contains("All others suspect n6"), "{story}");
@@ -85,7 +88,7 @@ fn playground_explains_wrong_views() {
 
 #[test]
 #[ignore = "needs Chromium"]
-fn crash_bar_on_the_timeline_ends_at_the_restart() {
+fn kill_bar_on_the_timeline_ends_at_the_restart() {
     let faults = json!([
         { "at": 3_000_000, "kind": "kill", "nodes": [4] },
         { "at": 9_000_000, "kind": "restart", "nodes": [4] },
@@ -112,13 +115,15 @@ fn playground_works_by_keyboard() {
     for (key, fault) in [
         ("k", "n2 killed"),
         ("r", "n2 restarted"),
+        ("x", "n2 powered off"),
+        ("r", "n2 restarted"),
         ("f", "n2 frozen"),
         ("p", "n2 paused"),
         ("s", "n2 slow"),
-        ("c", "n2 cut off"),
-        ("i", "n2 cut inbound"),
-        ("o", "n2 cut outbound"),
-        ("l", "n2 leaving"),
+        ("c", "n2 partitioned"),
+        ("i", "n2 partitioned inbound"),
+        ("o", "n2 partitioned outbound"),
+        ("t", "n2 terminated"),
     ] {
         all.page.press_key(key);
         let newest = all.page.eval("document.querySelector('#faults li').innerText");
@@ -136,7 +141,7 @@ fn playground_works_by_keyboard() {
     // Key auto-repeat must not inject another fault.
     let held = "document.body.dispatchEvent(new KeyboardEvent('keydown', { key: 'c', repeat: true, bubbles: true }))";
     all.page.eval(held);
-    assert!(!all.is("document.querySelector('#faults li').innerText.startsWith('n2 cut off')"));
+    assert!(!all.is("document.querySelector('#faults li').innerText.startsWith('n2 partitioned')"));
     // Space pauses playback even while the slider has focus.
     all.page.eval("document.getElementById('scrub').focus()");
     all.page.press_key(" ");
@@ -313,7 +318,7 @@ fn playground_compares_detectors_and_saves_what_happened() {
 }
 
 /// Opens a report file directly, without a server.
-fn open_report(path: &Path) -> Browser {
+pub(super) fn open_report(path: &Path) -> Browser {
     Browser::open(Command::new("sh"), &format!("file://{}", path.display()))
 }
 
@@ -327,11 +332,11 @@ fn report_shows_the_history_of_a_run() {
     command.args(["--set", "nodes.count=66", "--set", "expect.downs=9999", "--report"]).arg(&path);
     Run::of(&mut command).expect_success();
     let mut page = open_report(&path);
-    // The report opens at the time of the first fault.
-    page.expect("Cut off half.");
+    page.expect("This run passed");
     page.expect("64 of 66 nodes are shown");
+    page.eval("document.querySelector('#results summary').click()");
     page.expect("chisme-sim replay split-half-heal --seed 1");
-    assert_eq!(page.eval("document.getElementById('now').textContent"), "5.000 s");
+    page.expect("All views are correct");
     // A report is read-only: it has no fault controls and ignores their keyboard shortcuts.
     let controls = "[...document.querySelectorAll('button:not(.node), select')] \
          .filter(one => one.checkVisibility()).map(one => one.id).join()";
@@ -341,7 +346,7 @@ fn report_shows_the_history_of_a_run() {
         "{ const scrub = document.getElementById('scrub'); scrub.value = 30e6; \
          scrub.dispatchEvent(new Event('input', { bubbles: true })); }",
     );
-    page.expect("(cut off)");
+    page.expect("(partitioned)");
     page.expect("All views are correct");
     page.expect("All nodes have detected the partition");
     page.press_key(" ");
@@ -360,10 +365,10 @@ fn playground_adds_faults_on_top_of_a_scenario() {
     all.press("Freeze n2");
     all.page.expect("n2 is frozen.");
     all.set("scenario", "split-half-heal");
-    all.page.expect("Cut off half.");
+    all.page.expect("Partition of half.");
     // An event log entry shows the time at which it was last updated. Here, that is the time of the
-    // crash (5 s) plus the detection delay.
-    all.set("scenario", "crash-one");
+    // power-off (5 s) plus the detection delay.
+    all.set("scenario", "power-off-one");
     all.page.expect("All others know that n13 is down");
     assert!(all.is(
         "(line => Math.abs(parseFloat(line) - parseFloat(/, ([0-9.]+) s after/.exec(line)[1]) - 5) < 0.0015) \

@@ -10,8 +10,10 @@ const MARKED = 3 * SECOND;
 const TOGETHER = 10 * SECOND;
 /** How the timeline labels a running node that is marked down during a fault. */
 const FAULT_LABELS = {
-  freeze: "frozen", pause: "paused", stall: "stalled", slow: "slow", cut: "cut off", crash: "restarted", restart: "restarted", rolling_restart: "restarted",
+  freeze: "frozen", pause: "paused", stall: "stalled", slow: "slow", partition: "partitioned", partition_oneway: "partitioned",
+  kill: "restarted", power_off: "restarted", restart: "restarted", rolling_restart: "restarted",
 };
+export const PARTITIONS = ["partition", "partition_oneway"];
 /** How long after it ends a fault can still explain a down report, as in the simulator. */
 const GRACE = 20 * SECOND;
 /** The window over which the displayed traffic is averaged. */
@@ -21,14 +23,15 @@ const TRAFFIC_WINDOW = 5 * SECOND;
 export const STATES = ["unknown", "alive", "suspect", "down", "left"];
 export const [, ALIVE, SUSPECT, DOWN, LEFT] = STATES.keys();
 /** The process states, indexed by the engine's state code. "absent" means not yet started. */
-export const PROCESSES = ["absent", "running", "frozen", "crashed", "gone"];
-const [, RUNNING, FROZEN, CRASHED, GONE] = PROCESSES.keys();
+export const PROCESSES = ["absent", "running", "frozen", "killed", "off", "gone"];
+const [, RUNNING, FROZEN, KILLED, POWERED_OFF, GONE] = PROCESSES.keys();
 
 /** The node names in a report, which may show only a subset of the cluster. */
 let shownNames;
 export const setNames = (names) => { shownNames = names; };
 export const name = (node) => shownNames?.[node] ?? `n${node}`;
 export const inSeconds = (time, digits = 3) => `${(time / SECOND).toFixed(digits)} s`;
+export const capitalised = (text) => text[0].toUpperCase() + text.slice(1);
 const exists = (process) => process === RUNNING || process === FROZEN;
 const isUp = (state) => state === ALIVE || state === SUSPECT;
 
@@ -98,7 +101,7 @@ class Views {
   }
 
   apply(event) {
-    if (event.from !== undefined) return; // Message deliveries do not affect views.
+    if (event.from !== undefined || event.about) return; // These do not affect views.
     if (event.expected) {
       this.truth = event;
       this.countWrongViews();
@@ -145,6 +148,8 @@ export class History {
     this.lines = [];
     this.openLines = new Map();
     this.died = [];
+    /** The moments at which the job and the service stopped or started working. */
+    this.impacts = { job: [], service: [] };
     /** Each message, with the times at which nodes received it. */
     this.messages = [];
     /** Each failure, with the pairs that must detect it and the time the last pair did. */
@@ -162,6 +167,7 @@ export class History {
       .concat(part.truths)
       .concat(part.changes.map(([at, observer, subject, to, cause]) => ({ at, observer, subject, to, cause })))
       .concat(part.receipts.map(([at, receiver, from, number]) => ({ at, receiver, from, number })))
+      .concat(part.impacts)
       .sort((one, other) => one.at - other.at);
     for (const event of events) {
       this.events.push(event);
@@ -182,6 +188,12 @@ export class History {
   }
 
   follow(event) {
+    if (event.about) {
+      const { at, about, works, text } = event;
+      this.impacts[about].push(event);
+      this.lines.push({ at, isBad: !works, texts: [[at, `${capitalised(text)}.`]] });
+      return;
+    }
     if (event.from !== undefined) {
       if (event.number === null) this.logMissed(event);
       else this.logReceipt(event);
@@ -211,10 +223,8 @@ export class History {
   /** Records any failures caused by a process or network event. */
   noteFailures({ at, node, to }) {
     const views = this.latest;
-    if (to === CRASHED || to === FROZEN) {
-      const what = to === CRASHED ? "Crash" : this.isPaused(node, at) ? "Host pause" : "Freeze";
-      this.addFailure(at, what, views.pairs((_, subject) => subject === node));
-    }
+    const what = { [KILLED]: "Kill", [POWERED_OFF]: "Power-off", [FROZEN]: this.isPaused(node, at) ? "Host pause" : "Freeze" }[to];
+    if (what) this.addFailure(at, what, views.pairs((_, subject) => subject === node));
     if (node !== undefined) return;
     const separated = views.pairs((one, other) => views.areSeparated(one, other));
     const added = separated.filter((pair) => !this.separated.has(pair));
@@ -265,7 +275,8 @@ export class History {
     this.died[node] = exists(to) ? undefined : at;
     const suspended = this.isPaused(node, at) ? "is paused with its host" : "is frozen";
     const text = {
-      [RUNNING]: before === FROZEN ? "resumes" : "starts", [FROZEN]: suspended, [CRASHED]: "is killed", [GONE]: "has left",
+      [RUNNING]: before === FROZEN ? "resumes" : "starts", [FROZEN]: suspended,
+      [KILLED]: "is killed", [POWERED_OFF]: "is powered off", [GONE]: "has left",
     }[to];
     this.lines.push({ at, isBad: !exists(to), texts: [[at, `${name(node)} ${text}.`]] });
   }
@@ -319,7 +330,7 @@ export class History {
       if (!FAULT_LABELS[kind] || from > at || (to ?? at) + GRACE < at) continue;
       const [isBySubject, isByObserver] = [nodes.includes(subject), nodes.includes(observer)];
       // Skip a fault that affects neither node, or a partition with both nodes on the same side.
-      if (isBySubject === isByObserver && (kind === "cut" || !isBySubject)) continue;
+      if (isBySubject === isByObserver && (PARTITIONS.includes(kind) || !isBySubject)) continue;
       return isBySubject ? ["", ` (${FAULT_LABELS[kind]})`] : [` (${FAULT_LABELS[kind]})`, ""];
     }
     return ["", ""];
@@ -391,6 +402,11 @@ export class History {
     this.at = time;
     while (this.next < this.events.length && this.events[this.next].at <= time) this.shown.apply(this.events[this.next++]);
     return this.shown;
+  }
+
+  /** Returns the latest impact on the "job" or the "service" at `time`, if there is one. */
+  impactAt(about, time) {
+    return this.impacts[about][countUntil(this.impacts[about], time, ({ at }) => at) - 1];
   }
 
   /** Returns the latest counter sample at or before `time`. */

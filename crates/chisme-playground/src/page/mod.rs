@@ -3,7 +3,9 @@
 //!
 //! `play.js` has the controls, `history.js` the data from the simulator, and `picture.js` the
 //! drawings. `engine.js` sends requests to the server, or to `worker.js`, which runs the
-//! WebAssembly module.
+//! WebAssembly module. `summary` writes the sentences with which a report begins.
+
+pub(crate) mod summary;
 
 use std::time::Duration;
 
@@ -52,11 +54,26 @@ pub fn single_file(module: &str) -> String {
     inline(PAGE, &data)
 }
 
-/// Replays a run and returns an HTML report that shows the run below `text`.
+/// The text above a report's history.
+pub(crate) struct Introduction {
+    pub(crate) paragraphs: Vec<String>,
+    /// Preformatted text, which the reader can expand.
+    pub(crate) details: String,
+    pub(crate) has_failed: bool,
+}
+
+/// Replays a run and returns an HTML report. The report begins with a summary of the run, followed
+/// by `context`, a few sentences on the other runs. The reader can expand `details`, which is
+/// preformatted text.
 ///
 /// # Errors
 /// [`ScenarioError`] if `run` is not a run of this scenario.
-pub fn report(text: &str, scenario: &Scenario, run: &Outcome) -> Result<String, ScenarioError> {
+pub fn report(
+    scenario: &Scenario,
+    run: &Outcome,
+    context: &str,
+    details: &str,
+) -> Result<String, ScenarioError> {
     let scenario = scenario.at(&run.point)?.drawn(run.seed)?;
     let mut live = Live::new(&scenario, run.seed)?;
     let length = Duration::from_secs_f64(run.virtual_seconds).saturating_sub(live.start());
@@ -64,21 +81,31 @@ pub fn report(text: &str, scenario: &Scenario, run: &Outcome) -> Result<String, 
     let detector = DETECTORS[0].name;
     let interval = COUNTER_INTERVAL.max(length / MAX_COUNTS);
     let part = Part::of(detector, &mut live, length, interval, &shown);
-    let mut text = format!(
-        "{text}Times are relative to cluster formation, {:.1} s after the nodes started.\n",
+    let mut details = format!(
+        "{details}Times are relative to the start of the fault schedule, {:.1} s after the nodes started.\n",
         live.start().as_secs_f64()
     );
-    if shown.0.len() < scenario.nodes.count {
-        let all = scenario.nodes.count;
-        text +=
-            &format!("{} of {all} nodes are shown, including those with faults.\n", shown.0.len());
-    }
     if let Some(end) = part.flights_end() {
-        text += &format!("Datagrams are shown until {:.1} s.\n", end.as_secs_f64());
+        details += &format!("Datagrams are shown until {:.1} s.\n", end.as_secs_f64());
     }
-    let faults = faults_of(&live, &shown);
-    let settings = Settings::of(&scenario);
-    let history = History { network: Network::of(&scenario), settings, faults, runs: vec![part] };
+    let history = History {
+        network: Network::of(&scenario),
+        settings: Settings::of(&scenario),
+        zones: shown.zones(&scenario.nodes.zones),
+        faults: faults_of(&live, &shown),
+        runs: vec![part],
+    };
+    let mut paragraphs = vec![scenario.why.clone()];
+    paragraphs.extend(summary::what_happened(&scenario, &history, length));
+    paragraphs.push(format!("{} {context}", summary::verdict(&scenario, run)));
+    let all = scenario.nodes.count;
+    if shown.0.len() < all {
+        paragraphs.push(format!(
+            "{} of {all} nodes are shown, including those with faults.",
+            shown.0.len()
+        ));
+    }
+    let introduction = Introduction { paragraphs, details, has_failed: run.is_failure() };
     let experiment = Experiment {
         scenario: run.scenario.clone(),
         set: Point::new(),
@@ -88,30 +115,37 @@ pub fn report(text: &str, scenario: &Scenario, run: &Outcome) -> Result<String, 
         faults: Vec::new(),
     };
     let names = shown.0.iter().map(|node| format!("n{node}")).collect();
-    Ok(with_history(&text, &experiment, names, length, &history))
+    Ok(with_history(&introduction, &experiment, names, length, &history))
 }
 
-/// Renders a self-contained page that shows `text` above an embedded `history`.
+/// Renders a self-contained page that shows `introduction` above an embedded `history`.
 pub(crate) fn with_history(
-    text: &str,
+    introduction: &Introduction,
     experiment: &Experiment,
     names: Vec<String>,
     length: Duration,
     history: &History,
 ) -> String {
     let offer = offer(experiment, &[], length);
-    let saved = json!({ "offer": offer, "names": names, "history": history });
+    let saved = json!({
+        "offer": offer, "names": names, "history": history, "failed": introduction.has_failed,
+    });
     // Escape `<` so that a `</script>` in the data cannot close the element.
     let saved = saved.to_string().replace('<', "\\u003c");
     let title = match experiment.scenario.as_str() {
         "" => "playground".to_owned(),
         scenario => escape(scenario),
     };
-    let text = escape(text);
-    let results = format!(
-        r#"<section id="results"><h2>{title}</h2><pre tabindex="0">{text}</pre></section>"#
+    let mut results = format!(r#"<section id="results"><h2>{title}</h2>"#);
+    for paragraph in introduction.paragraphs.iter().filter(|text| !text.is_empty()) {
+        results += &format!("<p>{}</p>", escape(paragraph));
+    }
+    results += &format!(
+        r#"<details><summary>Details, and how to repeat this run</summary><pre tabindex="0">{}</pre></details></section>"#,
+        escape(&introduction.details)
     );
     let page = replace(PAGE, "<title>chisme playground", &format!("<title>{title} · chisme"));
+    let page = replace(&page, "<span>playground", "<span>report");
     let page = replace(&page, "<body>", r#"<body class="saved">"#);
     let page = replace(&page, "<!-- The results in a report -->", &results);
     inline(&page, &format!(r#"<script type="application/json" id="saved">{saved}</script>"#))
@@ -159,7 +193,7 @@ mod tests {
         let text = "why = ''\nexpected = ''\nsource = ''\nnodes = { count = 3 }";
         let scenario = Scenario::parse(evil, text).expect("valid");
         let run = chisme_sim::run(&scenario, &Point::new(), 1);
-        let page = report(evil, &scenario, &run).expect("valid");
+        let page = report(&scenario, &run, evil, evil).expect("valid");
         assert!(!page.contains("<script>alert") && page.contains("&lt;script>alert"));
         for word in ["src=", "play.css", "\nimport "] {
             assert!(!page.contains(word), "the page needs nothing else: {word}");

@@ -10,6 +10,8 @@ const MAX_DOTS = 700;
  * partitioned nodes outwards.
  */
 const ONE_RING = 24;
+/** The space between two zones on the ring, in nodes. */
+const ZONE_GAP = 0.7;
 
 const css = (variable) => getComputedStyle(document.documentElement).getPropertyValue(variable).trim();
 
@@ -27,25 +29,47 @@ function paint(canvas) {
   return { brush, width, height };
 }
 
-/**
- * Returns each node's position on the stage, in percent. On a single ring, the partitioned nodes in
- * `apart` are moved outwards.
- */
-export function placesOf(count, apart) {
-  return Array.from({ length: count }, (_, node) => {
-    const angle = (node / count) * 2 * Math.PI - Math.PI / 2;
-    const radius = count > ONE_RING ? 46 - (node % 2) * 7.8 : apart.has(node) ? 44 : 37;
-    return [50 + radius * Math.cos(angle), 50 + radius * Math.sin(angle)];
-  });
+/** The order in which the ring and the matrix show the nodes: zone by zone. */
+export class Layout {
+  /** `zoneOf` has each node's zone, and is empty if there are no zones. */
+  constructor(count, zoneOf) {
+    const all = Array.from({ length: count }, (_, node) => node);
+    this.zoneOf = zoneOf;
+    this.zones = [...new Set(zoneOf)].map((zone) => ({ zone, nodes: all.filter((node) => zoneOf[node] === zone) }));
+    this.order = this.zones.length ? this.zones.flatMap(({ nodes }) => nodes) : all;
+    /** The length of the ring, in nodes. */
+    this.slots = count + this.zones.length * ZONE_GAP;
+  }
+
+  angleOf(node) {
+    const gaps = Math.max(this.zones.findIndex(({ zone }) => zone === this.zoneOf[node]), 0);
+    return ((this.order.indexOf(node) + gaps * ZONE_GAP) / this.slots) * 2 * Math.PI - Math.PI / 2;
+  }
+
+  /**
+   * Returns each node's position on the stage, in percent. On a single ring, the partitioned nodes
+   * in `apart` are moved outwards.
+   */
+  places(apart) {
+    return Array.from(this.order, (_, node) => {
+      const angle = this.angleOf(node);
+      const radius = this.order.length > ONE_RING ? 46 - (this.order.indexOf(node) % 2) * 7.8 : apart.has(node) ? 44 : 37;
+      return [50 + radius * Math.cos(angle), 50 + radius * Math.sin(angle)];
+    });
+  }
+
+  describe(node) {
+    return this.zones.length ? `${name(node)} (zone ${this.zoneOf[node]})` : name(node);
+  }
 }
 
 /**
- * Draws each node with a ring that shows how its peers see it. Highlights nodes that are
- * partitioned, are slow, or have received the latest message.
+ * Draws each node with a ring that shows how its peers see it. `marks` maps CSS classes, such as
+ * "slow", to the set of nodes that have them.
  */
-export function drawNodes(box, views, places, apart, slow, informed) {
+export function drawNodes(box, views, layout, places, marks) {
   // The node size, as a percentage of the stage. The smallest size is still tappable on a phone.
-  box.style.setProperty("--size", views.count > ONE_RING ? 7.4 : Math.min(200 / views.count, 12));
+  box.style.setProperty("--size", views.count > ONE_RING ? 7.4 : Math.min(200 / layout.slots, 12));
   [...box.children].forEach((button, node) => {
     const beliefs = views.beliefs(node);
     const all = beliefs.reduce((sum, count) => sum + count, 0) || 1;
@@ -58,19 +82,39 @@ export function drawNodes(box, views, places, apart, slow, informed) {
     });
     const process = PROCESSES[views.process[node]];
     const looks = `left:${places[node][0]}%;top:${places[node][1]}%;--belief:conic-gradient(${parts.join(",")},var(--unknown) ${from}%)`;
-    const className = `node ${process} ${slow.has(node) ? "slow" : ""} ${apart.has(node) ? "apart" : ""} ${informed.has(node) ? "informed" : ""}`;
+    const className = ["node", process, ...Object.keys(marks).filter((mark) => marks[mark].has(node))].join(" ");
     if (button.dataset.looks === looks + className) return;
     button.dataset.looks = looks + className;
     button.style.cssText = looks;
     button.className = className;
     const seen = STATES.map((state, place) => beliefs[place] ? `${state} for ${beliefs[place]}` : "").filter(Boolean);
-    button.title = `${name(node)} (${process}): ${seen.join(", ")}`;
+    button.title = `${layout.describe(node)} is ${process}: ${seen.join(", ")}`;
   });
 }
 
-/** Draws the datagrams that are in flight. */
-export function drawFlights(canvas, history, places, now, speed) {
+/** Draws an arc with a label inside each zone's part of the ring. */
+function drawZones(brush, width, layout) {
+  const centre = width / 2;
+  const margin = Math.PI / layout.slots;
+  brush.save();
+  Object.assign(brush, { strokeStyle: css("--edge"), fillStyle: css("--dim"), lineWidth: 4, lineCap: "round" });
+  Object.assign(brush, { font: "600 13px system-ui, sans-serif", textAlign: "center", textBaseline: "middle" });
+  for (const { zone, nodes } of layout.zones) {
+    const [from, to] = [layout.angleOf(nodes[0]), layout.angleOf(nodes.at(-1))];
+    brush.beginPath();
+    brush.arc(centre, centre, 0.28 * width, from - margin, to + margin);
+    brush.stroke();
+    const middle = (from + to) / 2;
+    const label = zone.length > 2 || layout.zones.length > 6 ? zone : `zone ${zone}`;
+    brush.fillText(label, centre + 0.18 * width * Math.cos(middle), centre + 0.22 * width * Math.sin(middle), 0.2 * width);
+  }
+  brush.restore();
+}
+
+/** Draws the zones, and the datagrams that are in flight. */
+export function drawStage(canvas, history, layout, places, now, speed) {
   const { brush, width } = paint(canvas);
+  drawZones(brush, width, layout);
   const point = (node) => places[node].map((part) => (part / 100) * width);
   const [ink, lost, dim] = [css("--accent"), css("--lost"), css("--dim")];
   brush.font = "11px system-ui, sans-serif";
@@ -115,7 +159,7 @@ export function drawFlights(canvas, history, places, now, speed) {
 const SIGNS = ["", "", "?", "×", "–"];
 
 /** Draws the view matrix with one row per observer and outlines `cell`. */
-export function drawMap(canvas, views, cell) {
+export function drawMap(canvas, views, layout, cell) {
   const { brush, width } = paint(canvas);
   const size = width / views.count;
   const gap = size > 9 ? 2 : size > 4 ? 1 : 0;
@@ -126,19 +170,24 @@ export function drawMap(canvas, views, cell) {
   brush.font = `600 ${size * 0.4}px system-ui, sans-serif`;
   brush.textAlign = "center";
   brush.textBaseline = "middle";
-  for (let observer = 0; observer < views.count; observer++) {
-    for (let subject = 0; subject < views.count; subject++) {
+  for (const [row, observer] of layout.order.entries()) {
+    for (const [column, subject] of layout.order.entries()) {
       if (observer === subject || !views.exists(observer)) continue;
       const state = views.state(observer, subject);
       brush.fillStyle = colours[state];
-      brush.fillRect(...box(observer, subject));
+      brush.fillRect(...box(row, column));
       if (size > 9 && SIGNS[state]) {
         brush.fillStyle = state === SUSPECT ? "#241803" : card;
-        brush.fillText(SIGNS[state], (subject + 0.5) * size, (observer + 0.5) * size);
+        brush.fillText(SIGNS[state], (column + 0.5) * size, (row + 0.5) * size);
       }
     }
     brush.fillStyle = ink;
-    if (size > 18) brush.fillText(name(observer), (observer + 0.5) * size, (observer + 0.5) * size);
+    if (size > 18) brush.fillText(name(observer), (row + 0.5) * size, (row + 0.5) * size);
+  }
+  for (const { nodes } of layout.zones.slice(1)) {
+    const border = edge(layout.order.indexOf(nodes[0])) - gap / 2 - 1;
+    brush.fillRect(border, 0, 2, width - gap);
+    brush.fillRect(0, border, width - gap, 2);
   }
   if (!cell) return;
   brush.strokeStyle = ink;
@@ -153,9 +202,23 @@ export function cellAt(canvas, count, event) {
 }
 
 /** Describes a matrix cell in a sentence. */
-export function describeCell(views, [row, column]) {
-  if (!views.exists(row)) return `${name(row)} is not running.`;
-  return row === column ? `This is ${name(row)} itself.` : `${name(row)} sees ${name(column)} as ${STATES[views.state(row, column)]}.`;
+export function describeCell(views, layout, cell) {
+  const [observer, subject] = cell.map((place) => layout.order[place]);
+  if (!views.exists(observer)) return `${layout.describe(observer)} is not running.`;
+  if (observer === subject) return `This is ${layout.describe(observer)} itself.`;
+  return `${layout.describe(observer)} sees ${layout.describe(subject)} as ${STATES[views.state(observer, subject)]}.`;
+}
+
+/** Draws when the job or the service worked, on the same scale as the time bar. */
+export function drawImpacts(canvas, impacts, end, span) {
+  const { brush, width, height } = paint(canvas);
+  const x = (time) => 8 + (Math.max(time, 0) / span) * (width - 16);
+  brush.fillStyle = css("--alive");
+  brush.fillRect(x(0), height / 2 - 1, x(end) - x(0), 2);
+  brush.fillStyle = css("--down");
+  impacts.forEach(({ at, works }, place) => {
+    if (!works) brush.fillRect(x(at), 0, Math.max(x(impacts[place + 1]?.at ?? end) - x(at), 1), height);
+  });
 }
 
 /** Draws the time bar: when faults were active, and how many views were wrong. */

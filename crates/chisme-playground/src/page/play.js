@@ -7,8 +7,8 @@
 // need one.
 
 import { request } from "./engine.js";
-import { History, SECOND, inSeconds, name, setNames } from "./history.js";
-import { cellAt, describeCell, drawFlights, drawMap, drawNodes, drawTrack, placesOf } from "./picture.js";
+import { History, PARTITIONS, SECOND, capitalised, inSeconds, name, setNames } from "./history.js";
+import { Layout, cellAt, describeCell, drawImpacts, drawMap, drawNodes, drawStage, drawTrack } from "./picture.js";
 
 /** The longest time slice to request at once. */
 const LONGEST_PART = 60 * SECOND;
@@ -20,32 +20,32 @@ const TIMEOUTS = [0.5, 1, 2, 4, 10, 30, 60, 120, 300].map((seconds) => seconds *
 
 /** The faults that the user can inject, with their scenario file syntax and fault list label. */
 const FAULTS = {
-  kill: { table: (group) => ({ crash: group }), words: "killed" },
+  kill: { table: (group) => ({ kill: group }), words: "killed" },
+  power_off: { table: (group) => ({ power_off: group }), words: "powered off" },
   restart: { table: (group) => ({ restart: { nodes: group } }), words: "restarted" },
-  leave: { table: (group) => ({ leave: { nodes: group } }), words: "leaving" },
+  terminate: { table: (group) => ({ terminate: { nodes: group } }), words: "terminated" },
   message: { table: (group) => ({ message: { nodes: group } }), words: "sending a message" },
   freeze: { lasts: true, table: (group) => ({ freeze: group }), words: "frozen" },
   pause: { lasts: true, table: (group) => ({ pause: group }), words: "paused" },
   slow: { lasts: true, table: (group) => ({ slow: { nodes: group, per_datagram: "100ms" } }), words: "slow" },
-  cut: { lasts: true, table: (group) => ({ cut: { off: group } }), words: "cut off" },
-  inbound: { lasts: true, table: (group) => ({ cut: { from: "rest", to: group } }), words: "cut inbound" },
-  outbound: { lasts: true, table: (group) => ({ cut: { from: group, to: "rest" } }), words: "cut outbound" },
+  partition: { lasts: true, table: (group) => ({ partition: { off: group } }), words: "partitioned" },
+  inbound: { lasts: true, table: (group) => ({ partition_oneway: { from: "rest", to: group } }), words: "partitioned inbound" },
+  outbound: { lasts: true, table: (group) => ({ partition_oneway: { from: group, to: "rest" } }), words: "partitioned outbound" },
   link: { lasts: true, table: (_, is) => ({ link: { from: "all", to: "all", is } }), words: "" },
 };
 /** Faults that cannot be applied to all nodes at once. */
-const NOT_FOR_ALL = ["kill", "leave", "cut", "inbound", "outbound"];
+const NOT_FOR_ALL = ["kill", "power_off", "terminate", "partition", "inbound", "outbound"];
 /** Faults that only affect nodes with a live process. */
-const NEED_PROCESS = ["kill", "leave", "freeze", "pause", "message"];
+const NEED_PROCESS = ["kill", "power_off", "terminate", "freeze", "pause", "message"];
 /** Faults that suspend a process. */
 const SUSPENDING = ["freeze", "pause"];
 /** The maximum duration of a graceful leave. */
 const LEAVE_TIME = 1.5 * SECOND;
 /** Faults without their own timeline entry because their effects already appear there. */
-const TOLD_BY_EFFECT = ["message", "crash", "restart", "leave", "rolling_restart", "freeze", "pause", "reuse_address"];
+const TOLD_BY_EFFECT = ["message", "kill", "power_off", "restart", "terminate", "rolling_restart", "freeze", "pause", "reuse_address"];
 
 const byId = (id) => document.getElementById(id);
 const names = (nodes) => nodes.length > 6 ? `${nodes.length} nodes` : nodes.map(name).join(", ");
-const capitalised = (text) => text[0].toUpperCase() + text.slice(1);
 const inPercent = (part) => Math.round(part * 1000) / 10;
 const isOpen = (fault) => FAULTS[fault.kind].lasts && fault.lasts === undefined;
 
@@ -75,6 +75,8 @@ let network = { loss: 0, latency: "" };
 let settings = { down_after: null, max_freeze: null };
 /** The scenario's and the user's faults, as reported by the engine and adjusted by `asShown`. */
 let planned = [];
+/** The order and the zones of the nodes. */
+let layout = new Layout(0, []);
 const selected = new Set();
 
 /** The playback position, and the end of the history fetched so far. */
@@ -129,7 +131,7 @@ async function ask(until) {
       settings = answer.settings;
       showSettings();
     }
-    arrange();
+    arrange(new Layout(experiment.nodes, answer.zones));
   } catch (error) {
     if (turn !== version) return;
     complain(error.message);
@@ -145,16 +147,16 @@ async function ask(until) {
   }
 }
 
-/** Adjusts a fault for display. A crash is shown as ending once all its nodes have restarted. */
+/** Adjusts a fault for display. A kill or power-off ends once all its nodes have restarted. */
 function asShown(fault, _, all) {
   const { kind, from, to, nodes } = fault;
-  if (kind === "crash") {
+  if (kind === "kill" || kind === "power_off") {
     const starts = nodes.map((node) => all.find((one) => one.kind === "restart" && one.from >= from && one.nodes.includes(node))?.from);
     return starts.includes(undefined) ? fault : { ...fault, to: Math.min(to ?? Infinity, Math.max(...starts)) };
   }
   // Show the smaller side of a partition as the side that is cut off.
   const others = Array.from({ length: experiment.nodes }, (_, node) => node).filter((node) => !nodes.includes(node));
-  return kind === "cut" && nodes.length > others.length ? { ...fault, nodes: others } : fault;
+  return PARTITIONS.includes(kind) && nodes.length > others.length ? { ...fault, nodes: others } : fault;
 }
 
 // ---- The experiment
@@ -222,7 +224,7 @@ function endFaults(kind, nodes, later = 0) {
 
 /** Returns whether a node has a live process, anticipating the effect of very recent faults. */
 function isRunning(node) {
-  const isLast = ({ at, kind, nodes }) => at <= now && ["kill", "leave", "restart"].includes(kind) && nodes.includes(node);
+  const isLast = ({ at, kind, nodes }) => at <= now && ["kill", "power_off", "terminate", "restart"].includes(kind) && nodes.includes(node);
   const last = experiment.faults.findLast(isLast);
   if (last && last.at > Math.min(end, now - LEAVE_TIME)) return last.kind === "restart";
   return !histories.length || histories[0].viewsAt(now).exists(node);
@@ -247,7 +249,7 @@ function act(kind) {
     // End any freeze or pause: a new process must not inherit it, and only a running process can
     // leave.
     if (!FAULTS[kind].lasts && kind !== "message") {
-      since = Math.min(...SUSPENDING.map((one) => endFaults(one, nodes, kind === "leave" ? 0 : 1)));
+      since = Math.min(...SUSPENDING.map((one) => endFaults(one, nodes, kind === "terminate" ? 0 : 1)));
     }
     experiment.faults.push({ at: now, kind, nodes: nodes.filter((node) => !affected.has(node)) });
   }
@@ -352,11 +354,16 @@ function parseLink() {
 
 // ---- The page
 
-/** Creates a button for each node. */
-function arrange() {
+/** Creates a button for each node and each zone, if the layout has changed. */
+function arrange(next) {
+  if (JSON.stringify(next) === JSON.stringify(layout)) return;
+  layout = next;
+  byId("zones").replaceChildren(...layout.zones.map(({ zone, nodes }) => {
+    return element("button", { type: "button", onclick: () => select(nodes) }, `Zone ${zone}`);
+  }));
+  listFaults();
   const box = byId("nodes");
   const count = experiment.nodes;
-  if (box.children.length === count) return;
   box.replaceChildren(...Array.from({ length: count }, (_, node) => {
     const button = element("button", { type: "button", className: "node" }, element("span", {}, count > 24 ? name(node).slice(1) : name(node)));
     button.setAttribute("aria-label", name(node));
@@ -400,13 +407,16 @@ function drawRuns() {
   histories.forEach((history, place) => {
     const card = byId("runs").children[place] ?? newCard(place);
     const views = history.viewsAt(now);
-    const text = history.ended ?? (views.wrong ? `${views.wrong} views are incorrect` : "All views are correct");
+    // In a run that has passed, wrong views are only the time that detection takes.
+    const hasPassed = saved?.failed === false;
+    const wrong = `${views.wrong} ${views.wrong === 1 ? "view is" : "views are"} ${hasPassed ? "catching up" : "incorrect"}`;
+    const text = history.ended ?? (views.wrong ? wrong : "All views are correct");
     const line = card.querySelector(".views");
     if (line.textContent !== text) line.textContent = text;
-    line.classList.toggle("bad", views.wrong > 0 || history.ended !== null);
+    line.classList.toggle("bad", (views.wrong > 0 && !hasPassed) || history.ended !== null);
     const map = card.querySelector("canvas");
-    drawMap(map, views, cell);
-    const words = cell ? describeCell(views, cell) : "Each row is the view of one node.";
+    drawMap(map, views, layout, cell);
+    const words = cell ? describeCell(views, layout, cell) : `Each row is the view of one node${layout.zones.length ? ", grouped by zone" : ""}.`;
     const detail = card.querySelector(".cell");
     // Only announce the focused matrix, or screen readers would read the cell once per detector.
     detail.ariaLive = document.activeElement === map ? "polite" : "off";
@@ -418,6 +428,7 @@ function drawRuns() {
     const { what, took } = history.detectionAt(now);
     const traffic = history.trafficAt(now);
     const facts = [
+      ...applicationFacts(history, counts),
       [`${what} detected by all after`, took === undefined ? "–" : inSeconds(took)],
       ["Traffic per node", traffic === undefined ? "–" : `${traffic.toLocaleString("en")} B/s`],
       ["False Downs", counts.false_downs ?? 0],
@@ -433,6 +444,21 @@ function drawRuns() {
       element("dt", {}, what), element("dd", { className: what === "False Downs" && value ? "bad" : "" }, String(value)),
     ]));
   });
+}
+
+/** Returns the card's rows for the job and the service, if the scenario has them. */
+function applicationFacts(history, { job, answers }) {
+  const facts = [];
+  if (job) {
+    const { works, leader } = history.impactAt("job", now) ?? {};
+    facts.push(["Leader", !works ? "none" : leader === null ? "not shown" : name(leader)]);
+    facts.push(["Time without a leader", inSeconds(job.without_leader * SECOND, 2)]);
+  }
+  if (answers) {
+    const share = inPercent(answers.bad / (answers.total || 1));
+    facts.push(["Bad answers so far", answers.bad && !share ? "<0.1 %" : `${share} %`]);
+  }
+  return facts;
 }
 
 const titleOf = (history) => offer.detectors.find((one) => one.name === history.detector).title;
@@ -455,7 +481,8 @@ function newCard(place) {
   });
   const card = element("section", { className: "run" }, element("h2", {}, title), element("p", { className: "views" }),
     element("div", {}, element("div", {}, map, element("p", { className: "cell" })),
-      element("div", {}, element("dl", {}), element("p", { className: "note" }, "False means that the member was running and reachable."))));
+      element("div", {}, element("dl", {}), element("p", { className: "note" }, "False means that the member was running and reachable."),
+        element("p", { className: "note of-service" }, "A bad answer offers a dead or unreachable instance, or none."))));
   byId("runs").append(card);
   return card;
 }
@@ -484,8 +511,8 @@ function describeLink({ loss, latency }) {
 
 /** Returns buttons that inject example faults, for first-time users. */
 function examples() {
-  const half = Array.from({ length: Math.floor(experiment.nodes / 2) }, (_, node) => node);
-  return [["Kill n1", "kill", [1]], ["Freeze n2", "freeze", [2]], ["Pause n0's host", "pause", [0]], ["Cut off half", "cut", half]].map(([text, kind, nodes]) => {
+  const half = layout.order.slice(0, Math.floor(experiment.nodes / 2));
+  return [["Kill n1", "kill", [1]], ["Freeze n2", "freeze", [2]], ["Power off n0", "power_off", [0]], ["Partition half", "partition", half]].map(([text, kind, nodes]) => {
     const button = element("button", { type: "button" }, text);
     button.addEventListener("click", () => {
       select(nodes);
@@ -543,16 +570,22 @@ function frame(real) {
 
 function draw() {
   const shown = histories[chosen];
-  const apart = affectedBy("cut");
-  const places = placesOf(experiment.nodes, apart);
-  drawNodes(byId("nodes"), shown.viewsAt(now), places, apart, affectedBy("slow", "stall"), shown.informedAt(now));
-  drawFlights(document.querySelector("#stage canvas"), shown, places, now, speed);
+  const apart = affectedBy(...PARTITIONS);
+  const places = layout.places(apart);
+  const leader = new Set([shown.impactAt("job", now)?.leader]);
+  const marks = { apart, leader, slow: affectedBy("slow", "stall"), informed: shown.informedAt(now) };
+  const { job, answers } = shown.countsAt(Infinity);
+  document.body.classList.toggle("has-job", Boolean(job));
+  document.body.classList.toggle("has-service", Boolean(answers));
+  drawNodes(byId("nodes"), shown.viewsAt(now), layout, places, marks);
+  drawStage(document.querySelector("#stage canvas"), shown, layout, places, now, speed);
   drawRuns();
   drawStory();
   showActions();
   byId("whose").textContent = histories.length > 1 ? `: ${titleOf(shown)}` : "";
   const span = Math.max(end, 10 * SECOND);
   drawTrack(document.querySelector("#track canvas"), shown, planned, end, span);
+  for (const about of ["job", "service"]) drawImpacts(byId(`${about}-track`), shown.impacts[about], end, span);
   const scrub = byId("scrub");
   scrub.max = span;
   if (document.activeElement !== scrub || playing) scrub.value = now;
@@ -577,12 +610,18 @@ async function download(path, content, file, kind) {
   }
 }
 
+/** Returns the time at which a report opens: when its first fault has had its full effect. */
+function openingTime({ faults: [first], runs: [run] }) {
+  if (run.ended || !first || (first.to ?? first.from) === first.from) return offer.longest;
+  return Math.max(Math.min(first.to, offer.longest) - 1000, 0);
+}
+
 async function start() {
   offer = saved?.offer ?? JSON.parse(await request("offer"));
   experiment = { ...experiment, ...offer.experiment };
   if (saved) {
     setNames(saved.names);
-    now = saved.history.faults[0]?.from ?? 0;
+    now = openingTime(saved.history);
     playing = false;
   }
   restoreFromUrl();
@@ -637,7 +676,7 @@ function listen() {
   for (const button of document.querySelectorAll("[data-select]")) {
     button.addEventListener("click", () => {
       const count = { all: experiment.nodes, half: Math.floor(experiment.nodes / 2), none: 0 }[button.dataset.select];
-      select(Array.from({ length: count }, (_, node) => node));
+      select(layout.order.slice(0, count));
     });
   }
   on("end", "click", endAll);
@@ -650,7 +689,10 @@ function listen() {
       moved = setTimeout(changeNetwork, 250);
     });
   }
-  on("play", "click", () => play(!playing));
+  on("play", "click", () => {
+    if (saved && now >= offer.longest) now = 0;
+    play(!playing);
+  });
   on("step", "click", () => {
     now = Math.min(now + 0.1 * SECOND * speed, offer.longest);
     play(false);

@@ -2,7 +2,7 @@
 //! verifier, which probes this node's successor on the name hash ring.
 //!
 //! Every member is therefore probed at least once every two periods. With random probes alone, the
-//! 99th percentile detection time in the `crash-one` scenario rises from 5.3 s to 7.7 s.
+//! 99th percentile detection time in the `power-off-one` scenario rises from 5.3 s to 7.7 s.
 
 use rand::RngExt;
 

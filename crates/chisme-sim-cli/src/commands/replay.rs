@@ -33,6 +33,6 @@ pub(crate) fn replay(args: &ReplayArgs) -> anyhow::Result<ExitCode> {
     }
     let results = results::run(&outcome, &replay);
     out_if_read(&results)?;
-    report::write(&args.report, &results, &scenario, &outcome, &replay)?;
+    report::write(&args.report, "", &results, &scenario, &outcome, &replay)?;
     Ok(if outcome.is_failure() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }

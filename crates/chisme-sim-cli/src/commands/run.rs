@@ -124,15 +124,16 @@ fn print_results(
     }
     if args.report.path.is_some() {
         let results = results::table(&outcomes, false) + &notes + &failures;
-        write_report(args, batches, &results, stop)?;
+        write_report(args, batches, &results::overview(&outcomes, judged), &results, stop)?;
     }
     Ok(())
 }
 
-/// Writes a report for the most severe failure, or for the first run if all passed.
+/// Writes a report for the worst run.
 fn write_report(
     args: &RunArgs,
     batches: &[Batch],
+    overview: &str,
     results: &str,
     stop: &Arc<AtomicBool>,
 ) -> anyhow::Result<()> {
@@ -141,10 +142,10 @@ fn write_report(
         return Ok(());
     }
     let mut chosen = None;
-    let mut worst = 0;
+    let mut worst = Default::default();
     for batch in batches {
         for run in batch.runs() {
-            let severity = if run.is_failure() { run.verdict.severity() } else { 0 };
+            let severity = severity(run);
             if chosen.is_none() || severity > worst {
                 chosen = Some((batch, run));
                 worst = severity;
@@ -153,10 +154,17 @@ fn write_report(
     }
     match chosen {
         Some((batch, run)) => {
-            report::write(&args.report, results, &batch.scenario, run, &batch.replay)
+            report::write(&args.report, overview, results, &batch.scenario, run, &batch.replay)
         }
         None => Ok(()),
     }
+}
+
+/// Ranks a run by its verdict, then by how long it had no leader or gave bad answers.
+fn severity(run: &Outcome) -> (u8, f64) {
+    let without_leader = run.figures.job.unwrap_or_default().without_leader;
+    let bad_answers = run.figures.answers.unwrap_or_default().bad_millis as f64 / 1e3;
+    (run.verdict.severity(), without_leader + bad_answers)
 }
 
 /// Shrinks the first failed run's scenario and prints the command to replay it.

@@ -54,8 +54,10 @@ fn cannot_write(path: &Path, error: &io::Error) -> UsageError {
 }
 
 /// Writes the HTML report, if one was requested. This repeats the run to record its history.
+/// `context` says how the other runs went, and `results` is the terminal output.
 pub(crate) fn write(
     report: &Report,
+    context: &str,
     results: &str,
     scenario: &Scenario,
     run: &Outcome,
@@ -64,7 +66,7 @@ pub(crate) fn write(
     let Some(path) = &report.path else { return Ok(()) };
     let command = replay.for_run(&run.point, run);
     let text = format!("{results}\nThe page shows this run: {command}\n");
-    write_file(path, &chisme_playground::report(&text, scenario, run)?)
+    write_file(path, &chisme_playground::report(scenario, run, context, &text)?)
 }
 
 pub(crate) fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {

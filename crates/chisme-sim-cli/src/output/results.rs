@@ -9,6 +9,7 @@ use chisme_sim::outcome::{
 };
 use chisme_sim::report::{PointResults, by_point};
 use chisme_sim::scenario::Scenario;
+use chisme_sim::sentences::{describe_answers, describe_job, percent};
 use chisme_sim::{Judged, Live, Point, Results, Spread, Summary};
 use chisme_terminal::{Cell, Colour, Table};
 
@@ -40,35 +41,65 @@ impl Batch {
     }
 }
 
+/// A column's title, and its cell for one grid point. The cell is `None` if it does not apply.
+type Column = (&'static str, fn(&PointResults<'_>) -> Option<String>);
+
 /// The columns of [`table`].
-const HEADER: [&str; 16] = [
-    "SCENARIO",
-    "AT",
-    "RUNS",
-    "FAILED",
-    "FORMED",
-    "CONVERGED",
-    "DETECTED p50",
-    "p99",
-    "BY ALL p50",
-    "DOWNS",
-    "FALSE DOWNS",
-    "REVIVALS",
-    "FLAPS",
-    "SENT/s IN FAULTS",
-    "AT REST",
-    "B/s",
+const COLUMNS: [Column; 19] = [
+    ("SCENARIO", |row| Some(row.scenario.to_owned())),
+    ("AT", |row| Some(settings(row.point)).filter(|text| !text.is_empty())),
+    ("RUNS", |row| Some(row.summary.runs.to_string())),
+    ("FAILED", |row| Some(row.summary.failed.to_string())),
+    ("NO LEADER", |row| without_leader(&row.summary)),
+    ("BAD ANSWERS", |row| row.summary.bad_answers.map(percent)),
+    ("EMPTY", |row| row.summary.empty_answers.map(percent)),
+    ("FORMED", |row| row.summary.formed.map(time)),
+    ("CONVERGED", |row| Some(row.summary.converged.map_or_else(|| "never".to_owned(), time))),
+    ("DETECTED p50", |row| quantile(row.summary.detection.p50, &row.summary.detection)),
+    ("p99", |row| quantile(row.summary.detection.p99, &row.summary.detection)),
+    ("BY ALL p50", |row| quantile(row.summary.last_detection.p50, &row.summary.last_detection)),
+    ("DOWNS", |row| Some(row.summary.downs.to_string())),
+    ("FALSE DOWNS", |row| part_of(row.summary.false_downs, row.summary.downs)),
+    ("REVIVALS", |row| part_of(row.summary.revivals, row.summary.downs)),
+    ("FLAPS", |row| part_of(row.summary.flaps, row.summary.revivals)),
+    ("SENT/s IN FAULTS", |row| row.summary.datagrams_in_faults.map(|rate| format!("{rate:.1}"))),
+    ("AT REST", |row| row.summary.datagrams_at_rest.map(|rate| format!("{rate:.1}"))),
+    ("B/s", |row| row.summary.bytes_at_rest.map(|rate| format!("{rate:.0}"))),
 ];
 
-/// Renders a table with one row per scenario and grid point.
+/// The lines below the table that explain a column, by its title.
+const LEGEND: [(&str, &str); 3] = [
+    ("NO LEADER", "is the time without a leader, in the worst run."),
+    ("BAD ANSWERS", "offered a dead or unreachable instance, or none (EMPTY), on average."),
+    ("FALSE DOWNS", "counts Down events about running, reachable members."),
+];
+
+/// Renders a table with one row per scenario and grid point. Omits the columns that apply to no
+/// row.
 pub(crate) fn table(outcomes: &[Outcome], colours: bool) -> String {
     let points = by_point(outcomes);
-    let mut table = Table::new(colours, &HEADER);
+    let mut columns = COLUMNS.to_vec();
+    columns.retain(|(_, cell)| points.iter().any(|point| cell(point).is_some()));
+    let titles: Vec<&str> = columns.iter().map(|(title, _)| *title).collect();
+    let mut table = Table::new(colours, &titles);
     for point in &points {
-        table.add_row(row(point));
+        table.add_row(columns.iter().map(|column| cell(column, point)));
     }
     let mut text = table.render() + "\n";
-    text += "FALSE DOWNS counts Down events about running, reachable members.\n";
+    for (title, meaning) in LEGEND {
+        if titles.contains(&title) {
+            _ = writeln!(text, "{title} {meaning}");
+        }
+    }
+    let leaderless: usize = points.iter().map(|point| point.summary.ended_without_leader).sum();
+    if leaderless > 0 {
+        _ = writeln!(text, "{leaderless} of {} runs ended without a leader.", outcomes.len());
+    }
+    let answers = outcomes.iter().filter_map(|run| run.figures.answers);
+    let unrecovered = answers.filter(|answers| answers.are_bad_now).count();
+    if unrecovered > 0 {
+        _ = writeln!(text, "{unrecovered} of {} runs ended with bad answers.", outcomes.len());
+    }
     let undetected: usize = points.iter().map(|point| point.summary.detection.undetected).sum();
     if undetected > 0 {
         _ = writeln!(
@@ -103,43 +134,26 @@ pub(crate) fn downs_by_fault(batches: &[Batch]) -> String {
     text
 }
 
-fn row(point: &PointResults<'_>) -> Vec<Cell> {
-    let summary = &point.summary;
-    let failed = if summary.failed > 0 { Some(Colour::Red) } else { None };
-    let mut cells = vec![
-        Cell::from(point.scenario.to_owned()),
-        Cell::from(settings(point.point)),
-        Cell::from(summary.runs.to_string()),
-        Cell::new(summary.failed.to_string(), failed),
-    ];
-    cells.extend(figures(summary).map(Cell::from));
-    cells
+fn cell((title, text): &Column, point: &PointResults<'_>) -> Cell {
+    let is_alarming = *title == "FAILED" && point.summary.failed > 0;
+    Cell::new(text(point).unwrap_or_else(|| "-".to_owned()), is_alarming.then_some(Colour::Red))
 }
 
-/// Formats the metric columns, from `FORMED` onwards.
-fn figures(all: &Summary) -> [String; 12] {
-    [
-        time(all.formed),
-        time(all.converged),
-        quantile(all.detection.p50, &all.detection),
-        quantile(all.detection.p99, &all.detection),
-        quantile(all.last_detection.p50, &all.last_detection),
-        all.downs.to_string(),
-        all.false_downs.to_string(),
-        all.revivals.to_string(),
-        all.flaps.to_string(),
-        rate(all.datagrams_in_faults),
-        rate(all.datagrams_at_rest),
-        all.bytes_at_rest.map_or_else(|| rate(None), |bytes| format!("{bytes:.0}")),
-    ]
+/// Formats the time without a leader, and marks it if it is only a lower bound.
+fn without_leader(summary: &Summary) -> Option<String> {
+    let mark = if summary.ended_without_leader > 0 { ">" } else { "" };
+    Some(format!("{mark}{}", time(summary.without_leader?)))
 }
 
 /// Formats a detection time, and marks it if it is only a lower bound.
-fn quantile(value: Option<f64>, spread: &Spread) -> String {
-    if value.is_some() && value == spread.lower_bound {
-        return format!(">{}", time(value));
-    }
-    time(value)
+fn quantile(value: Option<f64>, spread: &Spread) -> Option<String> {
+    let mark = if value == spread.lower_bound { ">" } else { "" };
+    Some(format!("{mark}{}", time(value?)))
+}
+
+/// Formats a count that says nothing if `whole` is zero.
+fn part_of(count: u64, whole: u64) -> Option<String> {
+    if whole == 0 { None } else { Some(count.to_string()) }
 }
 
 /// Formats a grid point as space-separated `key=value` pairs.
@@ -169,6 +183,22 @@ pub(crate) fn failures(batches: &[Batch]) -> String {
     }
     if failed > MAX_PRINTED_FAILURES {
         _ = writeln!(text, "and {} more", failed - MAX_PRINTED_FAILURES);
+    }
+    text
+}
+
+/// Says in a sentence or two how all runs went, for a report that shows one of them.
+pub(crate) fn overview(outcomes: &[Outcome], judged: &[Judged]) -> String {
+    let runs = outcomes.len();
+    let mut text = match outcomes.iter().filter(|run| run.is_failure()).count() {
+        _ if runs == 1 => String::new(),
+        0 => format!("It is one of {runs} runs, which all passed."),
+        failed => format!("It is one of {runs} runs, of which {failed} failed."),
+    };
+    for verdict in judged.iter().map(Judged::verdict) {
+        if let Some(cause) = verdict.cause() {
+            _ = write!(text, " A target was missed: {cause}.");
+        }
     }
     text
 }
@@ -240,7 +270,7 @@ const fn status_label(line: &Expectation) -> &'static str {
 fn expectation(line: &Expectation) -> String {
     let got = match line.got {
         Some(got) if line.undetected => {
-            format!("over {} (never detected)", with_unit(got, line.unit))
+            format!("over {} ({})", with_unit(got, line.unit), line.why_lower_bound())
         }
         Some(got) => with_unit(got, line.unit),
         None if line.undetected => "never detected".to_owned(),
@@ -250,7 +280,8 @@ fn expectation(line: &Expectation) -> String {
 }
 
 fn with_unit(value: f64, unit: &str) -> String {
-    let number = if value.fract() == 0.0 { value.to_string() } else { format!("{value:.2}") };
+    let places = if value < 0.1 { 4 } else { 2 };
+    let number = if value.fract() == 0.0 { value.to_string() } else { format!("{value:.places$}") };
     if unit.is_empty() { number } else { format!("{number} {unit}") }
 }
 
@@ -264,6 +295,10 @@ pub(crate) fn run(outcome: &Outcome, replay: &ReplayCommand) -> String {
         _ = writeln!(text, "{count:>8}  {effect}");
     }
     text += &downs_table(&outcome.figures.downs_by_fault);
+    let job = outcome.figures.job.map(describe_job);
+    for sentence in job.into_iter().chain(outcome.figures.answers.map(describe_answers)) {
+        _ = writeln!(text, "{sentence}");
+    }
     let Outcome { seed, events, virtual_seconds, hash, .. } = outcome;
     _ = write!(text, "seed {seed}: {}", verdict(&outcome.verdict));
     if let Some(cause) = outcome.verdict.cause() {
@@ -306,8 +341,11 @@ pub(crate) fn history(scenario: &Scenario, run: &Outcome) -> anyhow::Result<Stri
     for change in &part.changes {
         lines.push((change.at, view_change(change, &names)));
     }
+    for impact in part.impacts {
+        lines.push((impact.at, impact.text));
+    }
     // The sort is stable, so simultaneous events keep their order: faults first, then process
-    // changes, then view changes.
+    // changes, then view changes, then their impact.
     lines.sort_by(|one, other| one.0.total_cmp(&other.0));
     let mut text = String::new();
     for (at, line) in lines {
@@ -321,7 +359,8 @@ fn process_change(change: &ProcessChange, names: &[String]) -> String {
     let state = match change.to {
         ProcessState::Running => "runs",
         ProcessState::Frozen => "is frozen",
-        ProcessState::Crashed => "has crashed",
+        ProcessState::Killed => "is killed",
+        ProcessState::PoweredOff => "is powered off",
         ProcessState::Left => "has left",
     };
     format!("{} {state}", names[change.node as usize])
@@ -355,18 +394,8 @@ pub(crate) const fn verdict(verdict: &Verdict) -> &'static str {
     }
 }
 
-fn rate(per_second: Option<f64>) -> String {
-    match per_second {
-        Some(per_second) => format!("{per_second:.1}"),
-        None => "-".to_owned(),
-    }
-}
-
-fn time(seconds: Option<f64>) -> String {
-    match seconds {
-        Some(seconds) => format!("{seconds:.2} s"),
-        None => "-".to_owned(),
-    }
+fn time(seconds: f64) -> String {
+    format!("{seconds:.2} s")
 }
 
 /// Renders a table of Down events, with one row for each combination of fault, pair of groups and

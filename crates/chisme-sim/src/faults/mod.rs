@@ -58,6 +58,13 @@ pub struct FaultSpan<'a> {
     pub to: Option<Duration>,
 }
 
+impl FaultSpan<'_> {
+    /// Returns whether the fault aims at the leader, and has found none.
+    pub(crate) fn lacks_leader(&self) -> bool {
+        self.fault.aims_at_leader() && self.groups.iter().any(Vec::is_empty)
+    }
+}
+
 /// The faults in a simulation, and their schedule.
 pub(crate) struct Faults {
     /// This cluster's unique id, stored in each `FaultId`.
@@ -125,7 +132,7 @@ impl Faults {
             self.add(begin + lasts, Action::End(number));
         }
         let count = self.machines.unwrap_or(world.hosts.len());
-        self.all.push(Ongoing::resolve(timed, count, &self.zones, &mut self.groups));
+        self.all.push(Ongoing::resolve(timed, count, &self.zones, None, &mut self.groups));
         FaultId { cluster: self.cluster, number }
     }
 
@@ -139,7 +146,7 @@ impl Faults {
         self.all[id.number].effects
     }
 
-    /// Returns the links cut by fault `number`, or an empty list if it isn't a `Fault::Cut`.
+    /// Returns the links cut by fault `number`, or an empty list if it isn't a partition.
     pub(crate) fn cut_links(&self, number: usize) -> Vec<Scope> {
         self.all[number].cut_links()
     }
@@ -207,10 +214,16 @@ impl Faults {
         if one.ended.is_some() {
             return;
         }
+        if let Some(leader) = world.latest_leader.filter(|_| one.timed.fault.aims_at_leader()) {
+            // Earlier faults may have moved candidates to new machines.
+            let count = one.count.max(world.candidates().max().unwrap_or(0).max(leader) + 1);
+            let timed = one.timed.clone();
+            *one = Ongoing::resolve(timed, count, &self.zones, Some(leader), &mut self.groups);
+        }
         one.began = Some(now);
         match one.timed.fault {
             Fault::Swizzle { step, .. } => self.swizzle(number, step, now),
-            Fault::Leave { every, .. }
+            Fault::Terminate { every, .. }
             | Fault::RollingRestart { every, .. }
             | Fault::Record { every, .. }
             | Fault::Message { every, .. } => {
@@ -256,9 +269,12 @@ impl Faults {
             return;
         }
         match one.timed.fault {
-            Fault::Leave { .. } => {
-                one.effects += u64::from(world.leave(node));
-                if one.is_last(node) {
+            Fault::Terminate { .. } => {
+                if world.leave(node) {
+                    one.effects += 1;
+                    one.processes.push((node, world.hosts[node].run));
+                }
+                if one.is_last(node) && one.timed.lasts.is_none() {
                     one.end(world);
                 }
             }
@@ -292,7 +308,7 @@ impl Faults {
         let one = &mut self.all[number];
         match one.timed.fault {
             Fault::RollingRestart { .. } => {
-                world.crash(node);
+                world.power_off(node);
                 world.start_if_gone(node);
                 if one.is_last(node) {
                     one.end(world);

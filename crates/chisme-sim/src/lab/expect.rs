@@ -2,7 +2,7 @@
 
 use super::outcome::{Expectation, Figures, Verdict};
 use super::summary::Summary;
-use crate::scenario::{CONVERGED, Expect, Limit, QUIET, Scenario};
+use crate::scenario::{CONVERGED, Expect, Limit, QUIET, Scenario, WITHOUT_LEADER};
 
 /// Evaluates each of the scenario's expectations. `quiet` is whether the views stayed stable during
 /// the quiet phase, or `None` if the run never reached that phase.
@@ -48,6 +48,10 @@ pub(super) fn lines(expect: &Expect, summary: &Summary) -> Vec<Expectation> {
         if undetected && measured == Some(line.wanted) {
             line.met = false;
         }
+        // A job that ends without a leader may stay so for any time.
+        if undetected && line.what == WITHOUT_LEADER {
+            line.met = false;
+        }
         lines.push(line);
     }
     lines
@@ -75,8 +79,9 @@ pub(super) fn describe_miss(line: &Expectation) -> String {
     let unit = if unit.is_empty() { String::new() } else { format!(" {unit}") };
     match line.got {
         Some(got) if *undetected => format!(
-            "{what} is over {}{unit} (never detected), expected at most {wanted}{unit}",
-            short(got)
+            "{what} is over {}{unit} ({}), expected at most {wanted}{unit}",
+            short(got),
+            line.why_lower_bound()
         ),
         None if *undetected => format!("{what}: no failure was ever detected"),
         Some(got) => format!("{what} is {}{unit}, expected at most {wanted}{unit}", short(got)),
@@ -84,9 +89,10 @@ pub(super) fn describe_miss(line: &Expectation) -> String {
     }
 }
 
-/// Formats a number with at most three decimal places.
+/// Formats a number with at most three decimal places, or six for a small fraction.
 fn short(number: f64) -> String {
-    let text = format!("{number:.3}");
+    let places = if number < 0.01 { 6 } else { 3 };
+    let text = format!("{number:.places$}");
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 

@@ -5,10 +5,12 @@ use std::time::Duration;
 use chisme_proto::Instant;
 
 use super::error_log::Errors;
-use super::outcome::{Change, Flight, ProcessChange, Receipt, Verdict};
+use super::outcome::{
+    Answers, Change, Flight, Impact, JobFigures, ProcessChange, Receipt, Verdict,
+};
 use super::run::{form, observed, verdict_of};
 use crate::faults::FaultSpan;
-use crate::observers::{Judge, Recorder, TrafficMeter, Truth};
+use crate::observers::{Invariants, Judge, Leadership, Lookups, Recorder, TrafficMeter, Truth};
 use crate::scenario::{Scenario, ScenarioError};
 use crate::simulation::Simulation;
 use crate::world::{End, panics, seconds};
@@ -22,13 +24,13 @@ use crate::world::{End, panics, seconds};
 /// use chisme_sim::{Live, outcome::Seen, scenario::Scenario, secs};
 ///
 /// let text = r#"
-///     why = "A process dies."
+///     why = "A host dies."
 ///     expected = "The others notice."
 ///     source = "none"
 ///     nodes = { count = 5 }
-///     fault = [{ at = "1s", crash = "node[3]" }]
+///     fault = [{ at = "1s", power_off = "node[3]" }]
 /// "#;
-/// let mut live = Live::new(&Scenario::parse("crash", text)?, 7)?;
+/// let mut live = Live::new(&Scenario::parse("dead-host", text)?, 7)?;
 /// live.advance_to(secs(1));
 /// let after = live.advance_to(secs(10));
 /// let downs = after.changes.iter().filter(|change| change.to == Seen::Down);
@@ -55,6 +57,8 @@ pub struct HistoryPart {
     pub flights: Vec<Flight>,
     /// The published messages that nodes received.
     pub receipts: Vec<Receipt>,
+    /// The moments at which the job or the service stopped or started working, in order.
+    pub impacts: Vec<Impact>,
     /// The counters since the start.
     pub counts: Counts,
     /// Why the run ended: an invariant was violated, or a node panicked.
@@ -62,8 +66,14 @@ pub struct HistoryPart {
 }
 
 /// The counters of a run.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, serde::Serialize)]
 pub struct Counts {
+    /// How the job has fared, if the scenario has one.
+    pub job: Option<JobFigures>,
+    /// The answers to lookups, if the scenario has a service.
+    pub answers: Option<Answers>,
+    /// The Down events since the fault schedule started.
+    pub downs: u64,
     /// Running, reachable members that were declared down.
     pub false_downs: u64,
     /// Running, reachable members that were suspected.
@@ -94,6 +104,16 @@ impl Live {
                 // the datagrams sent during the faults.
                 recorder(cluster).flights.clear();
             }
+            let world = &mut cluster.world;
+            let invariants: &mut Invariants =
+                world.observer_mut().expect("every run has this observer");
+            invariants.figures.downs = 0;
+            if scenario.has_job() {
+                world.observe(Leadership::new(world).recording(world));
+            }
+            if scenario.has_service() {
+                world.observe(Lookups::new(world).recording());
+            }
             for timed in &scenario.faults {
                 cluster.faults.plan(timed.clone(), &mut cluster.world);
             }
@@ -117,6 +137,11 @@ impl Live {
         self.cluster.world.hosts.iter().map(|host| host.label.clone()).collect()
     }
 
+    /// Returns the indices of the nodes that are candidates for the job.
+    pub fn candidates(&self) -> Vec<usize> {
+        self.cluster.world.candidates().collect()
+    }
+
     /// Returns all faults, in scenario order.
     pub fn faults(&self) -> Vec<FaultSpan<'_>> {
         self.cluster.faults.spans(self.start)
@@ -127,7 +152,10 @@ impl Live {
     pub fn advance_to(&mut self, time: Duration) -> HistoryPart {
         let end = self.start + time;
         if self.ended.is_none() {
-            self.attempt(|cluster| cluster.run_to(end.max(cluster.now())));
+            self.attempt(|cluster| {
+                cluster.run_to(end.max(cluster.now()));
+                cluster.world.notify(|observer, world| observer.catch_up(world));
+            });
         }
         self.events()
     }
@@ -146,18 +174,35 @@ impl Live {
         };
     }
 
-    fn events(&mut self) -> HistoryPart {
-        let mut truths = judge(&mut self.cluster).recorded.replace(Vec::new()).unwrap_or_default();
-        let judge: &Judge = self.cluster.world.observer().expect("every run has this observer");
-        let meter: &TrafficMeter =
-            self.cluster.world.observer().expect("every run has this observer");
-        let counts = Counts {
+    fn counts(&self) -> Counts {
+        let world = &self.cluster.world;
+        let judge: &Judge = world.observer().expect("every run has this observer");
+        let meter: &TrafficMeter = world.observer().expect("every run has this observer");
+        let invariants: &Invariants = world.observer().expect("every run has this observer");
+        Counts {
+            job: world.observer().map(Leadership::figures),
+            answers: world.observer::<Lookups>().map(|lookups| lookups.answers),
+            downs: invariants.figures.downs,
             false_downs: judge.findings.false_downs,
             false_suspicions: judge.findings.false_suspicions,
             datagrams: self.cluster.datagrams_sent(),
             bytes: meter.total().bytes,
-            processes: self.cluster.world.running().count(),
-        };
+            processes: world.running().count(),
+        }
+    }
+
+    fn impacts(&mut self) -> Vec<Impact> {
+        let world = &mut self.cluster.world;
+        let mut impacts = world.observer_mut().map(Leadership::take_impacts).unwrap_or_default();
+        impacts.extend(world.observer_mut().map(Lookups::take_impacts).unwrap_or_default());
+        impacts.sort_by(|one, other| one.at.total_cmp(&other.at));
+        impacts
+    }
+
+    fn events(&mut self) -> HistoryPart {
+        let mut truths = judge(&mut self.cluster).recorded.replace(Vec::new()).unwrap_or_default();
+        let counts = self.counts();
+        let mut impacts = self.impacts();
         let recorder = recorder(&mut self.cluster);
         let mut changes = std::mem::take(&mut recorder.changes);
         let mut processes = std::mem::take(&mut recorder.processes);
@@ -166,6 +211,9 @@ impl Live {
         let start = seconds(self.start);
         for (at, _) in &mut truths {
             *at -= start;
+        }
+        for impact in &mut impacts {
+            impact.at -= start;
         }
         for receipt in &mut receipts {
             receipt.at -= start;
@@ -186,6 +234,7 @@ impl Live {
             truths,
             flights,
             receipts,
+            impacts,
             counts,
             ended: self.ended.clone(),
         }

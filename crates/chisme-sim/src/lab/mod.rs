@@ -2,6 +2,7 @@
 //!
 //! - `run` runs a scenario once and returns its `outcome`. `expect` compares the figures with the
 //!   expectations, and `error_log` collects errors that nodes log.
+//! - `sentences` describes the figures of the job and the service.
 //! - `topology` builds the subnets of a scenario.
 //! - `live` advances a run step by step and records its history.
 //! - `sweep` runs many seeds and grid points. `summary` aggregates their measurements, and
@@ -16,6 +17,7 @@ mod live;
 mod nat_tests;
 pub mod outcome;
 mod run;
+pub mod sentences;
 #[cfg(test)]
 mod service_address_tests;
 mod shrink;

@@ -9,9 +9,10 @@ use serde::Serialize;
 
 pub use crate::faults::FaultSpan;
 pub use crate::observers::{
-    Change, DetectionTime, Expected, FaultDowns, Figures, Flight, ProcessChange, Receipt, Seen,
-    Traffic, Truth,
+    Answers, Change, DetectionTime, Expected, FaultDowns, Figures, Flight, Impact, ImpactKind,
+    JobFigures, ProcessChange, Receipt, Seen, Traffic, Truth,
 };
+use crate::scenario::WITHOUT_LEADER;
 pub use crate::world::ProcessState;
 
 /// The values of grid parameters, by path.
@@ -110,7 +111,8 @@ pub struct Expectation {
     pub wanted: f64,
     /// The measured value. `None` if there was nothing to measure.
     pub got: Option<f64>,
-    /// Whether `got` is missing, or only a lower bound, because failures went undetected.
+    /// Whether `got` is missing, or only a lower bound, because failures went undetected or the
+    /// run ended without a leader.
     pub undetected: bool,
     /// `s` for seconds, otherwise empty.
     pub unit: &'static str,
@@ -118,6 +120,13 @@ pub struct Expectation {
     pub met: bool,
     /// Whether the scenario lists it in `known_misses`.
     pub known_miss: bool,
+}
+
+impl Expectation {
+    /// Says why `got` is only a lower bound, if [`undetected`](Self::undetected) is set.
+    pub fn why_lower_bound(&self) -> &'static str {
+        if self.what == WITHOUT_LEADER { "no leader at the end" } else { "never detected" }
+    }
 }
 
 #[cfg(test)]

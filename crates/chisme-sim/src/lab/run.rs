@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use chisme_proto::{Event, Instant};
+use chisme_proto::{Event, Instant, LeaseTime};
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
@@ -14,11 +14,12 @@ use super::error_log::Errors;
 use super::expect;
 use super::outcome::{Figures, Outcome, Point, Verdict};
 use super::topology;
-use crate::conditions::{Link, Setting};
+use crate::conditions::Link;
 use crate::faults::{FaultSpan, needs_recordings};
 use crate::observers::convergence::{self, NodeEvent};
 use crate::observers::{
-    DownsByFault, Effect, Invariants, Judge, TrafficMeter, UsageLimits, Window, check_all_queues,
+    DownsByFault, Effect, Invariants, Judge, Leadership, Lookups, TrafficMeter, UsageLimits,
+    Window, check_all_queues,
 };
 use crate::scenario::{AllowedEvent, CONVERGED, Fault, Group, QUIET, Scenario, ScenarioError};
 use crate::secs;
@@ -167,7 +168,6 @@ pub(super) fn form(cluster: &mut Simulation, scenario: &Scenario) -> Option<Rule
     let mut rng = ChaCha8Rng::seed_from_u64(cluster.rng_seed());
     let seeds = nodes.seeds.resolve(nodes.count, &nodes.zones, &[], &mut rng);
     cluster.world.seeds = seeds.iter().map(|n| format!("n{n}")).collect();
-    cluster.network().port_unreachable = scenario.network.port_unreachable;
     let mut network = None;
     if scenario.network != Link::default() {
         let everywhere = Scope::Between(NodeSet::all(), NodeSet::all());
@@ -197,7 +197,33 @@ pub(super) fn form(cluster: &mut Simulation, scenario: &Scenario) -> Option<Rule
     if !nodes.age.is_zero() {
         cluster.run_for(nodes.age);
     }
+    if has_formed || nodes.acquainted {
+        wait_for_application(cluster, scenario);
+    }
     network
+}
+
+/// Waits until all nodes know the instances and the job has a leader, so that the results show only
+/// what the faults do.
+fn wait_for_application(cluster: &mut Simulation, scenario: &Scenario) {
+    if scenario.has_service() {
+        wait_for_views(cluster, scenario);
+    }
+    wait_for_leader(cluster, scenario);
+}
+
+/// Waits until all views are correct. Returns `false` after the scenario's timeout.
+fn wait_for_views(cluster: &mut Simulation, scenario: &Scenario) -> bool {
+    let laggard = Cell::new(0);
+    cluster.run_until(scenario.convergence_timeout(), |cluster| {
+        convergence::has_converged(&cluster.world, &laggard)
+    })
+}
+
+fn wait_for_leader(cluster: &mut Simulation, scenario: &Scenario) {
+    if scenario.has_job() {
+        cluster.run_until(scenario.election_timeout(), |cluster| cluster.world.has_leader());
+    }
 }
 
 /// Creates the machines and configures their nodes.
@@ -219,6 +245,9 @@ fn configure(cluster: &mut Simulation, scenario: &Scenario, rng: &mut ChaCha8Rng
         let setup = cluster.setup(&format!("n{n}"));
         tuning.apply(&mut setup.config).expect("the scenario was validated");
         setup.max_candidates = tuning.max_candidates;
+        setup.lease = tuning.lease.and_then(LeaseTime::new).unwrap_or(LeaseTime::DEFAULT);
+        setup.zone = n % nodes.zones.len().max(1);
+        setup.prefers_zone = tuning.prefer_zone == Some(true);
         cluster.world.hosts[n].max_freeze = tuning.tolerated_freeze();
     }
 }
@@ -237,21 +266,22 @@ fn start_all(cluster: &mut Simulation, scenario: &Scenario) {
     }
 }
 
-/// Starts attributing Down events to faults. Call this right after scheduling the faults.
-fn watch_downs(cluster: &mut Simulation) {
-    let start = cluster.now();
+/// Attributes Down events to the faults, which were scheduled at `start`.
+fn watch_downs(cluster: &mut Simulation, start: Instant) {
     let mut windows = Vec::new();
     for (number, span) in cluster.faults.spans(start).iter().enumerate() {
         let effect = match span.fault {
             // These faults only generate load, so don't attribute Down events to them.
             Fault::Record { .. } | Fault::Message { .. } => continue,
-            Fault::Crash(_)
+            Fault::PowerOff(_)
             | Fault::Kill(_)
             | Fault::Restart { .. }
             | Fault::ReuseAddress(_)
-            | Fault::Leave { .. }
+            | Fault::Terminate { .. }
             | Fault::RollingRestart { .. } => Effect::EndsProcesses,
-            Fault::Cut(_) => Effect::Cuts(cluster.faults.cut_links(number)),
+            Fault::Partition(_) | Fault::PartitionOneway { .. } => {
+                Effect::Cuts(cluster.faults.cut_links(number))
+            }
             Fault::Freeze(_) | Fault::Pause(_) | Fault::Stall(_) | Fault::DuplicateName(_) => {
                 Effect::StopsNodes
             }
@@ -336,6 +366,13 @@ impl<'a> Run<'a> {
     fn play(&mut self, when_formed: impl Fn(&mut Simulation)) {
         self.network = form(&mut self.cluster, self.scenario);
         when_formed(&mut self.cluster);
+        let world = &mut self.cluster.world;
+        if self.scenario.has_job() {
+            world.observe(Leadership::new(world));
+        }
+        if self.scenario.has_service() {
+            world.observe(Lookups::new(world));
+        }
         self.disturb();
         if self.has_ended() {
             return;
@@ -349,6 +386,8 @@ impl<'a> Run<'a> {
         if self.verdict == Verdict::Passed && !self.has_ended() {
             self.check_messages();
         }
+        wait_for_leader(&mut self.cluster, self.scenario);
+        self.cluster.world.notify(|observer, world| observer.catch_up(world));
         check_all_queues(&self.cluster.world);
     }
 
@@ -369,7 +408,15 @@ impl<'a> Run<'a> {
         for timed in &self.scenario.faults {
             self.cluster.faults.plan(timed.clone(), &mut self.cluster.world);
         }
-        watch_downs(&mut self.cluster);
+        let start = self.cluster.now();
+        watch_downs(&mut self.cluster, start);
+        for timed in &self.scenario.faults {
+            // The targets of such a fault are only known once it has begun.
+            if timed.fault.aims_at_leader() {
+                self.cluster.run_to((start + timed.at).max(self.cluster.now()));
+                watch_downs(&mut self.cluster, start);
+            }
+        }
         self.cluster.run_faults();
         let rate = Load::so_far(&self.cluster.world).since(&before);
         figures(&mut self.cluster).datagrams_in_faults = rate.map(|rate| rate.datagrams);
@@ -383,11 +430,7 @@ impl<'a> Run<'a> {
         }
         let faults_ended = self.cluster.now();
         let liveness = self.scenario.convergence_timeout();
-        let laggard = Cell::new(0);
-        let has_converged = self
-            .cluster
-            .run_until(liveness, |cluster| convergence::has_converged(&cluster.world, &laggard));
-        if !has_converged {
+        if !wait_for_views(&mut self.cluster, self.scenario) {
             if self.may_not_converge() {
                 return Ok(());
             }
@@ -496,6 +539,8 @@ impl<'a> Run<'a> {
         let world = &mut self.cluster.world;
         let downs: &mut DownsByFault = world.observer_mut().expect("every run has this observer");
         std::mem::take(downs).complete(&mut figures);
+        figures.job = world.observer().map(Leadership::figures);
+        figures.answers = world.observer::<Lookups>().map(|lookups| lookups.answers);
         figures.peak_per_second = world.observer().map_or(0, UsageLimits::peak);
         if let Some(rate) = Load::so_far(world).since(&Load::default()) {
             figures.datagrams_per_second = rate.datagrams;
@@ -514,10 +559,7 @@ impl<'a> Run<'a> {
         let effects = world.end_rule(rule);
         let sent = world.datagram_log.sent as f64;
         for (setting, given) in self.scenario.network.demanded() {
-            let count = match setting {
-                Setting::PortUnreachable => world.network.port_unreachable_sent,
-                setting => effects.of(setting),
-            };
+            let count = effects.of(setting);
             let is_likely =
                 given.part.is_some_and(|part| part * sent >= EXPECTED_EFFECTS_THRESHOLD);
             if count > 0 || is_likely {
@@ -530,6 +572,14 @@ impl<'a> Run<'a> {
     fn judge_effects(&mut self) {
         if !self.faults_are_over || !self.scenario.all_faults_happen {
             return;
+        }
+        let spans = self.cluster.faults.spans(Instant::default());
+        if let Some(span) = spans.iter().find(|span| span.lacks_leader()) {
+            let cause = format!(
+                "no leader had been elected before \"{}\": check that a majority of max_candidates are candidates and reach each other",
+                span.fault
+            );
+            return self.found(Verdict::Harness(cause));
         }
         let mut missing = Vec::new();
         for (effect, count) in &self.effect_counts {

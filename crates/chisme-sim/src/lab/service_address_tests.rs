@@ -101,8 +101,8 @@ fn random_fault(rng: &mut ChaCha8Rng) -> String {
     match rng.random_range(0..8) {
         0 => format!("{time}\nsubnet = {{ name = 'one', nodes = '{inner}', change = 'break' }}"),
         1 => format!("{time}\nsubnet = {{ name = 'one', nodes = '{inner}', change = 'firewall' }}"),
-        2 => format!("{time}\ncut = {{ from = 'node[0]', to = '{one}' }}"),
-        3 => format!("{time}\ncut = {{ off = '{one}' }}"),
+        2 => format!("{time}\npartition_oneway = {{ from = 'node[0]', to = '{one}' }}"),
+        3 => format!("{time}\npartition = {{ off = '{one}' }}"),
         4 => format!("{time}\nfreeze = '{one}'"),
         5 => format!("{time}\nlink = {{ from = 'all', to = 'all', is = {{ loss = 0.4 }} }}"),
         6 => format!("at = '{start}s'\nrestart = {{ nodes = 'node[7]', new_address = true }}"),
@@ -215,7 +215,7 @@ fn broken_link_is_detected_within_65_s_among_16_members_with_one_address() {
     for seed in seeds(20) {
         let mut cluster = cluster(16, ONE_ADDRESS, seed);
         cluster.run_for(secs(30 + seed % 16));
-        cluster.begin_fault("cut = { from = 'node[0]', to = 'node[3]' }");
+        cluster.begin_fault("partition_oneway = { from = 'node[0]', to = 'node[3]' }");
         times.push(cluster.expect_within(secs(65), "n3 is unreachable for n0", |cluster| {
             view(cluster, 0, 3).reachability == Reachability::Unreachable
         }));

@@ -314,16 +314,16 @@ config = { down_after = "2s", record_bytes = 100 }
 [[fault]]
 at = "2s"
 for = "16s"
-cut = { off = "node[1]" }
+partition = { off = "node[1]" }
 
 [[fault]]
 at = "20s"
-crash = "node[2]"
+power_off = "node[2]"
 
 [[fault]]
 at = "30s"
 for = "15s"
-cut = { off = "node[3..5]" }
+partition = { off = "node[3..5]" }
 
 [expect]
 downs = 11
@@ -364,7 +364,7 @@ converged_within = "39s"
         // Fake the verdict: report a panic as long as the scenario still crashes n2, and a
         // different failure otherwise.
         let run = |scenario: &Scenario| {
-            let crash = |fault: &Fault| matches!(fault, Fault::Crash(_));
+            let crash = |fault: &Fault| matches!(fault, Fault::PowerOff(_));
             let mut outcome = super::super::run(scenario, &Point::new(), 1);
             outcome.verdict = match scenario.faults.iter().any(|timed| crash(&timed.fault)) {
                 true => Verdict::Crashed("n2 is gone".to_owned()),
@@ -376,7 +376,7 @@ converged_within = "39s"
         let shrunk = shrink_by(&scenario, &Point::new(), 1, &patience, |_| (), run);
         let shrunk = shrunk.expect("the scenario fails");
         let [timed] = &shrunk.scenario.faults[..] else { panic!("{}", shrunk.toml) };
-        assert!(matches!(timed.fault, Fault::Crash(_)) && timed.at < Duration::from_secs(1));
+        assert!(matches!(timed.fault, Fault::PowerOff(_)) && timed.at < Duration::from_secs(1));
         assert_eq!(shrunk.scenario.nodes.count, 3);
         assert!(shrunk.toml.contains("# With seed 1: n2 is gone\n"));
     }
@@ -384,7 +384,7 @@ converged_within = "39s"
     #[test]
     fn missing_measurement_is_a_different_failure() {
         let text = "why = ''\nexpected = ''\nsource = ''\n[nodes]\ncount = 6\n[[fault]]\nat = '5s'\n\
-                    crash = 'node[2]'\n[expect]\ndowns = 0\ndetection.max = '60s'";
+                    power_off = 'node[2]'\n[expect]\ndowns = 0\ndetection.max = '60s'";
         let scenario = Scenario::parse("crash", text).unwrap_or_else(|error| panic!("{error}"));
         let shrunk = shrink(&scenario, &Point::new(), 3, &Patience::default(), |_| ());
         let shrunk = shrunk.expect("the scenario fails");

@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use super::outcome::{DetectionTime, FaultDowns, Figures, Outcome};
+use crate::scenario::WITHOUT_LEADER;
 
 /// The aggregated measurements of all seeds at one grid point. Times are in seconds.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
@@ -11,6 +12,16 @@ pub struct Summary {
     pub runs: usize,
     /// The number of failed runs.
     pub failed: usize,
+    /// The total time without a working leader, in the worst run. `None` without a job.
+    pub without_leader: Option<f64>,
+    /// The number of runs that ended without a leader. If there are any, `without_leader` is only a
+    /// lower bound.
+    pub ended_without_leader: usize,
+    /// The fraction of answers that offered a dead or unreachable instance, or none, on average
+    /// over the runs. `None` without a service.
+    pub bad_answers: Option<f64>,
+    /// The fraction of answers that offered no instance, on average over the runs.
+    pub empty_answers: Option<f64>,
     /// The time until all views were complete, in the slowest run. `None` if this was not reached
     /// in every run.
     pub formed: Option<f64>,
@@ -117,8 +128,11 @@ impl Summary {
     }
 
     /// Returns whether a metric such as `detection.p99` is unknown, or only a lower bound, because
-    /// failures went undetected.
+    /// failures went undetected or a run ended without a leader.
     pub(crate) fn is_undetected(&self, key: &str) -> bool {
+        if key == WITHOUT_LEADER {
+            return self.ended_without_leader > 0;
+        }
         let Some((spread, _)) = key.split_once('.') else { return false };
         match self.figure(key) {
             None => self.figure(&format!("{spread}.undetected")) > Some(0.0),
@@ -151,6 +165,8 @@ impl Summary {
             first_suspicions.extend(&run.first_suspicions);
             first_detections.extend(&run.first_detections);
             last_detections.extend(&run.last_detections);
+            summary.ended_without_leader +=
+                usize::from(run.job.is_some_and(|job| job.leader.is_none()));
             summary.false_downs += run.false_downs;
             summary.unjudged_downs += run.unjudged_downs;
             summary.downs += run.downs;
@@ -172,6 +188,10 @@ impl Summary {
         summary.first_suspicion = Spread::of(first_suspicions);
         summary.first_detection = Spread::of(first_detections);
         summary.last_detection = Spread::of(last_detections);
+        let jobs = all.iter().filter_map(|run| run.job);
+        summary.without_leader = jobs.map(|job| job.without_leader).reduce(f64::max);
+        summary.bad_answers = mean(all.iter().map(|run| run.answers?.bad_share()));
+        summary.empty_answers = mean(all.iter().map(|run| run.answers?.empty_share()));
         summary.formed = slowest(all.iter().map(|run| run.formed));
         summary.converged = slowest(all.iter().map(|run| run.converged));
         summary.datagrams_in_faults = mean(all.iter().map(|run| run.datagrams_in_faults));

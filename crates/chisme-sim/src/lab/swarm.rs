@@ -100,14 +100,14 @@ const LINKS: [&str; 7] = [
 /// Templates for network partitions. `swizzle` has its own duration, because it needs time to clog
 /// and release each link.
 const CUTS: [&str; 8] = [
-    "cut = { off = 'NODES' }\nfor = '<usual>'",
-    "cut = { off = 'NODES' }\nfor = '<usual>'",
-    "cut = { islands = ['zone:a', 'zone:b'] }\nfor = '<usual>'",
-    "cut = { from = '<half|zone:a|node[0]>', to = 'rest' }\nfor = '<usual>'",
-    "cut = { majorities = true }\nfor = '<usual>'",
+    "partition = { off = 'NODES' }\nfor = '<usual>'",
+    "partition = { off = 'NODES' }\nfor = '<usual>'",
+    "partition = { islands = ['zone:a', 'zone:b'] }\nfor = '<usual>'",
+    "partition_oneway = { from = '<half|zone:a|node[0]>', to = 'rest' }\nfor = '<usual>'",
+    "partition = { majorities = true }\nfor = '<usual>'",
     "flip_flop = { nodes = 'NODES', period = '<1000..10000ms>', ingress = <true|false> }\nfor = '<usual>'",
     "swizzle = { nodes = '<random(2)|random(3)>', step = '<500..2000ms>' }\nfor = '<15000..30000ms>'",
-    "cut = { bridge = 'node[<node>]' }\nfor = '<usual>'",
+    "partition = { bridge = 'node[<node>]' }\nfor = '<usual>'",
 ];
 
 /// Templates for faults that originate outside the cluster. They may last longer than other faults,
@@ -121,9 +121,9 @@ const OUTSIDE: [&str; 2] = [
 /// which may cause false downs.
 const PROCESSES: [(&str, bool); 13] = [
     ("kill = 'NODES'<return>", false),
-    ("crash = 'NODES'<return>", false),
+    ("power_off = 'NODES'<return>", false),
     ("restart = { nodes = 'NODES', new_address = <true|false><clock> }", false),
-    ("leave = { nodes = 'NODES', every = '<500..8000ms>' }", false),
+    ("terminate = { nodes = 'NODES', every = '<500..8000ms>' }", false),
     ("rolling_restart = { nodes = 'NODES', every = '<500..8000ms>' }", false),
     ("freeze = 'NODES'", true),
     ("freeze = 'NODES'", true),
@@ -169,11 +169,29 @@ const OLD_CLUSTER: &str = "former_members = <20..400>";
 /// or are replaced at once.
 const EXODUS_IN: u32 = 8;
 const EXODUS: [&str; 3] = [
-    "leave = { nodes = 'NODES' }",
+    "terminate = { nodes = 'NODES' }",
     "rolling_restart = { nodes = 'NODES', every = '<1..20ms>' }",
     "reuse_address = 'NODES'",
 ];
 const TURNOVER_STREAM: u64 = 4;
+
+/// One in this many scenarios has a job, and independently a service.
+const APPLICATION_IN: u32 = 2;
+const JOBS: [&str; 2] = [
+    "nodes = 'random(3)'\nconfig = { max_candidates = 3, lease = '<1000..10000ms>' }",
+    "nodes = 'random(4)'\nconfig = { max_candidates = <4..5>, lease = '<1000..10000ms>' }",
+];
+const SERVICE: &str = "[[override]]\nnodes = '<all|half|random(2)>'\nconfig = { service = true }\n";
+
+/// Faults for the leader. Each ends, because the leader may be the seed node `n0`.
+const AT_THE_LEADER: [&str; 5] = [
+    "partition = { off = 'leader' }",
+    "partition = { between = ['leader', 'random(2)'] }",
+    "partition_oneway = { from = 'rest', to = 'leader' }",
+    "freeze = 'leader'",
+    "pause = 'leader'",
+];
+const APPLICATION_STREAM: u64 = 5;
 
 /// Generates the TOML text of a random scenario.
 struct Draw<'a> {
@@ -236,6 +254,7 @@ impl<'a> Draw<'a> {
         }
         let history =
             if subnets.is_empty() { self.turnover(seed, &mut faults) } else { String::new() };
+        let application = self.application(seed, &mut faults);
         let faults = faults.concat();
         let surroundings = self.surroundings(seed);
         // Allow practically unlimited false downs: lossy or impaired clusters only have to
@@ -254,7 +273,7 @@ impl<'a> Draw<'a> {
              source = 'chance'\nseeds = '{seed}'\nliveness = '{LIVENESS}'\n{quiet}\n{expect}\n\
              {quiet_allows}\n{known_misses}\n\
              all_faults_happen = false\n[nodes]\ncount = {count}\n{nodes}\n{virtual_seed}\n{history}\n\
-             [network]\n{network}{surroundings}\n{subnets}\n{faults}"
+             [network]\n{network}{surroundings}{application}\n{subnets}\n{faults}"
         )
     }
 
@@ -306,6 +325,25 @@ impl<'a> Draw<'a> {
             faults.push(format!("[[fault]]\n{}\nat = '{}'\n", self.fill(&fault), self.begin()));
         }
         if is_old { self.fill(OLD_CLUSTER) } else { String::new() }
+    }
+
+    /// Occasionally returns the settings for a service and for a job, and adds a fault for the
+    /// job's leader. This reseeds `self.rng`, too.
+    fn application(&mut self, seed: u64, faults: &mut Vec<String>) -> String {
+        self.rng = ChaCha8Rng::seed_from_u64(seed);
+        self.rng.set_stream(APPLICATION_STREAM);
+        let service = if self.coin(APPLICATION_IN) { self.fill(SERVICE) } else { String::new() };
+        if !self.coin(APPLICATION_IN) {
+            return service;
+        }
+        if faults.len() < *self.ranges.faults.end() && self.coin(2) {
+            self.may_cause_false_downs = true;
+            let fault = self.pick(&AT_THE_LEADER);
+            let fault = self.fill(&format!("{fault}\nfor = '<usual>'"));
+            faults.push(format!("[[fault]]\n{fault}\nat = '{}'\n", self.begin()));
+        }
+        let job = self.pick(&JOBS);
+        service + &self.fill(&format!("[[override]]\n{job}\n"))
     }
 
     /// Picks some of [`SURROUNDINGS`]. This reseeds `self.rng`, too.
@@ -485,7 +523,7 @@ mod tests {
             assert!(ranges.faults.contains(&drawn.faults.len()));
             for timed in &drawn.faults {
                 assert!(timed.at <= ranges.begin_within, "{timed:?}");
-                if matches!(timed.fault, Fault::Freeze(_) | Fault::Crash(_) | Fault::Kill(_)) {
+                if matches!(timed.fault, Fault::Freeze(_) | Fault::PowerOff(_) | Fault::Kill(_)) {
                     assert!(timed.lasts.is_none_or(|lasts| lasts <= ranges.last_at_most));
                 }
             }

@@ -77,7 +77,7 @@ fn node_panic_is_a_crash() {
 
 #[test]
 fn panic_in_a_getter_is_a_crash() {
-    let crash = format!("{CALM}\n[[fault]]\nat = '1s'\ncrash = 'node[4]'\n");
+    let crash = format!("{CALM}\n[[fault]]\nat = '1s'\npower_off = 'node[4]'\n");
     for method in ["local", "session", "members", "member", "status"] {
         let inject = |cluster: &mut Simulation| faulty(&mut cluster.world, 1).breaks_in = method;
         let outcome = run(&crash, &inject);
@@ -126,7 +126,7 @@ fn event_without_state_change_is_unsafe() {
 fn false_up_and_left_are_unsafe() {
     let rise = |cluster: &mut Simulation| {
         let dead = cluster.member("n1", "n5").expect("the member is up");
-        cluster.crash("n5");
+        cluster.power_off("n5");
         cluster.run_for(secs(60));
         n1_says(cluster, [Event::Up(dead)]);
     };
@@ -143,7 +143,7 @@ fn false_up_with_frozen_observer_is_unsafe() {
     let rise = |cluster: &mut Simulation| {
         let dead = cluster.member("n1", "n5").expect("the member is up");
         cluster.freeze("n4");
-        cluster.crash("n5");
+        cluster.power_off("n5");
         cluster.run_for(secs(60));
         n1_says(cluster, [Event::Up(dead)]);
     };
@@ -198,7 +198,7 @@ fn queue_above_limit_is_unsafe() {
     assert_verdict(&run(CALM, &soon), Verdict::Unsafe, message);
     let at_its_end = |cluster: &mut Simulation| {
         over(cluster);
-        cluster.crash("n3");
+        cluster.power_off("n3");
         assert!(cluster.world.end().is_some(), "nobody has noticed");
     };
     assert_verdict(&run(CALM, &at_its_end), Verdict::Unsafe, message);
@@ -225,18 +225,18 @@ fn rejection_that_changes_view_is_unsafe() {
 
 #[test]
 fn ineffective_faults_are_harness_errors() {
-    // Crash the node first, so that the later `freeze` or `leave` has no effect.
-    let dead = "[[fault]]\nat = '1s'\ncrash = 'node[1]'\n[[fault]]\nat = '2s'\n";
+    // Power off the host first, so that the later `freeze` or `terminate` has no effect.
+    let dead = "[[fault]]\nat = '1s'\npower_off = 'node[1]'\n[[fault]]\nat = '2s'\n";
     let outcome = run(&format!("{CALM}{dead}for = '5s'\nfreeze = 'node[1]'"), &|_| ());
     assert_verdict(&outcome, Verdict::Harness, "it never happened: fault 1: ");
-    let outcome = run(&format!("{CALM}{dead}leave = {{ nodes = 'node[1]' }}"), &|_| ());
-    assert_verdict(&outcome, Verdict::Harness, "it never happened: fault 1: leave");
+    let outcome = run(&format!("{CALM}{dead}terminate = {{ nodes = 'node[1]' }}"), &|_| ());
+    assert_verdict(&outcome, Verdict::Harness, "it never happened: fault 1: terminate");
 }
 
 #[test]
 fn views_are_judged_during_a_lasting_fault() {
     let lasting = "[expect]\nfalse_downs = 99\n\
-                   [[fault]]\nat = '1s'\ncut = { off = 'node[5]' }";
+                   [[fault]]\nat = '1s'\npartition = { off = 'node[5]' }";
     let text = format!("all_faults_happen = false\nquiet = '0s'\n{CALM}{lasting}");
     assert_eq!(run(&text, &|_| ()).verdict, Verdict::Passed);
     assert_verdict(&run(&text, &secret_cut), Verdict::NotLive, "20s after the faults");
@@ -293,7 +293,7 @@ fn view_that_is_corrected_too_late_is_not_live() {
 fn failure_explains_downs_for_ten_times_its_duration_and_at_most_20_s() {
     for (failed, later, false_downs) in [(1, 9, 0), (1, 11, 1), (30, 19, 0), (30, 21, 1)] {
         let outcome = run(CALM, &|cluster| {
-            let cut = cluster.begin_fault("cut = { off = 'node[2]' }");
+            let cut = cluster.begin_fault("partition = { off = 'node[2]' }");
             cluster.run_for(secs(failed));
             cluster.end_fault(cut);
             cluster.run_for(secs(later));
@@ -348,11 +348,11 @@ fn down_member_may_turn_out_to_have_left_in_the_quiet_phase() {
 [[fault]]
 at = "5s"
 for = "30s"
-cut = { islands = ["first(1)", "rest"] }
+partition = { islands = ["first(1)", "rest"] }
 
 [[fault]]
 at = "15s"
-leave = { nodes = "node[1]+node[2]+node[3]+node[4]+node[5]+node[6]+node[7]+node[8]" }
+terminate = { nodes = "node[1]+node[2]+node[3]+node[4]+node[5]+node[6]+node[7]+node[8]" }
 "#;
     let text = format!("quiet = '120s'\n{}{faults}", CALM.replace("count = 6", "count = 12"));
     assert_eq!(run(&text, &|_| ()).verdict, Verdict::Passed);

@@ -9,6 +9,10 @@ use super::traffic::Traffic;
 /// The metrics of one run. Times are in seconds.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Figures {
+    /// How the job fared. `None` if the scenario has no candidates.
+    pub job: Option<JobFigures>,
+    /// How the service's clients fared. `None` if the scenario has no service.
+    pub answers: Option<Answers>,
     /// From the last start until all views were complete.
     pub formed: Option<f64>,
     /// From the end of the last fault until all views were correct.
@@ -52,6 +56,74 @@ pub struct Figures {
     pub peak_per_second: u64,
     /// Datagrams and bytes sent, by kind of message.
     pub sent: BTreeMap<&'static str, Traffic>,
+}
+
+/// The leadership of the job since the fault schedule started. Times are in seconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+pub struct JobFigures {
+    /// The total time without a working leader. A frozen leader does not work.
+    pub without_leader: f64,
+    /// The longest time without a working leader in one piece.
+    pub longest_gap: f64,
+    /// How often the job has lost its leader. A start without a leader counts too.
+    pub gaps: u64,
+    /// The index of the node that leads now, if any.
+    pub leader: Option<usize>,
+}
+
+/// The answers to lookups of the service since the fault schedule started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Answers {
+    /// All answers.
+    pub total: u64,
+    /// The answers that offered a dead or unreachable instance, or none.
+    pub bad: u64,
+    /// The bad answers that offered no instance.
+    pub empty: u64,
+    /// For how long some node gave bad answers, in milliseconds.
+    pub bad_millis: u64,
+    /// Whether some node still gives bad answers.
+    pub are_bad_now: bool,
+}
+
+impl Answers {
+    /// Returns the fraction of bad answers, or `None` before the first lookup.
+    pub fn bad_share(self) -> Option<f64> {
+        self.share(self.bad)
+    }
+
+    /// Returns the fraction of empty answers, or `None` before the first lookup.
+    pub fn empty_share(self) -> Option<f64> {
+        self.share(self.empty)
+    }
+
+    fn share(self, count: u64) -> Option<f64> {
+        if self.total == 0 { None } else { Some(count as f64 / self.total as f64) }
+    }
+}
+
+/// A moment at which the job or the service stopped or started working.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Impact {
+    /// The time in seconds.
+    pub at: f64,
+    /// What has changed.
+    pub kind: ImpactKind,
+    /// A description for timelines, such as `the leader is n2, after 2.412 s without a leader`.
+    pub text: String,
+}
+
+/// The kinds of [`Impact`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ImpactKind {
+    /// The job has no working leader from now on.
+    NoLeader,
+    /// The node with this index leads from now on.
+    Leader(usize),
+    /// Some nodes give bad answers from now on.
+    BadAnswers,
+    /// All nodes give good answers again.
+    GoodAnswers,
 }
 
 /// How long a member stayed up after it had failed, in seconds. A member fails when it crashes,

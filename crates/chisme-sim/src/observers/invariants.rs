@@ -305,7 +305,7 @@ mod tests {
     }
 
     fn stays_dead(mut watch: Invariants) {
-        end(&mut watch, 2, ProcessState::Crashed, 10);
+        end(&mut watch, 2, ProcessState::PoweredOff, 10);
         emit(&mut watch, Event::Down, 2, 15).expect("the subject has crashed");
         emit(&mut watch, Event::Up, 2, 60).expect("n1 still believes in it");
         emit(&mut watch, Event::Down, 2, 70).expect("the subject has crashed");
@@ -319,11 +319,11 @@ mod tests {
     #[test]
     fn exited_observer_no_longer_counts() {
         let mut watch = formed();
-        end(&mut watch, 2, ProcessState::Crashed, 10);
+        end(&mut watch, 2, ProcessState::PoweredOff, 10);
         emit(&mut watch, Event::Down, 2, 15).expect("the subject has crashed");
         let name = NameHash::of(&member(2, 1).name);
         let shows = [(name, Session::from_u64(102))];
-        watch.ended(1, ProcessState::Crashed, &shows, at(20));
+        watch.ended(1, ProcessState::PoweredOff, &shows, at(20));
         assert!(
             emit(&mut watch, Event::Up, 2, 41).is_err(),
             "no observer has seen it as up since 20 s"

@@ -82,11 +82,11 @@ enum Mistake {
 
 impl Observer for Judge {
     fn begins(&mut self, world: &World, _: &Scheduled) {
-        self.catch_up(world);
+        self.refresh_if_stale(world);
     }
 
     fn faults_due(&mut self, world: &World) {
-        self.catch_up(world);
+        self.refresh_if_stale(world);
     }
 
     fn faults_changed(&mut self, world: &World) {
@@ -159,7 +159,7 @@ impl Judge {
     }
 
     /// Applies the changes of the truth that have become due.
-    fn catch_up(&mut self, world: &World) {
+    fn refresh_if_stale(&mut self, world: &World) {
         while let Some(at) = self.stale_at.filter(|at| *at <= world.now) {
             self.refresh(world, at);
         }

@@ -8,6 +8,7 @@
 //! - `deliveries` checks message delivery, and `views` checks that a cluster is complete.
 //! - `invariants` checks events across nodes, and holds the run's `figures`.
 //! - `downs` attributes Down events to faults, and `traffic` counts datagrams.
+//! - `leadership` and `lookups` measure what the faults do to the job and to the service.
 //! - `recorder` keeps the history for the playground.
 
 pub(crate) mod convergence;
@@ -18,6 +19,8 @@ mod event_order;
 mod figures;
 mod invariants;
 mod judge;
+mod leadership;
+mod lookups;
 mod recorder;
 mod resource_limits;
 mod traffic;
@@ -27,9 +30,11 @@ pub(crate) mod views;
 pub(crate) use deliveries::Deliveries;
 pub(crate) use downs::{DownsByFault, Effect, Window};
 pub(crate) use event_order::{EventOrder, check_snapshots};
-pub use figures::{DetectionTime, FaultDowns, Figures};
+pub use figures::{Answers, DetectionTime, FaultDowns, Figures, Impact, ImpactKind, JobFigures};
 pub(crate) use invariants::Invariants;
 pub(crate) use judge::Judge;
+pub(crate) use leadership::Leadership;
+pub(crate) use lookups::Lookups;
 pub(crate) use recorder::Recorder;
 pub use recorder::{Change, Flight, ProcessChange, Receipt, Seen};
 pub(crate) use resource_limits::{UsageLimits, check_all_queues};

@@ -13,6 +13,8 @@ use crate::conditions::span;
 pub(crate) const CONVERGED: &str = "converged";
 pub(crate) const QUIET: &str = "quiet";
 
+pub(crate) const WITHOUT_LEADER: &str = "without_leader";
+
 /// A kind of event that a scenario may allow during the quiet phase.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -42,6 +44,13 @@ impl AllowedEvent {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Expect {
+    /// The total time without a working leader.
+    #[serde(deserialize_with = "span")]
+    pub without_leader: Option<Duration>,
+    /// The fraction of answers that offered a dead or unreachable instance, or none.
+    pub bad_answers: Option<f64>,
+    /// The fraction of answers that offered no instance.
+    pub empty_answers: Option<f64>,
     /// The time from the last start until all views are complete.
     #[serde(deserialize_with = "span")]
     pub formed_within: Option<Duration>,
@@ -141,6 +150,7 @@ impl Expect {
     pub(crate) fn limits(&self) -> Vec<Limit> {
         let mut limits = Vec::new();
         for (key, max) in [
+            (WITHOUT_LEADER, self.without_leader),
             ("formed_within", self.formed_within),
             ("converged_within", self.converged_within),
             ("detection.p50", self.detection.p50),
@@ -169,6 +179,8 @@ impl Expect {
             limits.extend(max.map(|max| Limit::count(key, max)));
         }
         for (key, max) in [
+            ("bad_answers", self.bad_answers),
+            ("empty_answers", self.empty_answers),
             ("datagrams_per_second", self.datagrams_per_second),
             ("bytes_per_second", self.bytes_per_second),
             ("datagrams_in_faults", self.datagrams_in_faults),

@@ -59,8 +59,10 @@ pub enum Fault {
         #[serde(rename = "is")]
         link: Link,
     },
-    /// Partitions the network.
-    Cut(Cut),
+    /// Partitions the network in both directions.
+    Partition(Partition),
+    /// Drops datagrams from one group to another. The opposite direction stays open.
+    PartitionOneway { from: Group, to: Group },
     /// Alternately isolates and reconnects nodes, with each phase lasting `period`. If `ingress` is
     /// set, only incoming datagrams are lost.
     FlipFlop {
@@ -76,13 +78,13 @@ pub enum Fault {
         #[serde(deserialize_with = "span")]
         step: Duration,
     },
-    /// Crashes processes together with their hosts, as a power failure would. If the fault has a
-    /// duration, the processes restart when it ends.
-    Crash(Group),
+    /// Powers off hosts, so that their peers get no answer at all. If the fault has a duration, the
+    /// processes restart when it ends.
+    PowerOff(Group),
     /// Kills processes, as SIGKILL would. The hosts stay up and close the processes' connections.
     /// If the fault has a duration, the processes restart when it ends.
     Kill(Group),
-    /// Crashes processes and starts new ones, either immediately or when the fault ends. If
+    /// Powers off hosts and starts new processes, immediately or when the fault ends. If
     /// `new_address` is set, the new processes get unused addresses. If `swap_addresses` is set,
     /// each takes the address of the next node in the group.
     Restart {
@@ -93,8 +95,9 @@ pub enum Fault {
         swap_addresses: bool,
         clock: Option<i64>,
     },
-    /// Makes nodes leave gracefully, one after another if `every` is not zero.
-    Leave {
+    /// Stops processes gracefully, as SIGTERM would, one after another if `every` is not zero. If
+    /// the fault has a duration, the processes restart when it ends.
+    Terminate {
         nodes: Group,
         #[serde(default, deserialize_with = "span")]
         every: Duration,
@@ -133,7 +136,7 @@ pub enum Fault {
     },
     /// Limits the number of datagrams that the sockets can hold.
     SmallBuffer { nodes: Group, datagrams: usize },
-    /// Crashes processes and starts differently named nodes at the same addresses.
+    /// Powers off hosts and starts differently named nodes at the same addresses.
     ReuseAddress(Group),
     /// For each node in the group, starts a second node with the same name.
     DuplicateName(Group),
@@ -156,14 +159,11 @@ pub enum Fault {
 }
 
 /// The kinds of network partitions.
-#[expect(missing_docs, reason = "the variant explains its fields")]
 #[derive(Clone, Debug, Deserialize)]
-#[serde(try_from = "CutTable")]
-pub enum Cut {
+#[serde(try_from = "PartitionTable")]
+pub enum Partition {
     /// Partitions a group from all others in both directions.
     Off(Group),
-    /// Drops datagrams from one group to another. The opposite direction stays open.
-    OneWay { from: Group, to: Group },
     /// Drops datagrams between two groups in both directions. Other nodes still reach both.
     Between(Group, Group),
     /// Isolates the groups from each other. The groups must not overlap. A node that is in no group
@@ -179,37 +179,31 @@ pub enum Cut {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct CutTable {
+struct PartitionTable {
     off: Option<Group>,
-    from: Option<Group>,
-    to: Option<Group>,
-    #[serde(default)]
-    both_ways: bool,
+    between: Option<Vec<Group>>,
     islands: Option<Vec<Group>>,
     bridge: Option<Group>,
     #[serde(default)]
     majorities: bool,
 }
 
-impl TryFrom<CutTable> for Cut {
+impl TryFrom<PartitionTable> for Partition {
     type Error = &'static str;
 
-    fn try_from(table: CutTable) -> Result<Self, &'static str> {
-        let CutTable { off, from, to, both_ways, islands, bridge, majorities } = table;
-        if both_ways && from.is_none() {
-            return Err("both_ways requires { from, to }; the other cuts have no direction");
-        }
-        match (off, from, to, islands, bridge, majorities) {
-            (Some(group), None, None, None, None, false) => Ok(Self::Off(group)),
-            (None, Some(from), Some(to), None, None, false) if both_ways => {
-                Ok(Self::Between(from, to))
-            }
-            (None, Some(from), Some(to), None, None, false) => Ok(Self::OneWay { from, to }),
-            (None, None, None, Some(islands), None, false) => Ok(Self::Islands(islands)),
-            (None, None, None, None, Some(group), false) => Ok(Self::Bridge(group)),
-            (None, None, None, None, None, true) => Ok(Self::Majorities),
+    fn try_from(table: PartitionTable) -> Result<Self, &'static str> {
+        let PartitionTable { off, between, islands, bridge, majorities } = table;
+        match (off, between, islands, bridge, majorities) {
+            (Some(group), None, None, None, false) => Ok(Self::Off(group)),
+            (None, Some(groups), None, None, false) => match <[Group; 2]>::try_from(groups) {
+                Ok([one, other]) => Ok(Self::Between(one, other)),
+                Err(_) => Err("`between` takes two groups; for more, use `islands`"),
+            },
+            (None, None, Some(islands), None, false) => Ok(Self::Islands(islands)),
+            (None, None, None, Some(group), false) => Ok(Self::Bridge(group)),
+            (None, None, None, None, true) => Ok(Self::Majorities),
             _ => Err(
-                "a cut is one of { off }, { from, to }, { islands }, { bridge }, { majorities = true }",
+                "a partition is one of { off }, { between }, { islands }, { bridge }, { majorities = true }",
             ),
         }
     }
@@ -305,7 +299,7 @@ impl<'de> Visitor<'de> for Table {
                 }
             }
         }
-        let problem = "the fault has no kind: add one, such as crash = \"node[1]\"";
+        let problem = "the fault has no kind: add one, such as kill = \"node[1]\"";
         let fault = fault.ok_or_else(|| M::Error::custom(problem))?;
         Ok(TimedFault { at, lasts, fault, again })
     }
@@ -321,17 +315,30 @@ impl<'de> DeserializeSeed<'de> for Named {
     fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<Fault, D::Error> {
         let Self(name) = self;
         let fault = toml::Table::from_iter([(name.clone(), toml::Value::deserialize(from)?)]);
-        fault.try_into().map_err(|error: toml::de::Error| {
-            // Reword serde's "unknown variant" as "unknown field", because users see the fault kind
-            // as an ordinary table key.
-            let text = error.to_string();
-            let start = format!("unknown variant `{name}`, expected one of ");
-            let unknown = text.strip_prefix(&start).map(|faults| {
-                format!("unknown field `{name}`, expected one of `at`, `for`, `again`, {faults}")
-            });
-            D::Error::custom(unknown.unwrap_or(text))
-        })
+        fault.try_into().map_err(|error| D::Error::custom(reword(&name, &error)))
     }
+}
+
+/// Rewords serde's error for the fault kind `name`, which users see as an ordinary table key.
+fn reword(name: &str, error: &toml::de::Error) -> String {
+    if name == "crash" {
+        return "`crash` is ambiguous: use `kill` for a process, or `power_off` for its host"
+            .to_owned();
+    }
+    let text = error.to_string();
+    if let Some(faults) = text.strip_prefix(&format!("unknown variant `{name}`, expected one of "))
+    {
+        return format!("unknown field `{name}`, expected one of `at`, `for`, `again`, {faults}");
+    }
+    if !text.contains("expected struct variant") && !text.contains("struct PartitionTable") {
+        return text;
+    }
+    let key = match name {
+        "partition" => "off",
+        "partition_oneway" | "link" => "from",
+        _ => "nodes",
+    };
+    format!("expected a table, such as {name} = {{ {key} = \"node[1]\" }}")
 }
 
 /// The properties common to every fault kind.
@@ -348,24 +355,34 @@ impl Fault {
     fn parts(&self) -> Parts<'_> {
         let (key, description, groups) = match self {
             Self::Link { from, to, .. } => ("link", "links", vec![from, to]),
-            Self::Cut(Cut::Off(nodes)) => ("cut", "cut off", vec![nodes]),
-            Self::Cut(Cut::OneWay { from, to }) => ("cut", "cut", vec![from, to]),
-            Self::Cut(Cut::Between(one, other)) => ("cut", "cut", vec![one, other]),
-            Self::Cut(Cut::Islands(islands)) => ("cut", "islands", islands.iter().collect()),
-            Self::Cut(Cut::Bridge(nodes)) => ("cut", "only a bridge:", vec![nodes]),
-            Self::Cut(Cut::Majorities) => ("cut", "a ring of majorities", Vec::new()),
+            Self::Partition(Partition::Off(nodes)) => ("partition", "partition of", vec![nodes]),
+            Self::PartitionOneway { from, to } => {
+                ("partition_oneway", "one-way partition", vec![from, to])
+            }
+            Self::Partition(Partition::Between(one, other)) => {
+                ("partition", "partition", vec![one, other])
+            }
+            Self::Partition(Partition::Islands(islands)) => {
+                ("partition", "partition into", islands.iter().collect())
+            }
+            Self::Partition(Partition::Bridge(nodes)) => {
+                ("partition", "partition bridged by", vec![nodes])
+            }
+            Self::Partition(Partition::Majorities) => {
+                ("partition", "partition into a ring of majorities", Vec::new())
+            }
             Self::FlipFlop { nodes, ingress: true, .. } => {
                 ("flip_flop", "ingress flapping:", vec![nodes])
             }
             Self::FlipFlop { nodes, .. } => ("flip_flop", "flapping:", vec![nodes]),
             Self::Swizzle { nodes, .. } => ("swizzle", "swizzled:", vec![nodes]),
-            Self::Crash(nodes) => ("crash", "crash", vec![nodes]),
+            Self::PowerOff(nodes) => ("power_off", "power off", vec![nodes]),
             Self::Kill(nodes) => ("kill", "kill", vec![nodes]),
             Self::Restart { nodes, swap_addresses: true, .. } => {
                 ("restart", "restart, addresses swapped:", vec![nodes])
             }
             Self::Restart { nodes, .. } => ("restart", "restart", vec![nodes]),
-            Self::Leave { nodes, .. } => ("leave", "leave", vec![nodes]),
+            Self::Terminate { nodes, .. } => ("terminate", "terminate", vec![nodes]),
             Self::RollingRestart { nodes, .. } => {
                 ("rolling_restart", "rolling restart", vec![nodes])
             }
@@ -396,10 +413,18 @@ impl Fault {
         self.parts().groups
     }
 
+    /// Returns whether one of the fault's groups includes `leader`.
+    pub fn aims_at_leader(&self) -> bool {
+        self.groups().iter().any(|group| group.has_leader())
+    }
+
     /// Returns whether the fault blocks links entirely, rather than degrading them.
     pub(crate) const fn blocks_links(&self) -> bool {
         match self {
-            Self::Cut(_) | Self::FlipFlop { .. } | Self::Swizzle { .. } => true,
+            Self::Partition(_)
+            | Self::PartitionOneway { .. }
+            | Self::FlipFlop { .. }
+            | Self::Swizzle { .. } => true,
             Self::Link { link, .. } => link.clog || link.reject,
             _ => false,
         }
@@ -423,8 +448,8 @@ impl fmt::Display for Fault {
         let Parts { description, groups, .. } = self.parts();
         match self {
             Self::Link { link, .. } => f.write_str(&self.doing(&in_short(link))),
-            Self::Cut(Cut::OneWay { from, to }) => write!(f, "{description} from {from} to {to}"),
-            Self::Cut(Cut::Between(one, other)) => {
+            Self::PartitionOneway { from, to } => write!(f, "{description} from {from} to {to}"),
+            Self::Partition(Partition::Between(one, other)) => {
                 write!(f, "{description} between {one} and {other}")
             }
             Self::Dns { nodes, answer, addresses: Some(addresses @ 2..) } => {

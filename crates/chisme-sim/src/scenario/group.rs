@@ -1,5 +1,5 @@
 //! Selects the nodes of a fault: `all`, `half`, `third`, `first(3)`, `random(10)`, `node[0]`,
-//! `node[2..5]`, `node[1..]`, `zone:b`, `rest`. Several can be combined with `+`.
+//! `node[2..5]`, `node[1..]`, `zone:b`, `leader`, `rest`. Several can be combined with `+`.
 //!
 //! A group is only a selector. It is resolved to concrete nodes in each run.
 
@@ -30,6 +30,8 @@ enum Part {
     /// All nodes from this index onward.
     From(usize),
     Zone(String),
+    /// The leader of the job, which is only known when the fault begins.
+    Leader,
     /// All nodes that are not in another group of the same fault.
     Rest,
 }
@@ -37,7 +39,7 @@ enum Part {
 /// The error returned when a string is not a valid group.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} is not a group: expected all, half, third, first(N), random(N), node[I], node[I..J], node[I..], zone:NAME, rest, or several of these joined with +"
+    "{0:?} is not a group: expected all, half, third, first(N), random(N), node[I], node[I..J], node[I..], zone:NAME, leader, rest, or several of these joined with +"
 )]
 pub struct GroupError(String);
 
@@ -75,6 +77,7 @@ impl Part {
             "all" => Some(Self::All),
             "half" => Some(Self::Share(2)),
             "third" => Some(Self::Share(3)),
+            "leader" => Some(Self::Leader),
             "rest" => Some(Self::Rest),
             _ => {
                 let zone = text.strip_prefix("zone:").filter(|zone| !zone.is_empty())?;
@@ -148,9 +151,31 @@ impl Group {
         self.parts == [Part::Rest]
     }
 
-    /// Returns whether any part of the group is selected at random.
+    /// Returns whether any part of the group depends on the random seed.
     pub(crate) fn is_drawn(&self) -> bool {
-        self.parts.iter().any(|part| matches!(part, Part::Random(_)))
+        self.parts.iter().any(|part| matches!(part, Part::Random(_) | Part::Leader))
+    }
+
+    /// Returns whether the group includes `leader`.
+    pub(crate) fn has_leader(&self) -> bool {
+        self.parts.contains(&Part::Leader)
+    }
+
+    /// Returns the group with `leader` replaced by that node, if there is one.
+    fn with_leader(&self, leader: Option<usize>) -> Self {
+        let mut group = self.clone();
+        if let Some(node) = leader.filter(|_| self.has_leader()) {
+            group.parts.push(Part::Range(node, node + 1));
+        }
+        group
+    }
+
+    /// Like [`check`](Self::check), for a group that is resolved before the nodes start.
+    pub(crate) fn check_at_start(&self, count: usize, zones: &[String]) -> Result<(), String> {
+        if self.has_leader() {
+            return Err(format!("\"{self}\" names the leader, which only a fault can do"));
+        }
+        self.check(count, zones)
     }
 
     /// Checks that every part of the group refers to existing nodes.
@@ -163,7 +188,7 @@ impl Group {
 
     /// Returns the sorted numbers of the nodes in this group. Node `i` of `count` is in zone
     /// `zones[i % zones.len()]`, `rest` contains the nodes that are not in `others`, and `rng`
-    /// selects `random(N)`.
+    /// selects `random(N)`. `leader` selects no node.
     pub fn resolve(
         &self,
         count: usize,
@@ -187,6 +212,7 @@ impl Group {
                         }
                     }
                 }
+                Part::Leader => {}
                 Part::Rest => nodes.extend((0..count).filter(|i| !others.contains(i))),
             }
         }
@@ -201,13 +227,14 @@ impl Group {
         groups: &[&Self],
         count: usize,
         zones: &[String],
+        leader: Option<usize>,
         rng: &mut impl Rng,
     ) -> Vec<Vec<usize>> {
         let mut members = vec![Vec::new(); groups.len()];
         for rest in [false, true] {
             for n in (0..groups.len()).filter(|&n| groups[n].is_rest() == rest) {
                 let others = members.concat();
-                members[n] = groups[n].resolve(count, zones, &others, rng);
+                members[n] = groups[n].with_leader(leader).resolve(count, zones, &others, rng);
             }
         }
         members

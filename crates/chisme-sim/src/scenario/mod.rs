@@ -16,10 +16,10 @@ mod subnet_rules;
 pub(crate) mod validate;
 
 pub use crate::conditions::{Answer, Burst, LateReplay, Latency, Link, Tcp};
-pub(crate) use expect::{AllowedEvent, CONVERGED, Limit, QUIET};
+pub(crate) use expect::{AllowedEvent, CONVERGED, Limit, QUIET, WITHOUT_LEADER};
 pub use expect::{Expect, Quantiles, Target};
 pub(crate) use fault::LEAVE_TIME;
-pub use fault::{Attack, AttackKind, Cut, Fault, TimedFault};
+pub use fault::{Attack, AttackKind, Fault, Partition, TimedFault};
 pub use group::{Group, GroupError};
 pub use key_path::ScenarioError;
 pub(crate) use key_path::{entry, replace};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use chisme_proto::{Config, ConfigError, Detector, Tags};
+use chisme_proto::{Config, ConfigError, Detector, LeaseTime, Service, Tags};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
@@ -107,11 +107,30 @@ const fn twenty_seeds() -> RangeInclusive<u64> {
 impl Scenario {
     /// Returns how long the guarantees allow a view to be wrong, with this scenario's settings.
     pub(crate) fn guaranteed_convergence(&self) -> Duration {
-        let mut longest = self.config.longest_timeout();
-        for one in &self.overrides {
-            longest = longest.max(one.config.longest_timeout());
-        }
-        one_minute().max(longest * 2)
+        let longest = self.tunings().map(Tuning::longest_timeout).max();
+        one_minute().max(longest.unwrap_or_default() * 2)
+    }
+
+    /// Returns whether any node is a candidate for the job.
+    pub fn has_job(&self) -> bool {
+        self.tunings().any(|tuning| tuning.max_candidates.is_some())
+    }
+
+    /// Returns whether any node runs an instance of the service.
+    pub fn has_service(&self) -> bool {
+        self.tunings().any(|tuning| tuning.service == Some(true))
+    }
+
+    /// Returns how long a run waits for a leader, before the faults and after them. Old votes and
+    /// new voters can each delay an election by one lease.
+    pub(crate) fn election_timeout(&self) -> Duration {
+        let longest = self.tunings().filter_map(|tuning| tuning.lease).max();
+        longest.unwrap_or_default().max(LeaseTime::DEFAULT.length()) * 4
+    }
+
+    /// Returns the shared settings, and those of each override.
+    pub(super) fn tunings(&self) -> impl Iterator<Item = &Tuning> {
+        self.overrides.iter().map(|one| &one.config).chain([&self.config])
     }
 
     /// Returns [`liveness`](Self::liveness), or its default.
@@ -270,6 +289,13 @@ macro_rules! tuning {
             pub record_bytes: Option<usize>,
             /// Enters the node in a leader election with at most this many candidates, 1 to 256.
             pub max_candidates: Option<usize>,
+            /// The lease with which a candidate takes part in the election, 1 s to 60 s.
+            #[serde(deserialize_with = "span")]
+            pub lease: Option<Duration>,
+            /// Whether the node runs an instance of the scenario's service.
+            pub service: Option<bool>,
+            /// Whether the node's lookups prefer the instances in its own zone.
+            pub prefer_zone: Option<bool>,
             $($(#[$attribute])* pub $name: Option<$type>,)*
         }
 
@@ -281,6 +307,9 @@ macro_rules! tuning {
                     max_freeze: self.max_freeze.or(base.max_freeze),
                     record_bytes: self.record_bytes.or(base.record_bytes),
                     max_candidates: self.max_candidates.or(base.max_candidates),
+                    lease: self.lease.or(base.lease),
+                    service: self.service.or(base.service),
+                    prefer_zone: self.prefer_zone.or(base.prefer_zone),
                     $($name: self.$name.or(base.$name),)*
                 }
             }
@@ -294,6 +323,9 @@ macro_rules! tuning {
                 })*
                 if let Some(bytes) = self.record_bytes {
                     config.record.tags = tags_of(bytes, LETTERS[0]);
+                }
+                if self.service == Some(true) {
+                    config.record = config.record.clone().with_service(Service::new("web", 80));
                 }
                 config.validate()
             }

@@ -38,7 +38,7 @@ impl Scenario {
         }
         for (key, group) in [("nodes", &subnet.nodes), ("firewall", &subnet.firewall)] {
             let Some(group) = group else { continue };
-            let is_valid = group.check(self.nodes.count, &self.nodes.zones);
+            let is_valid = group.check_at_start(self.nodes.count, &self.nodes.zones);
             is_valid.map_err(|problem| invalid(key, problem))?;
             if group.is_drawn() {
                 let problem = format!("\"{group}\" is random: list the nodes explicitly");

@@ -7,15 +7,17 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use chisme_proto::{ClusterName, Config, Cookie, KeyRing, MAX_CANDIDATES, StretchedCookie};
+use chisme_proto::{
+    ClusterName, Config, Cookie, KeyRing, LeaseTime, MAX_CANDIDATES, StretchedCookie,
+};
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
 use super::expect::{CONVERGED, Expect, QUIET};
-use super::fault::{Attack, Cut, Fault, LEAVE_TIME, TimedFault};
+use super::fault::{Attack, Fault, LEAVE_TIME, Partition, TimedFault};
 use super::group::Group;
 use super::key_path::{ScenarioError, entry, invalid};
-use super::model::{Nodes, Scenario, Tuning};
+use super::model::{Scenario, Tuning};
 use crate::conditions::{Answer, DRIFT, Latency, Link, MAX_DURATION};
 
 /// The maximum number of repetitions of one fault.
@@ -60,6 +62,9 @@ const DRAWN: [&str; 9] = [
     "quiet_allows",
     "all_faults_happen",
 ];
+
+const NO_JOB: &str = "but no node is a candidate: set max_candidates in a config";
+const NO_SERVICE: &str = "but no node has a service: set service = true in a config";
 
 type Checked = Result<(), ScenarioError>;
 
@@ -158,16 +163,26 @@ pub(super) fn grid(grid: &BTreeMap<String, Vec<toml::Value>>) -> Checked {
 /// fault with its index in the file, for error messages.
 pub(super) fn point(scenario: &Scenario, faults: &[(usize, TimedFault)]) -> Checked {
     let nodes = &scenario.nodes;
-    let seeds = nodes.seeds.check(nodes.count, &nodes.zones);
+    let seeds = nodes.seeds.check_at_start(nodes.count, &nodes.zones);
     seeds.map_err(|problem| invalid("nodes.seeds", problem))?;
     scenario.check_subnets()?;
     for (n, timed) in faults {
         fault(timed, nodes.count, &nodes.zones, scenario.all_faults_happen)
             .map_err(|error| error.within(&format!("fault.{n}")))?;
+        if timed.fault.aims_at_leader() && !scenario.has_job() {
+            return wrong(&format!("fault.{n}"), format!("aims at the leader, {NO_JOB}"));
+        }
         if let Fault::Subnet { name, change, .. } = &timed.fault {
             let is_valid = scenario.check_change(name, *change);
             is_valid.map_err(|error| error.within(&format!("fault.{n}")))?;
         }
+    }
+    let expect = &scenario.expect;
+    if expect.without_leader.is_some() && !scenario.has_job() {
+        return wrong("expect.without_leader", format!("is set, {NO_JOB}"));
+    }
+    if expect.bad_answers.or(expect.empty_answers).is_some() && !scenario.has_service() {
+        return wrong("expect", format!("limits the answers, {NO_SERVICE}"));
     }
     survivors(scenario, faults).map_err(|problem| invalid("fault", problem))?;
     config(scenario)
@@ -179,25 +194,37 @@ fn config(scenario: &Scenario) -> Checked {
     let keys = KeyRing::new(&StretchedCookie::stretch(&cookie), &ClusterName::default());
     let nodes = &scenario.nodes;
     let mut config = Config::new(keys);
-    tuning(&scenario.config, nodes, &mut config).map_err(|error| error.within("config"))?;
+    tuning(&scenario.config, scenario, &mut config).map_err(|error| error.within("config"))?;
+    if scenario.config.lease.is_some() && is_lease_overridden(scenario) {
+        return wrong("config.lease", "has no effect: each candidate has its own in an override");
+    }
     for (n, one) in scenario.overrides.iter().enumerate() {
         let place = format!("override.{n}");
-        let is_valid = one.nodes.check(nodes.count, &nodes.zones);
+        let is_valid = one.nodes.check_at_start(nodes.count, &nodes.zones);
         is_valid.map_err(|problem| invalid(format!("{place}.nodes"), problem))?;
         let place = format!("{place}.config");
         if one.config == Tuning::default() {
             return wrong(&place, "is empty and changes nothing: give it a setting");
         }
         let mut config = config.clone();
-        tuning(&one.config.or(&scenario.config), nodes, &mut config)
+        tuning(&one.config.or(&scenario.config), scenario, &mut config)
             .map_err(|error| error.within(&place))?;
     }
     Ok(())
 }
 
-/// Applies `tuning` on top of `config` and checks that the result is valid for a cluster of
-/// `nodes.count` nodes.
-fn tuning(tuning: &Tuning, nodes: &Nodes, config: &mut Config) -> Checked {
+/// Returns whether all candidates get their lease from an override.
+fn is_lease_overridden(scenario: &Scenario) -> bool {
+    if !scenario.has_job() || scenario.config.max_candidates.is_some() {
+        return false;
+    }
+    let mut of_candidates = scenario.tunings().filter(|tuning| tuning.max_candidates.is_some());
+    of_candidates.all(|tuning| tuning.lease.is_some())
+}
+
+/// Applies `tuning` on top of `config` and checks that the result is valid for the scenario.
+fn tuning(tuning: &Tuning, scenario: &Scenario, config: &mut Config) -> Checked {
+    let nodes = &scenario.nodes;
     if let Some(max) = tuning.max_members
         && nodes.acquainted
         && max + 1 < nodes.count
@@ -209,7 +236,31 @@ fn tuning(tuning: &Tuning, nodes: &Nodes, config: &mut Config) -> Checked {
     }
     within("record_bytes", tuning.record_bytes.unwrap_or(0), 0..=MAX_RECORD_BYTES)?;
     within("max_candidates", tuning.max_candidates.unwrap_or(1), 1..=MAX_CANDIDATES)?;
+    if let Some(lease) = tuning.lease.filter(|lease| LeaseTime::new(*lease).is_none()) {
+        return wrong("lease", format!("is {lease:?}; expected 1s to 60s"));
+    }
+    // A swarm has its candidates, instances and zones only once it is drawn.
+    if scenario.swarm.is_none() && scenario.all_faults_happen {
+        has_effect(tuning, scenario)?;
+    }
     tuning.apply(config).map_err(|error| invalid("", error))
+}
+
+/// Checks that the scenario has the job or the service that `tuning` configures.
+fn has_effect(tuning: &Tuning, scenario: &Scenario) -> Checked {
+    if tuning.lease.is_some() && !scenario.has_job() {
+        return wrong("lease", format!("is set, {NO_JOB}"));
+    }
+    if tuning.prefer_zone != Some(true) {
+        return Ok(());
+    }
+    if !scenario.has_service() {
+        return wrong("prefer_zone", format!("is set, {NO_SERVICE}"));
+    }
+    if scenario.nodes.zones.is_empty() {
+        return wrong("prefer_zone", "requires zones: set nodes.zones");
+    }
+    Ok(())
 }
 
 /// Checks that limits are finite and non-negative, and that each known miss names an expectation.
@@ -235,6 +286,8 @@ fn known_misses(names: &[String], possible: &[String]) -> Checked {
 }
 
 fn limits(expect: &Expect) -> Checked {
+    within("bad_answers", expect.bad_answers.unwrap_or(0.0), 0.0..=1.0)?;
+    within("empty_answers", expect.empty_answers.unwrap_or(0.0), 0.0..=1.0)?;
     for limit in expect.limits() {
         if !(limit.max.is_finite() && limit.max >= 0.0) {
             let problem =
@@ -319,9 +372,9 @@ fn end(timed: &TimedFault, count: usize, zones: &[String]) -> Duration {
 }
 
 /// Resolves the fault's groups to node indices. A fixed RNG seed is enough for validation, because
-/// `random(N)` always selects `N` nodes.
+/// `random(N)` always selects `N` nodes. Likewise, any node can stand for the leader.
 fn members(fault: &Fault, count: usize, zones: &[String]) -> Vec<Vec<usize>> {
-    Group::resolve_all(&fault.groups(), count, zones, &mut ChaCha8Rng::seed_from_u64(0))
+    Group::resolve_all(&fault.groups(), count, zones, Some(0), &mut ChaCha8Rng::seed_from_u64(0))
 }
 
 /// Checks that the fault's groups are non-empty and do not make the fault a no-op.
@@ -340,7 +393,12 @@ fn groups_of(fault: &Fault, count: usize, zones: &[String], happens: bool) -> Re
         (Fault::Restart { swap_addresses: true, .. }, [nodes]) if members[0].len() < 2 => {
             Err(format!("swaps nothing: \"{nodes}\" is a single node; name two or more"))
         }
-        (Fault::Link { .. } | Fault::Cut(Cut::OneWay { .. } | Cut::Between(..)), [from, to]) => {
+        (
+            Fault::Link { .. }
+            | Fault::PartitionOneway { .. }
+            | Fault::Partition(Partition::Between(..)),
+            [from, to],
+        ) => {
             let is_random = from.is_drawn() || to.is_drawn();
             if members[0].len() == 1 && members[0] == members[1] && !is_random {
                 return Err(format!(
@@ -350,16 +408,19 @@ fn groups_of(fault: &Fault, count: usize, zones: &[String], happens: bool) -> Re
             Ok(())
         }
         (
-            Fault::Cut(Cut::Off(_) | Cut::Islands(_) | Cut::Bridge(_)) | Fault::FlipFlop { .. },
+            Fault::Partition(Partition::Off(_) | Partition::Islands(_) | Partition::Bridge(_))
+            | Fault::FlipFlop { .. },
             [.., last],
         ) if members.last().is_some_and(|members| members.len() == count) => {
             Err(format!("has no effect: \"{last}\" includes every node"))
         }
-        (Fault::Cut(Cut::Islands(_)), _) => disjoint(&groups, &members),
-        (Fault::Cut(Cut::Bridge(_)), [bridge]) if members[0].len() + 1 == count => Err(format!(
-            "has no effect: only one node is outside of \"{bridge}\", and two halves need two"
-        )),
-        (Fault::Cut(Cut::Majorities), _) if count < 4 => {
+        (Fault::Partition(Partition::Islands(_)), _) => disjoint(&groups, &members),
+        (Fault::Partition(Partition::Bridge(_)), [bridge]) if members[0].len() + 1 == count => {
+            Err(format!(
+                "has no effect: only one node is outside of \"{bridge}\", and two halves need two"
+            ))
+        }
+        (Fault::Partition(Partition::Majorities), _) if count < 4 => {
             Err(format!("has no effect with {count} nodes: each would reach all others"))
         }
         (Fault::Dns { answer: Answer::Disjoint, .. }, _) if zones.is_empty() => {
@@ -379,12 +440,12 @@ fn disjoint(islands: &[&Group], members: &[Vec<usize>]) -> Result<(), String> {
             let has_rest = one.is_rest() || other.is_rest();
             if !has_rest && (one.is_drawn() || other.is_drawn()) {
                 return Err(format!(
-                    "islands \"{other}\" and \"{one}\" may overlap: a random island can only be combined with \"rest\""
+                    "islands \"{other}\" and \"{one}\" may overlap: a random island, or the leader, can only be combined with \"rest\""
                 ));
             }
             if let Some(node) = members[place].iter().find(|node| members[earlier].contains(node)) {
                 return Err(format!(
-                    "node {node} is on two islands, \"{other}\" and \"{one}\"; for nodes that reach both sides, use `bridge`, or `from` and `to` with `both_ways`"
+                    "node {node} is on two islands, \"{other}\" and \"{one}\"; for nodes that reach both sides, use `bridge` or `between`"
                 ));
             }
         }
@@ -399,9 +460,9 @@ fn rollout_duration(fault: &Fault, count: usize, zones: &[String]) -> Duration {
     let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);
     let after_the_first = nodes.saturating_sub(1);
     match *fault {
-        Fault::Leave { every, .. } | Fault::Record { every, .. } | Fault::Message { every, .. } => {
-            every.saturating_mul(after_the_first)
-        }
+        Fault::Terminate { every, .. }
+        | Fault::Record { every, .. }
+        | Fault::Message { every, .. } => every.saturating_mul(after_the_first),
         Fault::RollingRestart { every, .. } => {
             every.saturating_mul(after_the_first).saturating_add(LEAVE_TIME)
         }
@@ -421,10 +482,6 @@ fn numbers(fault: &Fault) -> Checked {
     match fault {
         Fault::Link { link, .. } => {
             self::link(link).map_err(|error| error.within("link.is"))?;
-            if link.port_unreachable {
-                let problem = "applies to the whole network: move it to [network]";
-                return wrong("link.is.port_unreachable", problem);
-            }
             if *link == Link::default() {
                 let problem = "is empty and changes nothing: add a link setting";
                 return wrong("link.is", problem);
@@ -443,8 +500,8 @@ fn numbers(fault: &Fault) -> Checked {
         Fault::Slow { per_datagram, .. } => not_zero("slow.per_datagram", *per_datagram),
         Fault::Swizzle { step, .. } => not_zero("swizzle.step", *step),
         Fault::FlipFlop { period, .. } => not_zero("flip_flop.period", *period),
-        Fault::Cut(Cut::Islands(islands)) if islands.is_empty() => {
-            wrong("cut.islands", "is empty: name the groups that reach only themselves")
+        Fault::Partition(Partition::Islands(islands)) if islands.is_empty() => {
+            wrong("partition.islands", "is empty: name the groups that reach only themselves")
         }
         Fault::Dns { answer, addresses: Some(_), .. } if *answer != Answer::Partial => {
             wrong("dns.addresses", "requires answer = \"partial\"")
@@ -497,8 +554,12 @@ fn survivors(scenario: &Scenario, faults: &[(usize, TimedFault)]) -> Result<(), 
             Fault::Restart { .. } | Fault::RollingRestart { .. } | Fault::ReuseAddress(_) => {
                 return Ok(());
             }
-            Fault::Crash(_) | Fault::Kill(_) if timed.lasts.is_some() => return Ok(()),
-            Fault::Crash(group) | Fault::Kill(group) => {
+            Fault::PowerOff(_) | Fault::Kill(_) | Fault::Terminate { .. }
+                if timed.lasts.is_some() =>
+            {
+                return Ok(());
+            }
+            Fault::PowerOff(group) | Fault::Kill(group) => {
                 let members = members(&timed.fault, nodes.count, &nodes.zones).concat();
                 if members.len() == nodes.count {
                     ends_everybody.get_or_insert(group);
@@ -510,7 +571,7 @@ fn survivors(scenario: &Scenario, faults: &[(usize, TimedFault)]) -> Result<(), 
     match ends_everybody {
         None => Ok(()),
         Some(group) => {
-            Err(format!("\"{group}\" crashes permanently and no node is left: give it a `for`"))
+            Err(format!("\"{group}\" stops permanently and no node is left: give it a `for`"))
         }
     }
 }

@@ -147,7 +147,7 @@ impl<'a> SimulationBuilder<'a> {
     /// use chisme_sim::{Simulation, secs};
     ///
     /// Simulation::builder().nodes(5).check(0..10, |cluster| {
-    ///     cluster.crash("n4");
+    ///     cluster.power_off("n4");
     ///     cluster.expect_view_within(secs(15), "n0", &["n0", "n1", "n2", "n3"]);
     /// });
     /// ```

@@ -32,7 +32,7 @@ impl Simulation {
             for machine in wave {
                 match machine % 6 {
                     0 => self.world.kill(machine),
-                    3 => self.world.crash(machine),
+                    3 => self.world.power_off(machine),
                     _ => self.world.leave(machine),
                 };
             }

@@ -92,16 +92,15 @@ impl Simulation {
         assert!(self.world.kill(index), "{label} is not running");
     }
 
-    /// Crashes a process together with its host, as a power failure does. Peers need about 4 s to
-    /// detect that.
-    pub fn crash(&mut self, label: &str) {
+    /// Powers off a host. Peers get no answer at all, and need about 4 s to detect that.
+    pub fn power_off(&mut self, label: &str) {
         let index = self.index(label);
-        assert!(self.world.crash(index), "{label} is not running");
+        assert!(self.world.power_off(index), "{label} is not running");
     }
 
-    /// Crashes the process and starts another one with a new session at the same moment.
+    /// Powers off the host and starts another process with a new session at the same moment.
     pub fn restart(&mut self, label: &str) {
-        self.crash(label);
+        self.power_off(label);
         self.start(label);
     }
 
@@ -259,8 +258,8 @@ impl Simulation {
     }
 
     /// Heals all partitions and delivers the datagrams held back. That includes the active faults
-    /// of [`begin_fault`](Self::begin_fault) that block links: `cut`, `flip_flop`, `swizzle`, and
-    /// links that clog or reject. Loss, latency and other impairments stay.
+    /// of [`begin_fault`](Self::begin_fault) that block links: partitions, `flip_flop`, `swizzle`,
+    /// and links that clog or reject. Loss, latency and other impairments stay.
     pub fn heal(&mut self) {
         self.faults.end_cuts(&mut self.world);
         for id in std::mem::take(&mut self.cuts) {
@@ -337,7 +336,7 @@ impl Simulation {
     /// Ends a fault, or cancels it if it has not begun.
     ///
     /// Links, sockets, clock rates and DNS return to normal. Frozen and stalled processes continue.
-    /// Crashed processes that do not run are started again. Momentary effects, such as a restart,
+    /// Killed and powered-off processes are started again. Momentary effects, such as a restart,
     /// are not undone. Returns how often the fault had an effect, counted in datagrams, processes
     /// or answers.
     ///

@@ -97,12 +97,11 @@ impl World {
     /// still up. Only probes get this reply, because a node reads ICMP errors only from its probe
     /// sockets.
     fn send_port_unreachable(&mut self, index: usize, len: usize, probe: Option<PendingProbe>) {
-        let Some(probe) = probe.filter(|_| self.kernel_answers(index)) else { return };
+        let Some(probe) = probe.filter(|_| self.hosts[index].is_on) else { return };
         if !self.sends_icmp(index, probe.host, self.now) {
             return;
         }
         if let Fate::Arrives(delivery) = self.network.fate(index, probe.host, len, self.now) {
-            self.network.port_unreachable_sent += 1;
             self.schedule(self.now + delivery.after, Scheduled::Refused(probe));
         }
     }
@@ -289,10 +288,7 @@ impl World {
             }
             Output::RecordEdited { request, result } => log.edited.push((request, result)),
             Output::CandidacyBegun { candidacy, result } => log.begun.push((candidacy, result)),
-            Output::Granted { candidacy, grant } => {
-                log.grants.push((now, candidacy, grant));
-                self.check_single_leader();
-            }
+            Output::Granted { candidacy, grant } => self.granted(index, candidacy, grant),
             Output::Received(received) => {
                 log.received.push((now, received.clone()));
                 self.notify(|observer, world| observer.received(world, index, &received));

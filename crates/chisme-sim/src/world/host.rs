@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chisme_proto::{
-    ClusterName, Config, Cookie, Endpoints, Identity, Instant, KeyRing, LifelineId,
+    ClusterName, Config, Cookie, Endpoints, Identity, Instant, KeyRing, LeaseTime, LifelineId,
     MAX_DATAGRAM_AGE, MemberState, Node, NodeName, NodeState, Session, SharedRecords,
-    StretchedCookie,
+    StretchedCookie, Term,
 };
 
 use rand::RngExt;
@@ -50,6 +50,12 @@ pub struct Setup {
     /// Enters the node in a leader election with at most this many candidates. The run fails if
     /// there are two leaders at once.
     pub max_candidates: Option<usize>,
+    /// The lease with which the node takes part in that election.
+    pub lease: LeaseTime,
+    /// The zone of the machine, as an index into the scenario's zones.
+    pub(crate) zone: usize,
+    /// Whether the node's lookups prefer the instances in its own zone.
+    pub(crate) prefers_zone: bool,
 }
 
 impl Setup {
@@ -63,6 +69,9 @@ impl Setup {
             clock_offset: 0,
             seeds: None,
             max_candidates: None,
+            lease: LeaseTime::DEFAULT,
+            zone: 0,
+            prefers_zone: false,
         }
     }
 
@@ -116,8 +125,8 @@ pub(crate) struct Host {
     /// Incremented at every process start, so that events meant for an earlier process can be
     /// discarded.
     pub(crate) run: u64,
-    /// Whether the last process was killed while the host stayed up, so the kernel still responds.
-    pub(crate) outlives_process: bool,
+    /// Whether the machine has power, so that its kernel responds even without a process.
+    pub(crate) is_on: bool,
     pub(super) icmp_limit: IcmpLimit,
     /// The total running time of earlier processes.
     ran: Duration,
@@ -156,8 +165,10 @@ pub enum ProcessState {
     Running,
     /// The process is frozen.
     Frozen,
-    /// The process exited without leaving the cluster gracefully.
-    Crashed,
+    /// The process was killed, and its host stayed up.
+    Killed,
+    /// The process died together with its host.
+    PoweredOff,
     /// The process left the cluster gracefully and exited.
     Left,
 }
@@ -204,6 +215,16 @@ pub(crate) struct Process {
     pub(crate) seeds_came: bool,
     /// The TCP connections that closed while the process was frozen, each with its `was_open` flag.
     pub(crate) ended_lifelines: Vec<(LifelineId, bool)>,
+    /// The term in which the simulated application leads, until it resigns.
+    pub(super) term: Option<HeldTerm>,
+}
+
+/// A term of the simulated application's job.
+#[derive(Clone, Copy)]
+pub(super) struct HeldTerm {
+    pub(super) term: Term,
+    /// When the term ends unless it is renewed, by the machine's own clock.
+    pub(super) until: Instant,
 }
 
 impl Host {
@@ -221,7 +242,7 @@ impl Host {
             bound: Vec::new(),
             process: None,
             run: 0,
-            outlives_process: false,
+            is_on: false,
             icmp_limit: IcmpLimit::default(),
             ran: Duration::ZERO,
             log: ProcessLog { view: View::new(registry), ..ProcessLog::default() },
@@ -265,6 +286,7 @@ impl Host {
             will_read: false,
             seeds_came: false,
             ended_lifelines: Vec::new(),
+            term: None,
         });
         self.run += 1;
         self.good_seeds.clear();

@@ -15,9 +15,8 @@ impl World {
         let receiver = self.tcp_route(index, member).machine;
         let Some(host) = self.hosts.get(receiver) else { return };
         let listens = host.process.is_some() && host.setup.config.lifelines;
-        let is_on = host.process.is_some() || self.kernel_answers(receiver);
         let tcp = self.network.tcp(index, receiver, self.now);
-        if !is_on || tcp == Some(Tcp::Block) {
+        if !host.is_on || tcp == Some(Tcp::Block) {
             return;
         }
         let there = self.network.fate_of_segment(index, receiver, self.now);
@@ -33,15 +32,14 @@ impl World {
     }
 
     /// Returns the time at which an ICMP error sent by machine `from` reaches `to`, or `None` if
-    /// the error is lost or rate-limited. A machine with no running process sends no errors, unless
-    /// its process was killed or `port_unreachable` is enabled.
+    /// the error is lost or rate-limited. A machine that is powered off sends no errors.
     pub(super) fn icmp_arrival(
         &mut self,
         from: usize,
         to: usize,
         sent: Instant,
     ) -> Option<Instant> {
-        if self.hosts.get(from)?.process.is_none() && !self.kernel_answers(from) {
+        if !self.hosts.get(from)?.is_on {
             return None;
         }
         if !self.sends_icmp(from, to, sent) {

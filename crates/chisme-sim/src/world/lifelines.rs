@@ -103,7 +103,7 @@ impl World {
         let Some(from) = from else { return };
         let target = &mut self.hosts[receiver];
         let Some(process) = &mut target.process else {
-            if self.kernel_answers(receiver) {
+            if self.hosts[receiver].is_on {
                 self.report_end(receiver, failure);
             } else {
                 self.schedule(self.now + SEGMENT_TIMEOUT, Scheduled::LifelineEnded(failure));
@@ -124,7 +124,7 @@ impl World {
 
     /// Removes the connections of an exited process. If the kernel is still up, notifies the peers
     /// that had connected to the process.
-    pub(super) fn close_connections(&mut self, machine: usize, kernel_runs: bool) {
+    pub(super) fn close_connections(&mut self, machine: usize) {
         let run = self.hosts[machine].run;
         self.lifelines.retain(|(host, _), held| (*host, held.run) != (machine, run));
         let mut ended = Vec::new();
@@ -135,7 +135,7 @@ impl World {
         }
         for end in ended {
             self.lifelines.remove(&(end.host, end.lifeline));
-            if kernel_runs {
+            if self.hosts[machine].is_on {
                 self.report_end(machine, end);
             }
         }

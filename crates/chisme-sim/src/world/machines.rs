@@ -26,7 +26,7 @@ impl World {
                 self.machine_by_addr.remove(&addr);
             }
         }
-        host.outlives_process = false;
+        host.is_on = true;
         host.start(now);
         for &addr in &host.bound {
             self.machine_by_addr.insert(addr, index);
@@ -48,32 +48,24 @@ impl World {
         if self.hosts[index].process.is_none() {
             return false;
         }
-        self.hosts[index].outlives_process = true;
-        self.end_process(index, ProcessState::Crashed);
+        self.end_process(index, ProcessState::Killed);
         true
     }
 
-    /// Returns whether a machine's kernel still responds after its process has exited.
-    pub(super) fn kernel_answers(&self, index: usize) -> bool {
-        self.network.port_unreachable || self.hosts[index].outlives_process
-    }
-
-    /// Crashes a process together with its host. Returns `false` if no process is running.
-    pub(crate) fn crash(&mut self, index: usize) -> bool {
-        let runs = self.hosts.get(index).is_some_and(|host| host.process.is_some());
-        if let Some(host) = self.hosts.get_mut(index) {
-            host.outlives_process = false;
+    /// Powers off a host. Returns `false` if no process was running on it.
+    pub(crate) fn power_off(&mut self, index: usize) -> bool {
+        let Some(host) = self.hosts.get_mut(index) else { return false };
+        host.is_on = false;
+        if host.process.is_none() {
+            return false;
         }
-        if runs {
-            self.end_process(index, ProcessState::Crashed);
-        }
-        runs
+        self.end_process(index, ProcessState::PoweredOff);
+        true
     }
 
     pub(super) fn end_process(&mut self, index: usize, how: ProcessState) {
         self.notify(|observer, world| observer.ends(world, index, how));
-        let kernel_runs = how != ProcessState::Crashed || self.kernel_answers(index);
-        self.close_connections(index, kernel_runs);
+        self.close_connections(index);
         self.hosts[index].end(self.now);
     }
 
@@ -92,6 +84,7 @@ impl World {
     pub(crate) fn leave(&mut self, index: usize) -> bool {
         let can = self.hosts[index].process.is_some() && !self.hosts[index].is_frozen();
         if can {
+            self.withdraw_candidacy(index);
             self.command(index, Command::Leave);
         }
         can
@@ -234,6 +227,8 @@ impl World {
     /// Starts a new machine that reuses the addresses of the stopped machine `from`.
     pub(crate) fn inherit_address(&mut self, from: usize) {
         let heir = self.another_like(from);
+        // The heir takes over the candidacy, even if the old machine starts again.
+        self.hosts[from].setup.max_candidates = None;
         let Setup { addresses, advertised, .. } = self.hosts[from].setup.clone();
         let setup = &mut self.hosts[heir].setup;
         (setup.addresses, setup.advertised) = (addresses, advertised);
@@ -247,6 +242,8 @@ impl World {
     pub(crate) fn start_twin(&mut self, of: usize) -> usize {
         let twin = self.another_like(of);
         self.hosts[twin].setup.name = self.hosts[of].setup.name.clone();
+        // An extra candidate could exceed the job's bound, which allows two leaders.
+        self.hosts[twin].setup.max_candidates = None;
         self.start(twin);
         twin
     }

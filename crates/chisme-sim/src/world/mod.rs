@@ -12,9 +12,11 @@
 //!   arrives. `quality` rates the links.
 //! - `host` is a machine with its `clock` and its process. The process runs a `member`.
 //!   `process_log` stores its outputs, and `view` rebuilds its member list from its events.
+//! - `candidates` and `calls` play the application: they campaign for a job, and look up a service.
 //! - `dissect` classifies datagrams, `hash` contains fast hashes, and `panics` attributes panics to
 //!   nodes.
 
+mod calls;
 mod candidates;
 mod clock;
 pub mod dissect;
@@ -91,6 +93,9 @@ pub(crate) trait Observer: Any + Send {
     /// Called after faults have begun, ended or taken a step.
     fn faults_changed(&mut self, _: &World) {}
 
+    /// Called before the observer's results are read, because time passes without events, too.
+    fn catch_up(&mut self, _: &World) {}
+
     /// Called when a node is asked to leave.
     fn leaves(&mut self, _: &World, _machine: usize) {}
 
@@ -153,6 +158,8 @@ pub(crate) struct World {
     spins: usize,
     /// The labels of the seed machines.
     pub(crate) seeds: Vec<String>,
+    /// The machine that leads the job, or has led it last.
+    pub(crate) latest_leader: Option<usize>,
     /// How many fresh addresses `readdress` has allocated.
     moves: u16,
     /// How many messages a scenario has published.
@@ -210,6 +217,7 @@ impl World {
             queue: Queue::default(),
             spins: 0,
             seeds: vec!["n0".to_owned()],
+            latest_leader: None,
             moves: 0,
             messages: 0,
             lifelines: BTreeMap::new(),

@@ -12,6 +12,9 @@ use crate::conditions::{Latency, Link};
 /// The fraction of datagrams that a good link delivers in time. The guarantees cover 30 % loss.
 const MIN_DELIVERED: f64 = 0.7;
 
+/// The fraction of packets that a link must deliver for a call to a service to succeed.
+const MIN_DELIVERED_FOR_CALLS: f64 = 0.5;
+
 /// A datagram that takes longer, one way, counts as lost: no setting copes with round trips above
 /// 1 s. The limit is fixed, so that timeouts that are too short cannot excuse their own Downs.
 const MAX_DELAY: Duration = Duration::from_millis(500);
@@ -116,6 +119,26 @@ impl World {
         quality.min(Quality::Poor { percent_delivered: (delivered * 100.0) as u8 })
     }
 
+    /// Returns whether the link carries a client's packets at time `at`, however slowly.
+    pub(super) fn carries_calls(&self, from: usize, to: usize, at: Instant) -> bool {
+        let mut delivered = 1.0;
+        for rule in self.network.rules() {
+            if !rule.is_about(from, to, at) {
+                continue;
+            }
+            if best_quality(rule, When::At(at)) == Quality::Blocked {
+                return false;
+            }
+            delivered *= intact_between_bursts(&rule.link);
+            if let Some(burst) = rule.link.burst
+                && self.network.is_in_burst(rule, from, to, at)
+            {
+                delivered *= 1.0 - burst.loss;
+            }
+        }
+        delivered >= MIN_DELIVERED_FOR_CALLS
+    }
+
     /// Returns when a flapping link next changes its quality.
     pub(crate) fn next_flap(&self, after: Instant) -> Option<Instant> {
         let pulses = self.network.rules().iter().filter_map(|rule| rule.pulse);
@@ -145,16 +168,21 @@ fn best_quality(rule: &Rule, when: When) -> Quality {
 
 /// Returns the fraction of datagrams that are neither lost nor damaged.
 fn intact_fraction(link: &Link) -> f64 {
-    let mut intact = 1.0;
-    for lost in [link.loss, link.corrupt, link.truncate].into_iter().flatten() {
-        intact *= 1.0 - lost;
-    }
+    let intact = intact_between_bursts(link);
     let Some(burst) = link.burst else { return intact };
     // Retransmissions outlast short bursts, so only their average matters.
     if burst.bad <= MAX_DELAY {
         return intact * (1.0 - burst.loss * burst.bad.div_duration_f64(burst.good + burst.bad));
     }
     intact * (1.0 - burst.loss)
+}
+
+fn intact_between_bursts(link: &Link) -> f64 {
+    let mut intact = 1.0;
+    for lost in [link.loss, link.corrupt, link.truncate].into_iter().flatten() {
+        intact *= 1.0 - lost;
+    }
+    intact
 }
 
 /// Returns the fraction of latencies that are at most `limit`.

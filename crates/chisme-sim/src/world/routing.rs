@@ -156,11 +156,7 @@ impl World {
                 let datagram = Datagram { from, to, bytes: datagram.bytes };
                 self.forward(index, machine, datagram, probe);
             }
-            Route::Refused => {
-                self.lose(index, &datagram);
-                self.refuse_on_the_way(probe);
-            }
-            Route::Nowhere => self.lose(index, &datagram),
+            Route::Refused | Route::Nowhere => self.lose(index, &datagram),
         }
     }
 
@@ -171,16 +167,6 @@ impl World {
             let datagram = Some(datagram);
             observer.sent(world, &Sent { from: index, to: NOBODY, bytes, datagram, arrives: None });
         });
-    }
-
-    /// Simulates a NAT rejecting a probe with ICMP port unreachable, if `port_unreachable` is
-    /// enabled.
-    fn refuse_on_the_way(&mut self, probe: Option<PendingProbe>) {
-        let Some(probe) = probe else { return };
-        if self.network.port_unreachable {
-            let latency = self.network.latency(probe.host);
-            self.schedule(self.now + latency, Scheduled::Refused(probe));
-        }
     }
 
     /// Resolves the route of a TCP connection from machine `index` to the address `to`.

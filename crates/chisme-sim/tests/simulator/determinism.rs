@@ -13,7 +13,7 @@ fn eventful(seed: u64) -> Simulation {
     cluster.run_for(secs(30));
     cluster.heal();
     cluster.thaw("n9");
-    cluster.crash("n5");
+    cluster.power_off("n5");
     cluster.leave("n6");
     cluster.run_for(secs(5));
     cluster.start("n5");

@@ -31,13 +31,13 @@ fn partition_has_detection_times_by_zone() {
     let outcome = passed(
         "nodes = { count = 15, zones = ['a', 'b', 'c'] }
          expect = { last_detection = { max = '20s' } }
-         fault = [{ at = '5s', for = '40s', cut = { off = 'zone:c' } }]",
+         fault = [{ at = '5s', for = '40s', partition = { off = 'zone:c' } }]",
     );
     let expected = [
-        "cut off zone:c: zone:c by zone:a, 25 no_response",
-        "cut off zone:c: zone:c by zone:b, 25 no_response",
-        "cut off zone:c: zone:a by zone:c, 25 no_response",
-        "cut off zone:c: zone:b by zone:c, 25 no_response",
+        "partition of zone:c: zone:c by zone:a, 25 no_response",
+        "partition of zone:c: zone:c by zone:b, 25 no_response",
+        "partition of zone:c: zone:a by zone:c, 25 no_response",
+        "partition of zone:c: zone:b by zone:c, 25 no_response",
     ];
     assert_eq!(rows(&outcome), expected);
     assert_eq!(outcome.figures.detections.len(), 100);
@@ -45,14 +45,14 @@ fn partition_has_detection_times_by_zone() {
 }
 
 #[test]
-fn kill_is_detected_immediately_and_crash_after_seconds() {
+fn kill_is_detected_immediately_and_power_off_after_seconds() {
     let outcome = passed(
         "nodes = { count = 5 }
-         fault = [{ at = '10s', kill = 'node[3]' }, { at = '20s', crash = 'node[4]' }]",
+         fault = [{ at = '10s', kill = 'node[3]' }, { at = '20s', power_off = 'node[4]' }]",
     );
     let expected = [
         "kill node[3]: node[3] by rest, 4 process_exited",
-        "crash node[4]: node[4] by rest, 3 no_response",
+        "power off node[4]: node[4] by rest, 3 no_response",
     ];
     assert_eq!(rows(&outcome), expected);
     let [kill, crash] = &outcome.figures.downs_by_fault[..] else { panic!("two rows") };
@@ -65,14 +65,14 @@ fn downs_are_attributed_to_the_causing_fault() {
         "nodes = { count = 6 }
          fault = [
              { at = '1s', restart = { nodes = 'node[3]' } },
-             { at = '30s', for = '30s', cut = { off = 'node[1]' } },
+             { at = '30s', for = '30s', partition = { off = 'node[1]' } },
              { at = '31s', for = '30s', link = { from = 'first(4)', to = 'all', is = { loss = 0.05 } } },
          ]",
     );
     let expected = [
         "restart node[3]: node[3] by rest, 5 restarted",
-        "cut off node[1]: node[1] by rest, 5 no_response",
-        "cut off node[1]: rest by node[1], 5 no_response",
+        "partition of node[1]: node[1] by rest, 5 no_response",
+        "partition of node[1]: rest by node[1], 5 no_response",
     ];
     assert_eq!(rows(&outcome), expected);
 }
@@ -80,14 +80,14 @@ fn downs_are_attributed_to_the_causing_fault() {
 #[test]
 fn cut_of_all_links_has_detection_times() {
     let outcome = passed(
-        "nodes = { count = 4 }\nfault = [{ for = '30s', cut = { from = 'all', to = 'all' } }]",
+        "nodes = { count = 4 }\nfault = [{ for = '30s', partition_oneway = { from = 'all', to = 'all' } }]",
     );
     assert_eq!(outcome.figures.detections.len(), 12);
 }
 
 #[test]
 fn cut_both_ways_leaves_other_links_open() {
-    let cut = "cut = { from = 'node[0]', to = 'node[1]', both_ways = true }";
+    let cut = "partition = { between = ['node[0]', 'node[1]'] }";
     let mut three = Simulation::builder().nodes(3).formed();
     three.begin_fault(cut);
     three.run_for(secs(60));
@@ -109,10 +109,10 @@ fn ambiguous_or_ineffective_cuts_are_rejected() {
         ("islands = ['node[0]+node[1]', 'node[1]+node[2]']", "node 1 is on two islands"),
         ("islands = ['random(1)', 'node[2]']", "may overlap"),
         ("bridge = 'node[0..2]'", "has no effect"),
-        ("off = 'node[0]', both_ways = true", "both_ways requires"),
+        ("between = ['node[0]', 'node[1]', 'node[2]']", "takes two groups"),
     ] {
         let text =
-            format!("nodes = {{ count = 3 }}\nfault = [{{ for = '9s', cut = {{ {cut} }} }}]");
+            format!("nodes = {{ count = 3 }}\nfault = [{{ for = '9s', partition = {{ {cut} }} }}]");
         let error = Scenario::parse("test", &text).expect_err(cut).to_string();
         assert!(error.contains(problem), "{error}");
     }
@@ -134,9 +134,10 @@ fn partitions_that_cut_nothing_panic() {
 
 #[test]
 fn heal_ends_cut_and_clog_faults() {
-    for fault in
-        ["cut = { off = 'half' }", "link = { from = 'half', to = 'rest', is = { clog = true } }"]
-    {
+    for fault in [
+        "partition = { off = 'half' }",
+        "link = { from = 'half', to = 'rest', is = { clog = true } }",
+    ] {
         let mut cluster = Simulation::builder().nodes(4).formed();
         cluster.begin_fault(fault);
         cluster.run_for(secs(15));

@@ -72,7 +72,7 @@ fn each_link_setting_has_an_effect_count() {
 #[test]
 fn likely_network_effects_are_counted() {
     // This fault only serves to keep the run going for 20 s.
-    let cut = "[[fault]]\nfor = '20s'\ncut = { off = 'node[0]' }\n";
+    let cut = "[[fault]]\nfor = '20s'\npartition = { off = 'node[0]' }\n";
     let marks = |with: &str| {
         let outcome = outcome(&format!("[network]\n{with}\n{cut}"));
         assert_eq!(outcome.verdict, Verdict::Passed, "{with}");
@@ -85,10 +85,8 @@ fn likely_network_effects_are_counted() {
     assert_eq!(usual, [seen("corrupt 2 %"), seen("latency 3 ms"), seen("loss 5 %")]);
     // A setting need not have an effect if its probability is tiny or if it is a limit that no
     // datagram reaches.
-    assert_eq!(marks("loss = 0.05\nmtu = 1400\nport_unreachable = true"), [seen("loss 5 %")]);
+    assert_eq!(marks("loss = 0.05\nmtu = 1400"), [seen("loss 5 %")]);
     assert_eq!(marks("loss = 0.0\nduplicate = 0.00001"), []);
-    let gone = "[network]\nport_unreachable = true\n[[fault]]\ncrash = 'node[3]'\n";
-    assert!(outcome(gone).effect_counts["network: port_unreachable"] > 0);
 }
 
 #[test]
@@ -108,8 +106,8 @@ fn optional_faults_need_not_happen() {
 }
 
 /// Crashes nodes 2 and 3 at 1 s. Only node 3 restarts, at 11 s.
-const GONE: &str = "[[fault]]\nat = '1s'\ncrash = 'node[2]'\n\
-    [[fault]]\nat = '1s'\nfor = '10s'\ncrash = 'node[3]'\n";
+const GONE: &str = "[[fault]]\nat = '1s'\npower_off = 'node[2]'\n\
+    [[fault]]\nat = '1s'\nfor = '10s'\npower_off = 'node[3]'\n";
 
 /// Like [`missing`], but injects the crashes in [`GONE`] first and then `fault` at 2 s.
 fn missing_after_crashes(fault: &str) -> Vec<String> {
@@ -155,7 +153,7 @@ fn lone_node_needs_no_peer_messages() {
     // One of the two nodes crashes at the start of the run and restarts shortly before the end.
     let text = "why = ''\nexpected = ''\nsource = ''\nquiet = '0s'\n\
         [nodes]\ncount = 2\n[config]\nrecord_bytes = 100\n\
-        [[fault]]\nfor = '40s'\ncrash = 'node[1]'\n";
+        [[fault]]\nfor = '40s'\npower_off = 'node[1]'\n";
     let scenario = Scenario::parse("marks", text).unwrap_or_else(|error| panic!("{error}"));
     for seed in 1..=5 {
         let outcome = run(&scenario, &BTreeMap::new(), seed);

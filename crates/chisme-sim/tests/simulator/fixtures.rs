@@ -13,7 +13,7 @@ count = 8
 [[fault]]
 at = "5s"
 for = "20s"
-cut = { off = "half" }
+partition = { off = "half" }
 "#;
 
 pub(crate) fn scenario(text: &str) -> Scenario {

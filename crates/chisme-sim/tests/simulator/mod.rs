@@ -8,6 +8,7 @@ mod fixtures;
 mod scenario_reference;
 mod scenario_runs;
 mod scenario_validation;
+mod services_and_leaders;
 mod shipped_scenarios;
 mod simulation_api;
 mod stepwise_runs;

@@ -20,10 +20,10 @@ fn scenario_run_is_deterministic() {
 #[test]
 fn fault_ends_with_its_last_node() {
     for (fault, state) in [
-        ("leave = { nodes = 'first(3)', every = '500ms' }", ProcessState::Left),
+        ("terminate = { nodes = 'first(3)', every = '500ms' }", ProcessState::Left),
         ("rolling_restart = { nodes = 'first(3)', every = '4s' }", ProcessState::Running),
     ] {
-        let text = SPLIT.replace("for = \"20s\"\ncut = { off = \"half\" }", fault);
+        let text = SPLIT.replace("for = \"20s\"\npartition = { off = \"half\" }", fault);
         let mut live = Live::new(&scenario(&text), 7).expect("valid");
         let processes = live.advance_to(secs(40)).processes;
         let last =
@@ -78,7 +78,7 @@ fn hosts_exchange_their_addresses_in_subnets() {
                    [[subnet]]\nname = 'container'\nnodes = 'node[7]'\n\
                    nat = { outside = 'lan', publish = true }\n";
     let swap = "restart = { nodes = 'node[1..4]+node[7]', swap_addresses = true }";
-    let text = SPLIT.replace("cut = { off = \"half\" }", swap);
+    let text = SPLIT.replace("partition = { off = \"half\" }", swap);
     let text = format!("{text}\n{subnets}");
     let outcome = run(&scenario(&text), &BTreeMap::new(), 1);
     assert_eq!(outcome.verdict, Verdict::Passed);
@@ -87,7 +87,7 @@ fn hosts_exchange_their_addresses_in_subnets() {
 #[test]
 fn members_that_come_back_are_counted() {
     let twice = "freeze = 'node[3]'\nagain = { times = 1, pause = '30s' }";
-    let text = SPLIT.replace("cut = { off = \"half\" }", twice);
+    let text = SPLIT.replace("partition = { off = \"half\" }", twice);
     let text = format!("{text}\n[expect]\nrevivals = 13\nflaps = 6\npeak_per_second = 1");
     let outcome = run(&scenario(&text), &BTreeMap::new(), 1);
     // Each of the seven peers sees node 3 come back twice, and the second time counts as a flap.
@@ -100,8 +100,9 @@ fn members_that_come_back_are_counted() {
 
 #[test]
 fn run_without_survivors_is_invalid() {
-    let crash = |nodes: &str| format!("crash = '{nodes}'\n");
-    let text = SPLIT.replace("for = \"20s\"\ncut = { off = \"half\" }\n", &crash("node[0..4]"));
+    let crash = |nodes: &str| format!("power_off = '{nodes}'\n");
+    let text =
+        SPLIT.replace("for = \"20s\"\npartition = { off = \"half\" }\n", &crash("node[0..4]"));
     let outcome = |text: &str| run(&scenario(text), &BTreeMap::new(), 1);
     let verdict = outcome(&format!("{text}[[fault]]\nat = '9s'\n{}", crash("node[4..7]"))).verdict;
     assert_eq!(verdict, Verdict::Passed, "one node is left");
@@ -124,7 +125,8 @@ fn fault_repeats_as_often_as_configured() {
     assert!(error.contains("`for`"), "{error}");
     assert!(with("again = { times = 1001, pause = '1s' }").is_err());
     let attack = "attack = { nodes = 'all', kind = 'flood', rate = 1 }";
-    let endless = SPLIT.replace("for = \"20s\"", "").replace("cut = { off = \"half\" }", attack);
+    let endless =
+        SPLIT.replace("for = \"20s\"", "").replace("partition = { off = \"half\" }", attack);
     let error = Scenario::parse("test", &endless).expect_err("the fault never ends").to_string();
     assert!(error.contains("an attack must end"), "{error}");
 }

@@ -41,24 +41,20 @@ fn invalid_grids_are_rejected() {
 
 #[test]
 fn settings_without_effect_are_rejected() {
-    let cut = "cut = { off = \"half\" }";
+    let cut = "partition = { off = \"half\" }";
     let fault = |with: &str| SPLIT.replace(cut, with);
     for (with, names) in [
-        ("cut = { off = 'all' }", ["line 12, fault.0.cut", "every node"]),
+        ("partition = { off = 'all' }", ["line 12, fault.0.partition", "every node"]),
         ("swizzle = { nodes = 'half', step = '0s' }", ["line 12, fault.0.swizzle.step", "is 0s"]),
         ("link = { from = 'all', to = 'all', is = {} }", ["line 12, fault.0.link.is", "is empty"]),
-        (
-            "link = { from = 'all', to = 'all', is = { port_unreachable = true } }",
-            ["line 12, fault.0.link.is.port_unreachable", "[network]"],
-        ),
         (
             "flip_flop = { nodes = 'all', period = '1s' }",
             ["line 12, fault.0.flip_flop", "every node"],
         ),
-        ("cut = { islands = ['half', 'all'] }", ["line 12, fault.0.cut", "every node"]),
+        ("partition = { islands = ['half', 'all'] }", ["line 12, fault.0.partition", "every node"]),
         (
-            "cut = { from = 'node[3]', to = 'node[3]' }",
-            ["line 12, fault.0.cut", "\"node[3]\" and \"node[3]\" are the same node"],
+            "partition_oneway = { from = 'node[3]', to = 'node[3]' }",
+            ["line 12, fault.0.partition", "\"node[3]\" and \"node[3]\" are the same node"],
         ),
         (
             "link = { from = 'first(1)', to = 'node[0]', is = { loss = 0.5 } }",
@@ -77,11 +73,11 @@ fn settings_without_effect_are_rejected() {
     ] {
         refused(&fault(with), names);
     }
-    let within = "cut = { from = 'node[2..4]', to = 'node[2..4]' }";
+    let within = "partition_oneway = { from = 'node[2..4]', to = 'node[2..4]' }";
     assert!(Scenario::parse("test", &fault(within)).is_ok(), "the two nodes lose each other");
     refused(&SPLIT.replace("20s", "0s"), ["line 11, fault.0.for", "is 0s"]);
-    let few = fault("cut = { majorities = true }").replace("count = 8", "count = 3");
-    refused(&few, ["fault.0.cut", "would reach all others"]);
+    let few = fault("partition = { majorities = true }").replace("count = 8", "count = 3");
+    refused(&few, ["fault.0.partition", "would reach all others"]);
     let network = |with: &str| format!("{SPLIT}\n[network]\n{with}\n");
     let three = "latency = { min = '1ms', max = '2ms', percent = 5 }";
     refused(&network(three), ["line 15", "{ usual, rare, percent }"]);
@@ -114,12 +110,12 @@ fn settings_without_effect_are_rejected() {
 #[test]
 fn sequential_faults_must_have_enough_time() {
     let with = |lasts: &str, fault: &str| {
-        SPLIT.replace("20s", lasts).replace("cut = { off = \"half\" }", fault)
+        SPLIT.replace("20s", lasts).replace("partition = { off = \"half\" }", fault)
     };
     for (fault, least, less) in [
         ("swizzle = { nodes = 'half', step = '2s' }", "14s", "13s 999ms"),
         ("rolling_restart = { nodes = 'first(3)', every = '4s' }", "9s 500ms", "9s"),
-        ("leave = { nodes = 'first(3)', every = '4s' }", "8s", "7s"),
+        ("terminate = { nodes = 'first(3)', every = '4s' }", "8s", "7s"),
     ] {
         let message = format!("takes {least} until");
         refused(&with(less, fault), ["line 11, fault.0.for", &message]);
@@ -166,35 +162,38 @@ fn unknown_group_members_are_rejected() {
     for (fault, names) in [
         ("freeze = 'node[1]+node[77]'", ["line 12, fault.0.freeze", "node 77"]),
         ("freeze = 'node[1]+zone:nope'", ["line 12, fault.0.freeze", "\"nope\""]),
-        ("crash = 'random(10)'", ["line 12, fault.0.crash", "10 of 8"]),
-        ("cut = { from = 'all', to = 'rest' }", ["line 12, fault.0.cut", "\"rest\" names none"]),
+        ("power_off = 'random(10)'", ["line 12, fault.0.power_off", "10 of 8"]),
+        (
+            "partition_oneway = { from = 'all', to = 'rest' }",
+            ["line 12, fault.0.partition", "\"rest\" names none"],
+        ),
         ("stall = 'node[8..]'", ["line 12, fault.0.stall", "begins with node 8"]),
         ("stall = 'node[3..3]'", ["line 12, fault.0.stall", "not included"]),
     ] {
-        refused(&SPLIT.replace("cut = { off = \"half\" }", fault), names);
+        refused(&SPLIT.replace("partition = { off = \"half\" }", fault), names);
     }
-    let all = SPLIT.replace("cut = { off = \"half\" }", "crash = 'all'");
+    let all = SPLIT.replace("partition = { off = \"half\" }", "power_off = 'all'");
     assert!(Scenario::parse("test", &all).is_ok(), "the nodes start again");
     refused(&all.replace("for = \"20s\"", ""), ["fault: ", "no node is left"]);
     let grid = format!("{}\n[grid]\n'nodes.count' = [12, 8]", SPLIT.replace("half", "node[9]"));
-    refused(&grid, ["fault.0.cut", "nodes 0 to 7"]);
+    refused(&grid, ["fault.0.partition", "nodes 0 to 7"]);
     let grid = grid.replace("[12, 8]", "[12, 10]");
     assert!(Scenario::parse("test", &grid).is_ok(), "the node exists at each grid point");
 }
 
 #[test]
 fn out_of_range_numbers_are_rejected() {
-    let cut = "cut = { off = \"half\" }";
+    let cut = "partition = { off = \"half\" }";
     for (place, with, names) in [
         (
             cut,
-            "again = { times = 1, pause = '9999999999y' }\ncrash = 'half'",
+            "again = { times = 1, pause = '9999999999y' }\npower_off = 'half'",
             ["line 12", "30days"],
         ),
         (
             cut,
-            "again = { times = 99, pause = '29days' }\ncrash = 'half'",
-            ["fault.0.crash", "30days"],
+            "again = { times = 99, pause = '29days' }\npower_off = 'half'",
+            ["fault.0.power_off", "30days"],
         ),
         (
             cut,
@@ -208,7 +207,7 @@ fn out_of_range_numbers_are_rejected() {
             ["clock.step", "from"],
         ),
         (cut, "clock = { nodes = 'all' }", ["fault.0.clock", "changes nothing"]),
-        (cut, "cut = { islands = [] }", ["line 12, fault.0.cut.islands", "is empty"]),
+        (cut, "partition = { islands = [] }", ["line 12, fault.0.partition.islands", "is empty"]),
         (
             cut,
             "slow = { nodes = 'all', per_datagram = '0s' }",
@@ -221,7 +220,7 @@ fn out_of_range_numbers_are_rejected() {
         ),
         (
             cut,
-            "crash = 'half'\n[fault.again]\npause = '1s'\ntimes = 1001",
+            "power_off = 'half'\n[fault.again]\npause = '1s'\ntimes = 1001",
             ["line 15, fault.0.again.times", "at most 1000"],
         ),
         ("\"5s\"", "5", ["line 10", "such as \"5s\""]),

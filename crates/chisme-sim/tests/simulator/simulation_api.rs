@@ -57,7 +57,7 @@ fn failure(test: impl FnOnce()) -> String {
 #[test]
 fn wrong_view_is_reported_with_its_cause() {
     let mut cluster = Simulation::builder().formed();
-    cluster.crash("n2");
+    cluster.power_off("n2");
     cluster.expect_view_within(secs(15), "n0", &["n0", "n1"]);
     let message = failure(|| cluster.assert_view("n0", &["n0", "n2"]));
     for part in ["n0 does not see n2", "n0 should not see n1", "it sees n0, n1", "down n2 at "] {
@@ -100,7 +100,7 @@ fn formation_error_lists_unknown_seeds() {
 #[test]
 fn down_counts_after_observer_restarts() {
     let mut cluster = Simulation::builder().formed();
-    cluster.crash("n2");
+    cluster.power_off("n2");
     cluster.expect_view_within(secs(15), "n0", &["n0", "n1"]);
     cluster.expect_view_within(secs(15), "n1", &["n0", "n1"]);
     cluster.start("n2");
@@ -143,7 +143,7 @@ fn impossible_machine_commands_explain_why() {
     cluster.move_to("n3", &address);
     let message = failure(|| cluster.start("n3"));
     assert_eq!(message, format!("n3 cannot start at {address}: n1 runs there"));
-    cluster.crash("n1");
+    cluster.power_off("n1");
     cluster.start("n3");
     cluster.expect_view_within(secs(30), "n0", &["n0", "n2", "n3"]);
     let message = failure(|| cluster.start("n1"));

@@ -15,10 +15,10 @@ const FAULTS: &str = r#"
     [[fault]]
     at = "1234567us"
     for = "9s"
-    cut = { off = "node[5..8]" }
+    partition = { off = "node[5..8]" }
     [[fault]]
     at = "3s"
-    crash = "node[1]"
+    power_off = "node[1]"
     [[fault]]
     at = "5s"
     for = "2s"

@@ -19,7 +19,7 @@ count = 4
 
 [[fault]]
 at = "1s"
-crash = "node[1]"
+power_off = "node[1]"
 
 [expect]
 downs = 0
@@ -147,8 +147,10 @@ fn rates_count_only_running_nodes() {
     let scenario_text = scenario_text.replace("quiet = \"0s\"", "quiet = \"20s\"");
     // Make only non-seed nodes leave. Members would keep dialling a departed seed, which would
     // inflate the measured traffic.
-    let scenario_text = scenario_text
-        .replace("crash = \"node[1]\"", "leave = { nodes = \"node[4..8]\", every = \"500ms\" }");
+    let scenario_text = scenario_text.replace(
+        "power_off = \"node[1]\"",
+        "terminate = { nodes = \"node[4..8]\", every = \"500ms\" }",
+    );
     for results in sweep(&scenario_text, 2) {
         for run in results.runs {
             let rate = run.figures.datagrams_at_rest.expect("the cluster became quiet");

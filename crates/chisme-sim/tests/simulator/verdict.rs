@@ -9,10 +9,10 @@ const LATENCY: &str =
     "{ link = { from = 'zone:a', to = 'rest', both_ways = true, is = { latency = '5ms' } } },";
 
 // Node 3 is in zone a.
-const CRASH: &str = "{ at = '5s', crash = 'node[3]' }";
+const CRASH: &str = "{ at = '5s', power_off = 'node[3]' }";
 const FREEZES: &str =
     "{ at = '5s', for = '8s', again = { times = 1, pause = '9s' }, freeze = 'node[3]' }";
-const CUT: &str = "{ at = '5s', for = '30s', cut = { off = 'zone:a' } }";
+const CUT: &str = "{ at = '5s', for = '30s', partition = { off = 'zone:a' } }";
 
 /// Runs nine nodes in three zones: first without latency, and then with it.
 fn outcomes(settings: &str, faults: &str) -> [Outcome; 2] {
@@ -108,7 +108,11 @@ fn liveness_and_quiet_phase_fail_with_broken_settings() {
     let slow = "liveness = '10s'\nconfig.down_after = '20s'";
     assert_fails(slow, CRASH, "still lists a process of n3 that has exited");
     assert_fails(slow, "{ freeze = 'node[3]' }", "still lists n3, which hangs");
-    assert_fails(slow, "{ cut = { off = 'node[3]' } }", "still lists n3, which it cannot reach");
+    assert_fails(
+        slow,
+        "{ partition = { off = 'node[3]' } }",
+        "still lists n3, which it cannot reach",
+    );
     assert_fails("network.loss = 0.6\nconfig.down_after = '20s'", "", "not quiet");
 }
 
@@ -116,7 +120,7 @@ fn liveness_and_quiet_phase_fail_with_broken_settings() {
 fn undetected_failure_misses_the_limit_although_another_is_detected() {
     for failure in [
         CUT,
-        "{ at = '5s', for = '30s', cut = { from = 'zone:a', to = 'rest' } }",
+        "{ at = '5s', for = '30s', partition_oneway = { from = 'zone:a', to = 'rest' } }",
         "{ at = '5s', for = '30s', pause = 'node[3]' }",
         "{ at = '5s', for = '30s', flip_flop = { nodes = 'zone:a', period = '20s' } }",
         &zone_link("loss = 1.0"),
@@ -131,7 +135,7 @@ fn undetected_failure_misses_the_limit_although_another_is_detected() {
 
 #[test]
 fn partition_that_is_shorter_than_the_limit_need_not_be_detected() {
-    let faults = "{ for = '2s', cut = { off = 'zone:a' } }, { at = '20s', kill = 'node[4]' }";
+    let faults = "{ for = '2s', partition = { off = 'zone:a' } }, { at = '20s', kill = 'node[4]' }";
     for summary in passing("expect.detection.max = '2100ms'", faults) {
         assert_eq!((summary.detection.count, summary.detection.undetected), (8, 2 * 3 * 6));
     }
@@ -141,8 +145,8 @@ fn partition_that_is_shorter_than_the_limit_need_not_be_detected() {
 #[test]
 fn partition_that_stays_undetected_for_a_minute_fails_without_a_limit() {
     let slow = "config.probe_period = '5m'\nall_faults_happen = false";
-    passing(slow, "{ for = '59s', cut = { off = 'zone:a' } }");
-    assert_fails(slow, "{ for = '61s', cut = { off = 'zone:a' } }", "the limit is 60s");
+    passing(slow, "{ for = '59s', partition = { off = 'zone:a' } }");
+    assert_fails(slow, "{ for = '61s', partition = { off = 'zone:a' } }", "the limit is 60s");
 }
 
 #[test]
@@ -150,7 +154,7 @@ fn lasting_faults_converge_once_they_are_detected() {
     for (fault, seconds) in [
         ("freeze = 'node[3]'", 10.0..14.0),
         ("pause = 'node[3]'", 2.0..6.0),
-        ("cut = { off = 'zone:a' }", 2.0..12.0),
+        ("partition = { off = 'zone:a' }", 2.0..12.0),
     ] {
         for summary in passing("", &format!("{{ at = '5s', {fault} }}")) {
             assert!(
@@ -169,11 +173,11 @@ fn long_timeouts_get_the_time_that_they_ask_for() {
 
 #[test]
 fn member_behind_a_relay_is_reachable_until_the_relay_fails() {
-    let bridge = "{ at = '5s', for = '40s', cut = { bridge = 'node[4]' } }";
+    let bridge = "{ at = '5s', for = '40s', partition = { bridge = 'node[4]' } }";
     for summary in passing("", bridge) {
         assert_eq!((summary.downs, summary.detection.undetected), (0, 0));
     }
-    for summary in passing("", &format!("{bridge}, {{ at = '15s', crash = 'node[4]' }}")) {
+    for summary in passing("", &format!("{bridge}, {{ at = '15s', power_off = 'node[4]' }}")) {
         assert_eq!((summary.detection.count, summary.unjudged_downs), (8 + 2 * 4 * 4, 0));
     }
 }

@@ -69,10 +69,10 @@ class LanHost(Namespace):
         self.address = f"10.0.0.{number}"
         self.port = f"p{number}"
 
-    def plug_in(self) -> None:
+    def heal(self) -> None:
         LOCAL.ip(f"link set {self.port} master lan")
 
-    def unplug(self) -> None:
+    def partition(self) -> None:
         """Detaches the host from the bridge. Its interface stays up, so packets just vanish."""
         LOCAL.ip(f"link set {self.port} nomaster")
 
@@ -81,9 +81,9 @@ class LanHost(Namespace):
             with suppress(ProcessLookupError):
                 os.kill(int(pid), signal)
 
-    def crash(self) -> None:
-        # Unplug first so that peers do not see the kernel close the host's connections.
-        self.unplug()
+    def power_off(self) -> None:
+        # Partition first so that peers do not see the kernel close the host's connections.
+        self.partition()
         self.signal_all(Signals.SIGKILL)
 
 
@@ -94,7 +94,7 @@ def create_lan(numbers: Iterable[int]) -> dict[int, LanHost]:
     for host in hosts.values():
         host.create(host.port)
         host.ip(f"address add {host.address}/24 dev eth0")
-        host.plug_in()
+        host.heal()
     return hosts
 
 

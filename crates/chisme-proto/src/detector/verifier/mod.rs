@@ -48,7 +48,7 @@ const MAX_ACTIVE: usize = 256;
 const ACTIVE_PER_LOAD: usize = 32;
 
 /// The number of extra members to probe after a failed probe, since hosts often fail together.
-/// Without these probes, detection in the `crash-most` scenario takes 18 s instead of 8 s.
+/// Without these probes, detection in the `power-off-most` scenario takes 18 s instead of 8 s.
 const PROBES_PER_FAILURE: usize = 2;
 
 /// The number of unverified members to probe at once when making room in the member table.

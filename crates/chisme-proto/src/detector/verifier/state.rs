@@ -180,7 +180,7 @@ impl State {
                 Refused(Lifeline::NeverOpen)
             }
             // A relay request shows that another node cannot reach the member either, so treat it
-            // as confirmation. In the `port-unreachable` scenario, this cuts the time to detect a
+            // as confirmation. In the `kill-one` scenario, this cuts the time to detect a
             // killed process from 0.1 s to 0.01 s.
             (Refused(Lifeline::Closed), RelayRequested)
             | (Refused(_) | Suspecting(Host::Refuses), Timeout) => {

@@ -10,13 +10,13 @@ use std::time::Duration;
 use chisme_proto::Instant;
 use rand::rngs::ChaCha8Rng;
 
-use crate::scenario::{Cut, Fault, Group, Link, SubnetChange, TimedFault};
+use crate::scenario::{Fault, Group, Link, Partition, SubnetChange, TimedFault};
 use crate::world::{EffectCounts, NodeSet, Pulse, RuleId, Scope, World};
 
 pub(super) struct Ongoing {
     pub(super) timed: TimedFault,
     /// The number of machines at the time the groups were resolved.
-    count: usize,
+    pub(super) count: usize,
     zones: usize,
     /// The members of each group.
     pub(super) groups: Vec<Vec<usize>>,
@@ -55,15 +55,18 @@ impl Ongoing {
         timed: TimedFault,
         count: usize,
         zones: &[String],
+        leader: Option<usize>,
         rng: &mut ChaCha8Rng,
     ) -> Self {
-        let groups = Group::resolve_all(&timed.fault.groups(), count, zones, rng);
+        let groups = Group::resolve_all(&timed.fault.groups(), count, zones, leader, rng);
         let (nodes, others) = match (&timed.fault, &groups[..]) {
             (
-                Fault::Link { .. } | Fault::Cut(Cut::OneWay { .. } | Cut::Between(..)),
+                Fault::Link { .. }
+                | Fault::PartitionOneway { .. }
+                | Fault::Partition(Partition::Between(..)),
                 [from, to],
             ) => (from.clone(), to.clone()),
-            (Fault::Cut(Cut::Majorities), _) => ((0..count).collect(), Vec::new()),
+            (Fault::Partition(Partition::Majorities), _) => ((0..count).collect(), Vec::new()),
             _ => {
                 let nodes = groups.concat();
                 let others = (0..count).filter(|node| !nodes.contains(node)).collect();
@@ -104,13 +107,13 @@ impl Ongoing {
         self.apply_setting(world);
         match self.timed.fault.clone() {
             Fault::Link { both_ways, link, .. } => self.change_links(both_ways, &link, world),
-            Fault::Cut(_) => self.cut(world),
+            Fault::Partition(_) | Fault::PartitionOneway { .. } => self.cut(world),
             Fault::FlipFlop { period, ingress, .. } => self.flip_flop(period, ingress, world),
-            Fault::Crash(_) => self.apply_to_each(world, World::crash),
+            Fault::PowerOff(_) => self.apply_to_each(world, World::power_off),
             Fault::Kill(_) => self.apply_to_each(world, World::kill),
             Fault::Restart { .. } => {
                 for &node in &self.nodes {
-                    world.crash(node);
+                    world.power_off(node);
                     self.effects += 1;
                 }
                 if self.timed.lasts.is_none() {
@@ -133,7 +136,7 @@ impl Ongoing {
             Fault::SmallBuffer { .. } => self.dropped_before = self.dropped(world),
             Fault::ReuseAddress(_) => {
                 for &node in &self.nodes {
-                    self.effects += u64::from(world.crash(node));
+                    self.effects += u64::from(world.power_off(node));
                     world.inherit_address(node);
                 }
                 self.ended = Some(world.now);
@@ -149,7 +152,7 @@ impl Ongoing {
             Fault::Subnet { .. } => self.change_subnet(world),
             Fault::Dns { .. }
             | Fault::Swizzle { .. }
-            | Fault::Leave { .. }
+            | Fault::Terminate { .. }
             | Fault::RollingRestart { .. }
             | Fault::Record { .. }
             | Fault::Message { .. }
@@ -166,17 +169,24 @@ impl Ongoing {
             self.count_effects(world);
             self.reset_setting(world);
             match &self.timed.fault {
-                Fault::Crash(_) | Fault::Kill(_) => {
+                Fault::PowerOff(_) | Fault::Kill(_) => {
                     for &(node, _) in &self.processes {
                         world.start_if_gone(node);
                     }
+                }
+                Fault::Terminate { .. } if self.timed.lasts.is_some() => {
+                    self.resume(world, |world, node| {
+                        // The process may still be leaving.
+                        world.kill(node);
+                        world.start(node);
+                    });
                 }
                 Fault::Restart { .. } => self.restart_processes(world),
                 Fault::Freeze(_) | Fault::Pause(_) => self.resume(world, World::thaw),
                 Fault::Stall(_) => self.resume(world, World::unstall),
                 Fault::DuplicateName(_) => {
                     for &twin in &self.twins {
-                        world.crash(twin);
+                        world.power_off(twin);
                     }
                 }
                 Fault::Subnet { .. } => self.restore_subnet(world),
@@ -192,8 +202,8 @@ impl Ongoing {
             return;
         };
         for &node in &self.nodes {
-            // Crash the process again, in case another fault has started it in the meantime.
-            world.crash(node);
+            // Another fault may have started the process in the meantime.
+            world.power_off(node);
             world.hosts[node].clock.step(clock.unwrap_or(0));
             if new_address {
                 world.readdress(node);
@@ -403,26 +413,29 @@ impl Ongoing {
         self.rules.push(world.rule(scope, Link::cut(), Some(pulse)));
     }
 
-    /// Returns the links cut by this fault, or an empty list if it isn't a `Fault::Cut`.
+    /// Returns the links cut by this fault, or an empty list if it isn't a partition.
     pub(super) fn cut_links(&self) -> Vec<Scope> {
-        let Fault::Cut(cut) = &self.timed.fault else { return Vec::new() };
         let nodes = NodeSet::of(&self.nodes);
         let others = NodeSet::of(&self.others);
-        match cut {
-            Cut::Off(_) => vec![Scope::Across(nodes)],
-            Cut::OneWay { .. } => vec![Scope::Between(nodes, others)],
-            Cut::Between(..) => {
+        let partition = match &self.timed.fault {
+            Fault::Partition(partition) => partition,
+            Fault::PartitionOneway { .. } => return vec![Scope::Between(nodes, others)],
+            _ => return Vec::new(),
+        };
+        match partition {
+            Partition::Off(_) => vec![Scope::Across(nodes)],
+            Partition::Between(..) => {
                 vec![Scope::Between(nodes.clone(), others.clone()), Scope::Between(others, nodes)]
             }
-            Cut::Islands(_) => vec![self.parts(&self.groups, &[])],
-            Cut::Bridge(_) => {
+            Partition::Islands(_) => vec![self.parts(&self.groups, &[])],
+            Partition::Bridge(_) => {
                 // Split the non-bridge machines into two halves, connected only through the bridge.
                 let (one, other) = self.others.split_at(self.others.len() / 2);
                 vec![self.parts(&[one.to_vec(), other.to_vec()], &self.nodes)]
             }
             // Each node reaches just enough of its nearest ring neighbours to form a majority with
             // them.
-            Cut::Majorities => {
+            Partition::Majorities => {
                 vec![Scope::Ring { count: self.count, reach: (self.count / 2).div_ceil(2) }]
             }
         }

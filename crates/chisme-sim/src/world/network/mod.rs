@@ -60,10 +60,6 @@ pub struct Network {
     pub loss: f64,
     /// The fraction of datagrams that arrives twice, 0.0 to 1.0. Default 0.
     pub duplicate: f64,
-    /// Whether a machine without a process replies with ICMP port unreachable. Default false.
-    pub port_unreachable: bool,
-    /// The number of ICMP port unreachable replies.
-    pub(crate) port_unreachable_sent: u64,
     seed: u64,
     /// The number of TCP segments sent so far.
     segments: u32,
@@ -155,8 +151,6 @@ impl Network {
             latency_max: millis(2),
             loss: 0.0,
             duplicate: 0.0,
-            port_unreachable: false,
-            port_unreachable_sent: 0,
             seed,
             segments: 0,
             rules: Vec::new(),
@@ -211,6 +205,19 @@ impl Network {
     /// datagrams are not considered.
     pub(crate) fn is_clogged(&self, from: usize, to: usize, now: Instant) -> bool {
         self.rules.iter().any(|rule| rule.link.clog && rule.is_about(from, to, now))
+    }
+
+    /// Returns whether `rule` has the link in a loss burst at time `at`, which must not precede the
+    /// link's latest datagram.
+    pub(super) fn is_in_burst(&self, rule: &Rule, from: usize, to: usize, at: Instant) -> bool {
+        let Some(burst) = &rule.link.burst else { return false };
+        let mut state = match self.bursts.get(&(rule.id, from, to)) {
+            Some(state) => *state,
+            None => {
+                BurstState::first(burst, burst_stream(self.seed, rule.id, from, to), rule.since)
+            }
+        };
+        state.is_bad(burst, at)
     }
 
     /// Panics if a setting is out of range.
@@ -312,8 +319,7 @@ impl Network {
         let mut is_lost_in_burst = false;
         if let Some(burst) = link.burst {
             let state = self.bursts.entry((id, from, to)).or_insert_with(|| {
-                let first = Draw::of(self.seed, from as u32, to as u32, 0);
-                BurstState::first(&burst, first.stream(number_of(id, Setting::Burst)), *since)
+                BurstState::first(&burst, burst_stream(self.seed, id, from, to), *since)
             });
             if state.is_bad(&burst, now) {
                 is_lost_in_burst = dice.hit(Setting::Burst, Some(burst.loss));
@@ -403,6 +409,11 @@ impl Network {
 /// Returns the ID of the random stream for one setting of a rule.
 fn number_of(rule: RuleId, setting: Setting) -> u64 {
     u64::from(rule.0) * PER_RULE + setting as u64
+}
+
+/// Returns the random numbers that time a rule's loss bursts on one link.
+fn burst_stream(seed: u64, rule: RuleId, from: usize, to: usize) -> Stream {
+    Draw::of(seed, from as u32, to as u32, 0).stream(number_of(rule, Setting::Burst))
 }
 
 /// Randomly decides which of a rule's settings affect a datagram, and counts the hits.

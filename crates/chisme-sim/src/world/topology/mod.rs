@@ -74,7 +74,7 @@ pub(crate) struct Attachment {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Route {
     To(Arrival),
-    /// A NAT has no mapping for the datagram, and may reply with ICMP port unreachable.
+    /// A NAT has no mapping for the datagram.
     Refused,
     /// The datagram is silently dropped.
     Nowhere,
@@ -362,6 +362,21 @@ impl Topology {
             }
         }
         false
+    }
+
+    /// Returns the machine that a new connection from machine `client` to a service at `ip`
+    /// reaches. Firewalls do not matter, because they close only the gossip port.
+    pub(crate) fn server_at(&self, client: usize, ip: IpAddr) -> Option<usize> {
+        let server = *self.machine_by_ip.get(&ip)?;
+        let mut ways_in = self.attachments(server).into_iter();
+        let way_in = ways_in.find(|way_in| self.subnets[way_in.subnet].has(ip))?;
+        if way_in.is_behind_nat || !way_in.can_send {
+            return None;
+        }
+        let mut ways_out = self.attachments(client).into_iter();
+        ways_out
+            .any(|way_out| way_out.can_send && way_out.subnet == way_in.subnet)
+            .then_some(server)
     }
 
     /// Returns whether a machine receives only replies, in all of its subnets.

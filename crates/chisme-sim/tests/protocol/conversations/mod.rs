@@ -53,7 +53,8 @@ impl Conversation {
                 cluster.start(label);
                 self.started.insert(label.to_owned());
             }
-            ["crash", label] => cluster.crash(label),
+            ["kill", label] => cluster.kill(label),
+            ["power_off", label] => cluster.power_off(label),
             ["restart", label] => cluster.restart(label),
             ["leave", label] => cluster.leave(label),
             ["publish", label, text] => _ = cluster.publish(label, "cache", text),
@@ -61,7 +62,6 @@ impl Conversation {
             ["thaw", label] => cluster.thaw(label),
             ["partition", ref inside @ ..] => cluster.partition(inside),
             ["heal"] => cluster.heal(),
-            ["hosts", "refuse"] => cluster.network().port_unreachable = true,
             ["skip", time] => {
                 cluster.run_for(duration(time));
                 self.shown = self.cluster.recorded().len();

@@ -48,7 +48,7 @@ fn all_events_have_the_record_despite_loss() {
         cluster.loss(0.3);
         cluster.restart("n3");
         cluster.kill("n4");
-        cluster.crash("n5");
+        cluster.power_off("n5");
         cluster.leave("n6");
         cluster.run_for(secs(15));
         cluster.start("n4");
@@ -208,7 +208,7 @@ fn detector_does_not_wait_for_a_record() {
     let since = cluster.now();
     start_member_with_blocked_record(&mut cluster);
     cluster.run_for(secs(1));
-    cluster.crash("far");
+    cluster.power_off("far");
     let live = cluster.status("n0").live;
     cluster.expect_within(secs(7), "it is down", |cluster| cluster.status("n0").live < live);
     cluster.run_for(secs(30));
@@ -240,7 +240,7 @@ fn missed_accompanies_an_up_event_delayed_by_the_record() {
     let mut cluster = cluster_with_records(3, 1);
     cluster.start("far");
     cluster.run_for(secs(10));
-    cluster.crash("far");
+    cluster.power_off("far");
     cluster.run_for(secs(10));
     let fault = start_member_with_blocked_record(&mut cluster);
     cluster.run_for(secs(4));

@@ -79,10 +79,9 @@ fn publish_fails_if_no_peer_receives_the_message() {
 fn node_whose_peers_have_exited_is_not_cut_off() {
     for seed in few_seeds(3, 20) {
         let mut cluster = settled(3, seed);
-        cluster.network().port_unreachable = true;
         cluster.leave("n0");
         cluster.run_for(secs(2));
-        cluster.crash("n1");
+        cluster.kill("n1");
         cluster.run_for(secs(60));
         assert_eq!(state(&cluster, "n2"), NodeState::Joined, "seed {seed}");
         assert_eq!(publish(&mut cluster, "n2"), Ok(()));

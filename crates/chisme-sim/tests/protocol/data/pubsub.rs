@@ -156,7 +156,7 @@ fn last_message_from_a_crashed_sender_is_not_lost() {
         cluster.partition_oneway(&["n0", "n1", "n2", "n3", "n4", "n6", "n7"], &["n5"]);
         cluster.publish("n3", "cache", "last");
         cluster.run_for(millis(100));
-        cluster.crash("n3");
+        cluster.power_off("n3");
         cluster.heal();
         cluster.run_for(secs(10));
         assert_eq!(texts(&cluster, "n5"), ["last"], "seed {seed}");
@@ -255,7 +255,7 @@ fn no_message_is_silently_lost_under_random_faults() {
         for round in 0..60 {
             let label = format!("n{}", rng.random_range(0..10));
             match rng.random_range(0..12) {
-                0 if cluster.is_running(&label) && frozen.is_none() => cluster.crash(&label),
+                0 if cluster.is_running(&label) && frozen.is_none() => cluster.power_off(&label),
                 1 if cluster.is_running(&label) && frozen.is_none() => cluster.restart(&label),
                 2 => cluster.isolate(&label),
                 3 => cluster.partition(&["n0", "n1", "n2", "n3"]),

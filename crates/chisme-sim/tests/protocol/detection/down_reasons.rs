@@ -9,20 +9,7 @@ const NODES: usize = 16;
 const VICTIM: &str = "n5";
 
 fn formed(seed: u64) -> Simulation {
-    settled(Simulation::of(NODES, seed))
-}
-
-/// Returns a cluster whose hosts reject datagrams and connections once their process has exited.
-fn formed_with_live_hosts(seed: u64) -> Simulation {
-    let mut cluster = Simulation::new(seed);
-    cluster.network().port_unreachable = true;
-    for n in 0..NODES {
-        cluster.start(&format!("n{n}"));
-    }
-    settled(cluster)
-}
-
-fn settled(mut cluster: Simulation) -> Simulation {
+    let mut cluster = Simulation::of(NODES, seed);
     cluster.expect_complete_within(secs(5));
     cluster.run_for(secs(15) + millis(cluster.rng_seed() * 137 % 1_000));
     cluster
@@ -79,7 +66,7 @@ fn dead_host_is_reported_as_no_response() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(seed);
         let crashed = cluster.now();
-        cluster.crash(VICTIM);
+        cluster.power_off(VICTIM);
         let causes = reported_causes(&mut cluster);
         assert_explained(&causes, DownReason::NoResponse);
         let possible = secs(3)..=cluster.now() - crashed + millis(10);
@@ -90,8 +77,8 @@ fn dead_host_is_reported_as_no_response() {
 #[test]
 fn killed_process_is_reported_as_exited() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = formed_with_live_hosts(seed);
-        cluster.crash(VICTIM);
+        let mut cluster = formed(seed);
+        cluster.kill(VICTIM);
         assert_explained(&reported_causes(&mut cluster), DownReason::ProcessExited);
     }
 }
@@ -125,7 +112,7 @@ fn replaced_process_is_reported_as_restarted() {
 fn member_list_keeps_the_cause_of_the_event() {
     for seed in few_seeds(2, 10) {
         let mut cluster = formed(seed);
-        cluster.crash(VICTIM);
+        cluster.power_off(VICTIM);
         let causes = reported_causes(&mut cluster);
         cluster.run_for(secs(60));
         for (label, cause) in causes {
@@ -147,7 +134,7 @@ fn alive_and_left_members_have_no_cause() {
 #[test]
 fn forgotten_member_has_no_cause() {
     let mut cluster = formed(1);
-    cluster.crash(VICTIM);
+    cluster.power_off(VICTIM);
     reported_causes(&mut cluster);
     cluster.forget("n0", VICTIM);
     cluster.run_for(secs(5));
@@ -157,7 +144,7 @@ fn forgotten_member_has_no_cause() {
 #[test]
 fn next_down_after_a_return_has_its_own_cause() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = formed_with_live_hosts(seed);
+        let mut cluster = formed(seed);
         cluster.freeze(VICTIM);
         reported_causes(&mut cluster);
         cluster.thaw(VICTIM);
@@ -165,7 +152,7 @@ fn next_down_after_a_return_has_its_own_cause() {
         cluster.run_for(secs(30));
         assert_no_cause(&cluster, MemberState::Alive);
 
-        cluster.crash(VICTIM);
+        cluster.kill(VICTIM);
         cluster.expect_complete_within(secs(20));
         for label in observers(&cluster) {
             let cause = cluster.member(&label, VICTIM).and_then(|member| member.down_cause);

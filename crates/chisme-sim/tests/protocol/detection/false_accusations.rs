@@ -90,7 +90,7 @@ fn sync_reports_a_missed_down() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(16, seed);
         let since = cluster.now();
-        cluster.crash("n5");
+        cluster.power_off("n5");
         cluster.expect_within(secs(20), "a node suspects n5", |c| c.count("suspect n5", since) > 0);
         // Isolate n0 so that it misses the broadcast that n5 is down.
         cluster.isolate("n0");
@@ -125,7 +125,7 @@ fn last_refutation_does_not_hide_a_crash() {
 
         [[fault]]
         at = "18s"
-        crash = "node[100]"
+        power_off = "node[100]"
 
         [[fault]]
         at = "24s"

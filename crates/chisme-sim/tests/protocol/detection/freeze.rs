@@ -143,11 +143,10 @@ fn pause_while_a_partition_heals_causes_no_down() {
 fn frozen_process_that_is_killed_is_down_at_once() {
     for seed in few_seeds(2, 10) {
         let mut cluster = formed(16, seed);
-        cluster.network().port_unreachable = true;
         let since = cluster.now();
         cluster.freeze("n3");
         cluster.run_for(secs(6));
-        cluster.crash("n3");
+        cluster.kill("n3");
         cluster.expect_within(millis(200), "all know of the crash", |c| {
             c.count("down n3", since) == 15
         });

@@ -3,10 +3,8 @@
 use chisme_proto::{Command, Instant};
 use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
 
-/// Returns a cluster whose hosts reject datagrams and connections once their process has exited.
 fn formed(nodes: usize, seed: u64) -> Simulation {
     let mut cluster = Simulation::new(seed);
-    cluster.network().port_unreachable = true;
     for n in 0..nodes {
         cluster.start(&format!("n{n}"));
     }
@@ -26,7 +24,7 @@ fn all_nodes_detect_a_killed_process_within_50_ms() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(64, seed);
         let since = cluster.now();
-        cluster.crash("n5");
+        cluster.kill("n5");
         cluster.expect_within(millis(50), "all know of the crash", |cluster| {
             cluster.count("down n5", since) == 63
         });
@@ -41,7 +39,7 @@ fn killing_a_quarter_of_the_nodes_is_detected_within_500_ms() {
     for seed in few_seeds(2, 10) {
         let mut cluster = formed(64, seed);
         let since = cluster.now();
-        (0..16).for_each(|n| cluster.crash(&format!("n{}", n * 3)));
+        (0..16).for_each(|n| cluster.kill(&format!("n{}", n * 3)));
         cluster.expect_within(millis(500), "all know of all", |cluster| {
             cluster.running().iter().all(|label| cluster.view_of(label).len() == 48)
         });
@@ -59,7 +57,7 @@ fn member_that_missed_a_crash_learns_of_it_soon() {
         let mut cluster = formed(32, seed);
         let since = cluster.now();
         cluster.isolate("n9");
-        cluster.crash("n5");
+        cluster.kill("n5");
         cluster.run_for(millis(400));
         cluster.heal();
         cluster.expect_within(secs(2), "the isolated member knows, too", |cluster| {
@@ -81,7 +79,7 @@ fn tcp_faults_cause_no_suspicion() {
             cluster.begin_fault(fault.as_str());
             cluster.run_for(secs(60));
             assert_no_suspicion(&cluster, since);
-            cluster.crash("n7");
+            cluster.kill("n7");
             let known = |cluster: &Simulation| cluster.count("down n7", since) == 31;
             assert!(cluster.run_until(secs(20), known), "{tcp}: everything works as without TCP");
         }
@@ -103,7 +101,7 @@ fn lifelines_return_soon_after_a_firewall_has_reset_them() {
         firewall.into_iter().for_each(|fault| _ = cluster.end_fault(fault));
         cluster.run_for(secs(11));
         let since = cluster.now();
-        cluster.crash("n5");
+        cluster.kill("n5");
         cluster.expect_within(millis(50), "all know of the crash", |cluster| {
             cluster.count("down n5", since) == 7
         });
@@ -173,7 +171,8 @@ fn immediate_restart_is_detected_within_two_seconds() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(32, seed);
         let since = cluster.now();
-        cluster.restart("n5");
+        cluster.kill("n5");
+        cluster.start("n5");
         cluster.expect_within(secs(2), "all see the new process", |cluster| {
             cluster.count("up n5", since) == 31
         });

@@ -18,7 +18,7 @@ fn ten_percent_loss_declares_nobody_down() {
         let since = cluster.now();
         cluster.run_for(secs(120));
         assert_eq!(cluster.count_kind("down", since), 0);
-        cluster.crash("n5");
+        cluster.power_off("n5");
         cluster.expect_complete_within(secs(30));
     }
 }

@@ -43,7 +43,7 @@ fn silent_host_is_down_between_0_7_and_1_5_times_the_setting() {
         for seed in few_seeds(2, 10) {
             let mut cluster = formed(8, &detector(down_after), seed);
             let since = cluster.now();
-            cluster.crash("n1");
+            cluster.power_off("n1");
             cluster.run_for(down_after * 7 / 10);
             assert_eq!(cluster.count_kind("down", since), 0, "{down_after:?}");
             cluster.expect_complete_within(down_after * 8 / 10);
@@ -59,7 +59,7 @@ fn host_that_dies_during_a_freeze_is_down_for_no_response() {
             let mut cluster = formed(nodes, &detector(down_after), seed);
             cluster.freeze("n1");
             cluster.run_for(secs(4) + millis(seed * 170));
-            cluster.crash("n1");
+            cluster.power_off("n1");
             cluster.run_for(secs(5));
             for label in cluster.running() {
                 let cause = cluster.member(&label, "n1").and_then(|member| member.down_cause);
@@ -81,7 +81,7 @@ fn host_that_dies_at_any_time_of_a_freeze_is_down_within_5_s() {
                 cluster.run_for(millis(seed * 370 % 1_000));
                 cluster.freeze("n1");
                 cluster.run_for(frozen_for);
-                cluster.crash("n1");
+                cluster.power_off("n1");
                 let what = format!("{nodes} nodes detect a crash {frozen_for:?} into the freeze");
                 cluster.expect_within(secs(5), &what, Simulation::is_complete);
             }
@@ -175,7 +175,7 @@ fn distant_member_returns_after_a_partition() {
         for seed in few_seeds(2, 10) {
             let mut cluster = formed(4, &detector(down_after), seed);
             // Crash the seed so that the partition can only heal by reconnecting to down members.
-            cluster.crash("n0");
+            cluster.power_off("n0");
             set_round_trip(&mut cluster, millis(round_trip));
             cluster.isolate("n3");
             cluster.run_for(secs(60));
@@ -228,7 +228,7 @@ fn rolling_restart_changes_the_setting_without_a_down() {
                 cluster.run_for(secs(2));
             }
             assert_eq!(cluster.count_kind("down", since), 0);
-            cluster.crash("n3");
+            cluster.power_off("n3");
             let took = cluster.expect_complete_within(new * 3 / 2);
             assert!(took > new * 7 / 10, "{took:?}");
         }

@@ -168,7 +168,7 @@ fn acquainted_cluster_is_quiet_from_the_start() {
     cluster.assert_quiet(begun, &[]);
     // Crashes and restarts are detected as in any other cluster.
     let crash = cluster.now();
-    cluster.crash("n4");
+    cluster.power_off("n4");
     cluster.expect_within(secs(30), "all nodes report the crash", |cluster| {
         cluster.count("down n4", crash) == 11
     });

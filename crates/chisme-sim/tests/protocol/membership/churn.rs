@@ -25,7 +25,7 @@ fn restart(cluster: &mut Simulation, labels: &[String]) {
         cluster.run_for(millis(60));
         if cluster.is_running(label) {
             // The node is still waiting for peers to acknowledge its leave, so stop it by force.
-            cluster.crash(label);
+            cluster.power_off(label);
         }
         cluster.start(label);
     }
@@ -88,7 +88,7 @@ fn views_agree_when_seeds_exceed_limit() {
         assert_eq!(cluster.count_kind("suspect", Instant::default()), 0);
 
         // The member limit applies only to newcomers, so a partitioned member can still rejoin.
-        cluster.crash("late");
+        cluster.power_off("late");
         cluster.isolate("n20");
         cluster.run_for(secs(60));
         cluster.heal();

@@ -60,7 +60,7 @@ fn clocks_wrong_by_a_year_are_harmless() {
         let since = cluster.now();
         cluster.run_for(secs(120));
         cluster.assert_quiet(since, &[]);
-        cluster.crash("ahead");
+        cluster.power_off("ahead");
         cluster.expect_complete_within(secs(12));
         cluster.setup("ahead").clock_offset = 0;
         cluster.start("ahead");

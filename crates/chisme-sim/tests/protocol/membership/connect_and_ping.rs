@@ -134,7 +134,7 @@ fn ping_reports_round_trip_time() {
 fn ping_to_crashed_or_unknown_returns_none() {
     let mut cluster = Simulation::of(3, 1);
     cluster.expect_complete_within(secs(5));
-    cluster.crash("n2");
+    cluster.power_off("n2");
     cluster.setup("never");
     let dead = cluster.ping("n1", "n2");
     let unknown = cluster.ping("n1", "never");

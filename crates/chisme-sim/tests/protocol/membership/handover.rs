@@ -5,11 +5,8 @@ use std::time::Duration;
 use chisme_proto::{Event, MemberState, MemberView, RecordEdit};
 use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
 
-/// Returns a cluster whose hosts refuse probes after an exit, so that a missed leave is soon a
-/// Down.
 fn formed(nodes: usize, seed: u64) -> Simulation {
     let mut cluster = Simulation::builder().nodes(nodes).rng_seed(seed).formed();
-    cluster.network().port_unreachable = true;
     cluster.run_for(secs(5));
     cluster
 }

@@ -200,7 +200,7 @@ fn member_leaves_while_tombstones_are_full() {
             let pods: Vec<String> = (0..30).map(|n| format!("pod{batch}-{n}")).collect();
             pods.iter().for_each(|pod| cluster.start(pod));
             cluster.expect_complete_within(secs(10));
-            pods.iter().for_each(|pod| cluster.crash(pod));
+            pods.iter().for_each(|pod| cluster.power_off(pod));
             cluster.expect_complete_within(secs(60));
         }
         let since = cluster.now();

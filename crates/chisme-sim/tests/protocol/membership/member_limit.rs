@@ -20,7 +20,7 @@ fn short_lived_members_leave_bounded_state() {
             cluster.run_for(millis(1_500));
             for (i, label) in labels.iter().enumerate() {
                 if i % 20 == 0 {
-                    cluster.crash(label);
+                    cluster.power_off(label);
                 } else {
                     cluster.leave(label);
                 }
@@ -70,7 +70,7 @@ fn full_member_table_rejects_returning_members() {
             cluster.start(label);
         }
         cluster.expect_complete_within(secs(10));
-        cluster.crash("n4");
+        cluster.power_off("n4");
         cluster.run_for(secs(20));
         cluster.start("late");
         cluster.run_for(secs(10));
@@ -110,7 +110,7 @@ fn rejected_nodes_do_not_block_newcomers() {
             cluster.setup(&label).config.versions = chisme_proto::VersionRange { min: 2, max: 3 };
             cluster.start(&label);
             cluster.run_for(millis(30));
-            cluster.crash(&label);
+            cluster.power_off(&label);
         }
         assert!(cluster.counters("n0").refusals > 1_024);
         cluster.start("late");

@@ -62,7 +62,7 @@ fn name_holder_keeps_session_after_rejected_newcomer() {
         let mut cluster = cluster_with_duplicate_name(seed);
         cluster.connect("second", &["n0"]);
         cluster.run_for(secs(10));
-        cluster.crash("second");
+        cluster.power_off("second");
         let (since, session) = (cluster.now(), cluster.session("n1"));
         cluster.connect("n1", &["n0"]);
         cluster.run_for(secs(10));
@@ -95,7 +95,7 @@ fn newcomer_gets_name_after_holder_crashes() {
     for seed in few_seeds(2, 10) {
         let mut cluster = cluster_with_duplicate_name(seed);
         cluster.run_for(secs(20));
-        cluster.crash("n1");
+        cluster.power_off("n1");
         cluster.expect_complete_within(secs(40));
         assert_eq!(cluster.up_view("second").len(), 4);
     }
@@ -197,8 +197,8 @@ fn resumed_node_does_not_give_a_name_to_an_exited_process() {
         expect.false_downs = 1
         network.latency = { min = "7ms", max = "54ms" }
         fault = [
-            { at = "5s", for = "23s", cut = { bridge = "node[4]" } },
-            { at = "13s", for = "31s", cut = { from = "node[0]", to = "rest" } },
+            { at = "5s", for = "23s", partition = { bridge = "node[4]" } },
+            { at = "13s", for = "31s", partition_oneway = { from = "node[0]", to = "rest" } },
             { at = "21s", for = "18s", duplicate_name = "node[5]" },
             { at = "34s", for = "29s", freeze = "node[1]" },
         ]

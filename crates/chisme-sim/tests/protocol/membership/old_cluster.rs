@@ -38,7 +38,7 @@ fn one_dead_member_among_three_costs_little_even_if_it_is_the_seed() {
     for dead in ["n0", "n1"] {
         let mut cluster = formed(3, 1);
         let before = traffic_at_rest(&mut cluster);
-        cluster.crash(dead);
+        cluster.power_off(dead);
         let after = traffic_at_rest(&mut cluster);
         assert!(after <= before * 3 / 2, "{dead}: {before} B/s, then {after} B/s");
     }

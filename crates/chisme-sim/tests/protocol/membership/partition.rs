@@ -107,7 +107,7 @@ fn sides_merge_within_60_s_after_partitions_of_any_length() {
         for length in [3, 5, 15, 59, 61, 300, 2_100, 3 * 3_600] {
             for seed in few_seeds(1, 3) {
                 let mut cluster = formed(nodes, seed);
-                cluster.crash("n0");
+                cluster.power_off("n0");
                 cluster.expect_complete_within(secs(12));
                 let since = cluster.now();
                 let sides = [labels(1..inside), labels(inside..nodes)];
@@ -140,7 +140,7 @@ fn two_survivors_merge_within_60_s_among_256_down_members() {
     for seed in few_seeds(1, 2) {
         let mut cluster = Simulation::builder().nodes(257).rng_seed(seed).acquainted();
         cluster.set_seed_nodes(&["n0"]);
-        labels(0..255).iter().for_each(|label| cluster.crash(label));
+        labels(0..255).iter().for_each(|label| cluster.power_off(label));
         cluster.isolate("n255");
         cluster.run_for(secs(2_400 + seed * 23));
         assert!(cluster.up_view("n255").is_empty());
@@ -299,8 +299,8 @@ fn crashes_and_starts_during_partition_are_merged() {
         let south = labels(6..12);
         cluster.partition(&borrowed(&south));
         cluster.run_for(secs(25));
-        cluster.crash("n1");
-        cluster.crash("n7");
+        cluster.power_off("n1");
+        cluster.power_off("n7");
         cluster.restart("n2");
         cluster.start("north");
         cluster.run_for(secs(25));
@@ -459,7 +459,7 @@ fn forgotten_sides_merge_through_seeds() {
         for (here, there) in here.chunks(50).zip(there.chunks(50)) {
             here.iter().chain(there).for_each(|label| cluster.start(label));
             cluster.run_for(secs(5));
-            here.iter().chain(there).for_each(|label| cluster.crash(label));
+            here.iter().chain(there).for_each(|label| cluster.power_off(label));
             cluster.run_for(secs(20));
         }
         for (one, other) in labels(0..6).iter().zip(labels(6..12)) {
@@ -477,7 +477,7 @@ fn one_minute_partition_heals_within_a_second() {
         let mut cluster = formed(6, seed);
         // Crash n5 long before the partition. The reconnect backoff that builds up for n5 must not
         // delay reconnecting to the other members.
-        cluster.crash("n5");
+        cluster.power_off("n5");
         cluster.run_for(secs(1_800));
         cluster.partition(&["n0", "n1"]);
         cluster.run_for(secs(60));
@@ -494,7 +494,7 @@ fn sides_merge_despite_dead_members_and_newcomers() {
     for seed in few_seeds(2, 8) {
         let mut cluster = Simulation::builder().nodes(42).rng_seed(seed).formed();
         for n in (3..42).chain([0]) {
-            cluster.crash(&format!("n{n}"));
+            cluster.power_off(&format!("n{n}"));
         }
         let newcomers = [("a1", "n1"), ("a2", "n1"), ("b1", "n2"), ("b2", "n2")];
         for (label, contact) in newcomers {

@@ -36,7 +36,7 @@ impl Chaos {
         match self.rng.random_range(0..10) {
             0 if running => {
                 self.frozen.retain(|label| *label != node);
-                self.cluster.crash(&node);
+                self.cluster.power_off(&node);
             }
             1 | 2 if !running => self.cluster.start(&node),
             3 if !running => {

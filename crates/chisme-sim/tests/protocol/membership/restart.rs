@@ -57,7 +57,7 @@ fn restart_at_new_address_replaces_old_session() {
     for seed in few_seeds(6, 30) {
         let mut cluster = formed(16, seed);
         let since = cluster.now();
-        cluster.crash("n5");
+        cluster.power_off("n5");
         cluster.move_to("n5", "10.7.7.7:4747");
         cluster.start("n5");
         cluster.expect_within(secs(3), "the new process is known", |c| {
@@ -111,7 +111,7 @@ fn all_seeds_that_leave_and_restart_together_are_found_again() {
 fn start_after_down_reports_only_up() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(8, seed);
-        cluster.crash("n5");
+        cluster.power_off("n5");
         cluster.run_for(secs(20));
         let since = cluster.now();
         cluster.start("n5");
@@ -131,7 +131,7 @@ fn another_name_can_reuse_an_address() {
         let mut cluster = formed(12, seed);
         let since = cluster.now();
         let address = cluster.address("n5").to_string();
-        cluster.crash("n5");
+        cluster.power_off("n5");
         cluster.move_to("stranger", &address);
         cluster.start("stranger");
         cluster.expect_within(secs(3), "the stranger is known", |c| {
@@ -153,8 +153,8 @@ fn nodes_with_swapped_addresses_are_found_again() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(8, seed);
         let (five, six) = (cluster.address("n5").to_string(), cluster.address("n6").to_string());
-        cluster.crash("n5");
-        cluster.crash("n6");
+        cluster.power_off("n5");
+        cluster.power_off("n6");
         cluster.move_to("n5", &six);
         cluster.move_to("n6", &five);
         cluster.start("n5");

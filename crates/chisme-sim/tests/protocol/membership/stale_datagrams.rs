@@ -34,7 +34,7 @@ fn stale_datagrams_revive_nobody_after_silence() {
         cluster.run_for(secs(3));
         cluster.thaw("n3");
         cluster.run_for(secs(2));
-        cluster.crash("n3");
+        cluster.power_off("n3");
         cluster.run_for(secs(40));
         cluster.end_fault(clog);
         assert_stays_down(&mut cluster, since);
@@ -53,7 +53,7 @@ fn stale_datagrams_revive_nobody_after_merge() {
         cluster.run_for(secs(9));
         cluster.isolate("n0");
         cluster.run_for(millis(500));
-        cluster.crash("n3");
+        cluster.power_off("n3");
         cluster.run_for(secs(40));
         cluster.heal();
         cluster.expect_within(secs(20), "n0 returns", |c| c.up_view("n0").len() == 6);
@@ -75,7 +75,7 @@ fn stale_broadcast_revives_nobody() {
         cluster.freeze("n0");
         cluster.heal();
         cluster.run_for(secs(3));
-        cluster.crash("n3");
+        cluster.power_off("n3");
         cluster.run_for(secs(40));
         cluster.thaw("n0");
         assert_stays_down(&mut cluster, since);
@@ -102,13 +102,13 @@ const UNNOTICED_RESTARTS: [(&str, Crash); 4] = [
 fn restart_unnoticed(fault: &str, crash: Crash, seed: u64) -> (Simulation, FaultId) {
     let mut cluster = formed(seed);
     if let Crash::BeforeTheFault = crash {
-        cluster.crash("n3");
+        cluster.power_off("n3");
         cluster.expect_complete_within(secs(15));
     }
     let fault = cluster.begin_fault(fault);
     if let Crash::DuringTheFault = crash {
         cluster.run_for(secs(1));
-        cluster.crash("n3");
+        cluster.power_off("n3");
     }
     cluster.start("n3");
     cluster.run_for(secs(15));
@@ -122,7 +122,7 @@ fn stale_restart_revives_nobody() {
         for seed in few_seeds(4, 20) {
             let (mut cluster, fault) = restart_unnoticed(fault, crash, seed);
             let since = cluster.now();
-            cluster.crash("n3");
+            cluster.power_off("n3");
             cluster.run_for(secs(40));
             cluster.end_fault(fault);
             cluster.expect_complete_within(secs(10));
@@ -159,7 +159,7 @@ fn stale_join_introduces_nobody() {
             cluster.run_for(secs(1));
             cluster.start("n8");
             cluster.run_for(secs(15));
-            cluster.crash("n8");
+            cluster.power_off("n8");
             cluster.run_for(secs(40));
             cluster.end_fault(fault);
             cluster.expect_complete_within(secs(10));
@@ -177,13 +177,13 @@ fn node_that_freezes_while_joining_reports_no_dead_process() {
     for dead in ["n0", "n3"] {
         for seed in few_seeds(4, 20) {
             let mut cluster = formed(seed);
-            cluster.crash("n1");
+            cluster.power_off("n1");
             cluster.start("n1");
             cluster.run_for(millis(400));
             let since = cluster.now();
             cluster.freeze("n1");
             cluster.run_for(secs(8));
-            cluster.crash(dead);
+            cluster.power_off(dead);
             cluster.run_for(secs(40));
             cluster.thaw("n1");
             cluster.expect_complete_within(secs(60));
@@ -234,8 +234,8 @@ fn node_accepts_updates_after_a_silence() {
         for seed in few_seeds(2, 8) {
             let mut cluster = partition_with_a_silence(21, away, seed);
             cluster.heal();
-            cluster.begin_fault("cut = { from = 'node[0]', to = 'node[20]' }");
-            cluster.begin_fault("cut = { from = 'node[20]', to = 'node[0]' }");
+            cluster.begin_fault("partition_oneway = { from = 'node[0]', to = 'node[20]' }");
+            cluster.begin_fault("partition_oneway = { from = 'node[20]', to = 'node[0]' }");
             cluster.expect_within(time, "n0 learns of n20 from others", |c| {
                 c.up_view("n0").contains("n20")
             });

@@ -14,7 +14,7 @@ fn member_that_never_returns_is_forgotten() {
             cluster.start(&name);
         }
         cluster.expect_complete_within(secs(5));
-        cluster.crash("n3");
+        cluster.power_off("n3");
         cluster.expect_within(secs(12), "all nodes report the crash", Simulation::is_complete);
         cluster.run_for(secs(50));
         assert!(cluster.member("n0", "n3").is_some());
@@ -118,7 +118,7 @@ fn forgotten_member_is_accepted_again() {
         cluster.isolate("n5");
         cluster.run_for(secs(10));
         for round in 0..2 {
-            start_and_stop_many(&mut cluster, round, Simulation::crash);
+            start_and_stop_many(&mut cluster, round, Simulation::power_off);
         }
         assert_eq!(cluster.member("n1", "n5"), None, "n1 has forgotten n5");
         cluster.heal();

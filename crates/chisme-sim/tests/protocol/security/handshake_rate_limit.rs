@@ -22,7 +22,7 @@ fn with_hellos(seed: u64) -> (Simulation, Vec<Datagram>) {
     let hellos: Vec<_> =
         cluster.recorded().iter().filter(|datagram| datagram.from == asker).cloned().collect();
     assert!(hellos.len() > 2_000, "{}", hellos.len());
-    cluster.crash("asker");
+    cluster.power_off("asker");
     cluster.heal();
     (cluster, hellos)
 }

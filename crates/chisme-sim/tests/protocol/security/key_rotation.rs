@@ -158,7 +158,7 @@ fn simultaneous_changes_do_not_divide_the_cluster() {
 fn with_old_cookie_at_n3(seed: u64) -> Simulation {
     let mut cluster = Simulation::of(4, seed);
     cluster.expect_complete_within(secs(5));
-    cluster.crash("n3");
+    cluster.power_off("n3");
     cluster.run_for(secs(20));
     rotate(&mut cluster);
     cluster.start("n3");
@@ -176,7 +176,7 @@ fn node_with_a_revoked_cookie_is_told_so() {
             matches!(result, ContactResult::Refused(Refusal::RevokedKey { .. }))
         };
         assert!(is_told(&report[0].result), "{report:?}");
-        cluster.crash("n3");
+        cluster.power_off("n3");
 
         cluster.setup("n3").config.keys = keys(&"0d".repeat(32), "default");
         cluster.start("n3");
@@ -238,7 +238,7 @@ fn revoked_key_is_rejected_after_partition() {
         assert!(cluster.run_until(secs(30), |cluster| cluster.up_view("n0").len() == 2));
         change(&mut cluster, &KeyChange::Only(new), |keys| keys == [new]);
         assert_eq!(keys_of(&cluster, "n3"), [new, old]);
-        cluster.crash("n0");
+        cluster.power_off("n0");
         cluster.heal();
         let others = ["n1", "n2", "n3", "n4"];
         let reject_it =

@@ -17,7 +17,7 @@ fn recorded(seed: u64) -> (Simulation, Vec<Datagram>) {
     (0..6).for_each(|i| cluster.start(&format!("n{i}")));
     cluster.run_for(secs(20));
     cluster.freeze("n4");
-    cluster.crash("n5");
+    cluster.power_off("n5");
     cluster.run_for(secs(4));
     cluster.thaw("n4");
     cluster.run_for(secs(20));

@@ -52,7 +52,7 @@ fn firewall_that_drops_icmp_hides_refusals() {
 #[test]
 fn firewall_of_a_dead_host_refuses_nothing() {
     let mut cluster = cluster_of_two(3);
-    cluster.crash("n1");
+    cluster.power_off("n1");
     cluster.begin_fault(REJECT);
     assert_eq!(growth(&mut cluster, "n0", secs(10), refused), 0);
 }

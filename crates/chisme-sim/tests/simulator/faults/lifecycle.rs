@@ -23,20 +23,20 @@ const EACH: [&[&str]; 41] = [
         "link = { from = 'all', to = 'all', is = { latency = { usual = '1ms', rare = '80ms', percent = 20 } } }",
     ],
     &["link = { from = 'node[2]', to = 'rest', is = { clog = true } }"],
-    &["cut = { off = 'third' }"],
-    &["cut = { from = 'half', to = 'rest' }"],
-    &["cut = { islands = ['zone:a', 'zone:b'] }"],
-    &["cut = { bridge = 'node[4]' }"],
-    &["cut = { majorities = true }"],
+    &["partition = { off = 'third' }"],
+    &["partition_oneway = { from = 'half', to = 'rest' }"],
+    &["partition = { islands = ['zone:a', 'zone:b'] }"],
+    &["partition = { bridge = 'node[4]' }"],
+    &["partition = { majorities = true }"],
     &["flip_flop = { nodes = 'node[3]', period = '2s', ingress = true }"],
     &["swizzle = { nodes = 'random(3)', step = '1s' }"],
-    &["crash = 'random(2)'"],
+    &["power_off = 'random(2)'"],
     &["restart = { nodes = 'node[1]', new_address = true, clock = -5 }"],
     &["restart = { nodes = 'node[1..4]', swap_addresses = true }"],
     &["record = { nodes = 'all', bytes = 3000 }"],
     &["record = { nodes = 'half', bytes = 1, every = '1s' }"],
     &["message = { nodes = 'all', every = '100ms' }"],
-    &["leave = { nodes = 'node[5]' }"],
+    &["terminate = { nodes = 'node[5]' }"],
     &["rolling_restart = { nodes = 'first(3)', every = '4s' }"],
     &["freeze = 'node[6]'"],
     &["stall = 'node[6]'", "small_buffer = { nodes = 'node[6]', datagrams = 2 }"],
@@ -58,7 +58,7 @@ const EACH: [&[&str]; 41] = [
     &["attack = { nodes = 'all', kind = 'reflect', rate = 20 }", "restart = { nodes = 'node[1]' }"],
     &["pause = 'node[6]'"],
     &["kill = 'random(2)'"],
-    &["cut = { from = 'node[1]', to = 'node[2..5]', both_ways = true }"],
+    &["partition = { between = ['node[1]', 'node[2..5]'] }"],
 ];
 
 fn eight(seed: u64) -> Simulation {
@@ -100,7 +100,7 @@ fn each_fault_has_an_effect_and_ends() {
 fn faults_start_and_end_on_schedule() {
     let mut cluster = eight(1);
     cluster.begin_fault(TimedFault::from(frozen(3)).after(secs(2)).lasting(secs(20)));
-    cluster.begin_fault("at = '1s'\nfor = '20s'\ncut = { off = 'node[0..2]' }");
+    cluster.begin_fault("at = '1s'\nfor = '20s'\npartition = { off = 'node[0..2]' }");
     let views = |cluster: &Simulation| [4, 0].map(|n| cluster.view_of(&format!("n{n}")).len());
     cluster.run_for(millis(900));
     assert_eq!(views(&cluster), [8, 8]);
@@ -144,9 +144,9 @@ fn fault_ended_early_never_starts() {
 #[test]
 fn fault_undoes_only_its_own_effects() {
     let mut cluster = eight(3);
-    cluster.crash("n4");
+    cluster.power_off("n4");
     cluster.freeze("n5");
-    let crash = cluster.begin_fault("crash = 'node[4]'");
+    let crash = cluster.begin_fault("power_off = 'node[4]'");
     let freeze = cluster.begin_fault("freeze = 'node[4..6]'");
     assert_eq!([cluster.end_fault(crash), cluster.end_fault(freeze)], [0, 1]);
     assert!(!cluster.is_running("n4"));
@@ -252,19 +252,19 @@ fn invalid_fault_error_names_the_key() {
         ("freeze = 'n1'", "\"n1\""),
         ("at = '1s'", "has no kind"),
         ("freeze = 'node[9]'", "frozen: node[9]: \"node[9]\" names node 9; there are nodes 0 to 7"),
-        ("crash = 'random(99)'", "selects 99 of 8 nodes; from 1 to 8 are allowed"),
-        ("crash = 'node[1]+node[77]'", "names node 77"),
-        ("crash = 'node[1]+zone:typo'", "names zone \"typo\"; nodes.zones has a, b"),
+        ("power_off = 'random(99)'", "selects 99 of 8 nodes; from 1 to 8 are allowed"),
+        ("power_off = 'node[1]+node[77]'", "names node 77"),
+        ("power_off = 'node[1]+zone:typo'", "names zone \"typo\"; nodes.zones has a, b"),
         (
             "link = { from = 'node[1]', to = 'node[8]', is = { loss = 0.5 } }",
             "links from node[1] to node[8]: loss 50 %: \"node[8]\" names node 8",
         ),
         (
-            "cut = { from = 'all', to = 'rest' }",
-            "cut from all to rest: \"rest\" names none of 8 nodes",
+            "partition_oneway = { from = 'all', to = 'rest' }",
+            "one-way partition from all to rest: \"rest\" names none of 8 nodes",
         ),
-        ("cut = { from = 'rest', to = 'first(8)' }", "\"rest\" names none of 8 nodes"),
-        ("cut = { islands = ['half', 'node[4..8]', 'rest'] }", "\"rest\" names none of 8"),
+        ("partition_oneway = { from = 'rest', to = 'first(8)' }", "\"rest\" names none of 8 nodes"),
+        ("partition = { islands = ['half', 'node[4..8]', 'rest'] }", "\"rest\" names none of 8"),
         (
             "at = '1s'\nclock = { nodes = 'all', drift_ppm = 9_000_000 }",
             "line 2, clock.drift_ppm: is 9000000; expected a value from",
@@ -274,8 +274,8 @@ fn invalid_fault_error_names_the_key() {
             "swizzled: half: takes 7s until the last node is done, but would end after 6s",
         ),
         (
-            "cut = { from = 'node[1]', to = 'node[1]' }",
-            "cut from node[1] to node[1]: does nothing: \"node[1]\" and \"node[1]\" are the same",
+            "partition_oneway = { from = 'node[1]', to = 'node[1]' }",
+            "one-way partition from node[1] to node[1]: does nothing: \"node[1]\" and \"node[1]\" are the same",
         ),
         ("for = '1s'\nagain = { times = 2, pause = '1s' }\nfreeze = 'all'", "again"),
     ] {
@@ -331,11 +331,12 @@ fn faults_made_in_code_are_validated() {
 #[test]
 fn rejected_fault_leaves_cluster_unchanged() {
     let mut cluster = eight(4);
-    let refused = catch_unwind(AssertUnwindSafe(|| cluster.begin_fault("crash = 'random(99)'")));
+    let refused =
+        catch_unwind(AssertUnwindSafe(|| cluster.begin_fault("power_off = 'random(99)'")));
     assert!(refused.is_err());
-    let drawn = cluster.begin_fault("crash = 'random(2)'");
+    let drawn = cluster.begin_fault("power_off = 'random(2)'");
     let mut other = eight(4);
-    other.begin_fault("crash = 'random(2)'");
+    other.begin_fault("power_off = 'random(2)'");
     assert_eq!(cluster.running(), other.running());
     assert_eq!(cluster.end_fault(drawn), 2);
 }

@@ -8,7 +8,7 @@ use super::fixtures::{MAX_LATENCY, cluster_of, cluster_of_two, reached, received
 fn one_way_cut_keeps_reverse_direction_open() {
     for seed in 0..3 {
         let mut cluster = cluster_of_two(seed);
-        cluster.begin_fault("cut = { from = 'node[0]', to = 'rest' }");
+        cluster.begin_fault("partition_oneway = { from = 'node[0]', to = 'rest' }");
         cluster.run_for(MAX_LATENCY);
         let before = ["n0", "n1"].map(|label| received(&cluster.counters(label)));
         cluster.run_for(secs(10));
@@ -22,7 +22,7 @@ fn one_way_cut_keeps_reverse_direction_open() {
 fn only_the_bridge_reaches_both_halves() {
     for seed in 0..3 {
         let mut cluster = cluster_of(7, seed);
-        cluster.begin_fault("cut = { bridge = 'node[3]' }");
+        cluster.begin_fault("partition = { bridge = 'node[3]' }");
         let reached = reached(&mut cluster, 7);
         for node in [0, 1, 2] {
             let others: Vec<usize> = (0..4).filter(|&other| other != node).collect();
@@ -40,7 +40,7 @@ fn only_the_bridge_reaches_both_halves() {
 fn majorities_consist_of_nearest_ring_neighbors() {
     for (nodes, reach) in [(5, 1), (8, 2), (9, 2)] {
         let mut cluster = cluster_of(nodes, 14);
-        cluster.begin_fault("cut = { majorities = true }");
+        cluster.begin_fault("partition = { majorities = true }");
         let reached = reached(&mut cluster, nodes);
         for (node, others) in reached.iter().enumerate() {
             assert!(others.len() + 1 > nodes / 2, "n{node} of {nodes} reaches {others:?}");

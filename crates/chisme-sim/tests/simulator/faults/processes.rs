@@ -130,7 +130,7 @@ fn rest_group_contains_all_undrawn_nodes() {
     for seed in 0..5 {
         for cut in ["from = 'rest', to = 'random(2)'", "from = 'random(3)', to = 'rest'"] {
             let mut cluster = cluster_of(5, seed);
-            cluster.begin_fault(format!("cut = {{ {cut} }}").as_str());
+            cluster.begin_fault(format!("partition_oneway = {{ {cut} }}").as_str());
             // A ping needs both directions, so even a one-way cut splits the nodes into two
             // cliques.
             let reached = reached(&mut cluster, 5);

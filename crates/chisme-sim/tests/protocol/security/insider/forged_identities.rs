@@ -205,7 +205,7 @@ fn invented_members_hide_no_crash() {
             }
             cluster.run_for(millis(25));
             if first == INVENTED / 2 {
-                cluster.crash("n3");
+                cluster.power_off("n3");
                 crashed = Some(cluster.now());
             }
         }

@@ -45,7 +45,7 @@ fn forge(cluster: &mut Simulation, forger: &mut Forger, item: &[u8]) {
     cluster.inject(forger.from, "n2", &forged);
     let latency = cluster.network().latency_max;
     cluster.run_for(latency);
-    cluster.crash("mad");
+    cluster.power_off("mad");
 }
 
 #[test]

@@ -15,7 +15,7 @@ fn valid_forged_datagram_is_accepted() {
     let session = cluster.session("n0").to_u64().to_be_bytes();
     let body = [forger.sender.clone(), section(BODY, &[0])].concat();
     // Stop the real process, whose datagrams would be rejected as replays after the forged one.
-    cluster.crash("mad");
+    cluster.power_off("mad");
     cluster.run_for(millis(20));
     let before = cluster.counters("n0");
     let forged = forger.seal(LEAVING_ACK, &session, &body);
@@ -57,7 +57,7 @@ fn malformed_datagram_is_counted_once() {
 fn views_recover_from_forged_datagrams() {
     for seed in few_seeds(10, 100) {
         let (mut cluster, mut forger, recorded) = cluster_with_forger(seed);
-        cluster.crash("mad");
+        cluster.power_off("mad");
         for round in 0..3_000 {
             let running = cluster.running();
             let Some(label) = running.choose(&mut forger.rng).cloned() else { break };

@@ -14,12 +14,12 @@ fn formed(nodes: usize, seed: u64) -> Simulation {
 
 #[test]
 #[ignore = "slow: a long simulation"]
-fn crash_is_detected_within_twelve_seconds() {
+fn dead_host_is_detected_within_twelve_seconds() {
     for seed in few_seeds(6, 30) {
         let mut cluster = formed(32, seed);
         let victim = format!("n{}", seed % 32);
         let since = cluster.now();
-        cluster.crash(&victim);
+        cluster.power_off(&victim);
         cluster.expect_within(secs(12), "all nodes report the crash", Simulation::is_complete);
         cluster.run_for(secs(60));
         assert_eq!(cluster.count(&format!("down {victim}"), since), 31);
@@ -36,7 +36,7 @@ fn crash_is_detected_within_twelve_seconds() {
 fn survivor_of_two_detects_the_crash() {
     for seed in few_seeds(6, 30) {
         let mut cluster = formed(2, seed);
-        cluster.crash("n1");
+        cluster.power_off("n1");
         cluster.expect_within(secs(12), "n0 is alone", |c| c.up_view("n0").is_empty());
     }
 }
@@ -47,7 +47,7 @@ fn crash_of_a_quarter_is_detected() {
     for seed in few_seeds(2, 10) {
         let mut cluster = formed(32, seed);
         let since = cluster.now();
-        (0..8).for_each(|i| cluster.crash(&format!("n{}", i * 4)));
+        (0..8).for_each(|i| cluster.power_off(&format!("n{}", i * 4)));
         cluster.expect_complete_within(secs(40));
         cluster.run_for(secs(30));
         assert_eq!(cluster.count_kind("down", since), 8 * 24, "each survivor reports each crash");
@@ -62,7 +62,7 @@ fn crash_right_after_joining_is_detected() {
         cluster.expect_within(secs(5), "n3 knows the new member", |c| {
             c.up_view("n3").contains("brief")
         });
-        cluster.crash("brief");
+        cluster.power_off("brief");
         cluster.expect_complete_within(secs(30));
     }
 }
@@ -74,7 +74,7 @@ fn detection_after_accuser_crash(seed: u64) -> Duration {
     cluster.expect_complete_within(secs(10));
     cluster.run_for(secs(5));
     let since = cluster.now();
-    cluster.crash("n1");
+    cluster.power_off("n1");
     let accuser = |c: &Simulation| {
         let mut running = c.running().into_iter();
         running.find(|label| c.when(label, "suspect n1", since).is_some())
@@ -83,7 +83,7 @@ fn detection_after_accuser_crash(seed: u64) -> Duration {
     let begun = cluster.now();
     let accuser = accuser(&cluster).expect("just seen");
     cluster.run_for(Duration::from_millis(500));
-    cluster.crash(&accuser);
+    cluster.power_off(&accuser);
     let known = |c: &Simulation| {
         c.running().into_iter().all(|label| c.when(&label, "down n1", since).is_some())
     };

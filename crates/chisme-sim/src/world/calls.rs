@@ -1,0 +1,69 @@
+//! Simulates the clients of a service: what a lookup returns, and whether a call would succeed.
+//!
+//! Neither sends anything, so lookups do not change a run.
+
+use std::net::SocketAddr;
+
+use chisme_proto::selection::{self, Offer};
+use chisme_proto::{Instant, MemberView};
+
+use super::World;
+use super::process_log::label;
+
+impl World {
+    /// Returns the members whose instances `Cluster::instances` would return on machine `caller`.
+    pub(crate) fn look_up(&self, caller: usize) -> Vec<MemberView> {
+        let Some(process) = &self.hosts[caller].process else { return Vec::new() };
+        let mut members = process.node.members();
+        members.push(process.node.local());
+        members.retain(|member| member.state.is_up() && !member.record.services.is_empty());
+        let best = selection::best(&members, offer_of, |member| self.distance(caller, member));
+        best.into_iter().cloned().collect()
+    }
+
+    /// Returns whether a call from machine `caller` to the instance on `member` would succeed at
+    /// time `at`. The client tries the address of each IP family.
+    pub(crate) fn can_call(&self, caller: usize, member: &MemberView, at: Instant) -> bool {
+        member.is_local || member.endpoints.iter().any(|addr| self.is_served(caller, addr, at))
+    }
+
+    fn is_served(&self, caller: usize, addr: SocketAddr, at: Instant) -> bool {
+        let server = match &self.topology {
+            Some(topology) => topology.server_at(caller, addr.ip()),
+            None => self.machine_by_addr.get(&addr).copied(),
+        };
+        let Some(server) = server else { return false };
+        let host = &self.hosts[server];
+        if host.setup.config.record.services.is_empty() {
+            return false;
+        }
+        if !host.process.as_ref().is_some_and(|process| process.reads()) {
+            return false;
+        }
+        self.carries_calls(caller, server, at) && self.carries_calls(server, caller, at)
+    }
+
+    /// Returns 0 if the caller prefers the member, and 1 otherwise.
+    fn distance(&self, caller: usize, member: &MemberView) -> usize {
+        let own = &self.hosts[caller].setup;
+        if !own.prefers_zone {
+            return 0;
+        }
+        let machine = self.labels.get(&label(&member.name));
+        usize::from(machine.is_none_or(|&machine| self.hosts[machine].setup.zone != own.zone))
+    }
+}
+
+/// Describes a member's instance. A scenario has only one service.
+fn offer_of(member: &MemberView) -> Offer<'_> {
+    let service = member.record.services.values().next();
+    Offer {
+        name: &member.name,
+        state: member.state,
+        endpoints: &member.endpoints,
+        reachability: member.reachability,
+        is_on_this_host: member.is_on_this_host,
+        service,
+        weight: service.map_or(0, |service| service.weight),
+    }
+}
