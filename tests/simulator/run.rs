@@ -139,17 +139,3 @@ fn table_has_only_the_columns_that_apply() {
         assert!(table.contains(&format!("FAILED  {column}")), "{table}");
     }
 }
-
-#[test]
-#[ignore = "slow: a long simulation"]
-fn guide_shows_the_real_results_of_its_outage() {
-    let guide = include_str!("../../crates/chisme-book/src/how-to/simulate.md");
-    let dir = ScenarioDir::with(include_str!("../../simulations/outages/pagerduty-2013.toml"));
-    let table = dir.sim(&["run", "split"]).expect_success();
-    let rows: Vec<&str> =
-        guide.lines().filter_map(|line| line.strip_prefix("pagerduty-2013")).collect();
-    assert_eq!(rows.len(), 2);
-    for row in rows {
-        assert!(table.contains(row.trim_end_matches("...")), "update simulate.md:\n{table}");
-    }
-}

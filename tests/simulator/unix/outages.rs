@@ -22,7 +22,9 @@ fn report_begins_with_sentences_and_groups_nodes_by_zone() {
     let files = TempDir::new().expect("create a temp dir");
     let path = files.path().join("report.html");
     let mut command = Command::new(chisme_sim());
-    Run::of(clean(&mut command).args(["run", "github-2018", "--report"]).arg(&path))
+    // With a long lease, the worst run is one whose leader is in the partitioned zone.
+    clean(&mut command).args(["run", "github-2018", "--set", "config.lease=20s"]);
+    Run::of(command.args(["--set", "expect.without_leader=20s", "--report"]).arg(&path))
         .expect_success();
     let mut all = Playground { page: open_report(&path), _server: None };
     for text in [

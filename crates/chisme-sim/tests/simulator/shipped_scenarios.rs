@@ -15,9 +15,9 @@ use super::scenario_reference::quoted;
 
 const GUARANTEES: &str = include_str!("../../../chisme-book/src/explanation/guarantees.md");
 
-/// Scenarios that take minutes of CPU time, because they have many nodes or a large grid.
-/// `.ci/nightly` runs them.
-const LARGE: [&str; 11] = [
+/// Scenarios that take minutes of CPU time, because they have many nodes, a large grid or long
+/// faults. `.ci/nightly` runs them.
+const LARGE: [&str; 13] = [
     "bootstrap",
     "down-after",
     "down-after-freeze",
@@ -26,7 +26,9 @@ const LARGE: [&str; 11] = [
     "faulty-1000",
     "lifeguard-interval",
     "one-way-loss-400",
+    "pagerduty-2013",
     "rest-load",
+    "slack-2021",
     "slow-thousand",
     "starved-readers",
 ];
@@ -134,6 +136,10 @@ fn small_scenarios_meet_their_targets() {
         // Skip the `down-after` scenarios, which have 400 runs or more.
         // `protocol::detection::settings` spot-checks their targets.
         if name.starts_with("down-after") {
+            continue;
+        }
+        // These outages last too long. `services_and_leaders` checks the same settings.
+        if ["pagerduty-2013", "slack-2021"].contains(&name.as_str()) {
             continue;
         }
         let results = Sweep::new(scenario.seeds.clone()).run(&scenario, |_| ());
