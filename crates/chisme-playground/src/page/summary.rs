@@ -28,7 +28,7 @@ pub(crate) fn what_happened(
     setup.extend(history.faults.iter().take(MAX_FAULTS).map(describe_fault));
     match history.faults.len() {
         0 => setup.push("There were no faults.".to_owned()),
-        ..=MAX_FAULTS => {}
+        1..=MAX_FAULTS => {}
         all => setup.push(format!("These are the first of {all} faults.")),
     }
 
