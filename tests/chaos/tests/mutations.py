@@ -218,32 +218,32 @@ def missed_comes_without_a_fault(sample: SampleRun) -> None:
 # Convergence
 
 
-@breaks(convergence.views_converge, "after leave")
+@breaks(convergence.views_converge, "after terminate")
 def member_is_missing(sample: SampleRun) -> None:
     sample.change_agents([2], members=MEMBERS[:2])
 
 
-@breaks(convergence.views_converge, "after leave")
+@breaks(convergence.views_converge, "after terminate")
 def member_stays_suspect(sample: SampleRun) -> None:
     sample.change_agents([2], members=[*MEMBERS[:2], replace(MEMBERS[2], state="suspect")])
 
 
-@breaks(convergence.views_converge, "after leave")
+@breaks(convergence.views_converge, "after terminate")
 def member_has_old_address(sample: SampleRun) -> None:
     sample.change_agents([2], members=[*MEMBERS[:2], replace(MEMBERS[2], address="10.0.3.3:4747")])
 
 
-@breaks(convergence.views_converge, "after leave")
+@breaks(convergence.views_converge, "after terminate")
 def agent_stays_cut_off(sample: SampleRun) -> None:
     sample.change_agents([2], state="cut_off")
 
 
-@breaks(convergence.records_converge, "after leave")
+@breaks(convergence.records_converge, "after terminate")
 def record_is_outdated(sample: SampleRun) -> None:
     sample.change_agents([2], members=[*MEMBERS[:2], replace(MEMBERS[2], record=Record({}, None))])
 
 
-@breaks(convergence.dns_converges, "after leave")
+@breaks(convergence.dns_converges, "after terminate")
 def dns_answer_is_outdated(sample: SampleRun) -> None:
     sample.change_agents([2], dns=["10.0.9.2"])
 
@@ -332,13 +332,13 @@ def failing_service_runs_after_the_restart(sample: SampleRun) -> None:
     sample.change(sample.find(OwnServices, time=13.2), statuses=STATUSES)
 
 
-@breaks(convergence.statuses_follow_checks, "after leave")
+@breaks(convergence.statuses_follow_checks, "after terminate")
 def healthy_service_stays_failing(sample: SampleRun) -> None:
     failing = replace(MEMBERS[0], statuses=STATUSES | {"shop": "failing"})
     sample.change_agents([2], members=[failing, *MEMBERS[1:]])
 
 
-@breaks(convergence.proxies_converge, "after leave")
+@breaks(convergence.proxies_converge, "after terminate")
 def blocking_query_misses_a_change(sample: SampleRun) -> None:
     sample.change_agents([2], backends=BACKENDS[1:])
 
