@@ -279,7 +279,8 @@ def _may_be_first(history: History, process: Process, time: float) -> bool:
 
 def _has_outlived_peers(history: History, process: Process, time: float) -> bool:
     """Returns whether the process had peers, and all of them had left or exited by `time`."""
-    peers = history.processes_met(process, time)
+    # The short-lived members of an old cluster have all stopped before the first fault.
+    peers = [peer for peer in history.processes_met(process, time) if peer.node in history.nodes]
     return bool(peers) and all(history.stopped(peer) < time for peer in peers)
 
 

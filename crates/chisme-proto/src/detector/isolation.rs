@@ -8,9 +8,9 @@ use std::time::Duration;
 use rand::RngExt;
 
 use crate::context::{Context, Timer};
-use crate::membership::{Entry, StatusChange};
+use crate::membership::StatusChange;
 use crate::wire::{Body, Token};
-use crate::{DownReason, Event, Instant, MemberState};
+use crate::{Event, Instant};
 
 /// How long to wait for a member to reach the advertised address before warning the user.
 const UNREACHED_TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,10 +39,7 @@ impl Isolation {
 
     /// Clears the isolated state if the last unreachable member turns out to have left or exited.
     pub(crate) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
-        if self.is_cut_off
-            && !change.status.is_up()
-            && !cx.members.iter().any(|entry| is_unreachable(entry, cx))
-        {
+        if self.is_cut_off && !change.status.is_up() && !cx.members.is_any_missing() {
             self.answered(cx);
         }
     }
@@ -60,9 +57,7 @@ impl Isolation {
         if silence < cx.config.detector.probe_period * 3 / 2 {
             return;
         }
-        if silence >= cx.local.health.isolation_timeout()
-            && cx.members.iter().any(|entry| is_unreachable(entry, cx))
-        {
+        if silence >= cx.local.health.isolation_timeout() && cx.members.is_any_missing() {
             self.is_cut_off = true;
             cx.event(Event::CutOff);
             // Retry the seeds now, in case the other members have moved to new addresses.
@@ -103,19 +98,5 @@ impl Isolation {
     /// Returns whether `token` belongs to the latest Echo sent to check for isolation.
     pub(crate) fn is_isolation_probe(&self, token: Token) -> bool {
         self.isolation_probe == Some(token)
-    }
-}
-
-/// Returns whether a member is unexpectedly silent, as opposed to having left or exited.
-fn is_unreachable(entry: &Entry, cx: &Context<'_>) -> bool {
-    match entry.state() {
-        MemberState::Suspect => true,
-        MemberState::Down => {
-            let reason = cx.members.cause(entry).map(|cause| cause.reason);
-            let has_ended =
-                matches!(reason, Some(DownReason::ProcessExited | DownReason::Restarted));
-            !entry.status.is_forgotten && !has_ended
-        }
-        MemberState::Alive | MemberState::Left => false,
     }
 }

@@ -6,6 +6,7 @@
 
 use rand::RngExt;
 
+use crate::NodeState;
 use crate::context::{Context, Timer};
 
 /// Whether a probe period is used for foca's probe or for a ring probe.
@@ -33,9 +34,10 @@ impl Schedule {
         self.next = if cx.rng.random() { Turn::Foca } else { Turn::Ring };
     }
 
-    /// Starts a probe period and returns whose turn it is. The timer stops once no member is up.
+    /// Starts a probe period and returns whose turn it is. The timer stops once no member is up,
+    /// and the node knows whether it is cut off.
     pub(crate) fn begin_period(&mut self, cx: &mut Context<'_>) -> Turn {
-        if cx.members.up() > 0 {
+        if cx.members.up() > 0 || may_become_cut_off(cx) {
             cx.timers.set(Timer::Probe, cx.now + cx.config.detector.probe_period);
         }
         let turn = self.next;
@@ -45,4 +47,8 @@ impl Schedule {
         };
         turn
     }
+}
+
+fn may_become_cut_off(cx: &Context<'_>) -> bool {
+    cx.local.state == NodeState::Joined && cx.members.is_any_missing()
 }

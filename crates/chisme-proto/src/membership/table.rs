@@ -16,7 +16,9 @@ use super::hash_order::{List, Order, Position, grow};
 use super::{Churn, Entry};
 use crate::types::{BucketSet, Digests, Flags, Id, Index, NameHash, Progress, ShortId, Status};
 use crate::wire::{LastPublished, Update};
-use crate::{DownCause, Endpoints, Event, Instant, MemberState, MemberView, NodeName, Session};
+use crate::{
+    DownCause, DownReason, Endpoints, Event, Instant, MemberState, MemberView, NodeName, Session,
+};
 
 /// The maximum number of random members to draw when looking for one with a validated path.
 const MAX_PATH_DRAWS: usize = 4;
@@ -189,6 +191,24 @@ impl Members {
     /// Returns why a member is down.
     pub(crate) fn cause(&self, entry: &Entry) -> Option<&DownCause> {
         self.causes.get(&entry.index)
+    }
+
+    /// Returns whether a member is unexpectedly silent, as opposed to having left or exited.
+    pub(crate) fn is_any_missing(&self) -> bool {
+        self.iter().any(|entry| self.is_missing(entry))
+    }
+
+    fn is_missing(&self, entry: &Entry) -> bool {
+        match entry.state() {
+            MemberState::Suspect => true,
+            MemberState::Down => {
+                let reason = self.cause(entry).map(|cause| cause.reason);
+                let has_ended =
+                    matches!(reason, Some(DownReason::ProcessExited | DownReason::Restarted));
+                !entry.status.is_forgotten && !has_ended
+            }
+            MemberState::Alive | MemberState::Left => false,
+        }
     }
 
     /// Returns a member's latest known record version and message checkpoint.

@@ -130,7 +130,9 @@ impl PubSub {
     }
 
     fn send(&mut self, request: RequestId, bytes: Vec<u8>, cx: &mut Context<'_>) {
-        if cx.local.state == NodeState::CutOff {
+        // The state takes a few probe periods to follow the loss of the last reachable member.
+        let has_lost_all = cx.members.up() == 0 && cx.members.is_any_missing();
+        if cx.local.state == NodeState::CutOff || has_lost_all {
             return answer(request, Err(PublishError::CutOff), cx);
         }
         self.outbox.last_number += 1;

@@ -89,6 +89,29 @@ fn node_whose_peers_have_exited_is_not_cut_off() {
 }
 
 #[test]
+fn last_node_on_its_side_of_a_partition_is_cut_off() {
+    for seed in few_seeds(3, 20) {
+        for stop in [Simulation::leave, Simulation::kill] {
+            let mut cluster = settled(5, seed);
+            cluster.partition(&["n3", "n4"]);
+            cluster.run_for(secs(60));
+            assert_eq!(publish(&mut cluster, "n4"), Ok(()));
+
+            stop(&mut cluster, "n3");
+            cluster.run_for(secs(1));
+            assert_eq!(publish(&mut cluster, "n4"), Err(PublishError::CutOff), "seed {seed}");
+            cluster.run_for(secs(5));
+            assert_eq!(state(&cluster, "n4"), NodeState::CutOff, "seed {seed}");
+
+            cluster.start("n3");
+            cluster.heal();
+            cluster.expect_complete_within(secs(60));
+            assert_eq!(publish(&mut cluster, "n4"), Ok(()), "seed {seed}");
+        }
+    }
+}
+
+#[test]
 fn restarted_node_without_seeds_waits_for_its_former_peers() {
     let mut cluster = settled(3, 1);
     cluster.setup("n0").seeds = Some(Vec::new());
