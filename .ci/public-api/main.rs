@@ -82,11 +82,12 @@ fn reexported_names(library: &Crate) -> HashSet<String> {
     names
 }
 
-/// Removes every `pub use` whose name is not in `names`, so that the re-exported item is not
-/// listed.
+/// Removes every submodule, and every `pub use` whose name is not in `names`, so that their items
+/// are not listed.
 fn retain_exports(krate: &mut Crate, names: &HashSet<String>) {
     krate.index.retain(|_, item| match &item.inner {
         ItemEnum::Use(export) => names.contains(&export.name),
+        ItemEnum::Module(module) => module.is_crate,
         _ => true,
     });
 }

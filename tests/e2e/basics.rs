@@ -128,7 +128,7 @@ fn latest_leader(log: &NamedTempFile) -> Option<(usize, u64)> {
     Some((host.parse().expect("a host"), term.parse().expect("a term")))
 }
 
-/// Replaces the list of addresses whose traffic the agent drops, and checks that its status says so.
+/// Replaces the list of addresses whose traffic the agent drops, and checks its status.
 fn block(agent: &Agent, addrs: &[String]) {
     let body = json!({ "addrs": addrs }).to_string();
     assert_eq!(Api::of(agent.dir()).send("POST", "/v1/block", "", &body).status, 200);

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chisme::seed::{Resolver, ResolverSettings};
+use chisme::internal::{Resolver, ResolverSettings};
 use chisme::{Cluster, Cookie};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
@@ -139,7 +139,7 @@ async fn start_node(dir: &Path) -> Arc<AgentState> {
         .cookie(Cookie::random())
         .bind(loopback)
         .allow("127.0.0.0/8".parse().expect("a network"))
-        .resolver(resolver.clone())
+        .name_server(nameserver)
         .start()
         .await
         .expect("valid settings");

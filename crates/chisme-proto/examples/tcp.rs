@@ -129,7 +129,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             match output {
                 Output::Transmit { to, bytes, .. } => connections.send(to, bytes),
                 Output::ResolveSeeds => {
-                    let contacts = seeds.iter().map(|&addr| Contact { addr, wanted_name: None });
+                    let contacts = seeds.iter().map(|&addr| Contact::from(addr));
                     node.handle_input(Input::SeedsResolved(contacts.collect()), now());
                 }
                 Output::Event(Event::Up(member)) => println!("{} is up", member.name),

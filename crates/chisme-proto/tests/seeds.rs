@@ -31,7 +31,7 @@ fn sees(node: &Node, n: u8) -> bool {
 #[test]
 fn named_seed_is_reached_through_its_sibling() {
     let elsewhere = SocketAddr::from(([10, 0, 0, 2], 4761));
-    let seed = |n: u8| vec![Contact { addr: addr(2), wanted_name: Some(name(n)) }];
+    let seed = |n: u8| vec![Contact::named(addr(2), name(n))];
     let mut net = Network::default();
     net.start(1);
     net.start(2);

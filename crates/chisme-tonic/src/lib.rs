@@ -307,7 +307,7 @@ impl ServiceChannel {
             if targets.is_known {
                 return Ok(());
             }
-            targets.instances.wait_until_ready(timeout)
+            chisme::internal::wait_until_ready(&targets.instances, timeout)
         };
         ready.await.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(())

@@ -3,6 +3,7 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
+use chisme::internal::ClusterExt;
 use chisme::{Cluster, Cookie, Registration, Service, ServiceStatus};
 use chisme_tonic::{Route, ServiceChannel};
 use tokio::net::TcpListener;
@@ -191,7 +192,8 @@ async fn refused_requests_are_retried_on_another_instance() {
     let (good, dead) = (node("good@h", &cookie).await, node("dead@h", &cookie).await);
     dead.connect(&good.local_addrs()[0].to_string()).await.expect("connect");
     // Use port 1 as the closed port, because another test could bind a freed ephemeral port.
-    dead.register(Service::new("health", 1)).await.expect("register the service").keep();
+    let _registration =
+        dead.register(Service::new("health", 1)).await.expect("register the service");
     let mut health = HealthClient::new(chisme_tonic::channel(&good, "health"));
     good.wait_for_services(&["health"], TIMEOUT).await.expect("the service is discovered");
     let error = call(&mut health).await.expect_err("the port is closed");

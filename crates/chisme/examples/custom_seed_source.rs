@@ -21,8 +21,9 @@ impl SeedSource for Command {
             let ran = shell.args(["-c", &self.0]).kill_on_drop(true).output().await;
             let out = ran.map_err(|error| SeedError::Other(error.to_string()))?;
             let text = String::from_utf8_lossy(&out.stdout);
-            let addrs = text.lines().filter_map(|line| line.trim().parse().ok());
-            Ok(addrs.map(|addr| Contact { addr, wanted_name: None }).collect())
+            let addrs =
+                text.lines().filter_map(|line| line.trim().parse::<std::net::SocketAddr>().ok());
+            Ok(addrs.map(Contact::from).collect())
         })
     }
 }

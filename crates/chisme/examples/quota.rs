@@ -195,7 +195,7 @@ impl Quota {
         while timeout(HAND_OVER_INTERVAL, &mut end).await.is_err() {
             self.hand_over().await;
         }
-        self.owners.drain().await?;
+        self.owners.registration().drain().await?;
         for _ in 0..LAST_HAND_OVER_TRIES {
             // Sleep first, because peers may keep forwarding requests just after the drain.
             sleep(HAND_OVER_INTERVAL).await;

@@ -36,8 +36,9 @@
 //! - [`select`] load-balances and shards across members and instances.
 //! - [`Cluster::publish`] broadcasts a message, and [`Messages`] receives a topic.
 //! - [`Cluster::lead`] elects a leader, and [`Cluster::own_keys`] assigns keys to instances.
-//! - [`seed`] finds the first peers, and [`keys`] rotates the cookie.
-//! - [`Health`] reports this node's connectivity, and [`status`] has diagnostics.
+//! - [`seed`] finds the first peers, and [`keyring`] rotates the cookie.
+//! - [`Cluster::readiness`] answers a readiness probe, [`Cluster::state`] says whether the node has
+//!   joined or is isolated, and [`Cluster::diagnostics`] has the details for operators.
 //! - [`testing`] runs your service under simulated network partitions.
 //!
 //! The chisme book (`crates/chisme-book` in the repository) has the tutorial "Embed chisme in a
@@ -48,7 +49,8 @@
 // The modules are listed from the lowest layer to the highest. Each may import only from lower
 // layers, as enforced by `tests/architecture`.
 
-// Layer 1: the operating system.
+// Layer 1: errors, and the operating system.
+mod error;
 mod system; // threads, timer, signals
 
 // Layer 2: the network.
@@ -73,49 +75,37 @@ mod cluster; // the builder and the handle
 
 // Layer 8: features built on the main API, and re-exports of less common types.
 mod coordination; // leader election, key ownership
-pub mod keys;
-pub mod status;
+pub mod diagnostics;
+pub mod keyring;
+
+// Layer 9: what our other crates need beyond the public API.
+#[doc(hidden)]
+pub mod internal;
 
 pub use chisme_proto::{
-    CandidacyError, Change, Cookie, CookieError, DEFAULT_PORT, DownCause, DownReason, Encryption,
-    Endpoints, IpNet, MAX_CANDIDACIES, MAX_CANDIDATES, MAX_OWNERS, MAX_RECORD_BYTES, MemberState,
-    Message, NameError, NodeName, NodeState, NotReady, PublishError, QuorumConflict, Reachability,
-    Received, Record, RecordError, Service, ServiceStatus, Services, Session, StopReason, Subject,
-    Tags, TagsIter, Term, UnknownName,
+    Change, Cookie, DEFAULT_PORT, DownCause, DownReason, Encryption, IpNet, MAX_CANDIDACIES,
+    MAX_CANDIDATES, MAX_OWNERS, MAX_RECORD_BYTES, MemberState, Message, NodeName, NodeState,
+    NotReady, ParseError, PublishError, QuorumConflict, Reachability, Received, Service,
+    ServiceStatus, Session, StopReason, Tags, TagsIter, Term,
 };
 pub use cluster::builder::{Builder, StartError};
 pub use cluster::event_stream::Events;
-pub use cluster::handle::{Cluster, ConnectError, Stopped};
-pub use cluster::member_watch::{MemberChange, MemberWatch};
+pub use cluster::handle::Cluster;
+pub use cluster::list_watch::ListChange;
+pub use cluster::member_watch::MemberWatch;
 pub use cluster::messages::Messages;
-pub use cluster::record::ChangeError;
 pub use cluster::registration::Registration;
-pub use cluster::services::{ServiceChange, ServiceWatch};
+pub use cluster::services::ServiceWatch;
 pub use cluster::shutdown::shutdown_signal;
 #[cfg(feature = "tower")]
 pub use cluster::tower_discover::Discovery;
-pub use cluster::waiting::WaitError;
 pub use coordination::leader::{Candidacy, Leader};
 pub use coordination::owners::Owners;
-/// Internal: used by the `chisme` binary.
-#[doc(hidden)]
-pub use coordination::proxy::{ProxyCandidacy, ProxyTerm};
-pub use coordination::quorum::{CoordinationError, Quorum};
-/// Internal: used by the `chisme` binary.
-#[doc(hidden)]
-pub use net::address_watch::AddressWatch;
-/// Internal: used by the `chisme` binary.
-#[doc(hidden)]
-pub use system::os::uptime;
-/// Internal: used by the `chisme` binary.
-#[doc(hidden)]
-pub use system::thread::in_background;
+pub use coordination::quorum::Quorum;
+pub use error::{Error, ErrorKind, Stopped};
 pub use view::event::Event;
-pub use view::health::Health;
 pub use view::instance::Instance;
 pub use view::job::{Job, JobProblem};
-#[cfg(feature = "serde")]
-pub use view::json;
 pub use view::member::Member;
 pub use view::select;
 pub use view::snapshot::Snapshot;

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chisme::internal::ClusterExt;
 use chisme::{Cluster, Cookie};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 

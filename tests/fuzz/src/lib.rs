@@ -171,7 +171,7 @@ fn identity(number: u8) -> Identity {
 }
 
 fn contact(number: u8) -> Contact {
-    Contact { addr: addr(number % NAMES), wanted_name: None }
+    Contact::from(addr(number % NAMES))
 }
 
 fn addr(number: u8) -> SocketAddr {
@@ -233,7 +233,7 @@ impl Member {
         let accepted = self.node.status().counters.datagrams_accepted;
         self.input(Input::Datagram { from: addr(from), bytes: &bytes });
         let was_accepted = self.node.status().counters.datagrams_accepted > accepted;
-        let Some(kind) = Kind::from_u8(kind).filter(|_| was_accepted) else { return };
+        let Some(kind) = Kind::decode(kind).filter(|_| was_accepted) else { return };
         // Don't count datagrams that the node accepts but then ignores.
         let is_handled = match kind {
             Kind::Lifeline => false,
@@ -435,7 +435,7 @@ impl Secrets {
         let sender_len = usize::from(u16::from_be_bytes([datagram[31], datagram[32]]));
         let Some(body) = datagram.get(30 + 3 + sender_len + 3..) else { return };
         // These offsets assume a 9-byte nonce and an IPv4 address.
-        match Kind::from_u8(datagram[1]) {
+        match Kind::decode(datagram[1]) {
             Some(Kind::Hello) => self.nonce = body.get(2..11).map(Vec::from),
             Some(Kind::HelloAck) => self.challenge = body.get(19..35).map(Vec::from),
             Some(Kind::Probe) => self.token = body.first_chunk().copied().unwrap_or_default(),
@@ -489,7 +489,7 @@ fn sections(from: u8, kind: u8, body: &[u8]) -> Vec<u8> {
     }
     // Pad `Hello` and `Proof` datagrams to 448 bytes. The header and tag take 46 bytes, which
     // leaves 402 for the sections.
-    if matches!(Kind::from_u8(kind), Some(Kind::Hello | Kind::Proof)) && bytes.len() < 402 {
+    if matches!(Kind::decode(kind), Some(Kind::Hello | Kind::Proof)) && bytes.len() < 402 {
         let padding = 402_usize.saturating_sub(bytes.len() + 3);
         bytes.push(4);
         bytes.extend((padding as u16).to_be_bytes());

@@ -96,7 +96,7 @@ impl Sample {
 fn parse_vector(paragraph: &str) -> Option<(Kind, Vec<u8>)> {
     let mut lines = paragraph.lines().skip(1);
     let kind = lines.next()?.split(' ').nth(1)?;
-    let kind = Kind::from_u8(u8::from_str_radix(kind, 16).ok()?)?;
+    let kind = Kind::decode(u8::from_str_radix(kind, 16).ok()?)?;
     let section = lines.find_map(|line| line.strip_prefix("02 "))?;
     let digits = section.split(' ').nth(1).unwrap_or_default();
     let mut body = Vec::new();

@@ -13,10 +13,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
+use chisme::internal::{ClusterExt, MemberExt, SnapshotExt};
 use chisme::{
-    Cluster, Event, Member, MemberState, NodeName, NodeState, NotReady, Record, ServiceStatus,
-    Snapshot,
+    Cluster, Event, Member, MemberState, NodeName, NodeState, NotReady, ServiceStatus, Snapshot,
 };
+use chisme_proto::Record;
 use parking_lot::Mutex;
 
 use super::desired::record::FAILURE_KEY;
@@ -273,11 +274,11 @@ impl History {
                 Visibility::LastKnown => retained.push(member.clone()),
                 Visibility::Failing => {
                     let failing = match reusable.remove(&member.name) {
-                        Some(known) if Arc::ptr_eq(&known.source, &member.record) => known,
-                        _ => FailingRecord::new(&member.record),
+                        Some(known) if Arc::ptr_eq(&known.source, member.record()) => known,
+                        _ => FailingRecord::new(member.record()),
                     };
                     let mut member = member.clone();
-                    member.record = Arc::clone(&failing.record);
+                    member.set_record(Arc::clone(&failing.record));
                     self.failing.insert(member.name.clone(), failing);
                     retained.push(member);
                 }
@@ -287,7 +288,7 @@ impl History {
     }
 
     fn visibility(&self, member: &Member, retention: Retention, now: SystemTime) -> Visibility {
-        let may_have_services = !member.record.services.is_empty() || !member.is_record_known;
+        let may_have_services = !member.record().services.is_empty() || !member.is_record_known;
         if member.state != MemberState::Down || !may_have_services {
             return Visibility::Hidden;
         }
@@ -347,7 +348,7 @@ mod tests {
     /// the Unix epoch.
     fn history() -> (History, Arc<Snapshot>) {
         let mut member = Member::started("b@h", 0);
-        member.record = Record::default().with_service(Service::new("web", 80)).into();
+        member.set_record(Record::default().with_service(Service::new("web", 80)).into());
         member.state = MemberState::Down;
         (History::default(), Arc::new(Snapshot::new(Member::started("a@h", 0), [member])))
     }
@@ -357,7 +358,7 @@ mod tests {
         let [me, mut known, mut unknown] =
             ["a@h", "b@h", "c@h"].map(|name| Member::started(name, 0));
         let draining = Service::new("web", 80).status(ServiceStatus::Draining);
-        known.record = Record::default().with_service(draining).into();
+        known.set_record(Record::default().with_service(draining).into());
         unknown.is_record_known = false;
         let snapshot = Arc::new(Snapshot::new(me, [known, unknown]));
         let listing = Listing { snapshot, is_complete: true, expires_in: None };
@@ -390,7 +391,7 @@ mod tests {
         assert_eq!(second.members().len(), 3);
         assert!(std::ptr::eq(first.all_instances("web"), second.all_instances("web")));
 
-        down.record = Record::default().with_service(Service::new("web", 81)).into();
+        down.set_record(Record::default().with_service(Service::new("web", 81)).into());
         let changed = Arc::new(Snapshot::new(snapshot.local().clone(), [down]));
         let third = history.listing(changed, RETENTION, start);
         assert_eq!(third.all_instances("web")[0].service.port, 81);

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use chisme::keys::{KeyId, MemberKeys};
+use chisme::internal::ClusterExt;
+use chisme::keyring::{KeyId, MemberKeys};
 use chisme::{Cluster, Cookie, Stopped};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -158,7 +159,7 @@ impl CookieWatcher {
         agent: &AgentState,
         cause: &str,
     ) -> Result<bool, Stopped> {
-        let keys = agent.cluster.keys();
+        let keys = agent.cluster.keyring();
         let others = next.others().map(|found| found.cookie.clone()).collect();
         // Compare with the file's previous cookie rather than the node's current key. Otherwise an
         // agent that could not save a rotated cookie would revert to the old cookie.
@@ -207,11 +208,11 @@ impl CookieWatcher {
         if let Some(old) = &self.state.pending
             && old.cookie != next.primary.cookie
         {
-            let key = cluster.keys().id_of(old.cookie.clone()).await;
+            let key = cluster.keyring().id_of(old.cookie.clone()).await;
             tracing::warn!("key {key} has not become the primary key, and is withdrawn");
         }
         let Some(new) = &next.pending else { return };
-        let key = cluster.keys().id_of(new.cookie.clone()).await;
+        let key = cluster.keyring().id_of(new.cookie.clone()).await;
         tracing::info!(
             "the cookie file has changed: key {key} is accepted, and becomes the primary key once all members accept it"
         );
@@ -233,16 +234,16 @@ impl CookieWatcher {
 }
 
 async fn seals_with(cluster: &Cluster, cookie: &Cookie) -> Result<bool, Stopped> {
-    let key = cluster.keys().id_of(cookie.clone()).await;
+    let key = cluster.keyring().id_of(cookie.clone()).await;
     Ok(cluster.status().await?.keys.iter().any(|known| known.seals && known.id == key))
 }
 
 /// Waits until all live members accept `cookie`, the cookie is revoked on this node, or the
 /// deadline passes.
 async fn until_accepted(cluster: &Cluster, cookie: &Cookie, deadline: Instant) {
-    let key = cluster.keys().id_of(cookie.clone()).await;
+    let key = cluster.keyring().id_of(cookie.clone()).await;
     loop {
-        let members = cluster.keys().list().await.unwrap_or_default();
+        let members = cluster.keyring().list().await.unwrap_or_default();
         let own = members.iter().find(|member| member.name == *cluster.name());
         if own.is_some_and(|own| !accepts(own, key)) {
             return;

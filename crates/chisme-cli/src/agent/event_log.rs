@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use chisme::json::DownCause;
+use crate::api::json::DownCause;
 use chisme::{Cluster, Event};
 use parking_lot::Mutex;
 

@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use chisme::{DownCause, Endpoints, Event, Member, MemberState, NodeName, Reachability, Snapshot};
+use chisme::internal::MemberExt;
+use chisme::{DownCause, Event, Member, MemberState, NodeName, Reachability, Snapshot};
+use chisme_proto::Endpoints;
 
 use crate::api::events::{ChangeRow, EventKind};
 
@@ -144,7 +146,7 @@ impl MemberDiff {
         Change {
             event,
             peer: member.name.clone(),
-            endpoints: member.endpoints,
+            endpoints: member.endpoints(),
             down_cause: member.down_cause.clone(),
             changes: Vec::new(),
             n: self.n(),

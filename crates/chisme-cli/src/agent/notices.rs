@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, SystemTime};
 
-use chisme::status::Rejection;
+use chisme::diagnostics::Rejection;
 use chisme::{Event, NodeState, Snapshot};
 
 use crate::api::events::EventKind;

@@ -2,6 +2,7 @@
 //! files change.
 
 use anyhow::bail;
+use chisme::internal::ClusterExt;
 use chisme::{Cluster, Encryption};
 
 use super::cookie_watcher::{CookieEvent, CookieWatcher};
@@ -78,11 +79,11 @@ impl Reloader {
         let has_new_cookies = self.cookies.apply(cookies, &settings, state, "SIGHUP").await?;
         let has_new_encryption = settings.args.encrypt != self.settings.args.encrypt;
         if has_new_encryption {
-            cluster.keys().set_encryption(settings.args.encrypt).await?;
+            cluster.keyring().set_encryption(settings.args.encrypt).await?;
             let now = match settings.args.encrypt {
                 Encryption::Off => "datagrams are no longer encrypted",
                 Encryption::On => "datagrams are encrypted, and plain ones are accepted",
-                Encryption::Required => "datagrams are encrypted, and plain ones are dropped",
+                _ => "datagrams are encrypted, and plain ones are dropped",
             };
             tracing::info!("SIGHUP: {now}");
         }

@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chisme::Cluster;
-use chisme::seed::{Resolver, SeedError, SeedFuture, SeedSource};
+use chisme::internal::{ClusterExt, Resolver};
+use chisme::seed::{SeedError, SeedFuture, SeedSource};
 use chisme_terminal::io_message;
 use tokio::io::{AsyncRead, AsyncReadExt, copy, sink};
 use tokio::sync::{Notify, watch};
@@ -121,7 +122,7 @@ fn pause(failures: u32) -> Duration {
 
 /// Runs the command until it exits. Its pipes may stay open for longer, for example in a tunnel.
 async fn run(command: &str, cluster: &Cluster, open_pipes: &mut JoinSet<()>) -> Outcome {
-    let address = cluster.snapshot().local().endpoints.iter().next();
+    let address = cluster.snapshot().local().addr();
     let mut shell = shell::command(command);
     shell.env("CHISME_NODE_NAME", cluster.name().as_str());
     shell.env("CHISME_NODE_ADDRESS", address.map(|addr| addr.to_string()).unwrap_or_default());

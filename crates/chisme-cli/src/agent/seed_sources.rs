@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use chisme::Cluster;
-use chisme::seed::{DnsSeeds, FileSeeds, Resolver, SeedError, SeedFuture, SeedSource};
+use chisme::internal::{DnsSeeds, FileSeeds, Resolver};
+use chisme::seed::{SeedError, SeedFuture, SeedSource};
 use tokio::sync::watch;
 
 use super::seed_command::CommandSeeds;

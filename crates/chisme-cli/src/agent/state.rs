@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use chisme::keys::{KeyId, KeyRole, KeyUse};
+use chisme::internal::{ClusterExt, KeyUse};
+use chisme::keyring::KeyId;
 use chisme::{Cluster, MemberState, Stopped};
+use chisme_proto::KeyRole;
 use parking_lot::Mutex;
 
 use super::candidacies::Candidacies;
@@ -19,6 +21,7 @@ use super::refusals::Refusals;
 use super::registry::handle::Registry;
 use super::token_file::TokenFile;
 use super::watchers::Watchers;
+use crate::api::health::Health;
 use crate::api::status::{KeyRow, SeedRow, StatusReport};
 use crate::config::cookie::save::CookieFile;
 use crate::config::settings::Settings;
@@ -95,7 +98,7 @@ impl Origins {
             }
         }
         for found in cookies.others().chain([&cookies.primary]) {
-            let key = cluster.keys().id_of(found.cookie.clone()).await;
+            let key = cluster.keyring().id_of(found.cookie.clone()).await;
             let is_weak = found.cookie.is_weak();
             keys.insert(
                 key,
@@ -164,11 +167,6 @@ impl AgentState {
                 rejections.insert(reason.to_string(), count);
             }
         }
-        let mut counters: BTreeMap<String, u64> = status.node.counters.iter().collect();
-        counters.insert("not_sent".to_owned(), status.not_sent);
-        counters.insert("not_received".to_owned(), status.not_received);
-        counters.insert("stale".to_owned(), status.stale);
-        counters.insert("blocked".to_owned(), status.blocked);
 
         let mut report = StatusReport {
             name: self.cluster.name().to_string(),
@@ -179,13 +177,13 @@ impl AgentState {
             uptime_s: self.started.elapsed().as_secs(),
             dns_ttl_s: self.dns_ttl.as_secs(),
             bound: self.cluster.local_addrs().to_vec(),
-            advertised: snapshot.local().endpoints.iter().collect(),
+            advertised: snapshot.local().addrs().collect(),
             keys: status.keys.iter().map(|key| KeyRow::of(key, &origins.of_key(&key.id))).collect(),
             cookie: origins.cookie.clone(),
             encrypt: status.node.encryption.to_string(),
-            health: self.cluster.health(),
+            health: Health::of(&self.cluster),
             not_ready: self.cluster.readiness().err().map(|why| why.to_string()),
-            up: snapshot.live(),
+            up: snapshot.members().len(),
             down,
             left,
             seeds_from: origins.seeds.clone(),
@@ -193,7 +191,7 @@ impl AgentState {
             rejections,
             problems: Vec::new(),
             notices: Vec::new(),
-            counters,
+            counters: status.counters(),
         };
         report.problems = notices::problems(&report);
         report.problems.extend(status.warnings.iter().map(ToString::to_string));

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chisme::internal::{MemberExt, SnapshotExt};
 use chisme::{Cluster, Instance, Member, Snapshot};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
@@ -133,8 +134,8 @@ impl Topic {
 
 /// Returns whether this node still has the tags by which it selects and sorts instances.
 fn has_same_locality(old: &Snapshot, new: &Snapshot) -> bool {
-    let old_tags = &old.local().record.tags;
-    let new_tags = &new.local().record.tags;
+    let old_tags = old.local().tags();
+    let new_tags = new.local().tags();
     old_tags == new_tags
         || locality_keys(new).iter().all(|key| old_tags.get(key) == new_tags.get(key))
 }
@@ -157,20 +158,21 @@ fn is_same_host(old: &Member, new: &Member) -> bool {
         && old.state == new.state
         && old.is_in_doubt() == new.is_in_doubt()
         && old.is_on_this_host == new.is_on_this_host
-        && old.endpoints == new.endpoints
+        && old.endpoints() == new.endpoints()
         && old.service_ips().eq(new.service_ips())
-        && old.record.tags == new.record.tags
+        && old.tags() == new.tags()
 }
 
 #[cfg(test)]
 mod tests {
-    use chisme::{MemberState, Record, Service};
+    use chisme::{MemberState, Service};
+    use chisme_proto::Record;
 
     use super::*;
 
     fn member(name: &str, record: Record) -> Member {
         let mut member = Member::started(name, 1);
-        member.record = record.into();
+        member.set_record(record.into());
         member
     }
 

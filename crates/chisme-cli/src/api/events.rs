@@ -1,7 +1,7 @@
 //! Agent events, as streamed by the API and printed by `--json`.
 
+use crate::api::json::DownCause;
 use chisme::Change;
-use chisme::json::DownCause;
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of changes that an event lists.

@@ -1,6 +1,6 @@
 //! Request and response types for key rotation.
 
-use chisme::keys::MemberKeys;
+use chisme::keyring::MemberKeys;
 use serde::{Deserialize, Serialize};
 
 use super::cookie_text::CookieText;

@@ -6,8 +6,10 @@
 pub(crate) mod cookie_text;
 pub(crate) mod events;
 pub(crate) mod formats;
+pub(crate) mod health;
 pub(crate) mod health_check;
 pub(crate) mod http_request;
+pub(crate) mod json;
 pub(crate) mod json_lines;
 pub(crate) mod keys;
 pub(crate) mod leaders;

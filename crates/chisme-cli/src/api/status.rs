@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use chisme::Health;
-use chisme::keys::KeyUse;
-use chisme::seed::{SeedError, SeedOutcome, SeedStatus};
+use chisme::internal::{KeyUse, SeedOutcome, SeedStatus};
+use chisme::seed::SeedError;
 use serde::{Deserialize, Serialize};
 
 use super::events::EventKind;
 use super::formats::rfc3339;
+use super::health::Health;
 use super::members::ContactRow;
 
 /// The query parameters of `/ready`.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use chisme::uptime;
+use chisme::internal::uptime;
 use chisme_proto::LeaseTime;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};

@@ -5,7 +5,8 @@ use std::convert::Infallible;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chisme::{Record, Service, ServiceStatus};
+use chisme::{Service, ServiceStatus};
+use chisme_proto::Record;
 use chisme_terminal::UsageError;
 use tokio::time::{sleep, timeout};
 

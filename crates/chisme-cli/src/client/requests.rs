@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use chisme::seed::Seed;
+use chisme::internal::Seed;
 use chisme::{Instance, Member};
 use hyper::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 
 use super::connection::{Client, ClientError, EventStream, UpgradedStream};
 use crate::api::cookie_text::CookieText;
+use crate::api::json;
 use crate::api::keys::{AddedKey, KeyStep, MemberKeysRow, NewKey};
 use crate::api::leaders::{CANDIDACY_PROTOCOL, CandidacyRequest, Job};
 use crate::api::members::{
@@ -27,17 +28,21 @@ const ESCAPED: &AsciiSet =
 impl Client {
     /// Returns all members, including the agent itself and members that are down or have left.
     pub(crate) async fn members(&self) -> Result<Vec<Member>, ClientError> {
-        self.call(Method::GET, "/v1/members", &()).await
+        let rows: Vec<json::Member> = self.call(Method::GET, "/v1/members", &()).await?;
+        parse_rows(rows)
     }
 
     /// Returns the services of all members, in any status.
     pub(crate) async fn services(&self) -> Result<Vec<Instance>, ClientError> {
-        self.call(Method::GET, "/v1/services", &()).await
+        let rows: Vec<json::Instance> = self.call(Method::GET, "/v1/services", &()).await?;
+        parse_rows(rows)
     }
 
     /// Returns the instances of the service `name` that are available to handle requests.
     pub(crate) async fn instances(&self, name: &str) -> Result<Vec<Instance>, ClientError> {
-        self.call(Method::GET, &format!("/v1/instances/{}", escape(name)), &()).await
+        let rows: Vec<json::Instance> =
+            self.call(Method::GET, &format!("/v1/instances/{}", escape(name)), &()).await?;
+        parse_rows(rows)
     }
 
     /// Registers a local service, or renews `holder`'s lease.
@@ -208,6 +213,15 @@ fn service_path(name: &str, holder: Option<&str>) -> String {
         Some(holder) => format!("/v1/services/{name}?holder={}", escape(holder)),
         None => format!("/v1/services/{name}"),
     }
+}
+
+/// Converts the rows of a response to the library's types.
+fn parse_rows<Row, T>(rows: Vec<Row>) -> Result<Vec<T>, ClientError>
+where
+    T: TryFrom<Row, Error = json::InvalidField>,
+{
+    let parsed: Result<Vec<T>, _> = rows.into_iter().map(T::try_from).collect();
+    parsed.map_err(|error| ClientError::BadResponse(error.to_string()))
 }
 
 /// Returns the URL path for a topic, escaped because topics can contain arbitrary text.

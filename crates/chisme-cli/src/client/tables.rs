@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use chisme::internal::MemberExt;
 use chisme::{Instance, Member, MemberState};
 use chisme_terminal::Table;
 
@@ -36,7 +37,7 @@ pub(super) fn member_table(
         } else {
             member.name.to_string()
         };
-        let addrs: Vec<String> = member.endpoints.iter().map(|addr| addr.to_string()).collect();
+        let addrs: Vec<String> = member.addrs().map(|addr| addr.to_string()).collect();
         let rtt = match member.rtt() {
             Some(rtt) => milliseconds(rtt),
             None => String::new(),
@@ -50,7 +51,7 @@ pub(super) fn member_table(
             or_dash(rtt).into(),
         ];
         if tags == Tags::Shown {
-            row.push(or_dash(pairs(&member.record.tags).join(",")).into());
+            row.push(or_dash(pairs(member.tags()).join(",")).into());
         }
         match &member.down_cause {
             Some(cause) => row.push(cause.to_string().into()),
@@ -88,7 +89,7 @@ pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String
     let titles = ["SERVICE", "NODE", "ADDRESS", "STATUS", "VERSION", "WEIGHT", "TAGS", "METADATA"];
     let mut table = Table::new(has_colours, &titles);
     for instance in instances {
-        let Instance { member, service } = instance;
+        let Instance { member, service, .. } = instance;
         let mut node = member.name.to_string();
         if member.is_local {
             node += " (this node)";
@@ -128,7 +129,7 @@ pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String
 
 #[cfg(test)]
 mod tests {
-    use chisme::{DownCause, DownReason, Endpoints, Service};
+    use chisme::{DownCause, DownReason, Service};
 
     use super::*;
 
@@ -136,14 +137,14 @@ mod tests {
     fn table_has_line_per_member() {
         let json = r#"{"name":"n2@a","state":"down","addrs":["10.0.0.7:4747"],"family":"ipv4",
             "since":"2026-11-23T15:00:00Z","session":"1","local":false,"rtt_us":1250}"#;
-        let down: Member = serde_json::from_str(json).expect("valid");
+        let down: crate::api::json::Member = serde_json::from_str(json).expect("well-formed");
+        let down = Member::try_from(down).expect("valid");
         let mut local = down.clone();
         local.name = "n1@a".parse().expect("valid");
         local.is_local = true;
         let mut busy = Member::started("n3@a", 1);
         busy.state = MemberState::Suspect;
         busy.is_busy = true;
-        busy.endpoints = Endpoints::default();
         let now = humantime::parse_rfc3339("2026-11-23T16:02:03Z").expect("valid");
         let members = [local, down, busy];
         let text = member_table(&members, Tags::Hidden, now, false);

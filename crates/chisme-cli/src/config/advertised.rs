@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
-use chisme::seed::{Resolver, Seed};
+use chisme::internal::{Resolver, Seed};
 
 use super::host_address::{self, HostAddress};
 use super::socket_address;

@@ -1,7 +1,6 @@
 //! Parses the node name given by the user.
 
 use chisme::NodeName;
-use chisme_proto::NameError;
 
 /// Parses `--sname`. A bare `node1` becomes `node1@HOST`, where `HOST` is this machine's short host
 /// name. `node1@host` is used as is.
@@ -9,20 +8,24 @@ pub(crate) fn short(text: &str) -> Result<NodeName, String> {
     if text.is_empty() {
         return Err("\"\" is not a name: expected node1 or node1@host".to_owned());
     }
-    let name =
-        if text.contains('@') { NodeName::parse(text) } else { with_host(text, &host_name()?) };
-    name.map_err(|problem| problem.to_string())
+    if text.contains('@') {
+        return NodeName::parse(text).map_err(|problem| problem.to_string());
+    }
+    with_host(text, &host_name()?)
 }
 
-/// Appends `@host` to `text` and parses the result. If `text` contains an invalid character, the
-/// error quotes only `text`, since that is what the user typed.
-fn with_host(text: &str, host: &str) -> Result<NodeName, NameError> {
-    NodeName::parse(&format!("{text}@{host}")).map_err(|problem| match problem {
-        NameError::Character { character, .. } if text.contains(character) => {
-            NameError::Character { name: text.to_owned(), character }
-        }
-        other => other,
-    })
+/// Appends `@host` to `text` and parses the result. Unless the host is at fault, the error quotes
+/// only `text`, since that is what the user typed.
+fn with_host(text: &str, host: &str) -> Result<NodeName, String> {
+    let full = format!("{text}@{host}");
+    let problem = match NodeName::parse(&full) {
+        Ok(name) => return Ok(name),
+        Err(problem) => problem.to_string(),
+    };
+    if NodeName::parse(&format!("node@{host}")).is_err() {
+        return Err(problem);
+    }
+    Err(problem.replace(&format!("{full:?}"), &format!("{text:?}")))
 }
 
 /// Returns this machine's host name, up to the first dot.

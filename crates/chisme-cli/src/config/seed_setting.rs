@@ -5,7 +5,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use chisme::seed::{ParseSeedError, Seed};
+use chisme::internal::{ParseSeedError, Seed};
 
 /// The seed of an agent without `--connect`, as in Malla.
 pub(crate) const DEFAULT_SEED: &str = "malla.local";

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
+use chisme::internal::SnapshotExt;
 use chisme::{Instance, Member, NodeName, Snapshot, select};
 use rand::seq::SliceRandom;
 
@@ -264,7 +265,9 @@ fn reversed(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use chisme::{Record, Service};
+    use chisme::Service;
+    use chisme::internal::MemberExt;
+    use chisme_proto::Record;
 
     use super::*;
 
@@ -275,7 +278,7 @@ mod tests {
         assert_eq!(cache.directory(Arc::clone(&snapshot)).member("a"), None);
 
         let mut newcomer = Member::started("a@h", 1);
-        newcomer.record = Record::default().with_service(Service::new("web", 80)).into();
+        newcomer.set_record(Record::default().with_service(Service::new("web", 80)).into());
         *Arc::make_mut(&mut snapshot) = Snapshot::new(Member::started("m@h", 1), [newcomer]);
         let directory = cache.directory(snapshot);
         assert_eq!(directory.instances("web").expect("a service").len(), 1);

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chisme::{Endpoints, Member, MemberState, Record, Service, Snapshot};
+use chisme::internal::MemberExt;
+use chisme::{Member, MemberState, Service, Snapshot};
+use chisme_proto::Record;
 use hickory_proto::op::{Message, MessageType};
 
 use super::query::Transport;
@@ -28,13 +30,13 @@ impl NameServer {
         {
             let mut member = Member::started(name, 1);
             let ip = [10, 0, 0, u8::try_from(number).expect("there are four")];
-            member.endpoints = Endpoints::one((ip, 1).into());
-            member.endpoints.set(([0xfd00, 0, 0, 0, 0, 0, 0, 1], 1).into());
+            member = member.with_addr((ip, 1).into());
+            member = member.with_addr(([0xfd00, 0, 0, 0, 0, 0, 0, 1], 1).into());
             let mut record = Record::default();
             for service in ["s", "s.t", "s/u"] {
                 record = record.with_service(Service::new(service, 80).version("v2"));
             }
-            member.record = record.into();
+            member.set_record(record.into());
             members.push(member);
         }
         members[1].state = MemberState::Suspect;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use chisme::seed::Resolver;
+use chisme::internal::Resolver;
 use chisme_proto::ClusterName;
 use metrics::{Counter, counter, describe_counter};
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};

@@ -3,7 +3,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chisme::{Endpoints, Member, MemberState, Record, Service, ServiceStatus, Snapshot};
+use chisme::internal::MemberExt;
+use chisme::{Member, MemberState, Service, ServiceStatus, Snapshot};
+use chisme_proto::Record;
 use hickory_proto::op::{Edns, Message, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -22,12 +24,12 @@ const BILLING: &str = "billing.service.chisme.internal.";
 
 fn member(name: &str, ip: [u8; 4], zone: &str, services: Vec<Service>) -> Member {
     let mut member = Member::started(name, 1);
-    member.endpoints = Endpoints::one((ip, 4747).into());
+    member = member.with_addr((ip, 4747).into());
     let mut record = Record::default().with_tags([("zone".to_owned(), zone.to_owned())].into());
     for service in services {
         record = record.with_service(service);
     }
-    member.record = record.into();
+    member.set_record(record.into());
     member
 }
 
@@ -57,7 +59,7 @@ fn cluster() -> Vec<Member> {
         Service::new("spare", 1).weight(0),
     ];
     let mut dual_stack = member("n4@two", [10, 0, 0, 4], "eu-1", vec![billing("v2")]);
-    dual_stack.endpoints.set("[fd00::4]:4747".parse().expect("an address"));
+    dual_stack = dual_stack.with_addr("[fd00::4]:4747".parse().expect("an address"));
     let primary = billing("1.9").tag("primary");
     vec![
         member("n1@one", [10, 0, 0, 1], "eu-1", vec![billing("2.3")]),

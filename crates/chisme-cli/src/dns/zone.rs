@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use chisme::Instance;
+use chisme::internal::MemberExt;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
 
@@ -205,7 +206,7 @@ impl Zone {
 
     /// Returns an instance's SRV target, or `None` if the instance has no port or no address.
     fn target(&self, instance: &Instance, resolve: Resolve<'_>) -> Option<Target> {
-        let Instance { member, service } = instance;
+        let Instance { member, service, .. } = instance;
         if service.port == 0 {
             return None;
         }

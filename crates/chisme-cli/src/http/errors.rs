@@ -3,7 +3,8 @@
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use chisme::{RecordError, Stopped};
+use chisme::Stopped;
+use chisme_proto::RecordError;
 use serde::Serialize;
 
 use crate::agent::catalog::Unavailable;

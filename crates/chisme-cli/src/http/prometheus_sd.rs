@@ -71,7 +71,7 @@ impl TargetGroup {
     /// address.
     fn new(instance: Instance) -> Option<Self> {
         let addr = instance.authority()?;
-        let Instance { member, service } = instance;
+        let Instance { member, service, .. } = instance;
         let mut labels = BTreeMap::from([
             (format!("{LABEL_PREFIX}service"), service.name.clone()),
             (format!("{LABEL_PREFIX}id"), service.id.clone()),
@@ -82,7 +82,7 @@ impl TargetGroup {
             (format!("{LABEL_PREFIX}status"), service.status.to_string()),
             (format!("{LABEL_PREFIX}version"), service.version.clone()),
         ]);
-        for (key, value) in &member.record.tags {
+        for (key, value) in member.tags() {
             labels.insert(label("tag", key), value.to_owned());
         }
         for (key, value) in &service.metadata {
@@ -100,7 +100,9 @@ fn label(kind: &str, key: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use chisme::{Endpoints, Member, Record, Service};
+    use chisme::internal::MemberExt;
+    use chisme::{Member, Service};
+    use chisme_proto::Record;
     use serde_json::json;
 
     use super::*;
@@ -108,8 +110,8 @@ mod tests {
     #[test]
     fn tags_and_metadata_become_labels() {
         let mut member = Member::started("n1@host", 1);
-        member.endpoints = Endpoints::one(([10, 0, 0, 7], 4747).into());
-        member.record = Record::default().with_tags([("rack.no-é", "b7")].into()).into();
+        member = member.with_addr(([10, 0, 0, 7], 4747).into());
+        member.set_record(Record::default().with_tags([("rack.no-é", "b7")].into()).into());
         let service = Service::new("web", 80).tag("a").version("2.3").metadata("proto", "grpc");
         let group = TargetGroup::new(Instance::new(member.clone(), service));
         let expected = json!({

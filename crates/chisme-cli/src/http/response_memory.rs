@@ -7,6 +7,7 @@
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use chisme::internal::{MemberExt, SnapshotExt};
 use chisme::{Cluster, Instance, Member, Snapshot};
 
 /// The minimum time between measurements. Measuring is expensive because it compares every member
@@ -69,8 +70,9 @@ fn outdated_bytes(old: &Arc<Snapshot>, current: &Arc<Snapshot>) -> usize {
             bytes += instances.len() * size_of::<(Instance, u64)>();
         }
     }
-    for Member { name, record, .. } in old.members() {
-        let is_current = current.member(name).is_some_and(|now| Arc::ptr_eq(&now.record, record));
+    for member in old.members() {
+        let (name, record) = (&member.name, member.record());
+        let is_current = current.member(name).is_some_and(|now| Arc::ptr_eq(now.record(), record));
         if !is_current {
             // Split the record's size among the snapshots that hold it, not counting the extra
             // reference from the service index.
@@ -83,14 +85,14 @@ fn outdated_bytes(old: &Arc<Snapshot>, current: &Arc<Snapshot>) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use chisme::Record;
+    use chisme_proto::Record;
 
     use super::*;
 
     fn member(name: &str, tag_bytes: usize) -> Member {
         let mut member = Member::started(name, 1);
         let tags = [("tag", "x".repeat(tag_bytes))].into();
-        member.record = Record::default().with_tags(tags).into();
+        member.set_record(Record::default().with_tags(tags).into());
         member
     }
 

@@ -2,6 +2,7 @@
 
 use std::hash::{Hash, Hasher};
 
+use chisme::internal::{MemberExt, SnapshotExt};
 use chisme::select::{self, Preference};
 use chisme::{Instance, MemberState, ServiceStatus, Snapshot};
 
@@ -71,7 +72,7 @@ pub(super) fn passing<'a>(instances: &[&'a Instance], preference: &Preference) -
 }
 
 /// Returns why an instance was not selected, or `None` if its status already explains that.
-fn exclusion(Instance { member, service }: &Instance) -> Option<Exclusion> {
+fn exclusion(Instance { member, service, .. }: &Instance) -> Option<Exclusion> {
     if !service.status.accepts_requests() {
         None
     } else if service.weight == 0 {
@@ -86,13 +87,13 @@ fn exclusion(Instance { member, service }: &Instance) -> Option<Exclusion> {
 /// Hashes every field that can appear in a response, so that blocking queries detect any change.
 impl Hash for Entry<'_> {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let Instance { member, service } = self.instance;
+        let Instance { member, service, .. } = self.instance;
         self.exclusion.hash(state);
         member.name.as_str().hash(state);
         for ip in member.service_ips() {
             ip.hash(state);
         }
-        member.record.tags.hash(state);
+        member.tags().hash(state);
         member.state.is_up().hash(state);
         service.name.hash(state);
         service.id.hash(state);
@@ -108,7 +109,8 @@ impl Hash for Entry<'_> {
 
 #[cfg(test)]
 mod tests {
-    use chisme::{Member, Record, Service};
+    use chisme::{Member, Service};
+    use chisme_proto::Record;
 
     use super::*;
 
@@ -117,12 +119,12 @@ mod tests {
         let [mut suspect, me, other] = ["a@h", "b@h", "c@h"].map(|name| {
             let mut member = Member::started(name, 1);
             let record = Record::default().with_service(Service::new("mail", 25));
-            member.record = record.with_service(Service::new("web", 80)).into();
+            member.set_record(record.with_service(Service::new("web", 80)).into());
             member
         });
         suspect.state = MemberState::Suspect;
         let only_there = Service::new("db", 5432);
-        suspect.record = Record::clone(&suspect.record).with_service(only_there).into();
+        suspect.set_record(Record::clone(suspect.record()).with_service(only_there).into());
         let snapshot = Snapshot::new(other, [me, suspect]);
         let mut all: Vec<_> = by_service(&snapshot, None).iter().flat_map(|one| all(one)).collect();
         all.retain(|entry| entry.exclusion == Some(Exclusion::Suspected));

@@ -4,8 +4,8 @@
 use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use chisme::seed::Resolver;
-use chisme::{AddressWatch, Cluster};
+use chisme::Cluster;
+use chisme::internal::{AddressWatch, ClusterExt, Resolver};
 
 use crate::config::advertised::{self, Advertised};
 use crate::config::host_address::{HostAddress, bound};

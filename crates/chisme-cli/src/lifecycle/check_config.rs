@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use chisme::Record;
+use chisme_proto::Record;
 use chisme_terminal::{Table, complain, out, stdout_has_colours};
 
 use super::node_builder::{builder, resolve_advertised, start_error};

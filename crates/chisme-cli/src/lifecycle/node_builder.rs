@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use chisme::seed::{Resolver, ResolverSettings};
-use chisme::{Builder, Cluster, Cookie, Record, StartError};
-use chisme_proto::Sibling;
+use chisme::internal::{BuilderExt, Resolver, ResolverSettings};
+use chisme::{Builder, Cluster, Cookie, StartError};
+use chisme_proto::{Record, Sibling};
 use chisme_terminal::with_causes;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -54,7 +54,7 @@ pub(super) async fn resolve_advertised(settings: &mut Settings) -> anyhow::Resul
 
 pub(super) fn start_error(settings: &Settings, error: &StartError) -> anyhow::Error {
     match error {
-        StartError::Bind { addr, error } => {
+        StartError::Bind { addr, error, .. } => {
             let origin = settings.sources.origin("bind");
             let problem = bind_error(*addr, &origin, error);
             if error.kind() != std::io::ErrorKind::AddrInUse {
@@ -72,13 +72,15 @@ pub(super) fn builder(settings: &Settings, record: &Record, cookies: &Cookies) -
     let mut builder = Cluster::builder(settings.name.as_str())
         .cookie(cookies.primary.cookie.clone())
         .cluster_name(args.cluster.as_str())
-        .resolver(resolver_settings(settings))
         .down_after(args.down_after)
         .require_seeds(args.require_seeds)
         .prefer(&args.prefer)
         .lifelines(args.lifelines)
         .record_retention(args.down_retention.max(args.stale_timeout))
         .encryption(args.encrypt);
+    for &server in &args.dns_server {
+        builder = builder.name_server(server);
+    }
     if let Some(time) = args.max_freeze {
         builder = builder.max_freeze(time);
     }

@@ -9,7 +9,8 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chisme::{Cluster, MemberState, NodeState, Session, Snapshot, in_background};
+use chisme::internal::in_background;
+use chisme::{Cluster, MemberState, NodeState, Session, Snapshot};
 
 /// How often to poll the node's state while it is joining. Polling is needed because the node can
 /// finish joining without emitting an event.
@@ -33,7 +34,7 @@ impl PeerMarker {
     pub(super) async fn follow(mut self, cluster: Cluster) {
         let mut events = cluster.events();
         loop {
-            let state = cluster.health().state;
+            let state = cluster.state();
             let snapshot = cluster.snapshot();
             if knows_its_peers(state, &snapshot) {
                 self.set(has_peers(&snapshot).then_some(snapshot.local().session)).await;

@@ -6,8 +6,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chisme::NodeName;
-use chisme::StopReason;
+use chisme::{NodeName, StopReason};
 
 use crate::agent::reload;
 use crate::agent::state::AgentState;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Context;
 use chisme::Cluster;
-use chisme::seed::Resolver;
+use chisme::internal::Resolver;
 use parking_lot::Mutex;
 use tokio::net::UnixListener;
 use tokio::sync::watch;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use chisme::Cluster;
+use chisme::internal::ClusterExt;
+use chisme::{Cluster, MemberState, NodeState};
 use sd_notify::NotifyState;
 
 /// How often to update the status line when the systemd watchdog is disabled.
@@ -19,9 +20,11 @@ pub(crate) async fn notify(cluster: Cluster) {
     let period = sd_notify::watchdog_enabled().map_or(STATUS_INTERVAL, |limit| limit / 3);
     report(&[NotifyState::Ready]);
     while cluster.status().await.is_ok() {
-        let health = cluster.health();
-        let mut line = format!("{} members alive, {} suspected", health.alive, health.suspected);
-        if health.state == chisme::NodeState::CutOff {
+        let snapshot = cluster.snapshot();
+        let members = snapshot.members();
+        let alive = members.iter().filter(|member| member.state == MemberState::Alive).count();
+        let mut line = format!("{alive} members alive, {} suspected", members.len() - alive);
+        if cluster.state() == NodeState::CutOff {
             line += ", cut off";
         }
         report(&[NotifyState::Watchdog, NotifyState::Status(&line)]);

@@ -9,6 +9,8 @@ use secrecy::{ExposeSecret, SecretBox};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
+use crate::ParseError;
+
 /// The PBKDF2 iteration count for HMAC-SHA-512.
 ///
 /// OWASP recommends 210,000 iterations for SHA-512 and 600,000 for SHA-256. By that ratio, this
@@ -20,18 +22,6 @@ const PBKDF2_SALT: &[u8] = b"chisme cookie v1";
 #[derive(Clone)]
 pub struct Cookie(SecretBox<[u8]>);
 
-/// An invalid cookie. The error does not include the cookie.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum CookieError {
-    /// The text is empty.
-    #[error("the cookie is empty; generate a strong one with `chisme cookie`")]
-    Empty,
-    /// The text is longer than 1,024 bytes.
-    #[error("the cookie has {0} bytes; at most 1024 are allowed")]
-    TooLong(usize),
-}
-
 impl Cookie {
     /// Creates a cookie of 1 to 1,024 bytes.
     ///
@@ -39,13 +29,15 @@ impl Cookie {
     /// Leading whitespace is significant, unless the rest is a random key of 64 hexadecimal digits.
     ///
     /// # Errors
-    /// [`CookieError`] if it is empty or too long.
-    pub fn new(text: &str) -> Result<Self, CookieError> {
+    /// [`ParseError`] if it is empty or too long.
+    pub fn new(text: &str) -> Result<Self, ParseError> {
         let text = text.trim_end();
         match text.len() {
-            0 => Err(CookieError::Empty),
+            0 => Err(ParseError(
+                "the cookie is empty; generate a strong one with `chisme cookie`".to_owned(),
+            )),
             1..=1024 => Ok(Self(SecretBox::from(text.as_bytes().to_vec()))),
-            n => Err(CookieError::TooLong(n)),
+            n => Err(ParseError(format!("the cookie has {n} bytes; at most 1024 are allowed"))),
         }
     }
 
@@ -206,6 +198,6 @@ mod tests {
         let cookie = Cookie::new("malla_secret").expect("valid");
         let stretched = StretchedCookie::stretch(&cookie);
         assert_eq!(format!("{cookie:?} {stretched:?}"), "Cookie(..) StretchedCookie(..)");
-        assert_eq!(Cookie::new(""), Err(CookieError::Empty));
+        assert!(Cookie::new("").is_err_and(|error| error.to_string().contains("is empty")));
     }
 }

@@ -10,6 +10,7 @@ use subtle::ConstantTimeEq;
 use zeroize::{Zeroize, Zeroizing};
 
 use super::StretchedCookie;
+use crate::ParseError;
 use crate::types::numbered;
 use crate::{ClusterName, Instant};
 
@@ -45,11 +46,6 @@ numbered! {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyId(pub(crate) u32);
 
-/// The text is not a valid key id.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid key id: expected 8 hexadecimal digits, such as 8157f998")]
-pub struct ParseKeyIdError;
-
 impl fmt::Display for KeyId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:08x}", self.0)
@@ -57,14 +53,17 @@ impl fmt::Display for KeyId {
 }
 
 impl FromStr for KeyId {
-    type Err = ParseKeyIdError;
+    type Err = ParseError;
 
-    fn from_str(text: &str) -> Result<Self, ParseKeyIdError> {
-        // Check the digits first because `from_str_radix` also accepts a leading `+`.
-        if text.len() != 8 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return Err(ParseKeyIdError);
+    fn from_str(text: &str) -> Result<Self, ParseError> {
+        // Check the digits too, because `from_str_radix` also accepts a leading `+`.
+        let is_plain = text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        match u32::from_str_radix(text, 16) {
+            Ok(id) if is_plain => Ok(Self(id)),
+            _ => Err(ParseError(
+                "invalid key id: expected 8 hexadecimal digits, such as 8157f998".to_owned(),
+            )),
         }
-        u32::from_str_radix(text, 16).map(Self).map_err(|_| ParseKeyIdError)
     }
 }
 

@@ -24,6 +24,7 @@ numbered! {
     /// To change a running cluster without downtime, set every node to `On` before any node is set
     /// to `Required`. The names in text are `false`, `true` and `required`.
     #[derive(Default)]
+    #[non_exhaustive]
     pub enum Encryption {
         /// Sends unencrypted datagrams. Accepts both encrypted and unencrypted datagrams.
         #[default]
@@ -66,6 +67,7 @@ pub struct KeyStatus {
 
 /// A member's report of its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct KeyReport {
     /// The keys that the member accepts, starting with its sealing key.
     pub keys: Vec<KeyId>,
@@ -86,7 +88,6 @@ impl KeyRing {
     }
 
     /// Returns a keyring for the same cluster that contains only the key derived from `cookie`.
-    #[doc(hidden)]
     pub fn replaced(&self, cookie: &StretchedCookie) -> Self {
         Self::new(cookie, &self.cluster).encrypting(self.encryption)
     }
@@ -307,7 +308,7 @@ impl KeyRing {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Cookie, ParseKeyIdError};
+    use crate::Cookie;
 
     fn ring(cookie: &str, cluster: &str) -> KeyRing {
         let stretched = StretchedCookie::stretch(&Cookie::new(cookie).expect("valid"));
@@ -382,7 +383,7 @@ mod tests {
         let id = ring("malla_secret", "default").id();
         assert_eq!(id.to_string().parse(), Ok(id));
         for wrong in ["", "8157f99", "8157f9988", "8157f99g", "+157f998"] {
-            assert_eq!(wrong.parse::<KeyId>(), Err(ParseKeyIdError), "{wrong}");
+            assert!(wrong.parse::<KeyId>().is_err(), "{wrong}");
         }
     }
 }

@@ -5,7 +5,7 @@ mod cookie;
 mod derived_key;
 mod keyring;
 
-pub use cookie::{Cookie, CookieError, StretchedCookie};
+pub use cookie::{Cookie, StretchedCookie};
 pub(crate) use derived_key::{Key, NONCE_LEN, TAG_LEN};
-pub use derived_key::{KeyId, KeyRole, ParseKeyIdError};
+pub use derived_key::{KeyId, KeyRole};
 pub use keyring::{Encryption, KeyReport, KeyRing, KeyStatus, MAX_ACCEPTED_KEYS};

@@ -98,12 +98,27 @@ pub enum Command {
 
 /// An address to try, and the node that is expected there.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Contact {
     /// The address to dial.
     pub addr: SocketAddr,
     /// If set, join only the node with this name. If a different node answers, it is asked for the
     /// address of the wanted node.
     pub wanted_name: Option<NodeName>,
+}
+
+impl Contact {
+    /// Returns a contact that leads only to the node called `name`.
+    pub const fn named(addr: SocketAddr, name: NodeName) -> Self {
+        Self { addr, wanted_name: Some(name) }
+    }
+}
+
+/// Any node at this address will do.
+impl From<SocketAddr> for Contact {
+    fn from(addr: SocketAddr) -> Self {
+        Self { addr, wanted_name: None }
+    }
 }
 
 /// Another node on this host.

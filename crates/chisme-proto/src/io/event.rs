@@ -103,7 +103,7 @@ pub enum Event<M = MemberView, S = Infallible> {
     /// one change. The member can be this node (`is_local`).
     Updated(M, Vec<Change>),
     /// A member with services is up, but this node cannot reach it at any of its addresses. Its
-    /// instances are listed last.
+    /// instances are in doubt.
     Unreachable(M),
     /// An unreachable member is directly reachable again.
     Reachable(M),
@@ -194,34 +194,31 @@ impl<M, S> Event<M, S> {
     }
 }
 
-impl Event {
-    /// Converts the event's member to another type.
-    #[doc(hidden)]
-    pub fn map<M, S>(self, convert: &dyn Fn(MemberView) -> M) -> Event<M, S> {
-        match self {
-            Self::Up(member) => Event::Up(convert(member)),
-            Self::Suspect(member) => Event::Suspect(convert(member)),
-            Self::Busy(member) => Event::Busy(convert(member)),
-            Self::Recovered(member) => Event::Recovered(convert(member)),
-            Self::Down(member) => Event::Down(convert(member)),
-            Self::Left(member) => Event::Left(convert(member)),
-            Self::Updated(member, changes) => Event::Updated(convert(member), changes),
-            Self::Unreachable(member) => Event::Unreachable(convert(member)),
-            Self::Reachable(member) => Event::Reachable(convert(member)),
-            Self::CutOff => Event::CutOff,
-            Self::Reconnected => Event::Reconnected,
-            Self::NameConflict { name, holder, claimant, ours } => {
-                Event::NameConflict { name, holder, claimant, ours }
-            }
-            Self::Refused { peer, by_peer, reason } => Event::Refused { peer, by_peer, reason },
-            Self::Unreached { advertised, observed } => Event::Unreached { advertised, observed },
-            Self::HighLatency { peer, round_trip, suggested } => {
-                Event::HighLatency { peer, round_trip, suggested }
-            }
-            Self::Rejected { from, reason, count } => Event::Rejected { from, reason, count },
-            Self::Lagged(lost) => Event::Lagged(lost),
-            Self::Stopped(reason) => Event::Stopped(reason),
+/// Converts an event's member to another type.
+pub fn map_event<M, S>(event: Event, convert: &dyn Fn(MemberView) -> M) -> Event<M, S> {
+    match event {
+        Event::Up(member) => Event::Up(convert(member)),
+        Event::Suspect(member) => Event::Suspect(convert(member)),
+        Event::Busy(member) => Event::Busy(convert(member)),
+        Event::Recovered(member) => Event::Recovered(convert(member)),
+        Event::Down(member) => Event::Down(convert(member)),
+        Event::Left(member) => Event::Left(convert(member)),
+        Event::Updated(member, changes) => Event::Updated(convert(member), changes),
+        Event::Unreachable(member) => Event::Unreachable(convert(member)),
+        Event::Reachable(member) => Event::Reachable(convert(member)),
+        Event::CutOff => Event::CutOff,
+        Event::Reconnected => Event::Reconnected,
+        Event::NameConflict { name, holder, claimant, ours } => {
+            Event::NameConflict { name, holder, claimant, ours }
         }
+        Event::Refused { peer, by_peer, reason } => Event::Refused { peer, by_peer, reason },
+        Event::Unreached { advertised, observed } => Event::Unreached { advertised, observed },
+        Event::HighLatency { peer, round_trip, suggested } => {
+            Event::HighLatency { peer, round_trip, suggested }
+        }
+        Event::Rejected { from, reason, count } => Event::Rejected { from, reason, count },
+        Event::Lagged(lost) => Event::Lagged(lost),
+        Event::Stopped(reason) => Event::Stopped(reason),
     }
 }
 
@@ -267,7 +264,6 @@ pub struct NodeStatus {
     /// The number of names with a replay window.
     pub windows: usize,
     /// The accepted keys, starting with the sealing key.
-    #[doc(hidden)]
     pub keys: Vec<KeyStatus>,
     /// The encryption setting.
     pub encryption: Encryption,

@@ -156,6 +156,7 @@ pub enum Refusal {
 
 /// The keys of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct MemberKeys {
     /// The member.
     pub name: NodeName,

@@ -43,8 +43,7 @@ pub enum Change {
 
 impl Change {
     /// Returns the change, if any, between two values of `is_record_known`.
-    #[doc(hidden)]
-    pub const fn of_knowledge(was_known: bool, is_known: bool) -> Option<Self> {
+    pub(crate) const fn of_knowledge(was_known: bool, is_known: bool) -> Option<Self> {
         match (was_known, is_known) {
             (false, true) => Some(Self::RecordKnown),
             (true, false) => Some(Self::RecordUnknown),

@@ -29,6 +29,7 @@ numbered! {
 /// `Display` gives a human-readable line, such as
 /// `no response for 3.3 s, even through relays (reported by a@lab, confirmed)`.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct DownCause {
     /// The evidence of the node that detected the failure.

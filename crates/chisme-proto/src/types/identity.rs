@@ -169,7 +169,7 @@ pub struct VersionRange {
 impl VersionRange {
     /// Returns the version that both nodes send, if any. A node sends its lowest version, so the
     /// lowest versions must match.
-    pub fn common(self, other: Self) -> Option<u8> {
+    pub(crate) fn common(self, other: Self) -> Option<u8> {
         (self.min == other.min).then_some(self.min)
     }
 }

@@ -12,6 +12,7 @@ mod message;
 mod name;
 mod node_state;
 mod numbered;
+mod parse_error;
 mod record;
 mod record_limits;
 mod service;
@@ -35,11 +36,11 @@ pub use lease::{
     QuorumConflict, Subject, Term,
 };
 pub use message::{MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES, Message, PublishError, Received};
-pub use name::{ClusterName, MAX_CLUSTER_NAME_LEN, MAX_NAME_LEN, NameError, NameHash, NodeName};
+pub use name::{ClusterName, MAX_CLUSTER_NAME_LEN, MAX_NAME_LEN, NameHash, NodeName};
 pub(crate) use node_state::IGNORES_HANDSHAKE;
 pub use node_state::{Greeting, NodeState, NotReady};
-pub use numbered::UnknownName;
 pub(crate) use numbered::numbered;
+pub use parse_error::ParseError;
 pub use record::{Record, RecordEdit};
 pub use record_limits::{
     MAX_KEY_BYTES, MAX_RECORD_BYTES, MAX_SERVICE_NAME_BYTES, MAX_SERVICE_VERSION_BYTES, RecordError,

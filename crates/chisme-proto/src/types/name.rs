@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use ring::digest;
 
+use super::ParseError;
+
 /// The maximum length of a node name in bytes, including the host.
 pub const MAX_NAME_LEN: usize = 255;
 
@@ -77,55 +79,23 @@ impl fmt::Debug for NameHash {
     }
 }
 
-/// An invalid node name or cluster name.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum NameError {
-    /// The `@` is missing, or the part before or after it is empty.
-    #[error("{0:?} is not a node name: it must look like name@host")]
-    NotNameAtHost(String),
-    /// The name contains a character that is not allowed.
-    #[error(
-        "{name:?} is not a name: {character:?} is not allowed; use letters, digits, '_', '-' and '.'"
-    )]
-    Character {
-        /// The rejected text.
-        name: String,
-        /// The first character that is not allowed.
-        character: char,
-    },
-    /// The name exceeds the length limit.
-    #[error("the name {start:?}... is too long: {len} bytes, but the limit is {limit}")]
-    TooLong {
-        /// The start of the name.
-        start: String,
-        /// The length of the name, in bytes.
-        len: usize,
-        /// The limit in bytes.
-        limit: usize,
-    },
-    /// The cluster name is empty.
-    #[error("the cluster name must not be empty")]
-    Empty,
-}
-
 impl NodeName {
     /// Parses `name@host`.
     ///
     /// # Errors
-    /// [`NameError`] if the text is not `name@host`, too long, or has a character that is not
+    /// [`ParseError`] if the text is not `name@host`, too long, or has a character that is not
     /// allowed.
-    pub fn parse(text: &str) -> Result<Self, NameError> {
+    pub fn parse(text: &str) -> Result<Self, ParseError> {
         check_length(text, MAX_NAME_LEN)?;
         let Some((local, host)) = text.split_once('@') else {
-            return Err(NameError::NotNameAtHost(text.to_owned()));
+            return Err(not_name_at_host(text));
         };
         check_characters(text, local)?;
         if host.parse::<Ipv6Addr>().is_err() {
             check_characters(text, host)?;
         }
         if local.is_empty() || host.is_empty() {
-            return Err(NameError::NotNameAtHost(text.to_owned()));
+            return Err(not_name_at_host(text));
         }
         Ok(Self(Arc::new(HashedName { hash: NameHash::of_text(text), text: text.into() })))
     }
@@ -157,6 +127,12 @@ impl NodeName {
     }
 }
 
+impl AsRef<str> for NodeName {
+    fn as_ref(&self) -> &str {
+        self.as_str()
+    }
+}
+
 impl fmt::Display for NodeName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
@@ -170,9 +146,9 @@ impl fmt::Debug for NodeName {
 }
 
 impl std::str::FromStr for NodeName {
-    type Err = NameError;
+    type Err = ParseError;
 
-    fn from_str(text: &str) -> Result<Self, NameError> {
+    fn from_str(text: &str) -> Result<Self, ParseError> {
         Self::parse(text)
     }
 }
@@ -186,12 +162,12 @@ impl ClusterName {
     /// Parses a cluster name: 1 to 64 bytes of letters, digits, `_`, `-` and `.`.
     ///
     /// # Errors
-    /// [`NameError`] if it is empty, too long, or has a character that is not allowed.
-    pub fn parse(text: &str) -> Result<Self, NameError> {
+    /// [`ParseError`] if it is empty, too long, or has a character that is not allowed.
+    pub fn parse(text: &str) -> Result<Self, ParseError> {
         check_length(text, MAX_CLUSTER_NAME_LEN)?;
         check_characters(text, text)?;
         if text.is_empty() {
-            return Err(NameError::Empty);
+            return Err(ParseError("the cluster name must not be empty".to_owned()));
         }
         Ok(Self(text.into()))
     }
@@ -209,9 +185,9 @@ impl fmt::Display for ClusterName {
 }
 
 impl std::str::FromStr for ClusterName {
-    type Err = NameError;
+    type Err = ParseError;
 
-    fn from_str(text: &str) -> Result<Self, NameError> {
+    fn from_str(text: &str) -> Result<Self, ParseError> {
         Self::parse(text)
     }
 }
@@ -222,17 +198,27 @@ impl Default for ClusterName {
     }
 }
 
-fn check_length(text: &str, limit: usize) -> Result<(), NameError> {
+fn not_name_at_host(text: &str) -> ParseError {
+    ParseError(format!("{text:?} is not a node name: it must look like name@host"))
+}
+
+fn check_length(text: &str, limit: usize) -> Result<(), ParseError> {
     if text.len() <= limit {
         return Ok(());
     }
-    Err(NameError::TooLong { start: text.chars().take(32).collect(), len: text.len(), limit })
+    let start: String = text.chars().take(32).collect();
+    let len = text.len();
+    Err(ParseError(format!(
+        "the name {start:?}... is too long: {len} bytes, but the limit is {limit}"
+    )))
 }
 
-fn check_characters(whole: &str, part: &str) -> Result<(), NameError> {
+fn check_characters(whole: &str, part: &str) -> Result<(), ParseError> {
     for character in part.chars() {
         if !character.is_ascii_alphanumeric() && !matches!(character, '_' | '-' | '.') {
-            return Err(NameError::Character { name: whole.to_owned(), character });
+            return Err(ParseError(format!(
+                "{whole:?} is not a name: {character:?} is not allowed; use letters, digits, '_', '-' and '.'"
+            )));
         }
     }
     Ok(())

@@ -12,6 +12,7 @@ pub(crate) const IGNORES_HANDSHAKE: &str = "greets but ignores the handshake: di
 numbered! {
     /// The state of a node in relation to its cluster.
     #[derive(Default)]
+    #[non_exhaustive]
     pub enum NodeState {
         /// The node expects other members but has not joined them yet, or is still fetching their
         /// tags and services. A node is also in this state if it has been refused, or has lost its

@@ -1,13 +1,5 @@
 //! The `numbered!` macro, for enums that have a wire number and a stable name for each variant.
 
-/// The error returned when a string doesn't match any variant of an enum.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not one of {}", known.join(", "))]
-pub struct UnknownName {
-    pub(crate) text: String,
-    pub(crate) known: Vec<&'static str>,
-}
-
 /// Defines an enum whose variants each have a wire number and a stable string name.
 macro_rules! numbered {
     (
@@ -18,17 +10,17 @@ macro_rules! numbered {
     ) => {
         $(#[$of_enum])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[repr(u8)]
         pub enum $enum {
             $($(#[$of_variant])* $variant = $number,)+
         }
 
         impl $enum {
-            /// All variants, by number.
+            /// All variants.
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
 
             /// Returns the variant with the given number, if any.
-            pub const fn from_u8(number: u8) -> Option<Self> {
+            #[allow(dead_code, reason = "not every enum is decoded")]
+            pub(crate) const fn from_u8(number: u8) -> Option<Self> {
                 match number {
                     $($number => Some(Self::$variant),)+
                     _ => None,
@@ -50,13 +42,13 @@ macro_rules! numbered {
         }
 
         impl std::str::FromStr for $enum {
-            type Err = $crate::UnknownName;
+            type Err = $crate::ParseError;
 
             fn from_str(text: &str) -> Result<Self, Self::Err> {
                 let named = Self::ALL.iter().copied().find(|variant| variant.as_str() == text);
-                named.ok_or_else(|| $crate::UnknownName {
-                    text: text.to_owned(),
-                    known: Self::ALL.iter().map(|variant| variant.as_str()).collect(),
+                named.ok_or_else(|| {
+                    let known = [$($name),+].join(", ");
+                    $crate::ParseError(format!("{text:?} is not one of {known}"))
                 })
             }
         }

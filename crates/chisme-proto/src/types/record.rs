@@ -64,7 +64,6 @@ impl Record {
     }
 
     /// Returns the elections and shardings in which the member takes part.
-    #[doc(hidden)]
     pub const fn candidacies(&self) -> &BTreeMap<Subject, Participant> {
         &self.candidacies
     }
@@ -90,7 +89,6 @@ impl Record {
     }
 
     /// Returns an estimate of the memory that the record takes, in bytes.
-    #[doc(hidden)]
     pub fn memory_size(&self) -> usize {
         let mut bytes = allocated(size_of::<Self>()) + tags_memory(&self.tags);
         bytes += allocated(size_of_val(self.services.shared()));

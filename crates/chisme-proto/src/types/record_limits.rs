@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::{MAX_CANDIDACIES, Tags, UnknownName};
+use super::{MAX_CANDIDACIES, ParseError, Tags};
 
 /// The maximum size of the encoded tags and services of a record, in bytes. A single value may
 /// use all of it.
@@ -87,7 +87,7 @@ pub enum RecordError {
     Address(String),
     /// The name doesn't match any service status.
     #[error("invalid service status: {0}")]
-    Status(#[from] UnknownName),
+    Status(#[from] ParseError),
     /// A service with this id is already registered on this node.
     #[error(
         "the service {0:?} is already registered on this node: deregister it first, or use a different id"

@@ -11,6 +11,7 @@ use super::{
 
 /// One service that a member offers.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Service {
     /// The name by which clients find it: ASCII letters, digits, `_`, `-`, `.`, `/` and `#`.
@@ -53,7 +54,7 @@ impl Service {
     }
 
     /// Sets the id, so that one member can offer several instances of a service. It has no
-    /// whitespace, and at most [`MAX_SERVICE_NAME_BYTES`].
+    /// whitespace, and at most 128 bytes.
     #[must_use]
     pub fn id(mut self, id: &str) -> Self {
         id.clone_into(&mut self.id);
@@ -74,7 +75,7 @@ impl Service {
         self
     }
 
-    /// Sets the version, a free text of at most [`MAX_SERVICE_VERSION_BYTES`].
+    /// Sets the version, a free text of at most 128 bytes.
     #[must_use]
     pub fn version(mut self, version: &str) -> Self {
         version.clone_into(&mut self.version);
@@ -200,8 +201,7 @@ impl Services {
         self.0.iter().map(Arc::as_ref)
     }
 
-    /// Internal: returns the services for sharing without a copy, sorted by id.
-    #[doc(hidden)]
+    /// Returns the services for sharing without a copy, sorted by id.
     pub fn shared(&self) -> &[Arc<Service>] {
         &self.0
     }

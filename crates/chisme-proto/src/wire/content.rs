@@ -57,7 +57,6 @@ impl Record {
     ///
     /// # Errors
     /// [`RecordError`] if the edit refers to a missing service, or its result is invalid.
-    #[doc(hidden)]
     pub fn edited(&self, edit: RecordEdit) -> Result<Self, RecordError> {
         let mut record = self.clone();
         record.edit(edit)?;

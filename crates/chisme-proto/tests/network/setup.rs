@@ -50,7 +50,7 @@ pub(crate) fn addr(n: u8) -> SocketAddr {
 }
 
 pub(crate) fn contact(n: u8) -> Contact {
-    Contact { addr: addr(n), wanted_name: None }
+    Contact::from(addr(n))
 }
 
 pub(crate) const fn secs(secs: u64) -> Duration {

@@ -97,7 +97,7 @@ impl Attacker {
         let seed = self.rng.random();
         let now = world.now;
         let mut node = Node::new(Config::new(keys(cookie, cluster)), identity, seed, now).ok()?;
-        let contacts = vec![Contact { addr: to, wanted_name: None }];
+        let contacts = vec![Contact::from(to)];
         let connect = Command::Connect { request: RequestId(1), contacts };
         node.handle_input(Input::Command(connect), now);
         while let Some(output) = node.poll_output() {

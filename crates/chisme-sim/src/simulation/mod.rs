@@ -128,7 +128,7 @@ impl Simulation {
     /// Makes a node connect to these machines. The result is stored in the node's
     /// [`log`](Self::log).
     pub fn connect(&mut self, label: &str, to: &[&str]) -> RequestId {
-        let contacts = to.iter().map(|to| Contact { addr: self.address(to), wanted_name: None });
+        let contacts = to.iter().map(|to| Contact::from(self.address(to)));
         self.connect_to(label, contacts.collect())
     }
 

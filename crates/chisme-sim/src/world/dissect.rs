@@ -24,7 +24,7 @@ pub fn kinds() -> impl Iterator<Item = &'static str> {
 /// Returns the name of the datagram's kind, or of the SWIM message inside.
 pub fn kind(datagram: &[u8]) -> &'static str {
     let [_, kind, ..] = *datagram else { return "garbage" };
-    match Kind::from_u8(kind) {
+    match Kind::decode(kind) {
         None => "unknown",
         Some(Kind::Swim) => swim_message(datagram).map_or(Kind::Swim.as_str(), SwimMessage::as_str),
         Some(kind) => kind.as_str(),
@@ -33,7 +33,7 @@ pub fn kind(datagram: &[u8]) -> &'static str {
 
 fn swim_message(datagram: &[u8]) -> Option<SwimMessage> {
     let message = swim_section(datagram)?.first()?;
-    SwimMessage::from_u8(*message)
+    SwimMessage::decode(*message)
 }
 
 fn swim_section(datagram: &[u8]) -> Option<&[u8]> {

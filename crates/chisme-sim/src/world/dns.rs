@@ -62,7 +62,7 @@ impl World {
             host.good_seeds = answer;
         }
         let good = host.good_seeds.iter();
-        let contacts = good.map(|&addr| Contact { addr, wanted_name: None }).collect();
+        let contacts = good.map(|&addr| Contact::from(addr)).collect();
         match &host.wrong_dns {
             Some(WrongDns { answer: Answer::Timeout, .. }) => Input::SeedsUnanswered(contacts),
             _ => Input::SeedsResolved(contacts),

@@ -81,7 +81,7 @@ impl Seen {
     }
 
     fn state(self) -> MemberState {
-        MemberState::from_u8((self.0.get() & 3) as u8).expect("two bits are a state")
+        MemberState::ALL[(self.0.get() & 3) as usize]
     }
 }
 

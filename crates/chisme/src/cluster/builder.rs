@@ -1,13 +1,14 @@
 //! Node configuration and its validation: [`Builder`] and [`StartError`].
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
 use chisme_proto::{
-    ClusterName, Config, Cookie, DEFAULT_PORT, Detector, Encryption, IpNet, NameError, NodeName,
-    Record, SeedCadence, Service, Session, Sibling, VersionRange,
+    ClusterName, Config, Cookie, DEFAULT_PORT, Detector, Encryption, IpNet, NodeName, Record,
+    SeedCadence, Service, Session, Sibling, VersionRange,
 };
 use tokio::sync::watch;
 
@@ -15,24 +16,19 @@ use super::cookie_cache::key_ring;
 use super::handle::Cluster;
 use crate::driver::SaveCookie;
 use crate::platform::{OperatingSystem, Platform};
-use crate::seed::{self, ResolverSettings, Seed, SeedSource};
+use crate::seed::{ResolverSettings, Seed, SeedSource};
 use crate::testing::Host;
 
 /// An error from starting a node. No socket or task is left behind.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The node name or the cluster name is invalid.
-    #[error(transparent)]
-    Name(#[from] NameError),
-    /// No cookie was given.
-    #[error("no cookie: set the cluster's shared secret with Builder::cookie")]
-    NoCookie,
-    /// A seed is invalid.
-    #[error(transparent)]
-    Seed(#[from] seed::ParseSeedError),
+    /// A setting is missing, invalid or out of range. The message has the details.
+    #[error("{0}")]
+    InvalidSetting(String),
     /// A requested address cannot be bound.
     #[error("cannot bind the requested address {addr}: {error}")]
+    #[non_exhaustive]
     Bind {
         /// The address that could not be bound.
         addr: SocketAddr,
@@ -43,21 +39,22 @@ pub enum StartError {
     #[error(
         "cannot bind any port from {DEFAULT_PORT} to {last}, the default range: {error}; set an explicit port for each additional node on this host"
     )]
+    #[non_exhaustive]
     NoFreePort {
         /// The last port that was tried.
         last: u16,
         /// The operating system error.
         error: io::Error,
     },
-    /// More than one address of the same family was given.
-    #[error("cannot also bind {0}: expected at most one IPv4 and one IPv6 address")]
-    TooManyAddresses(SocketAddr),
-    /// The settings conflict or are out of range. The message has the details.
-    #[error("{0}")]
-    Config(String),
     /// The operating system failed to spawn the node's thread or to provide random numbers.
     #[error("cannot run the node: {0}")]
     System(io::Error),
+}
+
+impl StartError {
+    pub(super) fn invalid(problem: impl fmt::Display) -> Self {
+        Self::InvalidSetting(problem.to_string())
+    }
 }
 
 /// Configures a node. [`start`](Self::start) validates the settings and starts it.
@@ -70,14 +67,15 @@ pub struct Builder {
     pub(super) bind: Vec<SocketAddr>,
     pub(super) advertise: Vec<SocketAddr>,
     pub(super) seeds: Vec<String>,
+    pub(super) seed_files: Vec<PathBuf>,
     pub(super) sources: Vec<Box<dyn SeedSource>>,
     pub(super) resolver: ResolverSettings,
     pub(super) down_after: Duration,
     max_freeze: Option<Duration>,
-    pub(super) cadence: SeedCadence,
-    pub(super) versions: VersionRange,
-    pub(super) previous_session: Option<Session>,
-    pub(super) siblings: Option<watch::Receiver<Vec<Sibling>>>,
+    pub(crate) cadence: SeedCadence,
+    pub(crate) versions: VersionRange,
+    pub(crate) previous_session: Option<Session>,
+    pub(crate) siblings: Option<watch::Receiver<Vec<Sibling>>>,
     pub(super) record: Record,
     pub(super) max_members: Option<usize>,
     pub(super) forget_after: Option<Duration>,
@@ -102,8 +100,8 @@ impl fmt::Debug for Builder {
 
 impl Cluster {
     /// Returns a builder for a node called `name`, which must have the form `name@host`.
-    pub fn builder(name: &str) -> Builder {
-        Builder::new(name)
+    pub fn builder(name: &(impl AsRef<str> + ?Sized)) -> Builder {
+        Builder::new(name.as_ref())
     }
 }
 
@@ -117,6 +115,7 @@ impl Builder {
             bind: Vec::new(),
             advertise: Vec::new(),
             seeds: Vec::new(),
+            seed_files: Vec::new(),
             sources: Vec::new(),
             resolver: ResolverSettings::default(),
             down_after: Detector::DEFAULT_DOWN_AFTER,
@@ -150,7 +149,7 @@ impl Builder {
     /// Adds a cookie that is accepted on incoming datagrams, so that the cookie can be rotated node
     /// by node. Its holders can gossip, but cannot change this node's keys.
     ///
-    /// The limit is [`MAX_ACCEPTED_KEYS`](crate::keys::MAX_ACCEPTED_KEYS).
+    /// At most four cookies can be added.
     pub fn accept_cookie(mut self, cookie: Cookie) -> Self {
         self.accepted.push(cookie);
         self
@@ -172,7 +171,7 @@ impl Builder {
     /// Sets whether the node encrypts its datagrams, and whether it drops unencrypted ones.
     ///
     /// Default: [`Encryption::Off`], which only authenticates datagrams.
-    pub const fn encryption(mut self, encryption: Encryption) -> Self {
+    pub fn encryption(mut self, encryption: Encryption) -> Self {
         self.encryption = encryption;
         self
     }
@@ -190,7 +189,7 @@ impl Builder {
     ///
     /// Beyond the limit, the node rejects joining nodes. If other members admit more, the node logs
     /// a warning and lists up to twice the limit.
-    pub const fn max_members(mut self, members: usize) -> Self {
+    pub fn max_members(mut self, members: usize) -> Self {
         self.max_members = Some(members);
         self
     }
@@ -199,7 +198,7 @@ impl Builder {
     ///
     /// If so, the node stays [joining](crate::NodeState::Joining) for up to 90 s even without
     /// seeds, because its former peers will try to reconnect.
-    pub const fn had_peers(mut self, had_peers: bool) -> Self {
+    pub fn had_peers(mut self, had_peers: bool) -> Self {
         self.had_peers = had_peers;
         self
     }
@@ -213,7 +212,7 @@ impl Builder {
     ///
     /// When disabled, any peer will do. The node also starts a new cluster if the seed names do not
     /// exist, or if all seeds are silent. A network partition during startup can look the same.
-    pub const fn require_seeds(mut self, require_seeds: bool) -> Self {
+    pub fn require_seeds(mut self, require_seeds: bool) -> Self {
         self.require_seeds = require_seeds;
         self
     }
@@ -224,7 +223,7 @@ impl Builder {
     /// The node keeps lifelines to three members, and accepts incoming lifelines on the same port
     /// number as UDP. If another program has that TCP port, the node logs a warning, and tells its
     /// peers not to connect. Without a TCP port, a pause of this process counts as a dead host.
-    pub const fn lifelines(mut self, lifelines: bool) -> Self {
+    pub fn lifelines(mut self, lifelines: bool) -> Self {
         self.lifelines = lifelines;
         self
     }
@@ -240,7 +239,7 @@ impl Builder {
     /// hours.
     ///
     /// After a longer partition, the cluster can still merge through its seeds.
-    pub const fn forget_after(mut self, time: Duration) -> Self {
+    pub fn forget_after(mut self, time: Duration) -> Self {
         self.forget_after = Some(time);
         self
     }
@@ -250,7 +249,7 @@ impl Builder {
     ///
     /// The time is at least one minute, and ends when the node [forgets](Self::forget_after) the
     /// member.
-    pub const fn record_retention(mut self, time: Duration) -> Self {
+    pub fn record_retention(mut self, time: Duration) -> Self {
         self.record_retention = Some(time);
         self
     }
@@ -273,7 +272,7 @@ impl Builder {
     /// and reports new members [without their records](crate::Member::is_record_known). Changes of
     /// known members still arrive. They may use a quarter more memory, and beyond that displace the
     /// records of the newest members.
-    pub const fn max_record_memory(mut self, bytes: usize) -> Self {
+    pub fn max_record_memory(mut self, bytes: usize) -> Self {
         self.max_record_memory = Some(bytes);
         self
     }
@@ -297,10 +296,18 @@ impl Builder {
         self
     }
 
-    /// Adds a seed: an address or DNS name through which the node joins. [`Seed`] lists the
-    /// formats.
+    /// Adds a seed: an address or DNS name through which the node joins. The [`seed`](crate::seed)
+    /// module lists the formats.
     pub fn seed(mut self, seed: &str) -> Self {
         self.seeds.push(seed.to_owned());
+        self
+    }
+
+    /// Adds a file of seeds, which is read again at each lookup.
+    ///
+    /// Seeds are separated by whitespace, and a `#` starts a comment. The limit is 64 KiB.
+    pub fn seed_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.seed_files.push(path.into());
         self
     }
 
@@ -311,22 +318,24 @@ impl Builder {
     }
 
     /// Adds an initial tag. If a key is given twice, the last value wins. To change tags later, use
-    /// [`Cluster::merge_tags`].
+    /// [`Cluster::edit_tags`].
     pub fn tag(mut self, key: &str, value: &str) -> Self {
         self.record.tags.insert(key, value);
         self
     }
 
-    /// Registers a service at startup, until [`Cluster::deregister`] is called. If an id is given
-    /// twice, the last service wins.
+    /// Registers a service for the lifetime of the node. If an id is given twice, the last service
+    /// wins. To drain or change a service later, use [`Cluster::register`] instead.
     pub fn service(mut self, service: Service) -> Self {
         self.record = self.record.with_service(service);
         self
     }
 
-    /// Sets how host names are resolved.
-    pub fn resolver(mut self, settings: ResolverSettings) -> Self {
-        self.resolver = settings;
+    /// Adds a name server for resolving the seeds. Name servers are queried in this order, over UDP
+    /// and TCP. Default: the system's name servers, and the system resolver.
+    #[cfg(feature = "dns")]
+    pub fn name_server(mut self, addr: SocketAddr) -> Self {
+        self.resolver.nameservers.push(addr);
         self
     }
 
@@ -356,40 +365,10 @@ impl Builder {
         self
     }
 
-    /// Sets how often the node re-resolves its seeds.
-    pub fn seed_cadence(mut self, cadence: SeedCadence) -> Self {
-        self.cadence = cadence;
-        self
-    }
-
     /// Runs the node on a simulated host, for [tests under partitions](crate::testing). Default:
     /// this machine, or the host of the simulated process that has created the builder.
     pub fn run_on(mut self, host: Host) -> Self {
         self.platform = host.0;
-        self
-    }
-
-    /// Sets the supported protocol versions, for upgrade tests.
-    #[doc(hidden)]
-    pub fn versions(mut self, versions: VersionRange) -> Self {
-        self.versions = versions;
-        self
-    }
-
-    /// Sets the session of this node's previous process. The new session is higher, even if the
-    /// clock was set back.
-    #[doc(hidden)]
-    pub fn previous_session(mut self, session: Session) -> Self {
-        self.previous_session = Some(session);
-        self
-    }
-
-    /// Sets the list of other nodes on this host, which the channel's sender keeps up to date.
-    ///
-    /// A peer that dials this node in search of a sibling is redirected to the sibling's port.
-    #[doc(hidden)]
-    pub fn siblings(mut self, siblings: watch::Receiver<Vec<Sibling>>) -> Self {
-        self.siblings = Some(siblings);
         self
     }
 
@@ -399,9 +378,9 @@ impl Builder {
     /// # Errors
     /// [`StartError`] if a setting is invalid.
     pub fn check(&self) -> Result<(), StartError> {
-        NodeName::parse(&self.name)?;
+        NodeName::parse(&self.name).map_err(StartError::invalid)?;
         for seed in &self.seeds {
-            seed.parse::<Seed>()?;
+            seed.parse::<Seed>().map_err(StartError::invalid)?;
         }
         check_bind(&self.bind)?;
         self.config(&self.cluster()?)?;
@@ -410,7 +389,7 @@ impl Builder {
 
     pub(super) fn cluster(&self) -> Result<ClusterName, StartError> {
         match &self.cluster {
-            Some(text) => Ok(ClusterName::parse(text)?),
+            Some(text) => ClusterName::parse(text).map_err(StartError::invalid),
             None => Ok(ClusterName::default()),
         }
     }
@@ -418,11 +397,15 @@ impl Builder {
     /// Builds the protocol configuration, except for the fields that depend on the sockets. Blocks
     /// for about 25 ms to stretch each uncached cookie.
     pub(super) fn config(&self, cluster: &ClusterName) -> Result<Config, StartError> {
-        let cookie = self.cookie.as_ref().ok_or(StartError::NoCookie)?;
+        let Some(cookie) = &self.cookie else {
+            return Err(StartError::invalid(
+                "no cookie: set the cluster's shared secret with Builder::cookie",
+            ));
+        };
         let keys = key_ring(cookie, &self.accepted, cluster);
         let mut config = Config::new(keys.encrypting(self.encryption));
-        config.detector = Detector::new(self.down_after, self.max_freeze)
-            .map_err(|error| StartError::Config(error.to_string()))?;
+        config.detector =
+            Detector::new(self.down_after, self.max_freeze).map_err(StartError::invalid)?;
         config.seeds = self.cadence.clone();
         config.versions = self.versions;
         config.record = self.record.clone();
@@ -434,7 +417,7 @@ impl Builder {
         config.had_peers = self.had_peers;
         config.require_seeds = self.require_seeds;
         config.allowed.clone_from(&self.allowed);
-        config.validate().map_err(|error| StartError::Config(error.to_string()))?;
+        config.validate().map_err(StartError::invalid)?;
         Ok(config)
     }
 }
@@ -443,7 +426,9 @@ impl Builder {
 pub(super) fn check_bind(requested: &[SocketAddr]) -> Result<(), StartError> {
     for family in [SocketAddr::is_ipv4, SocketAddr::is_ipv6] {
         if let Some(&second) = requested.iter().filter(|addr| family(addr)).nth(1) {
-            return Err(StartError::TooManyAddresses(second));
+            return Err(StartError::invalid(format!(
+                "cannot also bind {second}: expected at most one IPv4 and one IPv6 address"
+            )));
         }
     }
     Ok(())

@@ -4,22 +4,22 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use chisme_proto::{
-    ClusterName, Connectivity, Contact, ContactReport, ContactResult, IpNet, MemberState,
-    NameError, NodeName, NodeState, NotReady, StopReason,
+    ClusterName, Contact, ContactReport, ContactResult, IpNet, MemberState, NodeName, NodeState,
+    NotReady, RecordError, StopReason,
 };
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
 
 use crate::driver::{Release, Request};
+use crate::error::{Error, ErrorKind, Stopped};
 use crate::platform::Platform;
-use crate::seed::{ParseSeedError, Resolver, Seed, SeedError, SeedSource, Seeds, dns_sources};
+use crate::seed::{Resolver, Seed};
 use crate::system::thread::NodeThread;
 use crate::view::clock::Clock;
 use crate::view::event::EventQueue;
 use crate::view::fanout::Fanout;
-use crate::view::health::Health;
 use crate::view::latest;
 use crate::view::member::Member;
 use crate::view::message_queue::MessageQueue;
@@ -60,8 +60,8 @@ impl fmt::Debug for Cluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Cluster")
             .field("name", &self.name().as_str())
-            .field("state", &self.health().state)
-            .field("members", &self.snapshot().live())
+            .field("state", &self.state())
+            .field("members", &self.snapshot().members().len())
             .finish_non_exhaustive()
     }
 }
@@ -95,7 +95,12 @@ pub(crate) struct Channels {
     pub(crate) subscriptions: Arc<Fanout<MessageQueue>>,
     /// Limits the number of in-flight publishes.
     pub(crate) publishing: Semaphore,
+    /// Serializes tag edits. Holds the edit in progress, which outlives a cancelled call.
+    pub(crate) tag_edit: Mutex<Option<PendingEdit>>,
 }
+
+/// The result of an edit of this node's record, once the node has applied it.
+pub(crate) type PendingEdit = oneshot::Receiver<Result<(), RecordError>>;
 
 /// Settings that are fixed for the lifetime of the node.
 #[derive(Debug)]
@@ -106,41 +111,6 @@ pub(crate) struct FixedSettings {
     pub(crate) resolver: Resolver,
     pub(crate) allowed: Vec<IpNet>,
     pub(crate) platform: Arc<dyn Platform>,
-}
-
-/// The error returned after the node has stopped. [`Cluster::stopped`] returns the reason.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the node has stopped")]
-pub struct Stopped;
-
-/// An error from [`Cluster::connect`] or [`Cluster::ping`].
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum ConnectError {
-    /// The seed is invalid.
-    #[error(transparent)]
-    Seed(#[from] ParseSeedError),
-    /// The name cannot be resolved.
-    #[error("cannot resolve {seed}: {error}")]
-    Lookup {
-        /// The seed that could not be resolved.
-        seed: String,
-        /// The lookup error.
-        error: SeedError,
-    },
-    /// The node could not join through any of the addresses. The report contains the result for
-    /// each address.
-    #[error("could not join any member; {0}")]
-    NotJoined(ConnectReport),
-    /// The node name is invalid.
-    #[error(transparent)]
-    Name(#[from] NameError),
-    /// The member is unknown or not up, or did not answer three pings within one second.
-    #[error("{0} did not answer: it is not a live member, or it is unreachable")]
-    NoAnswer(NodeName),
-    /// The node has stopped.
-    #[error(transparent)]
-    Stopped(#[from] Stopped),
 }
 
 /// The results of [`Cluster::connect`] for all addresses.
@@ -212,16 +182,8 @@ impl Cluster {
         self.snapshot().members().to_vec()
     }
 
-    /// Returns whether the node is ready: it has joined the cluster, or is its first node. Does not
-    /// block.
-    ///
-    /// Use this for a readiness probe. [`readiness`](Self::readiness) describes the rules and
-    /// returns the reason.
-    pub fn is_ready(&self) -> bool {
-        self.readiness().is_ok()
-    }
-
     /// Checks whether the node is ready and returns the reason if it is not. Does not block.
+    /// Use this for a readiness probe, and [`ready`](Self::ready) to wait.
     ///
     /// A node is ready unless it is [joining](crate::NodeState::Joining), leaving or stopped. A
     /// node that becomes isolated later stays ready, because it may be the last survivor. On
@@ -242,38 +204,13 @@ impl Cluster {
         self.0.channels.snapshots.get().connectivity.state
     }
 
-    /// Returns the state of this node, and when it last changed.
-    #[doc(hidden)]
-    pub fn state_since(&self) -> (NodeState, SystemTime) {
-        let connectivity = self.0.channels.snapshots.get().connectivity;
-        (connectivity.state, self.0.channels.clock.time_of_day(connectivity.state_since))
-    }
-
-    /// Returns whether the node is ready, but has not met the peers that it had before its restart.
-    #[doc(hidden)]
-    pub fn misses_former_peers(&self) -> bool {
-        self.0.channels.snapshots.get().connectivity.misses_former_peers
-    }
-
-    /// Returns the current time on the clock that [`Member::since`] uses, which does not jump.
-    #[doc(hidden)]
-    pub fn now(&self) -> SystemTime {
+    pub(crate) fn last_heard(&self) -> Option<Duration> {
         let clock = &self.0.channels.clock;
-        clock.time_of_day(clock.now())
+        Some(clock.now().saturating_since(clock.last_heard()?))
     }
 
-    /// Returns this node's connectivity to the cluster. Does not block.
-    pub fn health(&self) -> Health {
-        let published = self.0.channels.snapshots.get();
-        let connectivity = Connectivity {
-            last_heard: self.0.channels.clock.last_heard(),
-            ..published.connectivity
-        };
-        Health::new(&published.snapshot, connectivity, self.0.channels.clock.now())
-    }
-
-    /// Joins through `seed`: dials all of its addresses and waits for the results. [`Seed`] lists
-    /// the formats.
+    /// Joins through `seed`: dials all of its addresses and returns the members found there.
+    /// The [`seed`](crate::seed) module lists the formats.
     ///
     /// An address times out after three seconds if it does not answer, or after eight if it stops
     /// answering. Both timeouts start after the lookup. If the peer redirects to a sibling on its
@@ -286,13 +223,28 @@ impl Cluster {
     /// Needs a tokio runtime with I/O and time enabled. Not cancel safe: the node may join anyway.
     ///
     /// # Errors
-    /// [`ConnectError`] if no address led to a member.
-    pub async fn connect(&self, seed: &str) -> Result<ConnectReport, ConnectError> {
-        let parsed: Seed = seed.parse()?;
+    /// [`ErrorKind::Unreachable`] if no address led to a member, with the result for each address.
+    pub async fn connect(&self, seed: &str) -> Result<Vec<NodeName>, Error> {
+        let report = self.try_connect(seed).await?;
+        if !report.joined() {
+            return Err(Error::new(
+                ErrorKind::Unreachable,
+                format!("could not join any member; {report}"),
+            ));
+        }
+        let mut members: Vec<NodeName> = report.members().cloned().collect();
+        members.sort();
+        members.dedup();
+        Ok(members)
+    }
+
+    pub(crate) async fn try_connect(&self, seed: &str) -> Result<ConnectReport, Error> {
+        let parsed: Seed = seed.parse().map_err(Error::invalid)?;
         let resolver = &self.0.fixed.resolver;
         let contacts = resolver.contacts(&parsed).await;
-        let contacts =
-            contacts.map_err(|error| ConnectError::Lookup { seed: seed.to_owned(), error })?;
+        let contacts = contacts.map_err(|error| {
+            Error::new(ErrorKind::Unreachable, format!("cannot resolve {seed}: {error}"))
+        })?;
         let mut report = ConnectReport { contacts: self.dial(contacts.clone()).await? };
         // A slow name server may have answered by now, with other addresses than its spare.
         if !report.joined()
@@ -302,7 +254,7 @@ impl Cluster {
             report.contacts.extend(self.dial(late).await?);
         }
         if !report.joined() {
-            return Err(ConnectError::NotJoined(report));
+            return Ok(report);
         }
         let mut snapshots = self.channels().snapshots.clone();
         let listed = snapshots.wait_until_ready(|snapshot| report.is_listed_in(snapshot));
@@ -379,31 +331,21 @@ impl Cluster {
     /// Sends a ping to a member and returns the round-trip time. Cancel safe.
     ///
     /// # Errors
-    /// [`ConnectError`] if no answer arrives within about one second.
-    pub async fn ping(&self, name: &str) -> Result<Duration, ConnectError> {
-        let name = NodeName::parse(name)?;
+    /// [`ErrorKind::Unreachable`] if the member is not up, or does not answer within a second.
+    pub async fn ping(&self, name: impl AsRef<str>) -> Result<Duration, Error> {
+        let name = NodeName::parse(name.as_ref()).map_err(Error::invalid)?;
         let (answer, rtt) = oneshot::channel();
         self.request(Request::Ping { name: name.clone(), answer }).await?;
-        rtt.await.map_err(|_| Stopped)?.ok_or(ConnectError::NoAnswer(name))
+        rtt.await.map_err(|_| Stopped)?.ok_or_else(|| {
+            let message = format!("{name} did not answer: it is not up, or it is unreachable");
+            Error::new(ErrorKind::Unreachable, message)
+        })
     }
 
-    /// Returns counters, sizes and the last result of each seed source. Cancel safe.
-    ///
-    /// This does not wait until the node is ready. Before that, the sizes cover only the members
-    /// met so far, and the seeds' findings show what holds up the join.
-    ///
-    /// # Errors
-    /// [`Stopped`] if the node has stopped.
-    pub async fn status(&self) -> Result<Status, Stopped> {
+    pub(crate) async fn status(&self) -> Result<Status, Stopped> {
         let (answer, status) = oneshot::channel();
         self.request(Request::Status { answer }).await?;
         status.await.map_err(|_| Stopped)
-    }
-
-    /// Re-resolves all seeds now, without waiting for the next scheduled lookup.
-    #[doc(hidden)]
-    pub async fn refresh_seeds(&self) -> Result<(), Stopped> {
-        self.request(Request::RefreshSeeds).await
     }
 
     /// Removes a failed member, cluster-wide. Returns false if the member is not down.
@@ -415,52 +357,15 @@ impl Cluster {
     ///
     /// # Errors
     /// [`Stopped`] if the node has stopped.
-    pub async fn forget(&self, name: &NodeName) -> Result<bool, Stopped> {
+    pub async fn forget(&self, name: impl AsRef<str>) -> Result<bool, Stopped> {
         let snapshot = self.snapshot();
-        let member = snapshot.departed().iter().find(|member| member.name == *name);
-        if member.is_none_or(|member| member.state != MemberState::Down) {
+        let member =
+            snapshot.departed().iter().find(|member| member.name.as_str() == name.as_ref());
+        let Some(member) = member.filter(|member| member.state == MemberState::Down) else {
             return Ok(false);
-        }
-        self.request(Request::Forget(name.clone())).await?;
+        };
+        self.request(Request::Forget(member.name.clone())).await?;
         Ok(true)
-    }
-
-    /// Changes the advertised addresses at run time. See
-    /// [`Builder::advertise`](crate::Builder::advertise).
-    #[doc(hidden)]
-    pub async fn set_advertised(&self, addrs: Vec<SocketAddr>) -> Result<(), Stopped> {
-        self.request(Request::Advertise(addrs)).await
-    }
-
-    /// Replaces all seeds and seed sources, and resolves the new seeds.
-    ///
-    /// # Errors
-    /// If a seed is invalid, or no thread can be started. The old seeds stay in place.
-    #[doc(hidden)]
-    pub async fn set_seeds(
-        &self,
-        seeds: &[String],
-        custom: Vec<Box<dyn SeedSource>>,
-    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        let fixed = &self.0.fixed;
-        let mut sources = Vec::new();
-        for source in custom {
-            sources.push(fixed.platform.isolate(source)?);
-        }
-        sources.extend(dns_sources(seeds, &fixed.resolver)?);
-        let seeds = Seeds::new(sources).allowing(&fixed.allowed);
-        Ok(self.request(Request::SetSeeds(Arc::new(seeds))).await?)
-    }
-
-    /// Drops all datagrams from and to these addresses, to simulate a partition.
-    ///
-    /// Replaces the previous list and takes at most 1,024 addresses. Returns when the list is in
-    /// force. Block on both sides, because some pings come from a different port.
-    #[doc(hidden)]
-    pub async fn block(&self, addrs: Vec<SocketAddr>) -> Result<(), Stopped> {
-        let (answer, blocked) = oneshot::channel();
-        self.request(Request::Block { addrs, answer }).await?;
-        blocked.await.map_err(|_| Stopped)
     }
 
     pub(crate) fn fixed(&self) -> &FixedSettings {

@@ -7,6 +7,19 @@ use crate::view::latest;
 use crate::view::published::Published;
 use crate::view::snapshot::Snapshot;
 
+/// A change to a watched list of members or instances. A process restart removes the old entry and
+/// adds a new one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ListChange<T> {
+    /// An entry was added.
+    Added(T),
+    /// An entry changed. This covers tags, services and addresses, and whether the member is
+    /// suspect, busy or reachable.
+    Changed(T),
+    /// An entry is no longer in the list. Contains the entry as it was last reported.
+    Removed(T),
+}
+
 /// Computes the list from a snapshot.
 type Select<T> = Box<dyn Fn(&Snapshot) -> Vec<T> + Send + Sync>;
 

@@ -6,7 +6,7 @@ use std::task::{self, Poll};
 use futures_core::Stream;
 
 use super::handle::Cluster;
-use super::list_watch::{ListWatch, Update};
+use super::list_watch::{ListChange, ListWatch, Update};
 use crate::view::member::Member;
 
 impl Cluster {
@@ -18,7 +18,7 @@ impl Cluster {
     /// let mut watch = cluster.watch_members();
     /// while let Some(members) = watch.next().await {
     ///     for member in members {
-    ///         println!("{} is in {:?}", member.name, member.record.tags.get("zone"));
+    ///         println!("{} is in {:?}", member.name, member.tag("zone"));
     ///     }
     /// }
     /// # }
@@ -27,19 +27,6 @@ impl Cluster {
         let snapshots = self.channels().snapshots.clone();
         MemberWatch(ListWatch::new(snapshots, Box::new(|snapshot| snapshot.members().to_vec())))
     }
-}
-
-/// A change to the members that are up. A process restart removes the old member and adds a new
-/// one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum MemberChange {
-    /// A member came up.
-    Added(Member),
-    /// A member changed. This covers its tags, services and addresses, and whether it is suspect,
-    /// busy or reachable.
-    Changed(Member),
-    /// A member is no longer up. Contains the member as it was last reported.
-    Removed(Member),
 }
 
 /// Reports the members that are up whenever they change. It does not keep the node running.
@@ -64,18 +51,18 @@ impl MemberWatch {
     ///
     /// The first call reports each member as added. Returns `None` if the node has stopped. Cancel
     /// safe.
-    pub async fn next_changes(&mut self) -> Option<Vec<MemberChange>> {
+    pub async fn next_changes(&mut self) -> Option<Vec<ListChange<Member>>> {
         let Update { before, now } = self.0.next().await?;
         let mut changes = Vec::new();
         for old in &before {
             if same_process(&now, old).is_none() {
-                changes.push(MemberChange::Removed(old.clone()));
+                changes.push(ListChange::Removed(old.clone()));
             }
         }
         for new in now {
             match same_process(&before, &new) {
-                None => changes.push(MemberChange::Added(new)),
-                Some(old) if *old != new => changes.push(MemberChange::Changed(new)),
+                None => changes.push(ListChange::Added(new)),
+                Some(old) if *old != new => changes.push(ListChange::Changed(new)),
                 Some(_) => {}
             }
         }

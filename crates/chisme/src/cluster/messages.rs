@@ -37,6 +37,9 @@ impl Cluster {
     /// A message is limited to 16 KiB, including its topic. Messages are not persisted: use a queue
     /// for work that must not be lost.
     ///
+    /// Each message goes to every member. The whole cluster can publish about 400 kB/s; beyond
+    /// that, subscribers get [`Received::Missed`].
+    ///
     /// Needs a tokio runtime with time enabled. Not cancel safe: the message may be delivered
     /// anyway.
     ///
@@ -64,7 +67,8 @@ impl Cluster {
         result.await.unwrap_or(Err(PublishError::NotConfirmed))
     }
 
-    /// Subscribes to a topic. The stream yields messages published from now on.
+    /// Subscribes to a topic. The stream yields the messages that this node receives from now on,
+    /// which may include some that were published in the last few seconds.
     ///
     /// The subscriber receives [`Received::Missed`] whenever the node cannot rule out a lost
     /// message, or the subscriber lags 1,024 messages behind. If you maintain a cache, clear it

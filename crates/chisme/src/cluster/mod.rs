@@ -4,8 +4,8 @@ pub(crate) mod builder;
 mod cookie_cache;
 pub(crate) mod event_stream;
 pub(crate) mod handle;
-pub(crate) mod keys;
-mod list_watch;
+pub(crate) mod keyring;
+pub(crate) mod list_watch;
 pub(crate) mod member_watch;
 pub(crate) mod messages;
 pub(crate) mod record;
@@ -14,7 +14,6 @@ pub(crate) mod services;
 pub(crate) mod shutdown;
 mod start;
 mod stream_adapter;
-mod tags;
 #[cfg(feature = "tower")]
 pub(crate) mod tower_discover;
 pub(crate) mod waiting;

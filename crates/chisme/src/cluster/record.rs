@@ -1,54 +1,66 @@
-//! Reads and edits this node's record, which holds its tags and services.
+//! Edits this node's record, which holds its tags and services.
 
-use std::sync::Arc;
-
-use chisme_proto::{Record, RecordEdit, RecordError};
+use chisme_proto::{RecordEdit, Tags};
 use tokio::sync::oneshot;
 
-use super::handle::{Cluster, Stopped};
+use super::handle::{Channels, Cluster, PendingEdit};
 use crate::driver::Request;
 use crate::driver::service_guards::GuardId;
+use crate::error::{Error, Stopped};
 
-/// An error from changing tags or services. The change was not applied.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum ChangeError {
-    /// The service is not registered or is already registered, or the change exceeds a limit. The
-    /// message has the details.
-    #[error(transparent)]
-    Record(#[from] RecordError),
-    /// The node has stopped.
-    #[error(transparent)]
-    Stopped(#[from] Stopped),
-}
-
-/// Methods for this node's record, which consists of its tags and services.
-///
-/// A change is visible in the local snapshot when the call returns, and on other nodes within about
-/// a second. Changes made within a 50 ms window are batched. A record is limited to 64 KiB
-/// ([`MAX_RECORD_BYTES`](crate::MAX_RECORD_BYTES)).
 impl Cluster {
-    /// Returns the tags and services of this node.
-    pub fn record(&self) -> Arc<Record> {
-        Arc::clone(&self.snapshot().local().record)
-    }
-
-    /// Applies an arbitrary edit to this node's tags and services.
+    /// Edits the tags of this node atomically: peers see all of the changes, or none.
+    ///
+    /// ```no_run
+    /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::Error> {
+    /// cluster.edit_tags(|tags| {
+    ///     tags.insert("role", "primary");
+    ///     tags.remove("follows");
+    /// }).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// Concurrent calls take turns, so `edit` sees the result of each earlier edit. The new tags
+    /// are in the local snapshot when the call returns, and on other nodes within about a second.
+    /// Changes within 50 ms are sent together.
+    ///
+    /// Not cancel safe: the change may be made anyway.
     ///
     /// # Errors
-    /// [`ChangeError`] if the edit is invalid. The record is left unchanged.
-    #[doc(hidden)]
-    pub async fn edit_record(&self, edit: RecordEdit) -> Result<(), ChangeError> {
-        self.edit_as(None, edit).await
+    /// [`InvalidInput`](crate::ErrorKind::InvalidInput) if a key is empty, is longer than 128 bytes
+    /// or contains `=` or whitespace, or if the tags and services would exceed
+    /// [`MAX_RECORD_BYTES`](crate::MAX_RECORD_BYTES). The tags are left unchanged.
+    pub async fn edit_tags(&self, edit: impl FnOnce(&mut Tags)) -> Result<(), Error> {
+        let mut in_progress = self.channels().tag_edit.lock().await;
+        // Wait for the edit of a cancelled call, which this edit would otherwise undo.
+        _ = finish(&mut in_progress).await;
+        let mut tags = self.snapshot().local().tags().clone();
+        edit(&mut tags);
+        let edit = RecordEdit::SetTags(tags.to_map());
+        *in_progress = Some(self.channels().begin_edit(None, edit).await?);
+        finish(&mut in_progress).await
     }
+}
 
-    pub(super) async fn edit_as(
+/// Waits for the edit in progress, if there is one. Cancel safe.
+async fn finish(in_progress: &mut Option<PendingEdit>) -> Result<(), Error> {
+    let Some(edit) = in_progress else { return Ok(()) };
+    let result = edit.await;
+    *in_progress = None;
+    result.map_err(|_| Stopped)?.map_err(Error::of_record)
+}
+
+impl Channels {
+    /// Passes an edit to the node, on behalf of a registration's `guard` if one is given.
+    pub(crate) async fn begin_edit(
         &self,
         guard: Option<GuardId>,
         edit: RecordEdit,
-    ) -> Result<(), ChangeError> {
+    ) -> Result<PendingEdit, Stopped> {
         let (answer, result) = oneshot::channel();
-        self.request(Request::EditRecord { edit, guard, answer: Some(answer) }).await?;
-        Ok(result.await.map_err(|_| Stopped)??)
+        let request = Request::EditRecord { edit, guard, answer: Some(answer) };
+        self.requests.send(request).await.map_err(|_| Stopped)?;
+        Ok(result)
     }
 }

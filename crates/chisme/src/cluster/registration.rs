@@ -4,12 +4,11 @@ use std::sync::{Arc, Weak};
 
 use chisme_proto::{RecordEdit, Service, ServiceStatus};
 use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::oneshot;
 
-use super::handle::{Channels, Cluster, Stopped};
-use super::record::ChangeError;
+use super::handle::{Channels, Cluster};
 use crate::driver::Request;
 use crate::driver::service_guards::GuardId;
+use crate::error::{Error, Stopped};
 
 /// Service registration. A service is identified by its [id](Service::id), which defaults to its
 /// name.
@@ -20,7 +19,7 @@ impl Cluster {
     /// seen it.
     ///
     /// ```no_run
-    /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::ChangeError> {
+    /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::Error> {
     /// use chisme::{Service, ServiceStatus};
     ///
     /// let billing = Service::new("billing", 8080).version("2.3").status(ServiceStatus::Starting);
@@ -32,50 +31,18 @@ impl Cluster {
     /// ```
     ///
     /// # Errors
-    /// [`ChangeError`], for example if this node has already registered a service with this id.
-    pub async fn register(&self, service: Service) -> Result<Registration, ChangeError> {
+    /// [`AlreadyExists`](crate::ErrorKind::AlreadyExists) if this node has a service with this id,
+    /// or [`InvalidInput`](crate::ErrorKind::InvalidInput).
+    pub async fn register(&self, service: Service) -> Result<Registration, Error> {
         // Create the guard before sending the request: if the caller drops this future, the guard
         // deregisters the service.
         let registration = Registration::new(Arc::downgrade(self.channels()), service.id.clone());
-        self.edit_as(Some(registration.guard), RecordEdit::Register(service)).await?;
+        registration.edit(RecordEdit::Register(service)).await?;
         Ok(registration)
-    }
-
-    /// Changes the status of a service of this node.
-    ///
-    /// Not cancel safe: the change may be made anyway.
-    ///
-    /// # Errors
-    /// [`ChangeError`] if the service is not registered.
-    pub async fn set_status(&self, id: &str, status: ServiceStatus) -> Result<(), ChangeError> {
-        self.edit_record(RecordEdit::SetStatus { name: id.to_owned(), status }).await
-    }
-
-    /// Marks a service as draining: it receives no new work, and can finish the work in progress.
-    ///
-    /// Not cancel safe: the change may be made anyway.
-    ///
-    /// # Errors
-    /// [`ChangeError`] if the service is not registered.
-    pub async fn drain(&self, id: &str) -> Result<(), ChangeError> {
-        self.set_status(id, ServiceStatus::Draining).await
-    }
-
-    /// Deregisters a local service, even if another part of the program holds its [`Registration`].
-    ///
-    /// Not cancel safe: the change may be made anyway.
-    ///
-    /// # Errors
-    /// [`ChangeError`] if the service is not registered.
-    pub async fn deregister(&self, id: &str) -> Result<(), ChangeError> {
-        self.edit_record(RecordEdit::Deregister(id.to_owned())).await
     }
 }
 
 /// A guard for a registered service. Dropping it deregisters the service.
-///
-/// The drop has no effect if the service was already deregistered or replaced, even if a new
-/// service now has the same name.
 ///
 /// The guard does not keep the node running; a [`Cluster`] handle does.
 #[derive(Debug)]
@@ -84,12 +51,11 @@ pub struct Registration {
     channels: Weak<Channels>,
     id: String,
     guard: GuardId,
-    kept: bool,
 }
 
 impl Registration {
     fn new(channels: Weak<Channels>, id: String) -> Self {
-        Self { channels, id, guard: GuardId::new(), kept: false }
+        Self { channels, id, guard: GuardId::new() }
     }
 
     /// Returns the [id](Service::id) of the service.
@@ -102,9 +68,8 @@ impl Registration {
     /// Not cancel safe: the change may be made anyway.
     ///
     /// # Errors
-    /// [`ChangeError`] if the service was deregistered or replaced in another way, or if the node
-    /// has stopped.
-    pub async fn set_status(&self, status: ServiceStatus) -> Result<(), ChangeError> {
+    /// [`Error`] if the node has stopped.
+    pub async fn set_status(&self, status: ServiceStatus) -> Result<(), Error> {
         self.edit(RecordEdit::SetStatus { name: self.id.clone(), status }).await
     }
 
@@ -114,17 +79,15 @@ impl Registration {
     ///
     /// # Errors
     /// As [`set_status`](Self::set_status), or if the new service is invalid.
-    pub async fn update(&self, service: Service) -> Result<(), ChangeError> {
+    pub async fn update(&self, service: Service) -> Result<(), Error> {
         self.edit(RecordEdit::Put(service.id(&self.id))).await
     }
 
-    async fn edit(&self, edit: RecordEdit) -> Result<(), ChangeError> {
-        let (answer, result) = oneshot::channel();
+    async fn edit(&self, edit: RecordEdit) -> Result<(), Error> {
         let channels = self.channels.upgrade().ok_or(Stopped)?;
-        let request = Request::EditRecord { edit, guard: Some(self.guard), answer: Some(answer) };
-        channels.requests.send(request).await.map_err(|_| Stopped)?;
+        let result = channels.begin_edit(Some(self.guard), edit).await?;
         drop(channels);
-        Ok(result.await.map_err(|_| Stopped)??)
+        result.await.map_err(|_| Stopped)?.map_err(Error::of_record)
     }
 
     /// Marks the service as draining: it receives no new work, and can finish the work in progress.
@@ -133,22 +96,13 @@ impl Registration {
     ///
     /// # Errors
     /// As [`set_status`](Self::set_status).
-    pub async fn drain(&self) -> Result<(), ChangeError> {
+    pub async fn drain(&self) -> Result<(), Error> {
         self.set_status(ServiceStatus::Draining).await
-    }
-
-    /// Keeps the service registered until the node stops or
-    /// [`Cluster::deregister`] is called.
-    pub fn keep(mut self) {
-        self.kept = true;
     }
 }
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        if self.kept {
-            return;
-        }
         let Some(channels) = self.channels.upgrade() else { return };
         let edit = RecordEdit::Deregister(std::mem::take(&mut self.id));
         let request = Request::EditRecord { edit, guard: Some(self.guard), answer: None };

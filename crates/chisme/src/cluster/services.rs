@@ -2,16 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{self, Poll};
-use std::time::Duration;
 
 use futures_core::Stream;
 use rand::Rng;
 use rand::seq::SliceRandom;
 
-use super::list_watch::{ListWatch, Update};
-use super::waiting::{WaitError, wait_for};
+use super::list_watch::{ListChange, ListWatch, Update};
 use crate::view::latest;
 use crate::view::published::Published;
 use crate::view::select::Preference;
@@ -49,11 +46,6 @@ impl Cluster {
         self.snapshot().running_instances(service)
     }
 
-    /// Returns all registered services in the cluster, in any status. Does not block.
-    pub fn services(&self) -> BTreeMap<String, Vec<Instance>> {
-        self.snapshot().services()
-    }
-
     /// Watches the [`instances`](Self::instances) that should get requests. [`ServiceWatch::next`]
     /// returns whole lists, and [`ServiceWatch::next_changes`] only what has changed.
     pub fn watch(&self, service: &str) -> ServiceWatch {
@@ -75,20 +67,6 @@ fn in_random_order(mut instances: Vec<Instance>, rng: &mut impl Rng) -> Vec<Inst
     instances
 }
 
-/// A change to the watched instances of a service. A process restart removes the old instance and
-/// adds a new one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ServiceChange {
-    /// An instance was added.
-    Added(Instance),
-    /// The service or the member that runs it changed. For the member, this covers its tags and
-    /// addresses, and whether it is suspect, busy or reachable.
-    Changed(Instance),
-    /// The instance is no longer running, or its member is no longer up. [`Cluster::watch`] also
-    /// reports this when the instance is no longer among the most preferred instances.
-    Removed(Instance),
-}
-
 /// Reports the instances of a service whenever they change. It does not keep the node
 /// running.
 ///
@@ -96,7 +74,7 @@ pub enum ServiceChange {
 #[derive(Debug)]
 pub struct ServiceWatch {
     list: ListWatch<Instance>,
-    snapshots: latest::Receiver<Published>,
+    pub(crate) snapshots: latest::Receiver<Published>,
 }
 
 impl ServiceWatch {
@@ -113,15 +91,6 @@ impl ServiceWatch {
     /// Returns the node's current preference, for [`select::best`](crate::select::best).
     pub fn preference(&self) -> Preference {
         self.snapshots.get().snapshot.preference()
-    }
-
-    /// Waits until the node is ready, without borrowing the watch. For `chisme-tonic`.
-    #[doc(hidden)]
-    pub fn wait_until_ready(
-        &self,
-        timeout: Duration,
-    ) -> impl Future<Output = Result<Arc<Snapshot>, WaitError>> + use<> {
-        wait_for(self.snapshots.clone(), timeout, |_| true)
     }
 
     /// Returns the instances: as soon as the node is [ready](Cluster::ready) on the first call, and
@@ -142,7 +111,7 @@ impl ServiceWatch {
     ///
     /// The first call reports each instance as added, and may return an empty list. Returns
     /// `None` if the node has stopped. Cancel safe.
-    pub async fn next_changes(&mut self) -> Option<Vec<ServiceChange>> {
+    pub async fn next_changes(&mut self) -> Option<Vec<ListChange<Instance>>> {
         let Update { before, now } = self.list.next().await?;
         Some(changes(&before, &now))
     }
@@ -156,20 +125,20 @@ impl Stream for ServiceWatch {
     }
 }
 
-fn changes(before: &[Instance], now: &[Instance]) -> Vec<ServiceChange> {
+fn changes(before: &[Instance], now: &[Instance]) -> Vec<ListChange<Instance>> {
     let mut changes = Vec::new();
     let remaining: BTreeSet<_> = now.iter().map(identity).collect();
     let mut known = BTreeMap::new();
     for old in before {
         known.insert(identity(old), old);
         if !remaining.contains(&identity(old)) {
-            changes.push(ServiceChange::Removed(old.clone()));
+            changes.push(ListChange::Removed(old.clone()));
         }
     }
     for new in now {
         match known.get(&identity(new)) {
-            None => changes.push(ServiceChange::Added(new.clone())),
-            Some(&old) if old != new => changes.push(ServiceChange::Changed(new.clone())),
+            None => changes.push(ListChange::Added(new.clone())),
+            Some(&old) if old != new => changes.push(ListChange::Changed(new.clone())),
             Some(_) => {}
         }
     }
@@ -184,6 +153,8 @@ fn identity(instance: &Instance) -> (Session, &NodeName, &str) {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
 
     fn instance(name: &str, started: u64, version: &str) -> Instance {
@@ -210,10 +181,10 @@ mod tests {
         let restarted = instance("c@h", 2, "1");
         let found = changes(&[a.clone(), b, c.clone()], &[newer.clone(), restarted.clone()]);
         let expected = [
-            ServiceChange::Removed(a),
-            ServiceChange::Removed(c),
-            ServiceChange::Changed(newer),
-            ServiceChange::Added(restarted),
+            ListChange::Removed(a),
+            ListChange::Removed(c),
+            ListChange::Changed(newer),
+            ListChange::Added(restarted),
         ];
         assert_eq!(found, expected);
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use chisme_proto::{
     Command, DEFAULT_PORT, Identity, Input, Node, NodeName, PORT_SPAN, Session, is_allowed,
 };
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
 use tracing::Instrument;
 
 use super::builder::{Builder, StartError, check_bind};
@@ -17,7 +17,7 @@ use crate::driver::{Driver, Publisher, Release, Request, State};
 use crate::net::lifelines::Lifelines;
 use crate::net::transport::{Addresses, Transport};
 use crate::platform::Platform;
-use crate::seed::{Seeds, dns_sources};
+use crate::seed::{FileSeeds, Seeds, dns_sources};
 use crate::view::clock::Clock;
 use crate::view::context::NodeContext;
 use crate::view::published::Published;
@@ -83,20 +83,23 @@ impl Builder {
 
     /// Opens the sockets and builds the driver and the parts of its handle.
     async fn open(self, session: Session) -> Result<(Opened, Driver), StartError> {
-        let name = NodeName::parse(&self.name)?;
+        let name = NodeName::parse(&self.name).map_err(StartError::invalid)?;
         let cluster = self.cluster()?;
         let mut config = self.config(&cluster)?;
         #[cfg(feature = "simulation")]
         if let Some(process) = crate::testing::Process::current() {
             process.note_timeout(self.down_after);
         }
-        let Self { platform, allowed, siblings, save_cookie, sources: custom, .. } = self;
+        let Self { platform, allowed, siblings, save_cookie, sources: mut custom, .. } = self;
         let resolver = platform.resolver(self.resolver);
+        for path in self.seed_files {
+            custom.push(Box::new(FileSeeds::new(path, resolver.clone())));
+        }
         let mut sources = Vec::new();
         for source in custom {
             sources.push(platform.isolate(source).map_err(StartError::System)?);
         }
-        sources.extend(dns_sources(&self.seeds, &resolver)?);
+        sources.extend(dns_sources(&self.seeds, &resolver).map_err(StartError::invalid)?);
         let has_seeds = !sources.is_empty();
         let seeds = Arc::new(Seeds::new(sources).allowing(&allowed));
         let mut transport = bind(&*platform, &self.bind).await?;
@@ -122,7 +125,7 @@ impl Builder {
         let clock = Clock::start(Arc::clone(&platform), context);
         let random = platform.random_bytes(&self.name).map_err(StartError::System)?;
         let node = Node::new(config, identity, random, clock.now());
-        let mut node = node.map_err(|error| StartError::Config(error.to_string()))?;
+        let mut node = node.map_err(StartError::invalid)?;
         if self.previous_session.is_some() {
             // The node has taken the time from its session, which may be ahead of the clock.
             node.handle_input(
@@ -190,6 +193,7 @@ fn connect(
         events: event_readers,
         subscriptions,
         publishing: Semaphore::new(MAX_IN_FLIGHT),
+        tag_edit: Mutex::default(),
     };
     (channels, requests, publisher)
 }

@@ -5,45 +5,11 @@ use std::time::Duration;
 
 use chisme_proto::NotReady;
 
-use super::handle::{Cluster, Stopped};
+use super::handle::Cluster;
+use crate::error::{Error, ErrorKind, Stopped};
 use crate::view::latest;
 use crate::view::published::Published;
 use crate::view::snapshot::Snapshot;
-
-/// An error from [`Cluster::wait_for_members`] or [`Cluster::wait_for_services`].
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum WaitError {
-    /// The node was not ready when the timeout expired.
-    #[error("the node is not ready after {waited:?}: {reason}")]
-    NotReady {
-        /// Why the node is not ready.
-        reason: NotReady,
-        /// The timeout.
-        waited: Duration,
-    },
-    /// Too few members were up when the timeout expired.
-    #[error("{live} of {wanted} members are up after {waited:?}")]
-    Members {
-        /// The requested number of members.
-        wanted: usize,
-        /// The number of members that are up, including this node.
-        live: usize,
-        /// The timeout.
-        waited: Duration,
-    },
-    /// At least one of the services had no running instance when the timeout expired.
-    #[error("no running instance of {} after {waited:?}", missing.join(", "))]
-    Services {
-        /// The services without a running instance.
-        missing: Vec<String>,
-        /// The timeout.
-        waited: Duration,
-    },
-    /// The node has stopped.
-    #[error(transparent)]
-    Stopped(#[from] Stopped),
-}
 
 /// Methods that wait, for example at startup. None of them succeeds before the node is ready.
 impl Cluster {
@@ -67,16 +33,19 @@ impl Cluster {
     /// Needs a tokio runtime with time enabled. Cancel safe.
     ///
     /// # Errors
-    /// [`WaitError`] after `timeout`, or if the node has stopped.
+    /// [`ErrorKind::NotReady`] or [`ErrorKind::TimedOut`] after `timeout`, or if the node stops.
     pub async fn wait_for_members(
         &self,
         n: usize,
         timeout: Duration,
-    ) -> Result<Arc<Snapshot>, WaitError> {
+    ) -> Result<Arc<Snapshot>, Error> {
         let snapshots = self.channels().snapshots.clone();
-        let snapshot = wait_for(snapshots, timeout, |snapshot| snapshot.live() >= n).await?;
-        if snapshot.live() < n {
-            return Err(WaitError::Members { wanted: n, live: snapshot.live(), waited: timeout });
+        let snapshot =
+            wait_for(snapshots, timeout, |snapshot| snapshot.members().len() >= n).await?;
+        let up = snapshot.members().len();
+        if up < n {
+            let message = format!("{up} of {n} members are up after {timeout:?}");
+            return Err(Error::new(ErrorKind::TimedOut, message));
         }
         Ok(snapshot)
     }
@@ -87,18 +56,20 @@ impl Cluster {
     /// Needs a tokio runtime with time enabled. Cancel safe.
     ///
     /// # Errors
-    /// [`WaitError`] after `timeout`, with the missing services, or if the node has stopped.
+    /// As [`wait_for_members`](Self::wait_for_members). The message names the missing services.
     pub async fn wait_for_services(
         &self,
         services: &[&str],
         timeout: Duration,
-    ) -> Result<Arc<Snapshot>, WaitError> {
+    ) -> Result<Arc<Snapshot>, Error> {
         let snapshots = self.channels().snapshots.clone();
         let snapshot =
             wait_for(snapshots, timeout, |now| missing(now, services).is_empty()).await?;
         let missing = missing(&snapshot, services);
         if !missing.is_empty() {
-            return Err(WaitError::Services { missing, waited: timeout });
+            let message =
+                format!("no running instance of {} after {timeout:?}", missing.join(", "));
+            return Err(Error::new(ErrorKind::TimedOut, message));
         }
         Ok(snapshot)
     }
@@ -106,11 +77,11 @@ impl Cluster {
 
 /// Waits until the node is ready and its snapshot satisfies `condition`. After `timeout`, a ready
 /// node returns its latest snapshot.
-pub(super) async fn wait_for(
+pub(crate) async fn wait_for(
     mut snapshots: latest::Receiver<Published>,
     timeout: Duration,
     condition: impl Fn(&Snapshot) -> bool,
-) -> Result<Arc<Snapshot>, WaitError> {
+) -> Result<Arc<Snapshot>, Error> {
     if let Ok(snapshot) = tokio::time::timeout(timeout, snapshots.wait_until_ready(condition)).await
     {
         return Ok(snapshot.ok_or(Stopped)?);
@@ -119,7 +90,10 @@ pub(super) async fn wait_for(
     match published.connectivity.not_ready {
         None => Ok(published.snapshot),
         Some(NotReady::Stopped) => Err(Stopped.into()),
-        Some(reason) => Err(WaitError::NotReady { reason, waited: timeout }),
+        Some(reason) => Err(Error::new(
+            ErrorKind::NotReady,
+            format!("the node is not ready after {timeout:?}: {reason}"),
+        )),
     }
 }
 

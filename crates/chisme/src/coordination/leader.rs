@@ -9,10 +9,10 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::participation::Participation;
-use super::quorum::{CoordinationError, Quorum};
+use super::quorum::Quorum;
 use crate::driver::Granted;
 use crate::view::latest;
-use crate::{Cluster, Job, Stopped, Term};
+use crate::{Cluster, Error, Job, Stopped, Term};
 
 /// How long a newly won term is kept for a caller to claim. The caller may be busy in another
 /// branch of its `select!` loop when the election is won.
@@ -27,7 +27,7 @@ impl Cluster {
     ///
     /// ```no_run
     /// # async fn send_invoices(_: chisme::Term) {}
-    /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::CoordinationError> {
+    /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::Error> {
     /// loop {
     ///     let leader = cluster.lead("invoices", 3).await?;
     ///     tokio::select! {
@@ -49,11 +49,7 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`candidacy`](Self::candidacy).
-    pub async fn lead(
-        &self,
-        job: &str,
-        quorum: impl Into<Quorum>,
-    ) -> Result<Leader, CoordinationError> {
+    pub async fn lead(&self, job: &str, quorum: impl Into<Quorum>) -> Result<Leader, Error> {
         Ok(self.candidacy(job, quorum).await?.elected().await?)
     }
 
@@ -61,7 +57,7 @@ impl Cluster {
     ///
     /// ```no_run
     /// # async fn next_request() {}
-    /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::CoordinationError> {
+    /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::Error> {
     /// let candidacy = cluster.candidacy("invoices", 3).await?;
     /// let leader = loop {
     ///     tokio::select! {
@@ -78,13 +74,13 @@ impl Cluster {
     /// Needs a tokio runtime with time enabled.
     ///
     /// # Errors
-    /// [`CoordinationError`] if `job` is not a valid service name, if the bound or the lease is out
+    /// [`Error`] if `job` is not a valid service name, if the bound or the lease is out
     /// of range, if this node is already a candidate for the job, or if the node stops.
     pub async fn candidacy(
         &self,
         job: &str,
         quorum: impl Into<Quorum>,
-    ) -> Result<Candidacy, CoordinationError> {
+    ) -> Result<Candidacy, Error> {
         let goal = Goal::Lead(job.to_owned());
         let participation = Participation::begin(self, goal, quorum.into(), None).await?;
         let state = Arc::default();

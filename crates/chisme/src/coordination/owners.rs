@@ -7,10 +7,8 @@ use chisme_proto::{CandidacyCommand, Claim, Goal, OwnClaim, Participant, Right, 
 use tokio::task::JoinSet;
 
 use super::participation::Participation;
-use super::quorum::{CoordinationError, Quorum};
-use crate::{
-    ChangeError, Cluster, Instance, QuorumConflict, Registration, Service, Stopped, select,
-};
+use super::quorum::Quorum;
+use crate::{Cluster, Error, Instance, QuorumConflict, Registration, Service, Stopped, select};
 
 impl Cluster {
     /// Registers a service and shards keys across the running instances that have called this
@@ -21,7 +19,7 @@ impl Cluster {
     /// only while a majority of that number answers it.
     ///
     /// ```no_run
-    /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::CoordinationError> {
+    /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::Error> {
     /// let owners = cluster.own_keys(chisme::Service::new("carts", 8080), 5).await?;
     /// if owners.owns("customer-42") {
     ///     // Serve the request here.
@@ -40,13 +38,13 @@ impl Cluster {
     /// keys move to other instances. Dropping the future deregisters the service.
     ///
     /// # Errors
-    /// [`CoordinationError`] if the bound or the lease is out of range, if this node already owns
+    /// [`Error`] if the bound or the lease is out of range, if this node already owns
     /// keys of a service with this name, or as [`register`](Self::register).
     pub async fn own_keys(
         &self,
         service: Service,
         quorum: impl Into<Quorum>,
-    ) -> Result<Owners, CoordinationError> {
+    ) -> Result<Owners, Error> {
         let name = service.name.clone();
         let hash_seed = select::instance_seed(self.name(), &service);
         let goal = Goal::OwnKeys { service: name.clone(), instance: service.id.clone(), hash_seed };
@@ -181,14 +179,10 @@ impl Owners {
         }
     }
 
-    /// Hands all keys over to the other instances, immediately.
-    ///
-    /// This instance still votes and still tracks the owners, so it can transfer its data.
-    ///
-    /// # Errors
-    /// As [`Registration::drain`].
-    pub async fn drain(&self) -> Result<(), ChangeError> {
-        self.shared.registration.drain().await
+    /// Returns the registration of the local instance. Its keys move to other instances while its
+    /// status takes no requests, so [drain](Registration::drain) it before a shutdown.
+    pub fn registration(&self) -> &Registration {
+        &self.shared.registration
     }
 
     fn right(&self) -> Option<Right> {

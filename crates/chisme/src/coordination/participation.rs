@@ -8,10 +8,10 @@ use chisme_proto::{CandidacyCommand, CandidacyId, Goal, Grant, LeaseTime};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-use super::quorum::{CoordinationError, Quorum};
+use super::quorum::Quorum;
 use crate::driver::{Granted, LivenessCheck, Release, Request};
 use crate::view::latest;
-use crate::{Cluster, Stopped, Term};
+use crate::{Cluster, Error, Stopped, Term};
 
 /// A candidacy for leadership or key ownership. Dropping it ends the candidacy.
 #[derive(Debug)]
@@ -31,9 +31,11 @@ impl Participation {
         goal: Goal,
         quorum: Quorum,
         liveness: Option<LivenessCheck>,
-    ) -> Result<Self, CoordinationError> {
+    ) -> Result<Self, Error> {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-        let lease = LeaseTime::new(quorum.lease).ok_or(CoordinationError::Lease(quorum.lease))?;
+        let lease = LeaseTime::new(quorum.lease).ok_or_else(|| {
+            Error::invalid(format!("invalid lease {:?}: expected 1s to 60s", quorum.lease))
+        })?;
         let id = CandidacyId(NEXT_ID.fetch_add(1, Ordering::Relaxed));
         // Reserve a queue slot before creating `Self`. Otherwise, cancelling this call while it
         // waits would drop `Self` and withdraw a candidacy that never began.
@@ -50,7 +52,7 @@ impl Participation {
         let (answer, result) = oneshot::channel();
         let command = CandidacyCommand::Begin { goal, bound: quorum.bound, lease };
         room.send(Request::BeginCandidacy { id, command, grants: sender, liveness, answer });
-        result.await.map_err(|_| Stopped)??;
+        result.await.map_err(|_| Stopped)?.map_err(Error::of_candidacy)?;
         #[cfg(feature = "simulation")]
         participation.show_to_simulation(subject, quorum.lease);
         Ok(participation)

@@ -5,9 +5,9 @@ use std::time::Duration;
 use chisme_proto::{CandidacyCommand, Goal, Right};
 
 use super::participation::Participation;
-use super::quorum::{CoordinationError, Quorum};
+use super::quorum::Quorum;
 use crate::driver::LivenessCheck;
-use crate::{Cluster, Stopped, Term};
+use crate::{Cluster, Error, Stopped, Term};
 
 /// A candidacy on behalf of another process.
 ///
@@ -36,7 +36,7 @@ impl ProxyCandidacy {
         job: &str,
         quorum: Quorum,
         is_alive: impl Fn() -> bool + Send + Sync + 'static,
-    ) -> Result<Self, CoordinationError> {
+    ) -> Result<Self, Error> {
         let goal = Goal::Lead(job.to_owned());
         let liveness = LivenessCheck(Box::new(is_alive));
         Ok(Self(Participation::begin(cluster, goal, quorum, Some(liveness)).await?))

@@ -1,17 +1,15 @@
-//! Settings and errors shared by leader election and sharding.
+//! Settings shared by leader election and sharding.
 
 use std::time::Duration;
 
-use chisme_proto::{CandidacyError, LeaseTime};
-
-use crate::{ChangeError, Stopped};
+use chisme_proto::LeaseTime;
 
 /// The size of an election and its lease time. Give all participants the same values.
 ///
 /// A plain number converts to a `Quorum` with the default lease:
 ///
 /// ```no_run
-/// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::CoordinationError> {
+/// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::Error> {
 /// use std::time::Duration;
 ///
 /// let invoices = cluster.lead("invoices", 3).await?;
@@ -55,28 +53,5 @@ impl Quorum {
 impl From<usize> for Quorum {
     fn from(bound: usize) -> Self {
         Self::new(bound)
-    }
-}
-
-/// An error from [`Cluster::lead`](crate::Cluster::lead),
-/// [`Cluster::candidacy`](crate::Cluster::candidacy) or
-/// [`Cluster::own_keys`](crate::Cluster::own_keys).
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum CoordinationError {
-    /// The lease is shorter than 1 s or longer than 60 s.
-    #[error("invalid lease {0:?}: expected 1s to 60s")]
-    Lease(Duration),
-    /// The name or the quorum bound is invalid, or this node is already a candidate.
-    #[error(transparent)]
-    Candidacy(#[from] CandidacyError),
-    /// The service could not be registered, or the node has stopped.
-    #[error(transparent)]
-    Change(#[from] ChangeError),
-}
-
-impl From<Stopped> for CoordinationError {
-    fn from(stopped: Stopped) -> Self {
-        Self::Change(stopped.into())
     }
 }

@@ -562,7 +562,7 @@ impl Driver {
     /// Logs the seeds' findings while the node is alone or searches for its cluster.
     fn check_seed_warnings(&mut self) {
         let has_found_cluster = matches!(self.state.not_ready, None | Some(NotReady::Syncing));
-        if has_found_cluster && self.snapshot().live() > 1 {
+        if has_found_cluster && self.snapshot().members().len() > 1 {
             self.state.seed_warnings = None;
             return;
         }

@@ -46,7 +46,7 @@ impl Driver {
             self.clock.context.forget_rtt(member.session);
         }
         let record_memory = event.member().map_or(0, |member| member.record.memory_size());
-        let event = event.map(&|view| self.clock.member(view));
+        let event = chisme_proto::map_event(event, &|view| self.clock.member(view));
         self.state.events.push(Queued { event, version: self.state.version + 1, record_memory });
         self.state.batch_record_memory += record_memory;
         if self.state.batch_record_memory > MAX_BATCH_RECORD_MEMORY {
@@ -130,8 +130,7 @@ impl Driver {
             use crate::telemetry::metrics;
 
             let snapshot = self.snapshot();
-            let health = crate::Health::new(&snapshot, self.node.reach(), self.clock.now());
-            metrics::view(&snapshot, health);
+            metrics::view(&snapshot, self.node.reach().state);
             self.state.metrics.report_jobs(&snapshot, self.platform.time_of_day());
             metrics::seed_contacts(
                 self.seeds.status().iter().map(|seed| seed.contacts.len()).sum(),

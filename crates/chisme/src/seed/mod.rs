@@ -2,33 +2,37 @@
 //!
 //! A running node re-resolves its seeds periodically, and dials the resulting addresses. Seeds only
 //! add contacts: a member is not removed when its address disappears from a seed.
+//!
+//! [`Builder::seed`](crate::Builder::seed) accepts these formats:
+//!
+//! - `10.0.0.7:4747`, `[fd00::7]:4747`: that address.
+//! - `10.0.0.7`, `fd00::7`: that address, on the default port.
+//! - `host`, `host:port`, `dns+host:port`: every A and AAAA record of the name.
+//! - `_service._proto.domain`, `dnssrv+name`: every target and port of the SRV records.
+//! - `node1@host`: the node of that name, on the default port or one of the 15 after it.
+//! - `node1@host:port`, `node1@[fd00::7]:port`: the node of that name, on that port.
 
 #[cfg(feature = "dns")]
 mod dns;
 mod hosts;
 mod isolated;
-mod lookup;
+pub(crate) mod lookup;
 #[cfg(feature = "dns")]
 mod name_servers;
 mod queries;
-mod resolver;
-mod sources;
-mod syntax;
+pub(crate) mod resolver;
+pub(crate) mod sources;
+pub(crate) mod syntax;
 
 use std::net::SocketAddr;
 
-pub use chisme_proto::{Contact, SeedCadence};
+pub use chisme_proto::Contact;
 pub(crate) use isolated::Isolated;
-pub use lookup::ResolverSettings;
-pub(crate) use lookup::{NameService, Target};
-pub use resolver::Resolver;
-#[doc(hidden)]
-pub use sources::Seeds;
-pub(crate) use sources::dns_sources;
-pub use sources::{
-    ChannelSeeds, DnsSeeds, FileSeeds, SeedFuture, SeedOutcome, SeedSource, SeedStatus, StaticSeeds,
-};
-pub use syntax::{ParseSeedError, Seed};
+pub(crate) use lookup::{NameService, ResolverSettings, Target};
+pub(crate) use resolver::Resolver;
+pub(crate) use sources::{FileSeeds, SeedOutcome, SeedStatus, Seeds, dns_sources};
+pub use sources::{SeedFuture, SeedSource};
+pub(crate) use syntax::{ParseSeedError, Seed};
 
 /// An error from a seed lookup. Contacts from earlier lookups stay in use.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -89,7 +89,7 @@ impl Resolver {
 
     async fn look_up(&self, seed: &Seed) -> Result<Vec<Contact>, SeedError> {
         match &seed.kind {
-            SeedKind::Address(addr) => Ok(vec![Contact { addr: *addr, wanted_name: None }]),
+            SeedKind::Address(addr) => Ok(vec![Contact::from(*addr)]),
             SeedKind::Host { host, port } => {
                 let ips = self.seed_addresses(host).await?;
                 Ok(contacts_at(&ips, *port))
@@ -111,7 +111,7 @@ impl Resolver {
         for port in ports {
             for &ip in &ips {
                 let addr = SocketAddr::new(ip, port);
-                contacts.push(Contact { addr, wanted_name: Some(name.clone()) });
+                contacts.push(Contact::named(addr, name.clone()));
             }
         }
         Ok(contacts)
@@ -135,7 +135,6 @@ impl Resolver {
 
     /// Resolves `localhost` and hosts file entries without a DNS query.
     #[cfg(feature = "dns")]
-    #[doc(hidden)]
     pub fn local_addresses(host: &str) -> Vec<IpAddr> {
         super::dns::local_addresses(host)
     }
@@ -149,7 +148,6 @@ impl Resolver {
 
     /// Resolves a host name or IP literal as the host's resolver does. Each dead name server ahead
     /// of the one that decides costs its timeout, by default 5 s.
-    #[doc(hidden)]
     pub async fn addresses(&self, host: &str) -> Result<Vec<IpAddr>, SeedError> {
         match host.parse() {
             Ok(ip) => Ok(vec![ip]),
@@ -174,5 +172,5 @@ fn parse_list(text: &str) -> Vec<Result<Seed, SeedError>> {
 
 fn contacts_at(ips: &[IpAddr], port: u16) -> Vec<Contact> {
     let addrs = ips.iter().map(|&ip| SocketAddr::new(ip, port));
-    addrs.map(|addr| Contact { addr, wanted_name: None }).collect()
+    addrs.map(Contact::from).collect()
 }

@@ -1,4 +1,4 @@
-//! Seed sources: DNS, static lists, files, channels and custom implementations.
+//! Seed sources: DNS, files, channels and custom implementations.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -56,31 +56,14 @@ impl SeedSource for Box<dyn SeedSource> {
     }
 }
 
-/// A fixed list of contacts.
-#[derive(Clone, Debug)]
-pub struct StaticSeeds(pub Vec<Contact>);
-
-impl SeedSource for StaticSeeds {
-    fn name(&self) -> String {
-        format!("{} fixed addresses", self.0.len())
-    }
-
-    fn contacts(&self) -> SeedFuture<'_> {
-        Box::pin(std::future::ready(Ok(self.0.clone())))
-    }
-}
-
-/// A seed source that returns the latest list sent on a channel.
-#[derive(Clone, Debug)]
-pub struct ChannelSeeds(pub watch::Receiver<Vec<Contact>>);
-
-impl SeedSource for ChannelSeeds {
+/// Returns the latest list that was sent on the channel.
+impl SeedSource for watch::Receiver<Vec<Contact>> {
     fn name(&self) -> String {
         "channel".to_owned()
     }
 
     fn contacts(&self) -> SeedFuture<'_> {
-        Box::pin(std::future::ready(Ok(self.0.borrow().clone())))
+        Box::pin(std::future::ready(Ok(self.borrow().clone())))
     }
 }
 

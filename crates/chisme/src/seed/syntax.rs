@@ -10,13 +10,6 @@ use chisme_proto::{DEFAULT_PORT, NodeName};
 const MAX_LEN: usize = 270;
 
 /// An address or DNS name through which a node joins a cluster.
-///
-/// - `10.0.0.7:4747`, `[fd00::7]:4747`: that address.
-/// - `10.0.0.7`, `fd00::7`: that address, on the default port.
-/// - `host`, `host:port`, `dns+host:port`: every A and AAAA record of the name.
-/// - `_service._proto.domain`, `dnssrv+name`: every target and port of the SRV records.
-/// - `node1@host`: the node of that name, on the default port or one of the 15 after it.
-/// - `node1@host:port`, `node1@[fd00::7]:port`: the node of that name, on that port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seed {
     text: String,

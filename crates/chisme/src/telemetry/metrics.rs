@@ -12,7 +12,7 @@ use metrics::{
     histogram,
 };
 
-use crate::{Event, Health, Job, Member, Snapshot};
+use crate::{Event, Job, Member, MemberState, Snapshot};
 
 /// Cached handles for the per-datagram metrics. Looking up a series by name would cost more than
 /// processing the datagram.
@@ -109,7 +109,7 @@ struct Amount {
 
 impl Traffic {
     pub(crate) fn count(&mut self, datagram: &[u8]) {
-        let kind = datagram.get(1).and_then(|&kind| Kind::from_u8(kind));
+        let kind = datagram.get(1).and_then(|&kind| Kind::decode(kind));
         let amount = self.by_kind.entry(kind).or_insert_with(|| {
             let kind = kind.map_or("unknown", Kind::as_str);
             let labels = [("direction", self.direction), ("kind", kind)];
@@ -155,17 +155,13 @@ fn downs(reason: DownReason, detected_by: &'static str) -> Counter {
     counter!("chisme_member_events_total", &labels)
 }
 
-pub(crate) fn view(snapshot: &Snapshot, health: Health) {
-    let left = snapshot.departed().len() - health.down;
-    for (state, members) in [
-        ("alive", health.alive),
-        ("suspect", health.suspected),
-        ("down", health.down),
-        ("left", left),
-    ] {
-        gauge!("chisme_members", "state" => state).set(members as f64);
+pub(crate) fn view(snapshot: &Snapshot, node_state: NodeState) {
+    for &state in MemberState::ALL.iter() {
+        let members = snapshot.members().iter().chain(snapshot.departed());
+        let count = members.filter(|member| member.state == state).count();
+        gauge!("chisme_members", "state" => state.as_str()).set(count as f64);
     }
-    gauge!("chisme_cut_off").set(f64::from(u8::from(health.state == NodeState::CutOff)));
+    gauge!("chisme_cut_off").set(f64::from(u8::from(node_state == NodeState::CutOff)));
 }
 
 pub(crate) fn seed_contacts(count: usize) {

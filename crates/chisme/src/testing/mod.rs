@@ -48,8 +48,8 @@
 //! - Write `biased;` in `tokio::select!`, which otherwise polls its branches in random order.
 //! - Do not depend on the order of a `HashMap`, or on the order in which `tokio::sync::watch` wakes
 //!   several tasks.
-//! - Name hosts with [`Builder::seed`](crate::Builder::seed). `DnsSeeds` and `FileSeeds` have their
-//!   own resolver, which queries real DNS.
+//! - Name hosts with [`Builder::seed`](crate::Builder::seed). A seed file is read from the real
+//!   disk, outside simulated time.
 //! - Read the time from `tokio::time::Instant`. For simulated nodes, the wall clock starts at
 //!   2027-01-15 08:00 UTC.
 

@@ -38,7 +38,6 @@ impl Network {
     }
 
     /// Internal: like [`host`](Self::host), with a monotonic clock that drifts. 1.01 is 1 % fast.
-    #[doc(hidden)]
     pub fn host_with_clock_rate(&self, name: &str, clock_rate: f64) -> Host {
         let mut state = self.state.lock();
         let host = state.hosts.add(name);

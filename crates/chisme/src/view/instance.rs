@@ -9,8 +9,10 @@ use super::member::Member;
 
 /// An instance of a service, running on one member. Cloning it copies two pointers.
 #[derive(Clone, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
 pub struct Instance {
-    /// The member that hosts the instance, with its tags, zone and round-trip time.
+    /// The member that hosts the instance, with its tags and round-trip time.
     pub member: Arc<Member>,
     /// The service as that member registered it.
     pub service: Arc<Service>,

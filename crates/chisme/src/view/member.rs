@@ -1,13 +1,13 @@
 //! One member of the cluster.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use chisme_proto::selection::Offer;
 use chisme_proto::{
     Change, DownCause, Endpoints, MemberState, MemberView, NodeName, Reachability, Record, Service,
-    Session,
+    Session, Tags,
 };
 
 use super::context::NodeContext;
@@ -32,7 +32,7 @@ pub struct Member {
     pub session: Session,
     /// The member's addresses. If it has services, the first address of each family is where it
     /// responds to this node.
-    pub endpoints: Endpoints,
+    pub(crate) endpoints: Endpoints,
     /// Whether this node can reach the member directly. Only members with services are checked.
     pub reachability: Reachability,
     /// When the member came up, went down or left, by this node's clock. A suspicion does not
@@ -44,10 +44,10 @@ pub struct Member {
     pub is_on_this_host: bool,
     /// The member's tags and services. A member that is down or has left keeps its last record for
     /// the [`record_retention`](crate::Builder::record_retention).
-    pub record: Arc<Record>,
-    /// False if `record` is empty because this node does not have it: the record has not arrived in
-    /// time, exceeds the [memory limit](crate::Builder::max_record_memory), or belongs to a member
-    /// that departed long ago. An `Updated` event reports if it arrives later.
+    pub(crate) record: Arc<Record>,
+    /// False if the tags and services are empty because this node does not have them: they have not
+    /// arrived in time, exceed the [memory limit](crate::Builder::max_record_memory), or belong to
+    /// a member that departed long ago. An `Updated` event reports if they arrive later.
     pub is_record_known: bool,
     /// The host's local address. Set only for this node and only if it advertises a NAT address.
     pub(crate) host_ip: Option<IpAddr>,
@@ -80,14 +80,13 @@ impl Member {
     /// Creates a member for tests: alive, without an address, and started at the given Unix time in
     /// milliseconds.
     ///
-    /// You can modify its fields, for example to add a service:
-    ///
     /// ```
-    /// use chisme::{Endpoints, Member, Record, Service, Snapshot};
+    /// use chisme::{Member, Service, Snapshot};
     ///
-    /// let [me, mut other] = ["n1@host", "n2@host"].map(|name| Member::started(name, 1));
-    /// other.record = Record::default().with_service(Service::new("billing", 8080)).into();
-    /// other.endpoints = Endpoints::one(([10, 0, 0, 7], 4747).into());
+    /// let me = Member::started("n1@host", 1);
+    /// let other = Member::started("n2@host", 1)
+    ///     .with_addr(([10, 0, 0, 7], 4747).into())
+    ///     .with_service(Service::new("billing", 8080));
     /// let instances = Snapshot::new(me, [other]).instances("billing");
     /// assert_eq!(instances[0].addr(), Some(([10, 0, 0, 7], 8080).into()));
     /// ```
@@ -114,6 +113,55 @@ impl Member {
         }
     }
 
+    /// Sets the address of one IP family, on a member for tests.
+    #[must_use]
+    pub fn with_addr(mut self, addr: SocketAddr) -> Self {
+        self.endpoints.set(addr);
+        self
+    }
+
+    /// Replaces the tags, on a member for tests.
+    #[must_use]
+    pub fn with_tags(mut self, tags: impl Into<Tags>) -> Self {
+        Arc::make_mut(&mut self.record).tags = tags.into();
+        self
+    }
+
+    /// Adds a service, on a member for tests.
+    #[must_use]
+    pub fn with_service(mut self, service: Service) -> Self {
+        Arc::make_mut(&mut self.record).services.insert(service);
+        self
+    }
+
+    /// Returns the member's gossip address: the first of [`addrs`](Self::addrs). To call one of its
+    /// services, use [`Instance::addr`](crate::Instance::addr).
+    pub fn addr(&self) -> Option<SocketAddr> {
+        self.addrs().next()
+    }
+
+    /// Returns the member's gossip address in each IP family, IPv4 first. If the member has
+    /// services, these are the addresses at which it responds to this node.
+    pub fn addrs(&self) -> impl Iterator<Item = SocketAddr> + use<> {
+        self.endpoints.iter()
+    }
+
+    /// Returns the value of one of the member's tags.
+    pub fn tag(&self, key: &str) -> Option<&str> {
+        self.record.tags.get(key)
+    }
+
+    /// Returns the member's tags. A member that is down or has left keeps its last tags and
+    /// services for the [`record_retention`](crate::Builder::record_retention).
+    pub fn tags(&self) -> &Tags {
+        &self.record.tags
+    }
+
+    /// Returns the member's services in any status, sorted by id.
+    pub fn services(&self) -> impl ExactSizeIterator<Item = &Service> + Clone {
+        self.record.services.values()
+    }
+
     /// Returns the smoothed round-trip time to this member (RFC 6298, alpha 1/8), with a resolution
     /// of 1 µs.
     ///
@@ -134,7 +182,11 @@ impl Member {
         if self.endpoints != earlier.endpoints {
             changes.push(Change::Addresses);
         }
-        changes.extend(Change::of_knowledge(earlier.is_record_known, self.is_record_known));
+        match (earlier.is_record_known, self.is_record_known) {
+            (false, true) => changes.push(Change::RecordKnown),
+            (true, false) => changes.push(Change::RecordUnknown),
+            _ => {}
+        }
         changes.extend(self.record.changes_since(&earlier.record));
         changes
     }
@@ -162,12 +214,12 @@ impl Member {
 
     /// Returns whether one of the member's services has a loopback address on another host. A
     /// client that used this address would call its own host.
-    pub fn is_out_of_reach(&self, service: &Service) -> bool {
+    pub(crate) fn is_out_of_reach(&self, service: &Service) -> bool {
         self.offer(Some(service)).is_out_of_reach()
     }
 
     /// Returns the addresses at which this host reaches the member's services, IPv4 first.
-    pub fn service_ips(&self) -> impl Iterator<Item = IpAddr> + use<> {
+    pub(crate) fn service_ips(&self) -> impl Iterator<Item = IpAddr> + use<> {
         let endpoints = match self.host_ip {
             Some(ip) => Endpoints::one((ip, 0).into()),
             None => self.endpoints,
@@ -177,8 +229,7 @@ impl Member {
 
     /// Returns the IP addresses of one of the member's services. See
     /// [`Instance::ips`](crate::Instance::ips).
-    #[doc(hidden)]
-    pub fn ips_of(&self, service: &Service) -> Vec<IpAddr> {
+    pub(crate) fn ips_of(&self, service: &Service) -> Vec<IpAddr> {
         if self.is_out_of_reach(service) {
             return Vec::new();
         }
@@ -196,21 +247,6 @@ impl Member {
         }
         ips.retain(|ip| ip.is_ipv4() == own.is_ipv4());
         ips
-    }
-
-    /// Returns the member's address families: `ipv4`, `ipv6`, `dual` or `none`.
-    pub const fn family(&self) -> &'static str {
-        match (self.endpoints.v4.is_some(), self.endpoints.v6.is_some()) {
-            (true, true) => "dual",
-            (true, false) => "ipv4",
-            (false, true) => "ipv6",
-            (false, false) => "none",
-        }
-    }
-
-    /// Returns the value of the member's `zone` tag.
-    pub fn zone(&self) -> Option<&str> {
-        self.record.tags.get("zone")
     }
 }
 

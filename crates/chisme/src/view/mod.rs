@@ -5,17 +5,16 @@ pub(crate) mod clock;
 pub(crate) mod context;
 pub(crate) mod event;
 pub(crate) mod fanout;
-pub(crate) mod health;
 pub(crate) mod instance;
 mod instance_index;
 pub(crate) mod job;
-#[cfg(feature = "serde")]
-pub mod json;
 pub(crate) mod latest;
 pub(crate) mod member;
 pub(crate) mod message_queue;
 pub(crate) mod preference;
 pub(crate) mod published;
 pub mod select;
+#[cfg(feature = "serde")]
+mod serialization;
 pub(crate) mod snapshot;
 pub(crate) mod status;

@@ -201,9 +201,8 @@ fn rank<'a, C: Candidate>(candidate: &'a C, key: &[u8]) -> (u64, &'a NodeName) {
     (score(hash_seed(name, candidate.id()), key), name)
 }
 
-/// Internal: returns the part of an instance's scores that does not depend on the key.
-#[doc(hidden)]
-pub fn instance_seed(member: &NodeName, service: &Service) -> u64 {
+/// Returns the part of an instance's scores that does not depend on the key.
+pub(crate) fn instance_seed(member: &NodeName, service: &Service) -> u64 {
     hash_seed(member, distinct_id(service))
 }
 
@@ -221,9 +220,8 @@ fn hash_seed(member: &NodeName, id: &str) -> u64 {
     fnv(hash, &[0])
 }
 
-/// Internal: returns the score of `key` for the candidate with the given [`instance_seed`].
-#[doc(hidden)]
-pub fn score(hash_seed: u64, key: &[u8]) -> u64 {
+/// Returns the score of `key` for the candidate with the given `instance_seed`.
+pub(crate) fn score(hash_seed: u64, key: &[u8]) -> u64 {
     mix(fnv(hash_seed, key))
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chisme_proto::{MemberState, NodeName};
+use chisme_proto::NodeName;
 
 use super::instance::Instance;
 use super::instance_index::InstanceIndex;
@@ -88,9 +88,8 @@ impl Snapshot {
     ///
     /// Only members that differ from `previous` are indexed again, so pass the previous result if
     /// there is one, and otherwise `self`.
-    #[doc(hidden)]
     #[must_use]
-    pub fn with_listed(&self, down: Vec<Member>, previous: &Self) -> Self {
+    pub(crate) fn with_listed(&self, down: Vec<Member>, previous: &Self) -> Self {
         let mut members = down;
         members.extend_from_slice(&self.members);
         members.sort_by(|a, b| a.name.cmp(&b.name));
@@ -141,33 +140,9 @@ impl Snapshot {
     }
 
     /// Returns the member with the given name, if it is up.
-    pub fn member(&self, name: &NodeName) -> Option<&Member> {
+    pub fn member(&self, name: impl AsRef<str>) -> Option<&Member> {
         let at = find(&self.members, name).ok()?;
         self.members.get(at)
-    }
-
-    /// Returns the number of members that are up (alive or suspect), including this node while it
-    /// runs.
-    pub fn live(&self) -> usize {
-        self.members.len()
-    }
-
-    /// Returns the number of members that are up and not suspect, including this node while it
-    /// runs.
-    pub fn alive(&self) -> usize {
-        self.members.iter().filter(|member| member.state == MemberState::Alive).count()
-    }
-
-    /// Returns the member whose process started first. Nodes that see the same members agree on the
-    /// result. A suspect member counts until it is down.
-    ///
-    /// This is not leader election: during a partition, each side has its own oldest member. Use
-    /// [`Cluster::lead`](crate::Cluster::lead) to elect a leader. For the oldest instance of a
-    /// service, pass its [`running_instances`](Self::running_instances) to [`select::oldest`].
-    ///
-    /// Returns `None` if this node has stopped and no other member was up.
-    pub fn oldest(&self) -> Option<&Member> {
-        select::oldest(&self.members)
     }
 
     /// Returns the instances of a service that should get requests: the [best](select::best) group
@@ -193,7 +168,7 @@ impl Snapshot {
 
     /// Returns the name of each service in lower case, with [all its
     /// instances](Self::all_instances), sorted by name.
-    pub fn instances_by_service(&self) -> impl Iterator<Item = (&str, &[Instance])> {
+    pub(crate) fn instances_by_service(&self) -> impl Iterator<Item = (&str, &[Instance])> {
         self.index.iter()
     }
 
@@ -225,8 +200,8 @@ fn local_first(mut instances: Vec<&Instance>) -> Vec<Instance> {
 }
 
 /// Binary-searches a list sorted by name. Returns the member's index, or else its insertion point.
-fn find(members: &[Member], name: &NodeName) -> Result<usize, usize> {
-    members.binary_search_by(|member| member.name.cmp(name))
+fn find(members: &[Member], name: impl AsRef<str>) -> Result<usize, usize> {
+    members.binary_search_by(|member| member.name.as_str().cmp(name.as_ref()))
 }
 
 fn remove(members: &mut Vec<Member>, name: &NodeName) {
@@ -242,6 +217,7 @@ mod tests {
     use rand::{RngExt, SeedableRng};
 
     use super::*;
+    use crate::MemberState;
 
     /// Finds the instances of a service without the index.
     fn scan(snapshot: &Snapshot, name: &str) -> Vec<Instance> {
@@ -307,7 +283,10 @@ mod tests {
             let others = all.iter().filter(|member| member.name != me.name).cloned();
             let snapshot = Snapshot::new(me.clone(), others);
             assert_eq!(
-                (snapshot.oldest().map(|one| one.name.local()), snapshot.live()),
+                (
+                    select::oldest(snapshot.members()).map(|one| one.name.local()),
+                    snapshot.members().len()
+                ),
                 (Some("b"), 3)
             );
             assert_eq!(snapshot.local().name, me.name);
@@ -356,7 +335,7 @@ mod tests {
         suspect.state = MemberState::Suspect;
         down.state = MemberState::Down;
         let snapshot = Snapshot::new(me, [down, suspect.clone()]);
-        assert_eq!((snapshot.live(), snapshot.alive(), snapshot.departed().len()), (2, 1, 1));
+        assert_eq!((snapshot.members().len(), snapshot.departed().len()), (2, 1));
         assert_eq!(snapshot.member(&suspect.name), Some(&suspect));
         assert_eq!(snapshot.member(&snapshot.departed()[0].name), None);
     }

@@ -1,5 +1,6 @@
 //! The status report of a node.
 
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use chisme_proto::{KeyId, KeyRole, NodeStatus, Warning};
@@ -25,8 +26,19 @@ pub struct Status {
     /// The number of socket errors while reading. After each, the node pauses reading for 10 ms.
     pub not_received: u64,
     /// The number of datagrams dropped by fault injection.
-    #[doc(hidden)]
     pub blocked: u64,
+}
+
+impl Status {
+    /// Returns the counters of the state machine and of the driver, by name.
+    pub fn counters(&self) -> BTreeMap<String, u64> {
+        let mut counters: BTreeMap<String, u64> = self.node.counters.iter().collect();
+        counters.insert("not_sent".to_owned(), self.not_sent);
+        counters.insert("not_received".to_owned(), self.not_received);
+        counters.insert("stale".to_owned(), self.stale);
+        counters.insert("blocked".to_owned(), self.blocked);
+        counters
+    }
 }
 
 /// A key that this node accepts. It is derived from a cookie and the cluster name.

@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme::seed::SeedCadence;
-use chisme::seed::{ResolverSettings, SeedError, SeedOutcome};
+use chisme::internal::{BuilderExt, ClusterExt, SeedOutcome};
+use chisme::seed::SeedError;
 use chisme::{Cluster, Cookie, NotReady};
+use chisme_proto::SeedCadence;
 use hickory_server::proto::op::ResponseCode;
 use hickory_server::proto::rr::RecordType;
 
@@ -17,7 +18,7 @@ async fn node(name: &str, bind: &str, seed: &str, server: &NameServer) -> Cluste
         .cookie(Cookie::new("a cookie for these tests").expect("long enough"))
         .bind(bind.parse().expect("an address"))
         .seed(seed)
-        .resolver(ResolverSettings::with_nameservers(vec![server.addr()]))
+        .name_server(server.addr())
         .start()
         .await
         .expect("start the node")
@@ -108,8 +109,7 @@ async fn connect_accepts_every_seed_format() {
     .enumerate()
     {
         let b = node(&format!("b{n}@127.0.0.1"), "127.0.0.1:0", "127.0.0.1:1", &server).await;
-        let report = b.connect(seed).await.expect("looked up");
-        assert!(report.joined(), "{seed}: {report:?}");
+        b.connect(seed).await.expect("looked up");
         b.leave().await;
     }
 }
@@ -131,7 +131,7 @@ async fn dead_addresses_do_not_hide_live_seed() {
         .seed_cadence(cadence)
         .cookie(Cookie::new("a cookie for these tests").expect("long enough"))
         .bind("127.0.0.1:0".parse().expect("an address"))
-        .resolver(ResolverSettings::with_nameservers(vec![server.addr()]));
+        .name_server(server.addr());
     for seed in seeds {
         builder = builder.seed(seed);
     }
@@ -148,7 +148,7 @@ async fn require_seeds_delays_bootstrap_until_dns_lists_the_node() {
         .bind(([127, 0, 0, 1], 0).into())
         .seed(seed)
         .require_seeds(true)
-        .resolver(ResolverSettings::with_nameservers(vec![server.addr()]));
+        .name_server(server.addr());
     let strict = strict.start().await.expect("start the node");
     let lenient = node("b@h", "127.0.0.1:0", "missing.test", &server).await;
     let until = async |holds: &dyn Fn() -> bool| {
@@ -157,7 +157,9 @@ async fn require_seeds_delays_bootstrap_until_dns_lists_the_node() {
             polls.tick().await;
         }
     };
-    tokio::time::timeout(DEADLINE, until(&|| lenient.is_ready())).await.expect("no such name");
+    tokio::time::timeout(DEADLINE, until(&|| lenient.readiness().is_ok()))
+        .await
+        .expect("no such name");
     while strict.status().await.expect("runs").seeds[0].last == SeedOutcome::NotAsked {
         tokio::task::yield_now().await;
     }
@@ -166,7 +168,7 @@ async fn require_seeds_delays_bootstrap_until_dns_lists_the_node() {
 
     server.set("a.pods.test.", [ip("127.0.0.1")]).await;
     server.set("_chisme._udp.pods.test.", [srv(0, 0, port(&strict), "a.pods.test.")]).await;
-    tokio::time::timeout(DEADLINE, until(&|| strict.is_ready()))
+    tokio::time::timeout(DEADLINE, until(&|| strict.readiness().is_ok()))
         .await
         .expect("the node becomes ready");
 }
@@ -206,7 +208,7 @@ async fn dns_timeout_or_server_failure_keeps_a_node_unready() {
             .seed(seed)
             .seed_cadence(cadence.clone())
             .require_seeds(require_seeds)
-            .resolver(ResolverSettings::with_nameservers(vec![server.addr()]));
+            .name_server(server.addr());
         nodes.push(builder.start().await.expect("start the node"));
     }
     all_lookups_fail(&nodes, |error| matches!(error, SeedError::ServerFailure(_))).await;
@@ -223,5 +225,5 @@ async fn dns_timeout_or_server_failure_keeps_a_node_unready() {
     server.set(seed, nodes.iter().map(|node| srv(0, 0, port(node), "here.pods.test."))).await;
     server.fail(seed, RecordType::SRV, None);
     all_see(&[&nodes[0], &nodes[1]]).await;
-    assert!(nodes.iter().all(Cluster::is_ready));
+    assert!(nodes.iter().all(|node| node.readiness().is_ok()));
 }

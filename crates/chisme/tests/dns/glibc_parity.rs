@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use chisme::seed::{Resolver, ResolverSettings};
+use chisme::internal::{Resolver, ResolverSettings};
 use hickory_server::proto::op::ResponseCode;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::{IndexedRandom, SliceRandom};

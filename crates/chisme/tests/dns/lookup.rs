@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::sync::mpsc;
 use std::time::{Duration, SystemTime};
 
-use chisme::seed::{DnsSeeds, Resolver, ResolverSettings, SeedError, SeedOutcome, Seeds};
+use chisme::internal::{DnsSeeds, Resolver, ResolverSettings, SeedOutcome, Seeds};
+use chisme::seed::SeedError;
 use hickory_server::proto::op::ResponseCode;
 use hickory_server::proto::rr::rdata::CNAME;
 use hickory_server::proto::rr::{RData, RecordType};

@@ -3,10 +3,8 @@
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
-use chisme::seed::{
-    ChannelSeeds, Contact, FileSeeds, Resolver, ResolverSettings, SeedError, SeedFuture,
-    SeedOutcome, SeedSource, Seeds, StaticSeeds,
-};
+use chisme::internal::{FileSeeds, Resolver, ResolverSettings, SeedOutcome, Seeds};
+use chisme::seed::{Contact, SeedError, SeedFuture, SeedSource};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -53,7 +51,7 @@ impl SeedSource for Broken {
 }
 
 fn contact(addr: SocketAddr) -> Contact {
-    Contact { addr, wanted_name: None }
+    Contact::from(addr)
 }
 
 fn addr(text: &str) -> SocketAddr {
@@ -62,7 +60,7 @@ fn addr(text: &str) -> SocketAddr {
 
 #[tokio::test(start_paused = true)]
 async fn failing_source_does_not_affect_others() {
-    let good = StaticSeeds(vec![contact(addr("10.0.0.1:1"))]);
+    let (_sender, good) = watch::channel(vec![contact(addr("10.0.0.1:1"))]);
     let seeds = Seeds::new(vec![Box::new(Endless), Box::new(Broken), Box::new(good)]);
     let start = Instant::now();
     let found = seeds.resolve_all(SystemTime::now).await;
@@ -84,7 +82,7 @@ async fn contacts_per_source_are_capped() {
 #[tokio::test]
 async fn channel_source_returns_the_latest_contacts() {
     let (sender, receiver) = watch::channel(Vec::new());
-    let seeds = Seeds::new(vec![Box::new(ChannelSeeds(receiver))]);
+    let seeds = Seeds::new(vec![Box::new(receiver)]);
     assert_eq!(seeds.resolve_all(SystemTime::now).await, []);
     sender.send_replace(vec![contact(addr("10.0.0.1:1"))]);
     assert_eq!(seeds.resolve_all(SystemTime::now).await, [contact(addr("10.0.0.1:1"))]);

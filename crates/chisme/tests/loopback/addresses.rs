@@ -2,8 +2,9 @@
 
 use std::net::{SocketAddr, UdpSocket};
 
-use chisme::status::ContactResult;
+use chisme::internal::MemberExt;
 use chisme::{Event, StartError};
+use chisme_proto::ContactResult;
 
 use super::{TIMEOUT, join, node, node_at, not_joined, port, started, unused_addr};
 
@@ -13,10 +14,10 @@ async fn nodes_join_over_ipv4() {
     join(&b, &a).await;
     let seen = a.snapshot();
     assert_eq!(
-        seen.others().next().expect("a peer").endpoints.v4.map(SocketAddr::V4),
+        seen.others().next().expect("a peer").endpoints().v4.map(SocketAddr::V4),
         Some(b.local_addrs()[0])
     );
-    assert_eq!(seen.others().next().expect("a peer").endpoints.v6, None);
+    assert_eq!(seen.others().next().expect("a peer").endpoints().v6, None);
 }
 
 #[tokio::test]
@@ -25,7 +26,7 @@ async fn nodes_join_over_ipv6() {
     let a = node("a@h", "::1").start().await.expect("start the node");
     let b = node("b@h", "::1").start().await.expect("start the node");
     join(&b, &a).await;
-    assert_eq!(a.snapshot().others().next().expect("a peer").endpoints.v4, None);
+    assert_eq!(a.snapshot().others().next().expect("a peer").endpoints().v4, None);
     assert!(b.ping("a@h").await.expect("the peer responds") < TIMEOUT);
 }
 
@@ -41,10 +42,10 @@ async fn one_dual_stack_socket_serves_both_families() {
     let v4 = started("v4@h").await;
     let v6 = node("v6@h", "::1").start().await.expect("start the node");
     let at = |ip: &str| format!("{ip}:{}", port(&both));
-    assert!(v4.connect(&at("127.0.0.1")).await.expect("an address").joined());
-    assert!(v6.connect(&at("[::1]")).await.expect("an address").joined());
+    v4.connect(&at("127.0.0.1")).await.expect("join");
+    v6.connect(&at("[::1]")).await.expect("join");
     let seen = both.wait_for_members(3, TIMEOUT).await.expect("both came");
-    assert_eq!(seen.live(), 3);
+    assert_eq!(seen.members().len(), 3);
     assert!(v4.ping("both@h").await.is_ok() && v6.ping("both@h").await.is_ok());
 }
 
@@ -55,8 +56,8 @@ async fn one_socket_per_family_serves_both() {
         node("both@h", "127.0.0.1").bind(unused_addr("::1")).start().await.expect("start the node");
     let v6 = node("v6@h", "::1").start().await.expect("start the node");
     let v4 = started("v4@h").await;
-    assert!(v4.connect(&both.local_addrs()[0].to_string()).await.expect("an address").joined());
-    assert!(v6.connect(&both.local_addrs()[1].to_string()).await.expect("an address").joined());
+    v4.connect(&both.local_addrs()[0].to_string()).await.expect("join");
+    v6.connect(&both.local_addrs()[1].to_string()).await.expect("join");
     both.wait_for_members(3, TIMEOUT).await.expect("both came");
 }
 
@@ -68,11 +69,10 @@ async fn unspecified_address_is_advertised_as_configured() {
         .await
         .expect("start the node");
     let b = started("b@h").await;
-    let report = b.connect(&format!("127.0.0.1:{}", port(&a))).await.expect("an address");
-    assert!(report.joined());
+    b.connect(&format!("127.0.0.1:{}", port(&a))).await.expect("an address");
     let seen = b.wait_for_members(2, TIMEOUT).await.expect("the node sees its peer");
     assert_eq!(
-        seen.others().next().expect("a peer").endpoints.to_string(),
+        seen.others().next().expect("a peer").endpoints().to_string(),
         format!("127.0.0.1:{}", port(&a))
     );
 }
@@ -96,7 +96,7 @@ async fn unreached_advertised_address_is_reported() {
     };
     let reported = tokio::time::timeout(TIMEOUT, reported).await;
     assert_eq!(reported.expect("a report"), advertised);
-    assert_eq!(a.snapshot().live(), 2);
+    assert_eq!(a.snapshot().members().len(), 2);
 }
 
 #[tokio::test]
@@ -112,7 +112,7 @@ async fn port_in_use_is_named_in_error() {
 async fn second_bind_address_in_the_same_family_is_rejected() {
     let builder = node("a@h", "127.0.0.1").bind("127.0.0.2:0".parse().expect("an address"));
     let error = builder.start().await.expect_err("two of one family");
-    assert!(matches!(error, StartError::TooManyAddresses(_)), "{error:?}");
+    assert!(matches!(error, StartError::InvalidSetting(_)), "{error:?}");
 }
 
 #[tokio::test]

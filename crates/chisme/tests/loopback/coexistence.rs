@@ -7,6 +7,7 @@ use std::sync::{Mutex, mpsc};
 use std::task::{Context, Poll, Waker};
 
 use chisme::Service;
+use chisme::internal::ClusterExt;
 use chisme::seed::{SeedFuture, SeedSource};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::timeout;
@@ -84,7 +85,7 @@ fn methods_that_do_not_mention_a_runtime_work_without_one() {
     let a = block_on(started("a@h"));
 
     let (mut events, mut members, mut instances) = (a.events(), a.watch_members(), a.watch("web"));
-    block_on(a.merge_tags([("zone", "eu-1")])).expect("a valid tag");
+    block_on(a.edit_tags(|tags| tags.insert("zone", "eu-1"))).expect("a valid tag");
     let registration = block_on(a.register(Service::new("web", 80))).expect("a valid service");
     assert!(block_on(events.next()).is_some());
     assert_eq!(block_on(members.next()).map(|list| list.len()), Some(1));
@@ -92,5 +93,5 @@ fn methods_that_do_not_mention_a_runtime_work_without_one() {
     block_on(registration.drain()).expect("the service is registered");
     block_on(a.status()).expect("the node is running");
     assert!(block_on(a.ping("nobody@h")).is_err());
-    block_on(a.keys().id_of(cookie()));
+    block_on(a.keyring().id_of(cookie()));
 }

@@ -19,14 +19,14 @@ async fn next(events: &mut Events) -> Event {
 async fn stream_starts_with_snapshot_then_changes() {
     let (a, b) = (started("a@h").await, started("b@h").await);
     let mut early = a.events();
-    assert!(matches!(next(&mut early).await, Event::Snapshot(s) if s.live() == 1));
+    assert!(matches!(next(&mut early).await, Event::Snapshot(s) if s.members().len() == 1));
     join(&b, &a).await;
     let Event::Up(up) = next(&mut early).await else { panic!("not an Up") };
     assert_eq!((up.name.as_str(), up.state, up.is_local), ("b@h", MemberState::Alive, false));
 
     // A late subscriber finds the member in its snapshot and gets no `Up` event for it.
     let mut late = a.events();
-    assert!(matches!(next(&mut late).await, Event::Snapshot(s) if s.live() == 2));
+    assert!(matches!(next(&mut late).await, Event::Snapshot(s) if s.members().len() == 2));
     b.leave().await;
     assert!(matches!(next(&mut late).await, Event::Left(m) if m.name.as_str() == "b@h"));
     assert!(matches!(next(&mut early).await, Event::Left(_)));
@@ -61,10 +61,10 @@ async fn slow_reader_gets_lagged_then_snapshot() {
     join(&b, &a).await;
     // Overflow the idle reader's queue, with one event per tag change.
     for n in 0..1_100 {
-        a.merge_tags([("n", n.to_string())]).await.expect("a valid tag");
+        a.edit_tags(|tags| tags.extend([("n", n.to_string())])).await.expect("a valid tag");
     }
     assert!(matches!(next(&mut slow).await, Event::Lagged(lost) if lost > 0));
-    assert!(matches!(next(&mut slow).await, Event::Snapshot(s) if s.live() == 2));
+    assert!(matches!(next(&mut slow).await, Event::Snapshot(s) if s.members().len() == 2));
 }
 
 #[tokio::test]
@@ -83,7 +83,7 @@ async fn late_reader_still_gets_stopped() {
     let (a, b) = (started("a@h").await, started("b@h").await);
     join(&b, &a).await;
     let mut late = a.events();
-    assert!(matches!(next(&mut late).await, Event::Snapshot(s) if s.live() == 2));
+    assert!(matches!(next(&mut late).await, Event::Snapshot(s) if s.members().len() == 2));
     a.leave().await;
     assert!(matches!(next(&mut late).await, Event::Stopped(chisme::StopReason::Left)));
 }
@@ -93,7 +93,7 @@ async fn member_that_joins_before_the_first_read_gets_an_up() {
     let (a, b) = (started("a@h").await, started("b@h").await);
     let mut events = a.events();
     join(&b, &a).await;
-    assert!(matches!(next(&mut events).await, Event::Snapshot(s) if s.live() == 1));
+    assert!(matches!(next(&mut events).await, Event::Snapshot(s) if s.members().len() == 1));
     assert!(matches!(next(&mut events).await, Event::Up(m) if m.name.as_str() == "b@h"));
 }
 
@@ -102,7 +102,7 @@ async fn subscribing_to_a_stopped_node_yields_stopped() {
     let a = started("a@h").await;
     a.stop().await;
     let mut events = a.events();
-    assert!(matches!(next(&mut events).await, Event::Snapshot(s) if s.live() == 0));
+    assert!(matches!(next(&mut events).await, Event::Snapshot(s) if s.members().is_empty()));
     assert!(matches!(next(&mut events).await, Event::Stopped(chisme::StopReason::Stopped)));
     assert!(events.next().await.is_none());
 }

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use chisme::Cluster;
+use chisme::internal::ClusterExt;
 
 use super::{TIMEOUT, join, node, started, until};
 
@@ -24,33 +25,34 @@ async fn refused_or_stopped_node_is_never_ready() {
     // newer one instead of being refused.
     tokio::time::sleep(Duration::from_millis(2)).await;
     let impostor = started("a@h").await;
-    assert!(a.is_ready(), "a node without seeds is the first one");
+    assert!(a.readiness().is_ok(), "a node without seeds is the first one");
     join(&b, &a).await;
-    assert!(a.is_ready() && b.is_ready());
+    assert!(a.readiness().is_ok() && b.readiness().is_ok());
     let seed = b.local_addrs()[0].to_string();
     impostor.connect(&seed).await.expect_err("the name is taken");
-    assert!(impostor.health().is_refused);
+    assert!(impostor.is_refused());
     assert_eq!(impostor.readiness(), Err(chisme::NotReady::Refused));
     a.leave().await;
     assert_eq!(a.readiness(), Err(chisme::NotReady::Stopped));
 }
 
 #[tokio::test]
-async fn health_counts_members_and_remembers_contact() {
+async fn node_remembers_contact_and_is_not_cut_off_by_a_crash() {
     let (a, b) = (with_default_timeouts("a@h").await, started("b@h").await);
-    let alone = a.health();
-    assert_eq!((alone.alive, alone.state.has_joined(), alone.last_heard), (1, false, None));
+    assert!(!a.state().has_joined());
+    assert_eq!(a.diagnostics().await.expect("the node runs").last_heard, None);
     let before = Instant::now();
     join(&b, &a).await;
     b.wait_for_members(2, TIMEOUT).await.expect("they have met");
-    let health = a.health();
-    assert_eq!((health.alive, health.state), (2, chisme::NodeState::Joined));
-    assert!(health.last_heard.is_some_and(|since| since <= before.elapsed()));
+    assert_eq!((a.members().len(), a.state()), (2, chisme::NodeState::Joined));
+    let diagnostics = a.diagnostics().await.expect("the node runs");
+    assert!(diagnostics.last_heard.is_some_and(|since| since <= before.elapsed()));
+    assert!(diagnostics.counters.values().any(|&count| count > 0));
     // Crash the only peer. Node `a` knows that the process exited, so it must not report isolation.
     drop(b);
-    until(&a, |a| a.snapshot().live() == 1).await;
+    until(&a, |a| a.snapshot().members().len() == 1).await;
     // Wait as long as it would take `a` to report isolation if its peer had merely gone silent.
     tokio::time::sleep(Duration::from_secs(4)).await;
-    let health = a.health();
-    assert_eq!((health.alive, health.down, health.state), (1, 1, chisme::NodeState::Joined));
+    assert_eq!(a.snapshot().departed()[0].state, chisme::MemberState::Down);
+    assert_eq!(a.state(), chisme::NodeState::Joined);
 }

@@ -3,20 +3,20 @@
 use std::net::UdpSocket;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use chisme::status::ContactResult;
+use chisme::internal::ClusterExt;
 use chisme::{
-    Cluster, ConnectError, Cookie, MemberState, Service, StartError, StopReason, Stopped,
-    WaitError, select,
+    Cluster, Cookie, ErrorKind, MemberState, Service, StartError, StopReason, Stopped, select,
 };
+use chisme_proto::ContactResult;
 
 use super::{TIMEOUT, cookie, impatient, join, node, node_at, not_joined, started};
 
 #[tokio::test]
 async fn start_rejects_invalid_settings() {
     let no_name = Cluster::builder("nobody").cookie(cookie()).start().await;
-    assert!(matches!(no_name, Err(StartError::Name(_))));
+    assert!(matches!(no_name, Err(StartError::InvalidSetting(_))));
     let no_cookie = Cluster::builder("a@h").start().await;
-    assert!(matches!(no_cookie, Err(StartError::NoCookie)));
+    assert!(matches!(no_cookie, Err(StartError::InvalidSetting(text)) if text.contains("cookie")));
     let no_seed = Cluster::builder("a@h").cookie(cookie()).seed("not a seed").start().await;
     let error = no_seed.expect_err("the seed is invalid").to_string();
     assert!(error.contains("\"not a seed\""), "{error}");
@@ -39,9 +39,9 @@ async fn session_is_timestamped_before_cookie_stretching() {
 async fn connect_reports_result_of_each_contact() {
     let (a, b) = (started("a@h").await, started("b@h").await);
     let to_a = a.local_addrs()[0].to_string();
-    let first = b.connect(&to_a).await.expect("an address");
+    let first = b.try_connect(&to_a).await.expect("an address");
     assert_eq!(first.contacts[0].result, ContactResult::Joined(a.name().clone()));
-    let again = b.connect(&to_a).await.expect("an address");
+    let again = b.try_connect(&to_a).await.expect("an address");
     assert_eq!(again.contacts[0].result, ContactResult::AlreadyKnown(a.name().clone()));
     assert_eq!(not_joined(&a, &to_a).await, ContactResult::Ourselves);
     let unknown = a.connect("no such seed").await.expect_err("the seed is invalid");
@@ -56,7 +56,7 @@ async fn wrong_cookie_gets_no_response() {
     let to_a = a.local_addrs()[0].to_string();
     assert!(matches!(not_joined(&b, &to_a).await, ContactResult::Ignored(_)));
     let counters = a.status().await.expect("the node is running").node.counters;
-    assert!(counters.rejected(chisme::status::Rejection::UnknownKey) > 0);
+    assert!(counters.rejected(chisme::diagnostics::Rejection::UnknownKey) > 0);
     assert_eq!(counters.datagrams_sent, 0);
 }
 
@@ -64,10 +64,9 @@ async fn wrong_cookie_gets_no_response() {
 async fn timeout_reports_number_of_live_members() {
     let a = started("a@h").await;
     let waited = Duration::from_millis(50);
-    match a.wait_for_members(2, waited).await {
-        Err(WaitError::Members { wanted: 2, live: 1, waited: w }) => assert_eq!(w, waited),
-        other => panic!("{other:?}"),
-    }
+    let error = a.wait_for_members(2, waited).await.expect_err("the node is alone");
+    assert_eq!(error.kind(), ErrorKind::TimedOut);
+    assert!(error.to_string().contains("50ms"), "{error}");
 }
 
 #[tokio::test]
@@ -115,7 +114,7 @@ async fn blocked_runtime_does_not_stop_the_node() {
     // another thread.
     drop(b);
     let end = Instant::now() + TIMEOUT;
-    while a.snapshot().live() > 1 {
+    while a.snapshot().members().len() > 1 {
         assert!(Instant::now() < end, "the node does not run");
         std::thread::sleep(Duration::from_millis(10));
     }
@@ -150,7 +149,8 @@ async fn port_is_free_after_a_drop_and_after_a_stop() {
 async fn stopped_node_owns_no_keys() {
     for ending in [StopReason::Left, StopReason::Stopped] {
         let a = started("a@h").await;
-        a.register(Service::new("shards", 1)).await.expect("register the service").keep();
+        let _registration =
+            a.register(Service::new("shards", 1)).await.expect("register the service");
         let mut watch = a.watch("shards");
         assert_eq!(watch.next().await.map(|all| all.len()), Some(1));
         match ending {
@@ -159,9 +159,9 @@ async fn stopped_node_owns_no_keys() {
         }
         assert!(select::owner(&a.instances("shards"), "key").is_none(), "{ending}");
         assert!(select::owner(&a.members(), "key").is_none(), "{ending}");
-        assert!(a.snapshot().oldest().is_none() && !a.is_ready(), "{ending}");
+        assert!(select::oldest(&a.members()).is_none() && a.readiness().is_err(), "{ending}");
         assert_eq!(watch.next().await, None);
-        assert_eq!(a.wait_for_members(1, TIMEOUT).await, Err(WaitError::Stopped(Stopped)));
+        assert_eq!(a.wait_for_members(1, TIMEOUT).await, Err(Stopped.into()));
     }
 }
 
@@ -172,8 +172,8 @@ async fn ping_measures_members_only() {
     let before = Instant::now();
     let rtt = a.ping("b@h").await.expect("the peer responds");
     assert!(rtt > Duration::ZERO && rtt <= before.elapsed(), "{rtt:?}");
-    assert!(matches!(a.ping("x@h").await, Err(ConnectError::NoAnswer(_))));
-    assert!(matches!(a.ping("x").await, Err(ConnectError::Name(_))));
+    assert_eq!(a.ping("x@h").await.expect_err("no member").kind(), ErrorKind::Unreachable);
+    assert_eq!(a.ping("x").await.expect_err("no name").kind(), ErrorKind::InvalidInput);
 }
 
 #[tokio::test]
@@ -183,7 +183,7 @@ async fn blocked_peers_go_down_and_recover() {
     a.block(b.local_addrs().to_vec()).await.expect("block the peer");
     let alone = async |cluster: &Cluster| {
         let mut events = cluster.events();
-        while cluster.snapshot().live() > 1 {
+        while cluster.snapshot().members().len() > 1 {
             events.next().await;
         }
     };
@@ -204,8 +204,8 @@ async fn cookie_rotation_keeps_members_connected() {
     for (node, cookies) in
         [(&a, (cookie(), vec![new.clone()])), (&b, (new.clone(), vec![cookie()]))]
     {
-        node.keys().set_cookie(cookies.0, cookies.1).await.expect("set the cookie");
+        node.keyring().set_cookie(cookies.0, cookies.1).await.expect("set the cookie");
     }
-    a.keys().set_cookie(new, vec![cookie()]).await.expect("set the cookie");
+    a.keyring().set_cookie(new, vec![cookie()]).await.expect("set the cookie");
     assert!(a.ping("b@h").await.is_ok() && b.ping("a@h").await.is_ok());
 }

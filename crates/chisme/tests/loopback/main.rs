@@ -15,8 +15,9 @@ mod tower_discover;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme::status::ContactResult;
-use chisme::{Builder, Cluster, ConnectError, Cookie};
+use chisme::internal::ClusterExt;
+use chisme::{Builder, Cluster, Cookie};
+use chisme_proto::ContactResult;
 
 use self::ports::unused_addr;
 
@@ -64,16 +65,14 @@ pub(crate) fn port(cluster: &Cluster) -> u16 {
 
 /// Connects to `to`, expecting the join to fail, and returns the first contact's result.
 pub(crate) async fn not_joined(from: &Cluster, to: &str) -> ContactResult {
-    match from.connect(to).await {
-        Err(ConnectError::NotJoined(report)) => report.contacts[0].result.clone(),
-        other => panic!("{other:?}"),
-    }
+    let report = from.try_connect(to).await.expect("an address");
+    assert!(!report.joined(), "{report:?}");
+    report.contacts[0].result.clone()
 }
 
 /// Connects `from` to `to` and waits until both see each other.
 pub(crate) async fn join(from: &Cluster, to: &Cluster) {
-    let report = from.connect(&to.local_addrs()[0].to_string()).await.expect("an address");
-    assert!(report.joined(), "{report:?}");
+    from.connect(&to.local_addrs()[0].to_string()).await.expect("an address");
     from.wait_for_members(2, TIMEOUT).await.expect("the node sees its peer");
     to.wait_for_members(2, TIMEOUT).await.expect("the other sees it");
 }

@@ -1,5 +1,6 @@
 //! Tests publish and subscribe between real nodes.
 
+use chisme::internal::ClusterExt;
 use chisme::{Cluster, Cookie, Messages, NodeState, PublishError, Received};
 use tokio::time::timeout;
 
@@ -59,7 +60,7 @@ async fn slow_reader_gets_one_missed() {
     alone.publish("cache", "next").await.expect("a lone node can publish");
     assert_eq!(next_received(&mut messages).await, Received::Missed);
     assert!(matches!(next_received(&mut messages).await, Received::Message(_)));
-    assert_eq!(alone.health().state, NodeState::First);
+    assert_eq!(alone.state(), NodeState::First);
 }
 
 #[tokio::test]
@@ -70,7 +71,7 @@ async fn node_that_has_not_joined_sends_nothing() {
     let node = builder.bind(([127, 0, 0, 1], 0).into()).start().await.expect("start the node");
     let error = node.publish("cache", "user:42").await.expect_err("no peer has the message");
     assert_eq!((error, error.may_have_been_delivered()), (PublishError::NotJoined, false));
-    assert_eq!(node.health().state, NodeState::Joining);
+    assert_eq!(node.state(), NodeState::Joining);
 }
 
 #[tokio::test]

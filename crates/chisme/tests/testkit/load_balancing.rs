@@ -1,20 +1,22 @@
 //! Tests instance selection under network faults.
 
 use chisme::testing::Network;
-use chisme::{Cluster, Service, ServiceStatus, select};
+use chisme::{Cluster, Registration, Service, ServiceStatus, select};
 use chisme_sim::{millis, secs, seeds};
 use tokio::time::sleep;
 
 use crate::{HOSTS, node};
 
-async fn start_all(network: &Network) -> Vec<Cluster> {
+async fn start_all(network: &Network) -> (Vec<Cluster>, Vec<Registration>) {
     let mut nodes = Vec::new();
+    let mut registrations = Vec::new();
     for host in HOSTS {
-        let builder = node(host, network.host(host)).service(Service::new("web", 80));
-        nodes.push(builder.start().await.expect("start the node"));
+        let cluster = node(host, network.host(host)).start().await.expect("start the node");
+        registrations.push(cluster.register(Service::new("web", 80)).await.expect("a service"));
+        nodes.push(cluster);
     }
     sleep(secs(5)).await;
-    nodes
+    (nodes, registrations)
 }
 
 #[tokio::test(start_paused = true)]
@@ -47,7 +49,7 @@ async fn instances_stay_available_and_balanced_under_packet_loss() {
 #[tokio::test(start_paused = true)]
 async fn unreachable_instance_gets_no_requests_and_keeps_its_keys() {
     let network = Network::new(1);
-    let nodes = start_all(&network).await;
+    let (nodes, registrations) = start_all(&network).await;
     let owners = |cluster: &Cluster| {
         let running = cluster.running_instances("web");
         let owner = |key: u8| {
@@ -64,10 +66,10 @@ async fn unreachable_instance_gets_no_requests_and_keeps_its_keys() {
 
     // While `b` drains, exactly half of the running instances are unreachable.
     network.partition(&["a"], &["d"]);
-    nodes[1].set_status("web", ServiceStatus::Draining).await.expect("set the status");
+    registrations[1].set_status(ServiceStatus::Draining).await.expect("set the status");
     sleep(secs(20)).await;
     assert_eq!(hosts(&nodes[0]), "ac");
-    nodes[1].set_status("web", ServiceStatus::Running).await.expect("set the status");
+    registrations[1].set_status(ServiceStatus::Running).await.expect("set the status");
 
     // When three of the five instances are unreachable, the problem is probably on the caller's
     // side, so `instances` returns all five again.
@@ -79,14 +81,14 @@ async fn unreachable_instance_gets_no_requests_and_keeps_its_keys() {
 #[tokio::test(start_paused = true)]
 async fn preference_narrows_the_instances_and_moves_no_keys() {
     let network = Network::new(1);
-    let nodes = start_all(&network).await;
+    let (nodes, _registrations) = start_all(&network).await;
     let builder = node("client", network.host("client")).tag("zone", "eu").prefer(["zone"]);
     let client = builder.start().await.expect("start the node");
     sleep(secs(5)).await;
     let mut watch = client.watch("web");
     assert_eq!(watch.next().await.expect("the node is running").len(), 5);
 
-    nodes[2].set_tags([("zone", "eu")]).await.expect("set the tags");
+    nodes[2].edit_tags(|tags| tags.insert("zone", "eu")).await.expect("set the tags");
     assert_eq!(watch.next().await.expect("the node is running").len(), 1);
     assert_eq!(hosts(&client), "c");
     assert_eq!(client.running_instances("web").len(), 5);

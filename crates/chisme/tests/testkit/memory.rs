@@ -156,8 +156,8 @@ async fn production_addresses_work_and_obey_partitions() {
 async fn keys_rotate_in_virtual_time() {
     let nodes = formed(&Network::new(6)).await;
     let cookie = chisme::Cookie::new(&"5a".repeat(32)).expect("valid");
-    let (key, _) = nodes[0].keys().add(cookie).await.expect("the key is new");
-    for member in nodes[0].keys().use_only(key).await.expect("every member accepts the key") {
+    let (key, _) = nodes[0].keyring().add(cookie).await.expect("the key is new");
+    for member in nodes[0].keyring().use_only(key).await.expect("every member accepts the key") {
         assert_eq!(member.report.expect("the member has answered").keys, [key]);
     }
 }

@@ -1,9 +1,10 @@
 //! Tests when a node becomes ready, and what it says until then.
 
-use chisme::seed::{ChannelSeeds, Contact, SeedError, SeedFuture, SeedSource};
-use chisme::status::{ContactResult, Greeting};
+use chisme::internal::ClusterExt;
+use chisme::seed::{Contact, SeedError, SeedFuture, SeedSource};
 use chisme::testing::{self, Network};
-use chisme::{Builder, Cluster, ConnectError, Cookie, NotReady, Service, Stopped, WaitError};
+use chisme::{Builder, Cluster, Cookie, ErrorKind, NotReady, Service, Stopped};
+use chisme_proto::{ContactResult, Greeting};
 use chisme_sim::{millis, secs};
 use tokio::time::{sleep, timeout};
 
@@ -152,11 +153,11 @@ async fn first_answers_of_a_new_node_cover_the_cluster() {
     let new = start(seeded_by_a(&network, "d").service(Service::new("web", 80))).await;
     assert_eq!(new.members().len(), 1, "`members` does not wait");
     let counts = tokio::join!(
-        async { new.ready().await.expect("ready").live() },
+        async { new.ready().await.expect("ready").members().len() },
         async { new.watch("web").next().await.expect("a list").len() },
         async { new.watch_members().next().await.expect("a list").len() },
-        async { new.wait_for_members(1, secs(30)).await.expect("ready").live() },
-        async { new.wait_for_services(&["web"], secs(30)).await.expect("ready").live() },
+        async { new.wait_for_members(1, secs(30)).await.expect("ready").members().len() },
+        async { new.wait_for_services(&["web"], secs(30)).await.expect("ready").members().len() },
     );
     assert_eq!(counts, (4, 4, 4, 4, 4));
 }
@@ -168,12 +169,13 @@ async fn node_that_cannot_join_gives_the_reason_instead_of_a_list() {
     let stranger = start(seeded_by_a(&network, "d").cookie(other_cookie())).await;
     let mut watch = stranger.watch("web");
     assert!(timeout(secs(60), watch.next()).await.is_err());
-    assert_eq!((stranger.snapshot().live(), stranger.instances("web").len()), (1, 0));
+    assert_eq!((stranger.snapshot().members().len(), stranger.instances("web").len()), (1, 0));
     assert!(matches!(timeout(millis(1), stranger.events().next()).await, Ok(Some(_))));
     assert!(matches!(timeout(millis(1), stranger.status()).await, Ok(Ok(_))));
     let reason = NotReady::SeedIgnoresNode(nodes[0].local_addrs()[0]);
     let error = stranger.wait_for_members(1, secs(1)).await.expect_err("not ready");
-    assert_eq!(error, WaitError::NotReady { reason, waited: secs(1) });
+    assert_eq!(error.kind(), ErrorKind::NotReady);
+    assert_eq!(error.to_string(), format!("the node is not ready after 1s: {reason}"));
 
     let (ready, list, ()) = tokio::join!(stranger.ready(), watch.next(), stranger.leave());
     assert_eq!((ready.err(), list), (Some(Stopped), None));
@@ -208,10 +210,9 @@ async fn status_and_connect_give_the_same_finding() {
     ];
     for (seed, finding) in seeds[1..].iter().zip(expected) {
         assert_eq!(seed.findings[0].result, finding);
-        let Err(ConnectError::NotJoined(report)) = node.connect(&seed.source).await else {
-            panic!("{} leads to no member", seed.source);
-        };
-        assert_eq!(report.contacts, seed.findings);
+        let error = node.connect(&seed.source).await.expect_err("the seed leads to no member");
+        assert_eq!(error.kind(), ErrorKind::Unreachable);
+        assert!(error.to_string().contains(&finding.to_string()), "{error}");
         assert_eq!(finding.to_string().contains("cookie"), seed.source == "b", "{finding}");
     }
 }
@@ -231,7 +232,7 @@ async fn seed_that_ignored_the_node_and_has_exited_counts_only_if_seeds_are_requ
         let started = tokio::time::Instant::now();
         let node = start(seeded_by_a(&network, "z").require_seeds(require_seeds)).await;
         sleep(secs(20)).await;
-        assert!(!node.is_ready());
+        assert!(node.readiness().is_err());
         stranger.stop().await;
         node.wait_for_members(1, expected.end).await.expect("the node is the first");
         assert!(expected.contains(&started.elapsed()), "{:?}", started.elapsed());
@@ -245,10 +246,10 @@ async fn later_seed_with_another_cookie_stops_a_first_node_unless_that_was_its_o
         let stranger = start(without_seeds(&network, "a").cookie(other_cookie())).await;
         let (later, contacts) = tokio::sync::watch::channel(Vec::new());
         let builder = without_seeds(&network, "z").seed(first_seed);
-        let node = start(builder.seed_source(ChannelSeeds(contacts))).await;
+        let node = start(builder.seed_source(contacts)).await;
         node.wait_for_members(1, secs(1)).await.expect("the node is the first");
-        later.send_replace(vec![Contact { addr: stranger.local_addrs()[0], wanted_name: None }]);
+        later.send_replace(vec![Contact::from(stranger.local_addrs()[0])]);
         sleep(secs(40)).await;
-        assert_eq!(node.is_ready(), stays_ready, "{first_seed}");
+        assert_eq!(node.readiness().is_ok(), stays_ready, "{first_seed}");
     }
 }

@@ -1,7 +1,7 @@
 //! Fuzzes the seed parser and checks that valid seeds round-trip.
 #![no_main]
 
-use chisme::seed::Seed;
+use chisme::internal::Seed;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|text: &str| {

@@ -13,7 +13,8 @@ use std::io;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use chisme::{Cluster, ProxyCandidacy, Quorum};
+use chisme::internal::ProxyCandidacy;
+use chisme::{Cluster, Quorum};
 use chisme_proto::LeaseTime;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::sync::watch;

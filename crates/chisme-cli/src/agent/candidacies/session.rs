@@ -4,7 +4,8 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use chisme::{ProxyCandidacy, Stopped, Term};
+use chisme::internal::ProxyCandidacy;
+use chisme::{Stopped, Term};
 use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};

@@ -52,7 +52,7 @@ pub(super) async fn check(dialer: &Dialer, server: &str, service: &str) -> Resul
 mod tests {
     use std::convert::Infallible;
 
-    use chisme::seed::{Resolver, ResolverSettings};
+    use chisme::internal::{Resolver, ResolverSettings};
     use hyper::Response;
     use hyper::body::Incoming;
     use hyper::header::{HeaderMap, HeaderName};

@@ -7,6 +7,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use chisme::internal::MemberExt;
 use chisme::{Cluster, Member};
 use tokio::time::{sleep, timeout};
 
@@ -25,7 +26,7 @@ const PROXY_CLOSE_TIME: Duration = Duration::from_millis(250);
 
 /// Returns this node's advertised address if that address is not local, as behind a NAT.
 pub(crate) fn translated_address(local: &Member) -> Option<IpAddr> {
-    let advertised = local.endpoints.iter().next()?.ip();
+    let advertised = local.addr()?.ip();
     (local.service_ips().next() != Some(advertised)).then_some(advertised)
 }
 

@@ -5,6 +5,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use chisme::internal::MemberExt;
 use chisme::{Cluster, Instance, Service};
 use chisme_terminal::io_message;
 
@@ -112,7 +113,7 @@ impl PublishedPort {
     fn instance(&self) -> Instance {
         let member = self.cluster.snapshot().local().clone();
         let mut service = self.service.clone();
-        if let Some(published) = member.record.services.get(&service.id)
+        if let Some(published) = member.record().services.get(&service.id)
             && let Some(advertised) = translated_address(&member)
             && published.address == advertised.to_string()
         {

@@ -112,7 +112,7 @@ impl Streak {
 
 #[cfg(test)]
 mod tests {
-    use chisme::seed::{Resolver, ResolverSettings};
+    use chisme::internal::{Resolver, ResolverSettings};
     use tokio::time::timeout;
 
     use super::*;

@@ -8,7 +8,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chisme::seed::{Resolver, SeedError};
+use chisme::internal::Resolver;
+use chisme::seed::SeedError;
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use tokio::net::TcpStream;

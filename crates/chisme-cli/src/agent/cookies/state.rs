@@ -5,7 +5,7 @@
 //! file is repaired.
 
 use chisme::Cookie;
-use chisme::keys::MAX_ACCEPTED_KEYS;
+use chisme_proto::MAX_ACCEPTED_KEYS;
 use chisme_terminal::UsageError;
 
 use crate::config::cookie::generate::weakness;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use chisme::{RecordError, Service, ServiceStatus};
+use chisme::{Service, ServiceStatus};
+use chisme_proto::RecordError;
 
 use super::check::{CheckDefinition, Health};
 use crate::api::services::{ServiceSpec, TagChanges};

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chisme::{Record, Service, ServiceStatus};
+use chisme::{Service, ServiceStatus};
+use chisme_proto::Record;
 
 use super::change::{Change, MAX_CHECKS, NewCheck, OtherChecks, Refusal, Scope, StatusLifetime};
 use super::check::{Check, CheckDefinition, CheckKind, CheckResult, Health};

@@ -2,7 +2,8 @@
 
 use std::net::IpAddr;
 
-use chisme::{MAX_RECORD_BYTES, Record, Service, ServiceStatus};
+use chisme::{MAX_RECORD_BYTES, Service, ServiceStatus};
+use chisme_proto::Record;
 
 use super::check::{Check, CheckKind, Health};
 use super::state::DesiredState;

@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use chisme::{Cluster, MAX_RECORD_BYTES, Record};
+use chisme::{Cluster, MAX_RECORD_BYTES};
+use chisme_proto::Record;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 

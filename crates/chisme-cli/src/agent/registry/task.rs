@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use chisme::{ChangeError, Cluster};
+use chisme::internal::ClusterExt;
+use chisme::{Cluster, Stopped};
 use chisme_proto::RecordEdit;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -98,11 +99,8 @@ impl Task {
         let current = self.current();
         let now = self.clock.now();
         let Applied { state, revision } = panics::isolate(|| current.apply(change, now))??;
-        match self.publish(&state).await {
-            Ok(()) => self.commit(state),
-            Err(ChangeError::Record(error)) => return Err(Refusal::Record(error).into()),
-            Err(_) => return Err(Refusal::Leaving.into()),
-        }
+        self.publish(&state).await?;
+        self.commit(state);
         Ok(revision)
     }
 
@@ -111,22 +109,25 @@ impl Task {
         let mut state = DesiredState::clone(&self.current());
         input(&mut state, self.clock.now());
         // Commit even if the node has stopped, so that the state is saved for the next start.
-        if let Err(ChangeError::Record(error)) = self.publish(&state).await {
+        if let Err(Refusal::Record(error)) = self.publish(&state).await {
             tracing::error!("cannot publish the status of the services: {error}");
         }
         self.commit(state);
     }
 
-    async fn publish(&self, state: &DesiredState) -> Result<(), ChangeError> {
+    async fn publish(&self, state: &DesiredState) -> Result<(), Refusal> {
         if state.revision() == self.current().revision() {
             return Ok(());
         }
         self.replace_record(state).await
     }
 
-    async fn replace_record(&self, state: &DesiredState) -> Result<(), ChangeError> {
+    async fn replace_record(&self, state: &DesiredState) -> Result<(), Refusal> {
         let record = self.locations.add_to(state.record());
-        self.cluster.edit_record(RecordEdit::Replace(record)).await
+        match self.cluster.edit_record(RecordEdit::Replace(record)).await {
+            Ok(result) => result.map_err(Refusal::Record),
+            Err(Stopped) => Err(Refusal::Leaving),
+        }
     }
 
     fn commit(&mut self, state: DesiredState) {

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use chisme::seed::Seed;
+use chisme::internal::Seed;
 use chisme_terminal::{complain, out};
 
 use crate::api::members::describe_contacts;

@@ -7,6 +7,7 @@ use anyhow::Context;
 use chisme::MemberState;
 use chisme_terminal::{complain, out, stdout_has_colours};
 
+use crate::api::json;
 use crate::client::connection::{Client, ClientError};
 use crate::client::tables::{Tags, member_table};
 use crate::config::flags::MembersArgs;
@@ -15,12 +16,13 @@ use crate::config::flags::MembersArgs;
 pub(crate) async fn members(agent: &Client, args: &MembersArgs) -> anyhow::Result<ExitCode> {
     let mut members = agent.members().await?;
     for (key, value) in &args.tag {
-        members.retain(|member| member.record.tags.get(key) == Some(value));
+        members.retain(|member| member.tag(key) == Some(value));
     }
     if members.is_empty() {
         complain("no member has these tags: see `chisme members --show-tags`");
     }
     if args.json {
+        let members: Vec<_> = members.into_iter().map(json::Member::from).collect();
         out(&format!("{}\n", serde_json::to_string(&members)?))?;
         return Ok(ExitCode::SUCCESS);
     }

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
-use chisme::in_background;
+use chisme::internal::in_background;
 use chisme_terminal::UsageError;
 use rustix::process::{Pid, Signal, getpid, kill_process};
 use signal_hook::iterator::SignalsInfo;

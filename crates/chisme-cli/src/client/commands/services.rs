@@ -7,6 +7,7 @@ use anyhow::bail;
 use chisme::{Instance, shutdown_signal};
 use chisme_terminal::{complain, out, stdout_has_colours};
 
+use crate::api::json;
 use crate::api::services::ServiceSpec;
 use crate::client::connection::{
     AGENT_STOPPED, Client, ClientError, MAX_WAIT_TIMEOUT, next_events,
@@ -112,7 +113,8 @@ async fn follow(agent: &Client, name: &str, json: bool) -> anyhow::Result<()> {
 
 fn print(instances: &[Instance], json: bool) -> anyhow::Result<()> {
     if json {
-        return out(&format!("{}\n", serde_json::to_string(instances)?));
+        let rows: Vec<_> = instances.iter().cloned().map(json::Instance::from).collect();
+        return out(&format!("{}\n", serde_json::to_string(&rows)?));
     }
     out(&format!("{}\n", service_table(instances, stdout_has_colours())))
 }

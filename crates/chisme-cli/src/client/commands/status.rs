@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chisme::keys::KeyRole;
+use chisme_proto::KeyRole;
 use chisme_terminal::out;
 
 use crate::api::members::describe_contacts;
@@ -177,7 +177,7 @@ mod tests {
                     last_used: Some("2026-11-23T15:00:00.000Z".to_owned()),
                 },
             ],
-            health: chisme::Health::default(),
+            health: crate::api::health::Health::default(),
             not_ready: None,
             up: 2,
             down: 1,

@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use chisme::{Encryption, IpNet, NodeName};
-use chisme_proto::ClusterName;
-use chisme_proto::VersionRange;
+use chisme_proto::{ClusterName, VersionRange};
 use clap::{Arg, ArgAction, Args, ValueEnum};
 use tracing_subscriber::filter::Targets;
 

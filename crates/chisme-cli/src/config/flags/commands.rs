@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chisme::seed::Seed;
+use chisme::internal::Seed;
 use clap::{Args, Parser, Subcommand};
 
 use super::agent::{AGENT_EXAMPLES, AgentArgs};

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chisme::keys::KeyId;
+use chisme::keyring::KeyId;
 use clap::Subcommand;
 
 /// The subcommands of `chisme keys`.

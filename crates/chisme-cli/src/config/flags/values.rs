@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme::seed::{ParseSeedError, Seed};
-use chisme::{IpNet, Record, RecordError, Service};
-use chisme_proto::{Detector, VersionRange};
+use chisme::internal::{ParseSeedError, Seed};
+use chisme::{IpNet, Service};
+use chisme_proto::{Detector, Record, RecordError, VersionRange};
 use chisme_terminal::UsageError;
 use chisme_terminal::parse_duration;
 

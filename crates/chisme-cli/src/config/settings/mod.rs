@@ -14,8 +14,8 @@ use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use chisme::{NodeName, Record};
-use chisme_proto::MAX_SEEDS;
+use chisme::NodeName;
+use chisme_proto::{MAX_SEEDS, Record};
 use chisme_terminal::UsageError;
 use clap::{ArgMatches, FromArgMatches};
 

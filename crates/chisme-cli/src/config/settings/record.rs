@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chisme::Record;
+use chisme_proto::Record;
 use chisme_terminal::UsageError;
 
 use crate::api::services::ServiceSpec;

@@ -80,9 +80,9 @@ pub(crate) async fn peers(State(shared): State<HandlerState>) -> Json<Vec<String
 }
 
 fn leader_address(agent: &AgentState) -> String {
-    let own = agent.cluster.snapshot().local().endpoints.iter().next();
+    let own = agent.cluster.snapshot().local().addr();
     match own {
-        Some(addr) if agent.cluster.is_ready() => addr.to_string(),
+        Some(addr) if agent.cluster.readiness().is_ok() => addr.to_string(),
         _ => String::new(),
     }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::Response;
+use chisme::internal::MemberExt;
 use chisme::{Instance, Snapshot};
 use serde_json::json;
 
@@ -77,7 +78,7 @@ pub(crate) async fn nodes(State(shared): State<HandlerState>, query: ConsulQuery
             let mut indexes = Vec::new();
             for member in snapshot.members().iter().filter(|member| query.includes_member(member)) {
                 let ips: Vec<_> = member.service_ips().collect();
-                indexes.push(index_of(&(member.name.as_str(), ips, &member.record.tags)));
+                indexes.push(index_of(&(member.name.as_str(), ips, member.tags())));
             }
             index_of(&indexes)
         });
@@ -112,7 +113,7 @@ pub(crate) async fn node(
 fn node_with_services(snapshot: &Snapshot, name: &str, cluster: &str) -> Option<serde_json::Value> {
     let member = *nodes_named(name, snapshot).first()?;
     let mut services = BTreeMap::new();
-    for service in member.record.services.values() {
+    for service in member.services() {
         if member.is_out_of_reach(service) {
             continue;
         }

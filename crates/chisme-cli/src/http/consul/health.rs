@@ -190,7 +190,7 @@ fn check_keys(
         entries.sort_by_key(|entry| (&entry.instance.member.name, &entry.instance.service.id));
     }
     for entry in entries {
-        let Instance { member, service } = entry.instance;
+        let Instance { member, service, .. } = entry.instance;
         if entry.exclusion.is_some() || !has_own_checks(member, &service.id, registered) {
             keys.push(CheckKey::Instance(entry.instance.clone(), entry.exclusion));
         }
@@ -208,7 +208,7 @@ fn checks_of(
     exclusion: Option<Exclusion>,
     registered: &[CheckRow],
 ) -> Vec<CheckRow> {
-    let Instance { member, service } = instance;
+    let Instance { member, service, .. } = instance;
     let mut rows = vec![CheckRow::of_member(member)];
     if member.is_local {
         let own = registered.iter().filter(|row| row.applies_to(&service.id));
@@ -268,7 +268,7 @@ impl Selection {
         let mut entries = Vec::new();
         for &index in members {
             let member = &snapshot.members()[index];
-            let services = member.record.services.values();
+            let services = member.services();
             let names: BTreeSet<_> = services.map(|one| one.name.to_ascii_lowercase()).collect();
             for name in names {
                 // Select from all of the service's instances before filtering by member, because
@@ -293,7 +293,9 @@ impl Selection {
 
 #[cfg(test)]
 mod tests {
-    use chisme::{MemberState, Record, Service};
+    use chisme::internal::MemberExt;
+    use chisme::{MemberState, Service};
+    use chisme_proto::Record;
 
     use super::*;
 
@@ -302,7 +304,7 @@ mod tests {
         let [me, mut suspect, other] = ["a@h", "b@h", "c@h"].map(|name| {
             let mut member = Member::started(name, 1);
             let record = Record::default().with_service(Service::new("web", 80));
-            member.record = record.with_service(Service::new("Web", 81).id("2")).into();
+            member.set_record(record.with_service(Service::new("Web", 81).id("2")).into());
             member
         });
         suspect.state = MemberState::Suspect;

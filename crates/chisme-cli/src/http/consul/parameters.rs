@@ -135,9 +135,7 @@ impl ConsulQuery {
     }
 
     pub(super) fn includes_member(&self, member: &Member) -> bool {
-        self.member_tags
-            .iter()
-            .all(|(key, value)| member.record.tags.get(key) == Some(value.as_str()))
+        self.member_tags.iter().all(|(key, value)| member.tag(key) == Some(value.as_str()))
     }
 }
 
@@ -189,7 +187,9 @@ impl FromRequestParts<HandlerState> for ConsulQuery {
 
 #[cfg(test)]
 mod tests {
-    use chisme::{Reachability, Record, Service, ServiceStatus};
+    use chisme::internal::MemberExt;
+    use chisme::{Reachability, Service, ServiceStatus};
+    use chisme_proto::Record;
 
     use super::*;
     use crate::http::service_entries::Exclusion;
@@ -201,7 +201,7 @@ mod tests {
         let mut members = Vec::new();
         for (number, service) in services.into_iter().enumerate() {
             let mut member = Member::started(&format!("n{number}@h"), 1);
-            member.record = Record::default().with_service(service).into();
+            member.set_record(Record::default().with_service(service).into());
             members.push(member);
         }
         members[1].reachability = Reachability::Unreachable;

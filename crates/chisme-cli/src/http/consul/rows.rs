@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chisme::internal::MemberExt;
 use chisme::{Instance, Member, MemberState, Service, ServiceStatus};
 use serde::Serialize;
 use serde_json::Value;
@@ -186,14 +187,14 @@ impl NodeRow {
             let family = if ip.is_ipv4() { "lan_ipv4" } else { "lan_ipv6" };
             tagged_addresses.insert(family, ip.to_string());
         }
-        let modify_index = index_of(&(&tagged_addresses, &member.record.tags));
+        let modify_index = index_of(&(&tagged_addresses, member.tags()));
         Self {
             id: member.name.to_string(),
             node: host_name(&member.name),
             address: address(member),
             datacenter: cluster.to_owned(),
             tagged_addresses,
-            meta: member.record.tags.to_map(),
+            meta: member.tags().to_map(),
             create_index: 1,
             modify_index,
         }
@@ -202,8 +203,8 @@ impl NodeRow {
 
 impl MemberRow {
     pub(super) fn new(member: &Member, cluster: &str) -> Self {
-        let addr = member.endpoints.iter().next();
-        let mut tags = member.record.tags.to_map();
+        let addr = member.addr();
+        let mut tags = member.tags().to_map();
         tags.insert("dc".to_owned(), cluster.to_owned());
         Self {
             name: host_name(&member.name),
@@ -261,7 +262,7 @@ impl CheckRow {
     /// Returns a member's `serfHealth` check. If the member is down, the check passes only while
     /// this agent is isolated and serving the last known state.
     pub(super) fn of_member(member: &Member) -> Self {
-        let mut services = member.record.services.values();
+        let mut services = member.services();
         let is_served = services.any(|service| service.status.accepts_requests());
         let (status, output) = match member.state.is_up() {
             true => (CheckStatus::Passing, "Agent alive and reachable"),

@@ -5,8 +5,8 @@ use axum::body::Bytes;
 use axum::extract::{FromRequest, Path, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use chisme::Cookie;
-use chisme::keys::{KeyError, KeyId, MemberKeys};
+use chisme::keyring::{KeyId, MemberKeys};
+use chisme::{Cookie, ErrorKind};
 use serde::Serialize;
 use zeroize::Zeroize;
 
@@ -47,7 +47,7 @@ fn key_rows(members: Vec<MemberKeys>) -> Vec<MemberKeysRow> {
     responses((status = 200, description = "The keys of all members", body = Vec<MemberKeysRow>), Forbidden, Unavailable),
 ))]
 pub(crate) async fn keys(State(shared): State<HandlerState>) -> Response {
-    keys_answer(shared.agent.cluster.keys().list().await.map(key_rows))
+    keys_answer(shared.agent.cluster.keyring().list().await.map(key_rows))
 }
 
 /// Install the key of a cookie on all members.
@@ -75,7 +75,7 @@ pub(crate) async fn add_key(State(shared): State<HandlerState>, Secret(new): Sec
             Cookie::random()
         }
     };
-    let added = shared.agent.cluster.keys().add(cookie).await;
+    let added = shared.agent.cluster.keyring().add(cookie).await;
     keys_answer(
         added.map(|(key, members)| AddedKey { key: key.to_string(), members: key_rows(members) }),
     )
@@ -102,9 +102,9 @@ pub(crate) async fn use_key(
     };
     let cluster = &shared.agent.cluster;
     let members = match step {
-        KeyStep::Accept => cluster.keys().share(key).await,
-        KeyStep::Seal => cluster.keys().use_key(key).await,
-        KeyStep::Only => cluster.keys().use_only(key).await,
+        KeyStep::Accept => cluster.keyring().share(key).await,
+        KeyStep::Seal => cluster.keyring().use_key(key).await,
+        KeyStep::Only => cluster.keyring().use_only(key).await,
     };
     keys_answer(members.map(key_rows))
 }
@@ -123,15 +123,15 @@ pub(crate) async fn revoke_key(
     Path(key): Path<String>,
 ) -> Response {
     match key.parse::<KeyId>() {
-        Ok(key) => keys_answer(shared.agent.cluster.keys().revoke(key).await.map(key_rows)),
+        Ok(key) => keys_answer(shared.agent.cluster.keyring().revoke(key).await.map(key_rows)),
         Err(error) => invalid(error),
     }
 }
 
-fn keys_answer<T: Serialize>(answer: Result<T, KeyError>) -> Response {
+fn keys_answer<T: Serialize>(answer: Result<T, chisme::Error>) -> Response {
     match answer {
         Ok(answer) => Json(answer).into_response(),
-        Err(error @ (KeyError::Stopped(_) | KeyError::Busy)) => {
+        Err(error) if matches!(error.kind(), ErrorKind::Stopped | ErrorKind::Busy) => {
             problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
         }
         Err(error) => invalid(error),

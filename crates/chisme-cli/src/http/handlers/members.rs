@@ -4,9 +4,10 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use chisme::seed::Seed;
-use chisme::{ConnectError, MemberState, NodeName, Snapshot};
+use chisme::internal::{ClusterExt, Seed};
+use chisme::{MemberState, NodeName, Snapshot};
 
+use crate::api::json;
 use crate::api::member_names;
 use crate::api::members::{
     BlockRequest, ConnectAnswer, ConnectRequest, ContactRow, ForgetRequest, PingAnswer, PingRequest,
@@ -21,13 +22,14 @@ use crate::http::server::Connection;
 /// List all members, including those that are down or have left.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/members",
-    responses((status = 200, description = "The members", body = Vec<chisme::json::Member>)),
+    responses((status = 200, description = "The members", body = Vec<json::Member>)),
 ))]
 pub(crate) async fn members(State(shared): State<HandlerState>, _: NoFilter) -> Response {
     let snapshot = shared.agent.cluster.snapshot();
-    let keys = (0..snapshot.live() + snapshot.departed().len()).collect();
+    let keys = (0..snapshot.members().len() + snapshot.departed().len()).collect();
     list(&shared.agent.cluster, snapshot, keys, |snapshot, index| {
-        snapshot.members().iter().chain(snapshot.departed()).nth(index).cloned()
+        let member = snapshot.members().iter().chain(snapshot.departed()).nth(index)?;
+        Some(json::Member::from(member.clone()))
     })
 }
 
@@ -38,7 +40,7 @@ pub(crate) async fn members(State(shared): State<HandlerState>, _: NoFilter) -> 
 ))]
 pub(crate) async fn nodes(State(shared): State<HandlerState>, _: NoFilter) -> Response {
     let snapshot = shared.agent.cluster.snapshot();
-    let keys = (0..snapshot.live()).collect();
+    let keys = (0..snapshot.members().len()).collect();
     list(&shared.agent.cluster, snapshot, keys, |snapshot, index: usize| {
         let member = &snapshot.members()[index];
         if member.is_local { None } else { Some(member.name.to_string()) }
@@ -58,8 +60,8 @@ pub(crate) async fn connect(
     if let Err(error) = request.peer.parse::<Seed>() {
         return invalid(error);
     }
-    let answer = match shared.agent.cluster.connect(&request.peer).await {
-        Ok(report) | Err(ConnectError::NotJoined(report)) => ConnectAnswer {
+    let answer = match shared.agent.cluster.try_connect(&request.peer).await {
+        Ok(report) => ConnectAnswer {
             connected: report.joined(),
             contacts: report.contacts.iter().map(ContactRow::of).collect(),
             error: None,

@@ -7,6 +7,7 @@ use rand::seq::SliceRandom;
 
 use crate::agent::desired::change::{Change, StatusLifetime};
 use crate::api::health_check::CheckTarget;
+use crate::api::json;
 use crate::api::services::{Holder, ServiceSpec, StatusChange};
 use crate::http::access::Access;
 use crate::http::errors::{changed, invalid, problem};
@@ -25,12 +26,14 @@ const MAX_HOLDER_BYTES: usize = 256;
 /// This is the node's raw view, for operators. It is also available while the agent is joining.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/services",
-    responses((status = 200, description = "The instances", body = Vec<chisme::json::Instance>)),
+    responses((status = 200, description = "The instances", body = Vec<json::Instance>)),
 ))]
 pub(crate) async fn services(State(shared): State<HandlerState>, _: NoFilter) -> Response {
     let snapshot = shared.agent.catalog.overview();
     let instances: Vec<_> = snapshot.services().into_values().flatten().collect();
-    list(&shared.agent.cluster, snapshot, instances, |_, instance| Some(instance))
+    list(&shared.agent.cluster, snapshot, instances, |_, instance| {
+        Some(json::Instance::from(instance))
+    })
 }
 
 /// List the instances of a service that should get requests.
@@ -41,7 +44,7 @@ pub(crate) async fn services(State(shared): State<HandlerState>, _: NoFilter) ->
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/instances/{name}",
     params(("name" = String, Path, description = "The name of the service. It may contain slashes.")),
-    responses((status = 200, description = "The instances", body = Vec<chisme::json::Instance>), Unavailable),
+    responses((status = 200, description = "The instances", body = Vec<json::Instance>), Unavailable),
 ))]
 pub(crate) async fn instances(
     State(shared): State<HandlerState>,
@@ -57,7 +60,9 @@ pub(crate) async fn instances(
     // method can't be used here because it reads a different snapshot.
     instances.shuffle(&mut rand::rng());
     instances.sort_by_key(|one| !one.member.is_local);
-    list(&shared.agent.cluster, snapshot, instances, |_, instance| Some(instance))
+    list(&shared.agent.cluster, snapshot, instances, |_, instance| {
+        Some(json::Instance::from(instance))
+    })
 }
 
 /// Register a service on this node, or replace it.

@@ -4,9 +4,12 @@ use axum::Json;
 use axum::extract::{Query, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use chisme::{Cluster, Health, NodeState, Subject};
+use chisme::internal::MemberExt;
+use chisme::{Cluster, NodeState};
+use chisme_proto::Subject;
 use tokio::task::JoinSet;
 
+use crate::api::health::Health;
 use crate::api::status::{Readiness, ReadinessQuery};
 use crate::http::access::Access;
 use crate::http::errors::or_stopped;
@@ -46,13 +49,13 @@ pub(crate) async fn ready(
 fn readiness(cluster: &Cluster, job: Option<String>) -> Result<&'static str, String> {
     cluster.readiness().map_err(|why| why.to_string())?;
     if let Some(job) = job.map(Subject::Job) {
-        return match cluster.snapshot().local().record.candidacies().get(&job) {
+        return match cluster.snapshot().local().record().candidacies().get(&job) {
             Some(candidate) if candidate.is_voting => Ok("the candidate can vote"),
             Some(_) => Err(format!("the candidate for {job} waits for one lease before it votes")),
             None => Err(format!("this agent has no candidate for {job}")),
         };
     }
-    match cluster.health().state {
+    match cluster.state() {
         NodeState::First => Ok("the node is the first of its cluster"),
         _ => Ok("the node has joined the cluster"),
     }
@@ -89,7 +92,7 @@ pub(crate) async fn metrics(State(shared): State<HandlerState>) -> Response {
     responses((status = 200, description = "The node's connectivity", body = Health)),
 ))]
 pub(crate) async fn health(State(shared): State<HandlerState>) -> Json<Health> {
-    Json(shared.agent.cluster.health())
+    Json(Health::of(&shared.agent.cluster))
 }
 
 /// The status report: seeds, keys, notices, rejected datagrams and counters.

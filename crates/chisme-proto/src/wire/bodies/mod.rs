@@ -81,6 +81,13 @@ numbered! {
 }
 
 impl Kind {
+    /// Returns the kind that this byte of a datagram stands for, if any.
+    pub const fn decode(byte: u8) -> Option<Self> {
+        Self::from_u8(byte)
+    }
+}
+
+impl Kind {
     /// Returns whether this kind has the same format in every protocol version.
     pub(crate) const fn is_frozen(self) -> bool {
         matches!(self, Self::Hello | Self::HelloAck | Self::Proof | Self::Welcome | Self::Refused)

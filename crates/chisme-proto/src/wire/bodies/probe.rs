@@ -29,6 +29,13 @@ numbered! {
     }
 }
 
+impl SwimMessage {
+    /// Returns the message that this byte of a datagram stands for, if any.
+    pub const fn decode(byte: u8) -> Option<Self> {
+        Self::from_u8(byte)
+    }
+}
+
 /// A liveness probe sent by the verifier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]

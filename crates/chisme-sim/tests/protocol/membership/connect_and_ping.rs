@@ -91,8 +91,8 @@ fn unexpected_peer_is_named_and_not_joined() {
     for seed in few_seeds(2, 10) {
         let mut cluster = unseeded(2, seed);
         let addr = cluster.address("n0");
-        let wanted_name = Some("other@sim".parse().expect("a name"));
-        let request = cluster.connect_to("n1", vec![Contact { addr, wanted_name }]);
+        let wanted_name = "other@sim".parse().expect("a name");
+        let request = cluster.connect_to("n1", vec![Contact::named(addr, wanted_name)]);
         cluster.run_for(secs(10));
         let report = cluster.report("n1", request).expect("an answer");
         let n0 = cluster.member("n1", "n0");
@@ -107,7 +107,7 @@ fn unexpected_peer_is_named_and_not_joined() {
 #[test]
 fn excess_contacts_are_answered_without_dialing() {
     let mut cluster = unseeded(1, 1);
-    let contact = |i: u16| Contact { addr: ([10, 8, 8, 8], i + 1).into(), wanted_name: None };
+    let contact = |i: u16| Contact::from(std::net::SocketAddr::from(([10, 8, 8, 8], i + 1)));
     let request = cluster.connect_to("n0", (0..200).map(contact).collect());
     cluster.run_for(secs(10));
     let report = cluster.report("n0", request).expect("an answer");

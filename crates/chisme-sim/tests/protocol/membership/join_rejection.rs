@@ -35,7 +35,7 @@ fn incompatible_protocol_is_rejected_with_reason() {
             seed,
             |setup| setup.config.versions = VersionRange { min: 2, max: 3 },
             |reason| match reason {
-                Refusal::Version { theirs, ours, .. } => theirs.common(*ours).is_none(),
+                Refusal::Version { theirs, ours, .. } => theirs.min != ours.min,
                 _ => false,
             },
         );

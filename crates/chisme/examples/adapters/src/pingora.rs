@@ -48,8 +48,8 @@ mod tests {
     async fn load_balancer_selects_running_instance() {
         let addr = "127.0.0.1:0".parse().expect("an address");
         let builder = Cluster::builder("a@h").cookie(Cookie::random()).bind(addr);
-        let builder = builder.service(Service::new("web", 8080));
         let cluster = builder.start().await.expect("the node starts");
+        let web = cluster.register(Service::new("web", 8080)).await.expect("a valid service");
         let second = Duration::from_secs(1);
         cluster.wait_for_services(&["web"], second).await.expect("the service is running");
 
@@ -60,7 +60,7 @@ mod tests {
         let selected = balancer.select(b"", 8).expect("a backend");
         assert_eq!(selected.addr.to_string(), "127.0.0.1:8080");
 
-        cluster.drain("web").await.expect("the service is registered");
+        web.drain().await.expect("the service is registered");
         balancer.update().await.expect("backends");
         assert!(balancer.select(b"", 8).is_none());
     }

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use chisme::internal::ProxyCandidacy;
 use chisme::testing::Network;
-use chisme::{
-    Candidacy, CandidacyError, Cluster, CoordinationError, Leader, MAX_CANDIDACIES, ProxyCandidacy,
-    Quorum, Service, Stopped, Subject,
-};
+use chisme::{Candidacy, Cluster, ErrorKind, Leader, MAX_CANDIDACIES, Quorum, Service, Stopped};
+use chisme_proto::{CandidacyError, Subject};
 use chisme_sim::{millis, secs};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -139,7 +138,7 @@ async fn each_clone_of_owners_sees_a_change() {
         one.changed().await.expect("the first call returns at once");
         assert!(timeout(secs(10), one.changed()).await.is_err(), "renewals are no change");
     }
-    owners.drain().await.expect("drain the service");
+    owners.registration().drain().await.expect("drain the service");
     for one in [&*owners, &clone] {
         timeout(millis(1), one.changed())
             .await
@@ -194,9 +193,10 @@ async fn full_record_leaves_room_for_all_candidacies() {
     let network = Network::new(1);
     let cluster = node("a", network.host("a")).start().await.expect("start the node");
     let peer = node("b", network.host("b")).start().await.expect("start the node");
+    let mut registrations = Vec::new();
     for key in ["1", "2", "3", "4"] {
         let service = Service::new(key, 1).metadata("filler", &"x".repeat(16_358));
-        cluster.register(service).await.expect("the service just fits").keep();
+        registrations.push(cluster.register(service).await.expect("the service just fits"));
     }
     let mut candidacies = Vec::new();
     for number in 0..MAX_CANDIDACIES {
@@ -204,7 +204,7 @@ async fn full_record_leaves_room_for_all_candidacies() {
             cluster.candidacy(&format!("{number:0128}"), 256).await.expect("valid arguments"),
         );
     }
-    assert_eq!(cluster.lead("one-more", 1).await.err(), Some(CandidacyError::TooMany.into()));
+    assert_invalid(cluster.lead("one-more", 1).await.err(), &CandidacyError::TooMany.to_string());
     sleep(secs(5)).await;
     assert_eq!(peer.jobs().len(), MAX_CANDIDACIES);
 }
@@ -212,18 +212,19 @@ async fn full_record_leaves_room_for_all_candidacies() {
 #[tokio::test(start_paused = true)]
 async fn invalid_arguments_are_refused() {
     let cluster = single_node().await;
-    assert_eq!(cluster.lead("job", 0).await.err(), Some(CandidacyError::Bound(0).into()));
+    assert_invalid(cluster.lead("job", 0).await.err(), &CandidacyError::Bound(0).to_string());
     let too_many = cluster.own_keys(Service::new("carts", 1), 65).await;
-    assert_eq!(too_many.err(), Some(CandidacyError::Bound(65).into()));
+    assert_invalid(too_many.err(), &CandidacyError::Bound(65).to_string());
     let name = CandidacyError::Name("a b".to_owned());
-    assert_eq!(cluster.lead("a b", 1).await.err(), Some(name.into()));
+    assert_invalid(cluster.lead("a b", 1).await.err(), &name.to_string());
     for lease in [millis(999), millis(60_001)] {
         let refused = cluster.lead("job", Quorum::new(1).lease(lease)).await;
-        assert_eq!(refused.err(), Some(CoordinationError::Lease(lease)));
+        assert_invalid(refused.err(), "lease");
     }
     let leader = cluster.lead("job", 1).await.expect("a lone node is elected");
     let twice = CandidacyError::AlreadyCandidate(Subject::Job("job".to_owned()));
-    assert_eq!(cluster.lead("job", 1).await.err(), Some(twice.into()));
+    let error = cluster.lead("job", 1).await.expect_err("a second candidacy");
+    assert_eq!((error.kind(), error.to_string()), (ErrorKind::AlreadyExists, twice.to_string()));
     sleep(secs(5)).await;
     assert!(leader.is_held(), "the refused call has not withdrawn the first");
 }
@@ -271,4 +272,11 @@ async fn dropped_proxy_keeps_its_term_even_if_the_node_leaves() {
 async fn debug_output_of_a_cluster_is_one_line() {
     let text = format!("{:?}", single_node().await);
     assert!(text.contains("@a") && text.len() <= 100, "{text}");
+}
+
+#[track_caller]
+fn assert_invalid(error: Option<chisme::Error>, text: &str) {
+    let error = error.expect("an error");
+    assert_eq!(error.kind(), ErrorKind::InvalidInput);
+    assert!(error.to_string().contains(text), "{error}");
 }

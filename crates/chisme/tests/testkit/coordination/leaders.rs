@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chisme::internal::ClusterExt;
 use chisme::{Cluster, JobProblem, Quorum, QuorumConflict};
 use chisme_sim::{millis, secs};
 use tokio::time::{Instant, sleep};

@@ -1,5 +1,6 @@
 //! Tests how keys are assigned to instances and handed over.
 
+use chisme::internal::ClusterExt;
 use chisme::testing::Network;
 use chisme::{MAX_OWNERS, Owners, Quorum, Service, ServiceStatus, select};
 use chisme_sim::{millis, secs};
@@ -57,7 +58,7 @@ fn keys_move_in_time() {
 async fn drain_hands_keys_over_at_once_even_with_a_long_lease() {
     let lab = settled(1, 3, Quorum::new(3).lease(secs(60))).await;
     let drained = lab.owners_on(lab.owners_of(0)[0]);
-    drained.drain().await.expect("drain the service");
+    drained.registration().drain().await.expect("drain the service");
     assert!(!drained.owns([0]));
     assert!(!drained.owner([0]).expect("the drained node knows the owners").member.is_local);
     assert!(lab.wait_for_owners().await <= millis(50));
@@ -90,8 +91,8 @@ async fn instance_that_becomes_running_waits_for_its_keys() {
         if is_cut_off {
             lab.network.partition(&["c"], &["a", "b"]);
         }
-        let cluster = &lab.processes["c"].cluster;
-        cluster.set_status("carts", ServiceStatus::Running).await.expect("set the status");
+        let owners = lab.owners_on("c");
+        owners.registration().set_status(ServiceStatus::Running).await.expect("set the status");
         sleep(secs(4)).await;
         assert_eq!(owns_keys(), !is_cut_off);
     }

@@ -105,8 +105,9 @@ impl Run {
     }
 
     async fn set_status(&self, host: &str, status: ServiceStatus) {
-        if let Some(process) = self.lab.processes.get(host) {
-            process.cluster.set_status("carts", status).await.expect("set the status");
+        if self.lab.processes.contains_key(host) {
+            let owners = self.lab.owners_on(host);
+            owners.registration().set_status(status).await.expect("set the status");
         }
     }
 

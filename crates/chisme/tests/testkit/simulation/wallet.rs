@@ -102,7 +102,7 @@ async fn instance(process: Process, bug: Option<Bug>) -> Result<()> {
     let shared = Arc::clone(&wallet);
     let drained = async {
         shutdown.await;
-        _ = wallet.owners.drain().await;
+        _ = wallet.owners.registration().drain().await;
         sleep(Duration::from_secs(1)).await;
     };
     tokio::select! {

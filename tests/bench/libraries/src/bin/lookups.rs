@@ -59,7 +59,7 @@ fn service(id: usize) -> Service {
 fn copy_all(node: &Cluster) -> Vec<(Member, Service)> {
     let mut all = Vec::new();
     for member in node.snapshot().members() {
-        for service in member.record.services.values().filter(|one| one.has_name(SERVICE)) {
+        for service in member.services().filter(|one| one.has_name(SERVICE)) {
             all.push((member.clone(), service.clone()));
         }
     }

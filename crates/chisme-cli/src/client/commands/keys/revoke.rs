@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::bail;
-use chisme::keys::KeyId;
+use chisme::keyring::KeyId;
 use chisme_proto::{ClusterName, KeyRing, StretchedCookie};
 use chisme_terminal::{complain, out};
 

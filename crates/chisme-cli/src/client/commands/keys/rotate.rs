@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use chisme::keys::KeyRole;
+use chisme_proto::KeyRole;
 use chisme_terminal::{UsageError, complain, out};
 use tokio::time::{Instant, sleep, timeout_at};
 

@@ -1,7 +1,6 @@
 //! The stable JSON representation of members and services. `chisme members --json` prints it.
 //!
-//! [`Snapshot`](crate::Snapshot), [`Member`](crate::Member) and [`Instance`](crate::Instance) are
-//! serialised as these types, in any serde format. Later versions may add fields.
+//! Later versions may add fields.
 
 mod down_cause;
 
@@ -10,170 +9,153 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use chisme_proto::{Endpoints, MemberState, NodeName, Reachability, Record, RecordError, Session};
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use chisme::internal::MemberExt;
+use chisme_proto::{MemberState, NodeName, Reachability, Record, RecordError, Session};
+use serde::{Deserialize, Serialize};
 
-pub use self::down_cause::DownCause;
-use super::context::NodeContext;
+pub(crate) use self::down_cause::DownCause;
 
 /// A cluster member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "utoipa", derive(utoipa::ToSchema))]
-pub struct Member {
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(crate) struct Member {
     /// The node name, `name@host`.
-    pub name: String,
+    pub(crate) name: String,
     /// `alive`, `suspect`, `down` or `left`.
-    #[cfg_attr(feature = "utoipa", schema(schema_with = schema::member_state))]
-    pub state: String,
+    #[cfg_attr(test, schema(schema_with = schema::member_state))]
+    pub(crate) state: String,
     /// Whether the member is suspect while its host's kernel still responds, which means that its
     /// process is frozen.
     #[serde(default)]
-    #[cfg_attr(feature = "utoipa", schema(required))]
-    pub busy: bool,
+    #[cfg_attr(test, schema(required))]
+    pub(crate) busy: bool,
     /// Whether the member is listed as left because an operator removed it. Present only if true.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub forgotten: bool,
+    pub(crate) forgotten: bool,
     /// Why the member is down. Absent in every other state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "utoipa", schema(nullable = false))]
-    pub down_cause: Option<DownCause>,
+    #[cfg_attr(test, schema(nullable = false))]
+    pub(crate) down_cause: Option<DownCause>,
     /// The member's addresses, IPv4 first. For a member with services, the addresses at which it
     /// responds to the queried node.
-    #[cfg_attr(feature = "utoipa", schema(value_type = Vec<String>))]
-    pub addrs: Vec<SocketAddr>,
+    #[cfg_attr(test, schema(value_type = Vec<String>))]
+    pub(crate) addrs: Vec<SocketAddr>,
     /// `unverified` or `unreachable` if the member has services and no address is known to work.
     /// Absent otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "utoipa", schema(nullable = false))]
-    pub reachability: Option<String>,
+    #[cfg_attr(test, schema(nullable = false))]
+    pub(crate) reachability: Option<String>,
     /// The address at which the local host reaches this member's services. Present only for the
     /// queried node, if it advertises a NAT address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "utoipa", schema(value_type = Option<String>, nullable = false))]
-    pub host_ip: Option<IpAddr>,
+    #[cfg_attr(test, schema(value_type = Option<String>, nullable = false))]
+    pub(crate) host_ip: Option<IpAddr>,
     /// `ipv4`, `ipv6`, `dual` or `none`.
-    #[cfg_attr(feature = "utoipa", schema(schema_with = schema::family))]
-    pub family: String,
+    #[cfg_attr(test, schema(schema_with = schema::family))]
+    pub(crate) family: String,
     /// When the member came up, went down or left (RFC 3339, UTC).
-    #[cfg_attr(feature = "utoipa", schema(format = DateTime))]
-    pub since: String,
+    #[cfg_attr(test, schema(format = DateTime))]
+    pub(crate) since: String,
     /// The member's session, in hexadecimal.
-    pub session: String,
+    pub(crate) session: String,
     /// Whether the member is the queried node.
-    pub local: bool,
+    pub(crate) local: bool,
     /// Whether the member is another node on the host of the queried node. Present only if true.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub same_host: bool,
+    pub(crate) same_host: bool,
     /// The smoothed round-trip time to the member in microseconds, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "utoipa", schema(nullable = false))]
-    pub rtt_us: Option<u64>,
+    #[cfg_attr(test, schema(nullable = false))]
+    pub(crate) rtt_us: Option<u64>,
     /// Whether `tags` and `services` are empty because the queried node does not have them. Present
     /// only if true.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub record_unknown: bool,
+    pub(crate) record_unknown: bool,
     /// The member's tags. A member that is down or has left keeps its last tags for a while.
     #[serde(default)]
-    #[cfg_attr(feature = "utoipa", schema(required))]
-    pub tags: BTreeMap<String, String>,
+    #[cfg_attr(test, schema(required))]
+    pub(crate) tags: BTreeMap<String, String>,
     /// The member's services, sorted by id.
     #[serde(default)]
-    #[cfg_attr(feature = "utoipa", schema(required))]
-    pub services: Vec<Service>,
+    #[cfg_attr(test, schema(required))]
+    pub(crate) services: Vec<Service>,
 }
 
 /// A service as its member registered it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "utoipa", derive(utoipa::ToSchema))]
-pub struct Service {
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(crate) struct Service {
     /// The service name.
-    pub name: String,
+    pub(crate) name: String,
     /// The service id, unique on its member. Defaults to the name.
     #[serde(default)]
-    #[cfg_attr(feature = "utoipa", schema(required))]
-    pub id: String,
+    #[cfg_attr(test, schema(required))]
+    pub(crate) id: String,
     /// The service's own IP address or host name. Absent if the service uses its member's
     /// addresses.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub address: String,
+    pub(crate) address: String,
     /// The service's tags.
     #[serde(default)]
-    #[cfg_attr(feature = "utoipa", schema(required))]
-    pub tags: Vec<String>,
+    #[cfg_attr(test, schema(required))]
+    pub(crate) tags: Vec<String>,
     /// The service version. Free text, may be empty.
     #[serde(default)]
-    #[cfg_attr(feature = "utoipa", schema(required))]
-    pub version: String,
+    #[cfg_attr(test, schema(required))]
+    pub(crate) version: String,
     /// The service port, or 0 if it has none.
     #[serde(default)]
-    #[cfg_attr(feature = "utoipa", schema(required))]
-    pub port: u16,
+    #[cfg_attr(test, schema(required))]
+    pub(crate) port: u16,
     /// `starting`, `running`, `draining`, `paused`, `failing` or `warning`.
-    #[cfg_attr(feature = "utoipa", schema(schema_with = schema::service_status))]
-    pub status: String,
+    #[cfg_attr(test, schema(schema_with = schema::service_status))]
+    pub(crate) status: String,
     /// The service's weight in weighted selection.
-    pub weight: u16,
+    pub(crate) weight: u16,
     /// Free-form key-value metadata. If an agent's health check fails, `check` holds the reason.
     #[serde(default)]
-    #[cfg_attr(feature = "utoipa", schema(required))]
-    pub metadata: BTreeMap<String, String>,
+    #[cfg_attr(test, schema(required))]
+    pub(crate) metadata: BTreeMap<String, String>,
 }
 
 /// An instance of a service, running on one member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "utoipa", derive(utoipa::ToSchema))]
-pub struct Instance {
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(crate) struct Instance {
     /// The member, `name@host`.
-    pub node: String,
+    pub(crate) node: String,
     /// The addresses of the service: its own or those of the member, with its port. Empty if it has
     /// no port, or if `service.address` is a host name or a loopback address of another host.
-    #[cfg_attr(feature = "utoipa", schema(value_type = Vec<String>))]
-    pub addrs: Vec<SocketAddr>,
+    #[cfg_attr(test, schema(value_type = Vec<String>))]
+    pub(crate) addrs: Vec<SocketAddr>,
     /// Whether the instance is on the queried node.
-    pub local: bool,
+    pub(crate) local: bool,
     /// The service as that member registered it.
-    pub service: Service,
+    pub(crate) service: Service,
     /// The member, without its tags and services, which each row would otherwise repeat.
-    pub member: Member,
-}
-
-/// A point-in-time view of the cluster's members.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Snapshot {
-    /// The members that are up, sorted by name. One of them is local.
-    pub members: Vec<Member>,
-    /// The members that are down or have left, sorted by name.
-    #[serde(default)]
-    pub departed: Vec<Member>,
+    pub(crate) member: Member,
 }
 
 /// A field has an invalid value. The message names the field.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InvalidField(String);
-
-impl std::fmt::Display for InvalidField {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for InvalidField {}
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct InvalidField(String);
 
 impl Member {
     /// Converts a member, omitting its tags and services.
-    fn without_record(member: &crate::Member) -> Self {
+    fn without_record(member: &chisme::Member) -> Self {
         Self {
             name: member.name.to_string(),
             state: member.state.to_string(),
             busy: member.is_busy,
             forgotten: member.is_forgotten,
             down_cause: member.down_cause.as_ref().map(DownCause::from),
-            addrs: member.endpoints.iter().collect(),
+            addrs: member.addrs().collect(),
             reachability: match member.reachability {
                 Reachability::Reachable => None,
                 other => Some(other.to_string()),
             },
-            host_ip: member.host_ip,
+            host_ip: member.host_ip(),
             family: member.family().to_owned(),
             since: humantime::format_rfc3339_millis(member.since).to_string(),
             session: member.session.to_string(),
@@ -187,17 +169,17 @@ impl Member {
     }
 }
 
-impl From<crate::Member> for Member {
-    fn from(member: crate::Member) -> Self {
+impl From<chisme::Member> for Member {
+    fn from(member: chisme::Member) -> Self {
         Self {
-            tags: member.record.tags.to_map(),
-            services: member.record.services.values().map(Service::from).collect(),
+            tags: member.tags().to_map(),
+            services: member.services().map(Service::from).collect(),
             ..Self::without_record(&member)
         }
     }
 }
 
-impl TryFrom<Member> for crate::Member {
+impl TryFrom<Member> for chisme::Member {
     type Error = InvalidField;
 
     fn try_from(json: Member) -> Result<Self, InvalidField> {
@@ -214,32 +196,30 @@ impl TryFrom<Member> for crate::Member {
             Some(text) => text.parse().map_err(|error| invalid("reachability", error))?,
             None => Reachability::Reachable,
         };
-        let mut endpoints = Endpoints::default();
-        json.addrs.into_iter().for_each(|addr| endpoints.set(addr));
         let mut record = Record::default().with_tags((&json.tags).into());
         for service in json.services {
             record = record.with_service(service.try_into().map_err(|e| invalid("services", e))?);
         }
-        let session = Session::from_u64(session);
-        let context = NodeContext::new(session.to_u64());
+        let mut member = Self::started(name.as_str(), 0);
+        member.session = Session::from_u64(session);
+        member.since = since;
+        member.state = state;
+        member.reachability = reachability;
+        member.is_busy = json.busy;
+        member.is_forgotten = json.forgotten;
+        member.down_cause = down_cause;
+        member.is_local = json.local;
+        member.is_on_this_host = json.local || json.same_host;
+        member.is_record_known = !json.record_unknown;
+        member.set_record(Arc::new(record));
+        member.set_host_ip(json.host_ip);
         if let Some(rtt) = json.rtt_us {
-            context.set_rtt(session, Duration::from_micros(rtt));
+            member.set_rtt(Duration::from_micros(rtt));
         }
-        let view = chisme_proto::MemberView::new(name, session, endpoints);
-        let member = Self::new(view, since, &context);
-        Ok(Self {
-            state,
-            reachability,
-            host_ip: json.host_ip,
-            is_busy: json.busy,
-            is_forgotten: json.forgotten,
-            down_cause,
-            is_local: json.local,
-            is_on_this_host: json.local || json.same_host,
-            record: Arc::new(record),
-            is_record_known: !json.record_unknown,
-            ..member
-        })
+        for addr in json.addrs {
+            member = member.with_addr(addr);
+        }
+        Ok(member)
     }
 }
 
@@ -282,8 +262,8 @@ impl TryFrom<Service> for chisme_proto::Service {
     }
 }
 
-impl From<crate::Instance> for Instance {
-    fn from(instance: crate::Instance) -> Self {
+impl From<chisme::Instance> for Instance {
+    fn from(instance: chisme::Instance) -> Self {
         Self {
             node: instance.member.name.to_string(),
             addrs: instance.addrs().collect(),
@@ -294,71 +274,18 @@ impl From<crate::Instance> for Instance {
     }
 }
 
-impl TryFrom<Instance> for crate::Instance {
+impl TryFrom<Instance> for chisme::Instance {
     type Error = InvalidField;
 
     fn try_from(json: Instance) -> Result<Self, InvalidField> {
-        let service = crate::Service::try_from(json.service);
+        let service = chisme::Service::try_from(json.service);
         let service = service.map_err(|error: RecordError| InvalidField(error.to_string()))?;
-        Ok(Self::new(crate::Member::try_from(json.member)?, service))
+        Ok(Self::new(chisme::Member::try_from(json.member)?, service))
     }
 }
-
-impl From<crate::Snapshot> for Snapshot {
-    fn from(snapshot: crate::Snapshot) -> Self {
-        let convert =
-            |members: &[crate::Member]| members.iter().cloned().map(Member::from).collect();
-        Self { members: convert(snapshot.members()), departed: convert(snapshot.departed()) }
-    }
-}
-
-impl TryFrom<Snapshot> for crate::Snapshot {
-    type Error = InvalidField;
-
-    fn try_from(json: Snapshot) -> Result<Self, InvalidField> {
-        let mut local = None;
-        let mut others = Vec::new();
-        for member in json.members.into_iter().chain(json.departed) {
-            let member = crate::Member::try_from(member)?;
-            if member.is_local && local.is_none() {
-                local = Some(member);
-            } else {
-                others.push(member);
-            }
-        }
-        match local {
-            Some(local) => Ok(Self::new(local, others)),
-            None => Err(InvalidField("members: none is local".to_owned())),
-        }
-    }
-}
-
-/// Implements `Serialize` and `Deserialize` for `crate::$name` by converting to and from the JSON
-/// type of the same name.
-///
-/// Using serde's `into` and `try_from` attributes instead would create an import cycle.
-macro_rules! serde_by_conversion {
-    ($name:ident) => {
-        impl Serialize for crate::$name {
-            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                $name::from(self.clone()).serialize(serializer)
-            }
-        }
-
-        impl<'de> Deserialize<'de> for crate::$name {
-            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                $name::deserialize(deserializer)?.try_into().map_err(de::Error::custom)
-            }
-        }
-    };
-}
-
-serde_by_conversion!(Member);
-serde_by_conversion!(Instance);
-serde_by_conversion!(Snapshot);
 
 /// OpenAPI schemas for string fields with a fixed set of values.
-#[cfg(feature = "utoipa")]
+#[cfg(test)]
 mod schema {
     use utoipa::openapi::{ObjectBuilder, Type};
 
@@ -387,14 +314,22 @@ mod schema {
 mod tests {
     use super::*;
 
+    fn to_json(member: &chisme::Member) -> String {
+        serde_json::to_string(&Member::from(member.clone())).expect("serialize")
+    }
+
+    fn parse(json: &str) -> Result<chisme::Member, InvalidField> {
+        serde_json::from_str::<Member>(json).expect("well-formed").try_into()
+    }
+
     #[test]
     fn member_round_trips_through_json() {
-        let mut member = crate::Member::started("n1@host", 1_795_132_800_000);
-        member.endpoints = Endpoints::one(([10, 0, 0, 7], 4747).into());
+        let mut member = chisme::Member::started("n1@host", 1_795_132_800_000);
+        member = member.with_addr(([10, 0, 0, 7], 4747).into());
         let record = Record::default().with_tags([("zone".to_owned(), "eu-1".to_owned())].into());
         let billing = chisme_proto::Service::new("billing", 80).weight(3);
-        member.record = Arc::new(record.with_service(billing.clone()));
-        let json = serde_json::to_string(&member).expect("serialize");
+        member.set_record(Arc::new(record.with_service(billing.clone())));
+        let json = to_json(&member);
         assert_eq!(
             json,
             r#"{"name":"n1@host","state":"alive","busy":false,"addrs":["10.0.0.7:4747"],"#
@@ -404,55 +339,38 @@ mod tests {
                 + r#""tags":{"zone":"eu-1"},"services":[{"name":"billing","id":"billing","tags":[],"version":"","port":80,"#
                 + r#""status":"running","weight":3,"metadata":{}}]}"#
         );
-        assert_eq!(serde_json::from_str::<crate::Member>(&json).expect("valid"), member);
+        assert_eq!(parse(&json).expect("valid"), member);
         let older = json.replace(r#""busy":false,"#, "");
-        assert_eq!(serde_json::from_str::<crate::Member>(&older).expect("valid"), member);
+        assert_eq!(parse(&older).expect("valid"), member);
         // Clear the record, because an instance's JSON omits the member's tags and services.
-        member.record = Arc::default();
-        let instance = crate::Instance::new(member, billing);
-        let json = serde_json::to_string(&instance).expect("serialize");
-        assert_eq!(serde_json::from_str::<crate::Instance>(&json).expect("valid"), instance);
-    }
-
-    #[test]
-    fn snapshot_round_trips_through_json() {
-        let [me, mut busy, mut down] =
-            ["b@host", "a@host", "c@host"].map(|name| crate::Member::started(name, 1));
-        busy.state = MemberState::Suspect;
-        busy.is_busy = true;
-        down.state = MemberState::Down;
-        let snapshot = crate::Snapshot::new(me, [busy, down]);
-        let json = serde_json::to_string(&snapshot).expect("serialize");
-        assert!(json.starts_with(r#"{"members":[{"name":"a@host","#), "{json}");
-        assert_eq!(serde_json::from_str::<crate::Snapshot>(&json).expect("valid"), snapshot);
-        let error = serde_json::from_str::<crate::Snapshot>(r#"{"members":[]}"#);
-        assert!(
-            error.expect_err("the node field is missing").to_string().contains("none is local")
-        );
+        member.set_record(Arc::default());
+        let instance = chisme::Instance::new(member, billing);
+        let json = Instance::from(instance.clone());
+        assert_eq!(chisme::Instance::try_from(json).expect("valid"), instance);
     }
 
     #[test]
     fn down_cause_round_trips_through_json() {
-        let mut cause = crate::DownCause::new(crate::DownReason::Frozen, Duration::from_secs(10));
+        let mut cause = chisme::DownCause::new(chisme::DownReason::Frozen, Duration::from_secs(10));
         cause.reported_by = Some("n2@host".parse().expect("valid"));
-        let mut member = crate::Member::started("n1@host", 1);
+        let mut member = chisme::Member::started("n1@host", 1);
         member.state = MemberState::Down;
         member.down_cause = Some(cause);
-        let json = serde_json::to_string(&member).expect("serialize");
+        let json = to_json(&member);
         let expected = r#""down_cause":{"reason":"frozen","silence_ms":10000,"reported_by":"n2@host","text":""#;
         assert!(json.contains(expected), "{json}");
-        assert_eq!(serde_json::from_str::<crate::Member>(&json).expect("valid"), member);
+        assert_eq!(parse(&json).expect("valid"), member);
         // An unknown reason from a newer version is dropped instead of failing the parse.
         let later = json.replace("frozen", "melted");
         member.down_cause = None;
-        assert_eq!(serde_json::from_str::<crate::Member>(&later).expect("valid"), member);
+        assert_eq!(parse(&later).expect("valid"), member);
     }
 
     #[test]
     fn error_names_the_invalid_field() {
-        let member = crate::Member::started("n1@host", 1);
-        let json = serde_json::to_string(&member).expect("serialize");
-        let error = serde_json::from_str::<crate::Member>(&json.replace("alive", "ill"));
+        let member = chisme::Member::started("n1@host", 1);
+        let json = to_json(&member);
+        let error = parse(&json.replace("alive", "ill"));
         assert!(error.expect_err("no such state").to_string().contains("member state"));
     }
 }

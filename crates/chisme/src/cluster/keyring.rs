@@ -2,48 +2,20 @@
 
 use std::time::Duration;
 
-use chisme_proto::{Cookie, Encryption, KeyChange, KeyId, KeyRing, MemberKeys, NodeName};
+use chisme_proto::{Cookie, Encryption, KeyChange, KeyId, KeyRing, MemberKeys};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::cookie_cache::{key_ring, stretch};
-use super::handle::{Cluster, Stopped};
+use super::handle::Cluster;
 use crate::driver::Request;
+use crate::error::{Error, ErrorKind, Stopped};
 
 /// How long a key change is retried while another change is in progress.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(15);
 const BUSY_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// An error from a key operation. No member has changed its keys.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum KeyError {
-    /// The key was revoked and cannot be added again.
-    #[error("key {0} was revoked: generate a new cookie")]
-    Revoked(KeyId),
-    /// No member accepts a key with this id.
-    #[error(
-        "no member accepts key {0}: it may have been revoked; `chisme keys` lists the keys in use"
-    )]
-    Unknown(KeyId),
-    /// A member still seals its datagrams with this key, so revoking the key would isolate that
-    /// member.
-    #[error("{by} still sends with key {key}: switch to another key first")]
-    Seals {
-        /// The key that is still in use.
-        key: KeyId,
-        /// The member that still uses the key.
-        by: NodeName,
-    },
-    /// Other key changes are still in progress.
-    #[error("other key changes are in progress: try again in a few seconds")]
-    Busy,
-    /// The node has stopped.
-    #[error(transparent)]
-    Stopped(#[from] Stopped),
-}
-
-/// Manages this node's cookie and the cluster's keys. Returned by [`Cluster::keys`].
+/// Manages this node's cookie and the cluster's keys. Returned by [`Cluster::keyring`].
 ///
 /// Each key is derived from a cookie. A node *seals* (authenticates, and optionally encrypts)
 /// outgoing datagrams with one key, and *accepts* incoming datagrams sealed with any of its keys.
@@ -55,16 +27,16 @@ pub enum KeyError {
 /// If a cluster-wide change is cancelled, some members may already have applied it. Call the method
 /// again to finish it.
 #[derive(Clone, Copy, Debug)]
-pub struct Keys<'a>(&'a Cluster);
+pub struct Keyring<'a>(&'a Cluster);
 
 impl Cluster {
     /// Returns the key management API, for example for zero-downtime key rotation.
-    pub const fn keys(&self) -> Keys<'_> {
-        Keys(self)
+    pub const fn keyring(&self) -> Keyring<'_> {
+        Keyring(self)
     }
 }
 
-impl Keys<'_> {
+impl Keyring<'_> {
     /// Makes this node seal with `cookie`, and also accept the cookies in `accepted`.
     ///
     /// The previous cookie is retired. It stays accepted until [`revoke`](Self::revoke) is called,
@@ -109,7 +81,7 @@ impl Keys<'_> {
     /// Lists each member's keys. Waits up to 5 seconds for unresponsive members.
     ///
     /// Needs a tokio runtime with time enabled. Cancel safe.
-    pub async fn list(self) -> Result<Vec<MemberKeys>, KeyError> {
+    pub async fn list(self) -> Result<Vec<MemberKeys>, Error> {
         self.change_keys(KeyChange::None).await
     }
 
@@ -121,14 +93,16 @@ impl Keys<'_> {
     /// Needs a tokio runtime with time enabled. Not cancel safe.
     ///
     /// # Errors
-    /// [`KeyError`] if the key was revoked.
-    pub async fn add(self, cookie: Cookie) -> Result<(KeyId, Vec<MemberKeys>), KeyError> {
+    /// [`Error`] if the key was revoked.
+    pub async fn add(self, cookie: Cookie) -> Result<(KeyId, Vec<MemberKeys>), Error> {
         let stretched = self.0.fixed().platform.unblock(move || stretch(&cookie)).await;
         let id = KeyRing::new(&stretched, &self.0.fixed().cluster).id();
         let members = self.change_keys(KeyChange::Accept(stretched)).await?;
-        self.expect_accepted(id).await.map_err(|error| match error {
-            KeyError::Unknown(_) => KeyError::Revoked(id),
-            error => error,
+        self.expect_accepted(id).await.map_err(|error| match error.kind() {
+            ErrorKind::NotFound => {
+                Error::invalid(format!("key {id} was revoked: generate a new cookie"))
+            }
+            _ => error,
         })?;
         Ok((id, members))
     }
@@ -139,8 +113,8 @@ impl Keys<'_> {
     /// Needs a tokio runtime with time enabled. Not cancel safe.
     ///
     /// # Errors
-    /// [`KeyError`] if this node does not accept the key.
-    pub async fn share(self, key: KeyId) -> Result<Vec<MemberKeys>, KeyError> {
+    /// [`Error`] if this node does not accept the key.
+    pub async fn share(self, key: KeyId) -> Result<Vec<MemberKeys>, Error> {
         self.expect_accepted(key).await?;
         self.change_keys(KeyChange::Share(key)).await
     }
@@ -153,8 +127,8 @@ impl Keys<'_> {
     /// Needs a tokio runtime with time enabled. Not cancel safe.
     ///
     /// # Errors
-    /// [`KeyError`] if this node does not accept the key, or if another key change is in progress.
-    pub async fn use_key(self, key: KeyId) -> Result<Vec<MemberKeys>, KeyError> {
+    /// [`Error`] if this node does not accept the key, or if another key change is in progress.
+    pub async fn use_key(self, key: KeyId) -> Result<Vec<MemberKeys>, Error> {
         self.expect_accepted(key).await?;
         self.change_keys(KeyChange::Seal(key)).await
     }
@@ -167,8 +141,8 @@ impl Keys<'_> {
     /// Needs a tokio runtime with time enabled. Not cancel safe.
     ///
     /// # Errors
-    /// [`KeyError`] if this node does not accept the key, or if another key change is in progress.
-    pub async fn use_only(self, key: KeyId) -> Result<Vec<MemberKeys>, KeyError> {
+    /// [`Error`] if this node does not accept the key, or if another key change is in progress.
+    pub async fn use_only(self, key: KeyId) -> Result<Vec<MemberKeys>, Error> {
         let members = self.use_key(key).await?;
         for member in &members {
             if let Some(report) = &member.report
@@ -188,46 +162,58 @@ impl Keys<'_> {
     /// Needs a tokio runtime with time enabled. Not cancel safe.
     ///
     /// # Errors
-    /// [`KeyError`] if no member accepts the key, or if a member still seals with it.
-    pub async fn revoke(self, key: KeyId) -> Result<Vec<MemberKeys>, KeyError> {
+    /// [`Error`] if no member accepts the key, or if a member still seals with it.
+    pub async fn revoke(self, key: KeyId) -> Result<Vec<MemberKeys>, Error> {
         let mut is_known = false;
         for member in self.list().await? {
             let keys = member.report.map(|report| report.keys).unwrap_or_default();
             if keys.first() == Some(&key) {
-                return Err(KeyError::Seals { key, by: member.name });
+                return Err(Error::invalid(format!(
+                    "{} still sends with key {key}: switch to another key first",
+                    member.name
+                )));
             }
             is_known |= keys.contains(&key);
         }
-        if is_known {
-            self.change_keys(KeyChange::Revoke(key)).await
-        } else {
-            Err(KeyError::Unknown(key))
-        }
+        if is_known { self.change_keys(KeyChange::Revoke(key)).await } else { Err(unknown(key)) }
     }
 
-    async fn expect_accepted(self, key: KeyId) -> Result<(), KeyError> {
+    async fn expect_accepted(self, key: KeyId) -> Result<(), Error> {
         let keys = self.0.status().await?.keys;
-        if keys.iter().any(|known| known.id == key) { Ok(()) } else { Err(KeyError::Unknown(key)) }
+        if keys.iter().any(|known| known.id == key) { Ok(()) } else { Err(unknown(key)) }
     }
 
     /// Requests a key change, retrying for up to [`BUSY_TIMEOUT`] while another change is in
     /// progress.
-    async fn change_keys(self, change: KeyChange) -> Result<Vec<MemberKeys>, KeyError> {
+    async fn change_keys(self, change: KeyChange) -> Result<Vec<MemberKeys>, Error> {
         let end = Instant::now() + BUSY_TIMEOUT;
         loop {
             match self.request_key_change(change.clone()).await {
-                Err(KeyError::Busy) if Instant::now() < end => sleep(BUSY_RETRY_INTERVAL).await,
+                Err(error) if error.kind() == ErrorKind::Busy && Instant::now() < end => {
+                    sleep(BUSY_RETRY_INTERVAL).await
+                }
                 answer => return answer,
             }
         }
     }
 
-    async fn request_key_change(self, change: KeyChange) -> Result<Vec<MemberKeys>, KeyError> {
+    async fn request_key_change(self, change: KeyChange) -> Result<Vec<MemberKeys>, Error> {
         let (answer, members) = oneshot::channel();
         self.0.request(Request::ChangeKeys { change, answer }).await?;
         let members = members.await.map_err(|_| Stopped)?;
         // The node returns an empty list if it is busy. A successful result includes at least the
         // local node.
-        if members.is_empty() { Err(KeyError::Busy) } else { Ok(members) }
+        if members.is_empty() {
+            let message = "other key changes are in progress: try again in a few seconds";
+            return Err(Error::new(ErrorKind::Busy, message));
+        }
+        Ok(members)
     }
+}
+
+fn unknown(key: KeyId) -> Error {
+    let message = format!(
+        "no member accepts key {key}: it may have been revoked; `chisme keys` lists the keys in use"
+    );
+    Error::new(ErrorKind::NotFound, message)
 }

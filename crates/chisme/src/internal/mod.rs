@@ -1,0 +1,20 @@
+//! What the agent, `chisme-tonic` and our tests need beyond the public API.
+//!
+//! **Anything here may change in any release.** The crates that use it pin this crate's version.
+
+mod node;
+mod views;
+
+pub use node::{BuilderExt, ClusterExt, wait_until_ready};
+pub use views::{MemberExt, SnapshotExt};
+
+pub use crate::cluster::handle::ConnectReport;
+pub use crate::coordination::proxy::{ProxyCandidacy, ProxyTerm};
+pub use crate::net::address_watch::AddressWatch;
+pub use crate::seed::lookup::ResolverSettings;
+pub use crate::seed::resolver::Resolver;
+pub use crate::seed::sources::{DnsSeeds, FileSeeds, SeedOutcome, SeedStatus, Seeds};
+pub use crate::seed::syntax::{ParseSeedError, Seed};
+pub use crate::system::os::uptime;
+pub use crate::system::thread::in_background;
+pub use crate::view::status::{KeyUse, Status};

@@ -1,0 +1,180 @@
+//! Further settings and operations of a node.
+
+#![expect(async_fn_in_trait, reason = "callers know the only implementation")]
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use chisme_proto::{RecordEdit, RecordError, SeedCadence, Sibling, VersionRange};
+use tokio::sync::{oneshot, watch};
+
+use crate::cluster::handle::ConnectReport;
+use crate::cluster::waiting::wait_for;
+use crate::driver::Request;
+use crate::seed::{SeedSource, Seeds, dns_sources};
+use crate::view::status::Status;
+use crate::{Builder, Cluster, Error, NodeState, ServiceWatch, Session, Snapshot, Stopped};
+
+/// The methods of [`Builder`] that only the agent and the tests need.
+pub trait BuilderExt {
+    /// Sets the supported protocol versions, for upgrade tests.
+    fn versions(self, versions: VersionRange) -> Self;
+
+    /// Sets the session of this node's previous process. The new session is higher, even if the
+    /// clock was set back.
+    fn previous_session(self, session: Session) -> Self;
+
+    /// Sets the list of other nodes on this host, which the channel's sender keeps up to date.
+    ///
+    /// A peer that dials this node in search of a sibling is redirected to the sibling's port.
+    fn siblings(self, siblings: watch::Receiver<Vec<Sibling>>) -> Self;
+
+    /// Sets how often the node re-resolves its seeds.
+    fn seed_cadence(self, cadence: SeedCadence) -> Self;
+}
+
+impl BuilderExt for Builder {
+    fn versions(mut self, versions: VersionRange) -> Self {
+        self.versions = versions;
+        self
+    }
+
+    fn previous_session(mut self, session: Session) -> Self {
+        self.previous_session = Some(session);
+        self
+    }
+
+    fn siblings(mut self, siblings: watch::Receiver<Vec<Sibling>>) -> Self {
+        self.siblings = Some(siblings);
+        self
+    }
+
+    fn seed_cadence(mut self, cadence: SeedCadence) -> Self {
+        self.cadence = cadence;
+        self
+    }
+}
+
+/// The methods of [`Cluster`] that only the agent and the tests need.
+pub trait ClusterExt {
+    /// Returns the state of this node, and when it last changed.
+    fn state_since(&self) -> (NodeState, SystemTime);
+
+    /// Returns whether the node is ready, but has not met the peers that it had before its restart.
+    fn misses_former_peers(&self) -> bool;
+
+    /// Returns the current time on the clock that `Member::since` uses, which does not jump.
+    fn now(&self) -> SystemTime;
+
+    /// Re-resolves all seeds now, without waiting for the next scheduled lookup.
+    async fn refresh_seeds(&self) -> Result<(), Stopped>;
+
+    /// Changes the advertised addresses at run time. See
+    /// [`Builder::advertise`].
+    async fn set_advertised(&self, addrs: Vec<SocketAddr>) -> Result<(), Stopped>;
+
+    /// Replaces all seeds and seed sources, and resolves the new seeds.
+    ///
+    /// # Errors
+    /// If a seed is invalid, or no thread can be started. The old seeds stay in place.
+    async fn set_seeds(
+        &self,
+        seeds: &[String],
+        custom: Vec<Box<dyn SeedSource>>,
+    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>>;
+
+    /// Drops all datagrams from and to these addresses, to simulate a partition.
+    ///
+    /// Replaces the previous list and takes at most 1,024 addresses. Returns when the list is in
+    /// force. Block on both sides, because some pings come from a different port.
+    async fn block(&self, addrs: Vec<SocketAddr>) -> Result<(), Stopped>;
+
+    /// Returns whether a peer has refused this node, and none has admitted it since.
+    fn is_refused(&self) -> bool;
+
+    /// Returns the time since the last datagram from another node.
+    fn last_heard(&self) -> Option<Duration>;
+
+    /// Returns the details behind [`Cluster::diagnostics`].
+    async fn status(&self) -> Result<Status, Stopped>;
+
+    /// Like [`Cluster::connect`], but returns the result for each address, even if all failed.
+    async fn try_connect(&self, seed: &str) -> Result<ConnectReport, Error>;
+
+    /// Applies any edit to this node's tags and services.
+    async fn edit_record(&self, edit: RecordEdit) -> Result<Result<(), RecordError>, Stopped>;
+}
+
+impl ClusterExt for Cluster {
+    fn state_since(&self) -> (NodeState, SystemTime) {
+        let connectivity = self.channels().snapshots.get().connectivity;
+        (connectivity.state, self.channels().clock.time_of_day(connectivity.state_since))
+    }
+
+    fn misses_former_peers(&self) -> bool {
+        self.channels().snapshots.get().connectivity.misses_former_peers
+    }
+
+    fn now(&self) -> SystemTime {
+        let clock = &self.channels().clock;
+        clock.time_of_day(clock.now())
+    }
+
+    async fn refresh_seeds(&self) -> Result<(), Stopped> {
+        self.request(Request::RefreshSeeds).await
+    }
+
+    async fn set_advertised(&self, addrs: Vec<SocketAddr>) -> Result<(), Stopped> {
+        self.request(Request::Advertise(addrs)).await
+    }
+
+    async fn set_seeds(
+        &self,
+        seeds: &[String],
+        custom: Vec<Box<dyn SeedSource>>,
+    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let fixed = self.fixed();
+        let mut sources = Vec::new();
+        for source in custom {
+            sources.push(fixed.platform.isolate(source)?);
+        }
+        sources.extend(dns_sources(seeds, &fixed.resolver)?);
+        let seeds = Seeds::new(sources).allowing(&fixed.allowed);
+        Ok(self.request(Request::SetSeeds(Arc::new(seeds))).await?)
+    }
+
+    async fn block(&self, addrs: Vec<SocketAddr>) -> Result<(), Stopped> {
+        let (answer, blocked) = oneshot::channel();
+        self.request(Request::Block { addrs, answer }).await?;
+        blocked.await.map_err(|_| Stopped)
+    }
+
+    fn is_refused(&self) -> bool {
+        self.channels().snapshots.get().connectivity.is_refused
+    }
+
+    fn last_heard(&self) -> Option<Duration> {
+        Self::last_heard(self)
+    }
+
+    async fn status(&self) -> Result<Status, Stopped> {
+        Self::status(self).await
+    }
+
+    async fn try_connect(&self, seed: &str) -> Result<ConnectReport, Error> {
+        Self::try_connect(self, seed).await
+    }
+
+    async fn edit_record(&self, edit: RecordEdit) -> Result<Result<(), RecordError>, Stopped> {
+        self.channels().begin_edit(None, edit).await?.await.map_err(|_| Stopped)
+    }
+}
+
+/// Waits until the node of `watch` is ready, without borrowing the watch.
+pub fn wait_until_ready(
+    watch: &ServiceWatch,
+    timeout: Duration,
+) -> impl Future<Output = Result<Arc<Snapshot>, Error>> + use<> {
+    wait_for(watch.snapshots.clone(), timeout, |_| true)
+}

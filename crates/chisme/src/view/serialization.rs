@@ -1,0 +1,119 @@
+//! Serde for [`Member`]. No field is optional, so that binary formats work too.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::SystemTime;
+
+use chisme_proto::{DownCause, MemberState, NodeName, Reachability, Service, Session, Tags};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::member::Member;
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "Member")]
+struct Stored {
+    name: NodeName,
+    state: MemberState,
+    session: Session,
+    since: SystemTime,
+    addrs: Vec<SocketAddr>,
+    host_ip: Option<IpAddr>,
+    reachability: Reachability,
+    down_cause: Option<DownCause>,
+    tags: Tags,
+    services: Vec<Service>,
+    is_busy: bool,
+    is_forgotten: bool,
+    is_local: bool,
+    is_on_this_host: bool,
+    is_record_known: bool,
+}
+
+/// The round-trip time, fallback addresses and candidacies are not stored.
+impl Serialize for Member {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let stored = Stored {
+            name: self.name.clone(),
+            state: self.state,
+            session: self.session,
+            since: self.since,
+            addrs: self.addrs().collect(),
+            host_ip: self.host_ip,
+            reachability: self.reachability,
+            down_cause: self.down_cause.clone(),
+            tags: self.tags().clone(),
+            services: self.services().cloned().collect(),
+            is_busy: self.is_busy,
+            is_forgotten: self.is_forgotten,
+            is_local: self.is_local,
+            is_on_this_host: self.is_on_this_host,
+            is_record_known: self.is_record_known,
+        };
+        stored.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Member {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let stored = Stored::deserialize(deserializer)?;
+        let mut member = Self::started(stored.name.as_str(), stored.session.unix_millis());
+        for addr in stored.addrs {
+            member = member.with_addr(addr);
+        }
+        for service in stored.services {
+            member = member.with_service(service);
+        }
+        Ok(Self {
+            state: stored.state,
+            session: stored.session,
+            since: stored.since,
+            host_ip: stored.host_ip,
+            reachability: stored.reachability,
+            down_cause: stored.down_cause,
+            is_busy: stored.is_busy,
+            is_forgotten: stored.is_forgotten,
+            is_local: stored.is_local,
+            is_on_this_host: stored.is_on_this_host,
+            is_record_known: stored.is_record_known,
+            ..member.with_tags(stored.tags)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use serde_json::json;
+
+    use super::*;
+    use crate::{DownReason, Instance, Term};
+
+    #[test]
+    fn instance_round_trips_through_text_and_binary_formats() {
+        let service = Service::new("web", 80).metadata("path", "/v1");
+        let member = Member::started("a@host", 7).with_addr(([10, 0, 0, 7], 4747).into());
+        let mut member = member.with_tags([("zone", "a")]).with_service(service.clone());
+        member.state = MemberState::Down;
+        member.down_cause = Some(DownCause::new(DownReason::Frozen, Duration::from_secs(10)));
+        let instance = Instance::new(member, service);
+
+        let text = serde_json::to_value(&instance).expect("serialize");
+        assert_eq!(text["member"]["name"], "a@host");
+        assert_eq!(text["member"]["tags"], json!({ "zone": "a" }));
+        let bytes = postcard::to_allocvec(&instance).expect("serialize");
+        let copies: [Instance; 2] = [
+            serde_json::from_value(text).expect("valid"),
+            postcard::from_bytes(&bytes).expect("valid"),
+        ];
+        for copy in copies {
+            assert_eq!((&copy.member, &copy.service), (&instance.member, &instance.service));
+        }
+    }
+
+    #[test]
+    fn invalid_values_are_rejected() {
+        assert!(serde_json::from_value::<NodeName>(json!("no host")).is_err());
+        assert!(serde_json::from_value::<Term>(json!(u64::MAX)).is_err());
+        assert_eq!(serde_json::from_value::<Term>(json!(7)).expect("valid").get(), 7);
+    }
+}
