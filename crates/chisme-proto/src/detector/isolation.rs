@@ -39,7 +39,13 @@ impl Isolation {
 
     /// Clears the isolated state if the last unreachable member turns out to have left or exited.
     pub(crate) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
-        if self.is_cut_off && !change.status.is_up() && !cx.members.is_any_missing() {
+        if !change.status.is_up() {
+            self.end_if_none_is_missing(cx);
+        }
+    }
+
+    pub(crate) fn end_if_none_is_missing(&mut self, cx: &mut Context<'_>) {
+        if self.is_cut_off && !cx.members.is_any_missing() {
             self.answered(cx);
         }
     }

@@ -189,6 +189,7 @@ impl Node {
         for id in self.members.expired_tombstones(forget_after, self.now) {
             self.remove_tombstone(id);
         }
+        self.run(|components, cx| components.isolation.end_if_none_is_missing(cx));
         if let Some(next) = self.members.next_expiry(forget_after, self.now) {
             // Handle members that departed together in one pass.
             self.timers

@@ -67,7 +67,9 @@ pub enum PublishError {
     )]
     NotJoined,
     /// The node is [cut off](crate::NodeState::CutOff).
-    #[error("the message was not sent: this node is cut off from the cluster; retry later")]
+    #[error(
+        "the message was not sent: this node is cut off from the cluster; retry later, or forget the down members if they are gone for good"
+    )]
     CutOff,
     /// The node is leaving, or has stopped.
     #[error("the message was not sent: this node has stopped")]

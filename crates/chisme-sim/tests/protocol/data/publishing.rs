@@ -112,6 +112,20 @@ fn last_node_on_its_side_of_a_partition_is_cut_off() {
 }
 
 #[test]
+fn cut_off_ends_when_the_last_missing_member_expires() {
+    let builder = Simulation::builder().nodes(3).rng_seed(1);
+    let mut cluster = builder.configure(|_, setup| setup.config.forget_after = secs(120)).formed();
+    cluster.power_off("n2");
+    cluster.run_for(secs(20));
+    cluster.leave("n1");
+    cluster.run_for(secs(20));
+    assert_eq!(state(&cluster, "n0"), NodeState::CutOff);
+
+    cluster.run_for(secs(120));
+    assert_eq!(publish(&mut cluster, "n0"), Ok(()));
+}
+
+#[test]
 fn restarted_node_without_seeds_waits_for_its_former_peers() {
     let mut cluster = settled(3, 1);
     cluster.setup("n0").seeds = Some(Vec::new());
