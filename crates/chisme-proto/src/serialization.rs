@@ -66,7 +66,11 @@ impl Serialize for Session {
 impl<'de> Deserialize<'de> for Session {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        u64::from_str_radix(&text, 16).map(Self::from_u64).map_err(D::Error::custom)
+        let Ok(session) = u64::from_str_radix(&text, 16) else {
+            let message = format!("invalid session {text:?}: expected 16 hexadecimal digits");
+            return Err(D::Error::custom(message));
+        };
+        Ok(Self::from_u64(session))
     }
 }
 

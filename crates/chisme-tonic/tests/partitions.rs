@@ -18,7 +18,7 @@ const PORT: u16 = 9001;
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 async fn join(process: &Process) -> testing::Result<Cluster> {
-    let builder = Cluster::builder(&format!("shop@{}", process.name()));
+    let builder = Cluster::builder(format!("shop@{}", process.name()));
     Ok(builder.cookie(testing::cookie()).seed("stock").start().await?)
 }
 

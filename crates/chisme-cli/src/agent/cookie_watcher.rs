@@ -102,7 +102,7 @@ impl CookieWatcher {
         event: CookieEvent,
         settings: &Settings,
         agent: &AgentState,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), chisme::Error> {
         let next = match event {
             CookieEvent::FilesChanged => {
                 // Record the versions before reading so that a concurrent write is not missed.
@@ -158,7 +158,7 @@ impl CookieWatcher {
         settings: &Settings,
         agent: &AgentState,
         cause: &str,
-    ) -> Result<bool, Stopped> {
+    ) -> Result<bool, chisme::Error> {
         let keys = agent.cluster.keyring();
         let others = next.others().map(|found| found.cookie.clone()).collect();
         // Compare with the file's previous cookie rather than the node's current key. Otherwise an
@@ -243,7 +243,7 @@ async fn seals_with(cluster: &Cluster, cookie: &Cookie) -> Result<bool, Stopped>
 async fn until_accepted(cluster: &Cluster, cookie: &Cookie, deadline: Instant) {
     let key = cluster.keyring().id_of(cookie.clone()).await;
     loop {
-        let members = cluster.keyring().list().await.unwrap_or_default();
+        let members = cluster.unchecked_keyring().list().await.unwrap_or_default();
         let own = members.iter().find(|member| member.name == *cluster.name());
         if own.is_some_and(|own| !accepts(own, key)) {
             return;

@@ -194,10 +194,10 @@ pub(crate) fn describe(event: &Event) -> Option<NoticeText> {
                 format!("{name}{whose} is in use at both {holder} and {claimant}"),
             )
         }
-        Event::Refused { peer, by_peer: true, reason } => {
+        Event::Refused { peer, by_peer: true, reason, .. } => {
             (EventKind::Refused, format!("refused by {peer}: {reason}"))
         }
-        Event::Refused { peer, by_peer: false, reason } => {
+        Event::Refused { peer, by_peer: false, reason, .. } => {
             (EventKind::Refused, format!("refused {peer}: {reason}"))
         }
         Event::Unreached { advertised, .. } => (
@@ -206,7 +206,7 @@ pub(crate) fn describe(event: &Event) -> Option<NoticeText> {
                 "no member reaches this node at {advertised}, so clients cannot use its services: set --advertise to a reachable address of this host"
             ),
         ),
-        Event::HighLatency { peer, round_trip, suggested } => (
+        Event::HighLatency { peer, round_trip, suggested, .. } => (
             EventKind::HighLatency,
             format!(
                 "{peer} takes {} ms to answer, so running members may be reported down, and stay down: set --down-after {suggested:?} on all nodes",

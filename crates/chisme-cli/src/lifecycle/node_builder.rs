@@ -125,18 +125,11 @@ pub(super) fn resolver_settings(settings: &Settings) -> ResolverSettings {
     ResolverSettings::with_nameservers(settings.args.dns_server.clone())
 }
 
-/// Saves a cookie received from another member. Returns whether it was saved.
-fn save(file: &Mutex<CookieFile>, cookie: &Cookie) -> bool {
-    let saved = file.lock().save(cookie);
-    match &saved {
-        Ok(()) => {
-            tracing::info!(
-                "a member has changed the cookie, and the new cookie was saved to the cookie file"
-            )
-        }
-        Err(why) => {
-            tracing::error!("a member has changed the cookie, and this agent cannot save it: {why}")
-        }
-    }
-    saved.is_ok()
+/// Saves a cookie received from another member.
+fn save(file: &Mutex<CookieFile>, cookie: &Cookie) -> std::io::Result<()> {
+    file.lock().save(cookie).map_err(std::io::Error::other)?;
+    tracing::info!(
+        "a member has changed the cookie, and the new cookie was saved to the cookie file"
+    );
+    Ok(())
 }

@@ -12,7 +12,7 @@ use crate::{ClusterName, Instant};
 pub const MAX_ACCEPTED_KEYS: usize = 4;
 
 /// The maximum number of accepted keys, including those carried over from earlier keyrings.
-const MAX_KEPT_KEYS: usize = 2 * MAX_ACCEPTED_KEYS;
+pub const MAX_KEPT_KEYS: usize = 2 * MAX_ACCEPTED_KEYS;
 
 /// The maximum number of revoked keys that a keyring remembers.
 const MAX_REVOKED_KEYS: usize = 16;

@@ -8,4 +8,4 @@ mod keyring;
 pub use cookie::{Cookie, StretchedCookie};
 pub(crate) use derived_key::{Key, NONCE_LEN, TAG_LEN};
 pub use derived_key::{KeyId, KeyRole};
-pub use keyring::{Encryption, KeyReport, KeyRing, KeyStatus, MAX_ACCEPTED_KEYS};
+pub use keyring::{Encryption, KeyReport, KeyRing, KeyStatus, MAX_ACCEPTED_KEYS, MAX_KEPT_KEYS};

@@ -124,6 +124,7 @@ pub enum Event<M = MemberView, S = Infallible> {
         ours: bool,
     },
     /// This node has refused a peer, or a peer has refused this node.
+    #[non_exhaustive]
     Refused {
         /// The peer's address.
         peer: SocketAddr,
@@ -134,6 +135,7 @@ pub enum Event<M = MemberView, S = Infallible> {
     },
     /// No member can reach this node at the address that it is configured to advertise. When this
     /// node contacts a member, that member replies to the datagram's source address instead.
+    #[non_exhaustive]
     Unreached {
         /// The advertised address.
         advertised: SocketAddr,
@@ -143,6 +145,7 @@ pub enum Event<M = MemberView, S = Infallible> {
     /// A member consistently answers too slowly for the configured `down_after`, so it may be
     /// reported as down while it is still running. The event is emitted again only if the suggested
     /// value increases.
+    #[non_exhaustive]
     HighLatency {
         /// The slow member.
         peer: NodeName,

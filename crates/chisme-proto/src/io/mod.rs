@@ -16,5 +16,5 @@ pub use event::{
 };
 pub use input::{Input, MAX_DATAGRAM_AGE, MAX_SEEDS};
 pub use output::{LifelineId, Output, ProbeId};
-pub use reports::{ContactReport, ContactResult, MemberKeys, Refusal, SeedPort};
+pub use reports::{ContactReport, ContactResult, MemberKeys, Refusal, SeedPort, unanswered_keys};
 pub use warning::Warning;

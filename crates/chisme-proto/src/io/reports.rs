@@ -108,6 +108,7 @@ pub enum SeedPort {
 pub enum Refusal {
     /// The two nodes have no protocol version in common.
     #[error("incompatible protocol versions: {by} speaks {theirs}, this node speaks {ours}")]
+    #[non_exhaustive]
     Version {
         /// The other node.
         by: NodeName,
@@ -120,6 +121,7 @@ pub enum Refusal {
     #[error(
         "the name {name} is taken by a live node at {holder}; choose another name or stop that node"
     )]
+    #[non_exhaustive]
     NameConflict {
         /// The contested name.
         name: NodeName,
@@ -130,18 +132,21 @@ pub enum Refusal {
     #[error(
         "the clock of {name} is more than ten years ahead of the cluster's: correct the clock and restart the node"
     )]
+    #[non_exhaustive]
     SessionTooFar {
         /// The joining node.
         name: NodeName,
     },
     /// The cluster has reached `max_members`.
     #[error("the cluster is full: {by} has reached its member limit (max_members)")]
+    #[non_exhaustive]
     Full {
         /// The node that refused.
         by: NodeName,
     },
     /// The joining node's cookie was revoked.
     #[error("{by} reports that this cookie was revoked: get the current cookie from a member")]
+    #[non_exhaustive]
     RevokedKey {
         /// The node that refused.
         by: NodeName,
@@ -160,6 +165,11 @@ pub enum Refusal {
 pub struct MemberKeys {
     /// The member.
     pub name: NodeName,
-    /// None if it did not answer within 5 seconds.
+    /// None if it is down, or did not answer within 5 seconds.
     pub report: Option<KeyReport>,
+}
+
+/// Returns the entry of a member that has not reported its keys.
+pub const fn unanswered_keys(name: NodeName) -> MemberKeys {
+    MemberKeys { name, report: None }
 }

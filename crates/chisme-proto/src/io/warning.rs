@@ -12,11 +12,13 @@ pub enum Warning {
     /// This node could not open its TCP port.
     NotListening,
     /// TCP connections to a member keep failing, although the member is alive.
+    #[non_exhaustive]
     TcpBlocked {
         /// The member's address.
         to: SocketAddr,
     },
     /// Connections from other hosts arrive through a proxy on this host, such as a mesh sidecar.
+    #[non_exhaustive]
     ProxyIntercepts {
         /// The local address from which the proxy connects.
         from: IpAddr,

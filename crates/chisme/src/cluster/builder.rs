@@ -100,7 +100,7 @@ impl fmt::Debug for Builder {
 
 impl Cluster {
     /// Returns a builder for a node called `name`, which must have the form `name@host`.
-    pub fn builder(name: &(impl AsRef<str> + ?Sized)) -> Builder {
+    pub fn builder(name: impl AsRef<str>) -> Builder {
         Builder::new(name.as_ref())
     }
 }
@@ -158,12 +158,15 @@ impl Builder {
     /// Sets the callback that persists a new cookie after a key rotation, such as `chisme keys
     /// rotate`.
     ///
-    /// `save` must store the cookie where this process reads it at its next start, and return
-    /// whether that succeeded. It may block.
+    /// `save` must store the cookie where this process reads it at its next start. It may block.
+    /// The node logs its errors.
     ///
     /// If the callback is missing or fails, the process cannot rejoin after a restart. The member
     /// that rotates the key is notified of this.
-    pub fn save_cookie(mut self, save: impl Fn(Cookie) -> bool + Send + Sync + 'static) -> Self {
+    pub fn save_cookie(
+        mut self,
+        save: impl Fn(Cookie) -> std::io::Result<()> + Send + Sync + 'static,
+    ) -> Self {
         self.save_cookie = Some(Arc::new(save));
         self
     }

@@ -328,10 +328,11 @@ impl Cluster {
         self.channels().snapshots.get().stopped.unwrap_or(StopReason::Crashed)
     }
 
-    /// Sends a ping to a member and returns the round-trip time. Cancel safe.
+    /// Sends a ping to another member and returns the round-trip time. Cancel safe.
     ///
     /// # Errors
     /// [`ErrorKind::Unreachable`] if the member is not up, or does not answer within a second.
+    /// [`ErrorKind::InvalidInput`] if the name is invalid.
     pub async fn ping(&self, name: impl AsRef<str>) -> Result<Duration, Error> {
         let name = NodeName::parse(name.as_ref()).map_err(Error::invalid)?;
         let (answer, rtt) = oneshot::channel();

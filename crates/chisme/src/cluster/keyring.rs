@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use chisme_proto::{Cookie, Encryption, KeyChange, KeyId, KeyRing, MemberKeys};
+use chisme_proto::{
+    Cookie, Encryption, KeyChange, KeyId, KeyRing, MAX_KEPT_KEYS, MemberKeys, MemberState,
+};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
@@ -20,19 +22,33 @@ const BUSY_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Each key is derived from a cookie. A node *seals* (authenticates, and optionally encrypts)
 /// outgoing datagrams with one key, and *accepts* incoming datagrams sealed with any of its keys.
 ///
-/// To rotate the cookie of a running cluster, call [`add`](Self::add) until each member has the
-/// key, then [`use_key`](Self::use_key), and then [`use_only`](Self::use_only). `chisme keys
-/// rotate` does the same.
+/// To rotate the cookie of a running cluster, call [`add`](Self::add) and then
+/// [`use_only`](Self::use_only).
+///
+/// A member that is down may only be partitioned, and a change without it would lock it out. So
+/// switching or revoking a key fails while a known member does not answer. Bring the member back,
+/// or [`forget`](Cluster::forget) it. Members that have left need the new cookie to rejoin.
 ///
 /// If a cluster-wide change is cancelled, some members may already have applied it. Call the method
 /// again to finish it.
 #[derive(Clone, Copy, Debug)]
-pub struct Keyring<'a>(&'a Cluster);
+pub struct Keyring<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) absent: AbsentMembers,
+}
+
+/// What a key change does about members that do not confirm it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AbsentMembers {
+    Required,
+    /// The caller decides which members it waits for.
+    Ignored,
+}
 
 impl Cluster {
     /// Returns the key management API, for example for zero-downtime key rotation.
     pub const fn keyring(&self) -> Keyring<'_> {
-        Keyring(self)
+        Keyring { cluster: self, absent: AbsentMembers::Required }
     }
 }
 
@@ -42,15 +58,22 @@ impl Keyring<'_> {
     /// The previous cookie is retired. It stays accepted until [`revoke`](Self::revoke) is called,
     /// because peers may still use it, but its holders can no longer change this node's keys.
     /// If no peer has ever used it, it is rejected at once.
-    /// `accepted` has the same effect as in [`set_accepted`](Self::set_accepted). The node accepts
-    /// up to eight cookies besides the one it seals with.
+    /// `accepted` has the same effect as in [`set_accepted`](Self::set_accepted).
     ///
     /// Cancel safe.
-    pub async fn set_cookie(self, cookie: Cookie, accepted: Vec<Cookie>) -> Result<(), Stopped> {
-        let cluster = self.0.fixed().cluster.clone();
-        let keys =
-            self.0.fixed().platform.unblock(move || key_ring(&cookie, &accepted, &cluster)).await;
-        self.0.request(Request::SetKeys(Box::new(keys))).await
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidInput`] for more than eight accepted cookies.
+    pub async fn set_cookie(self, cookie: Cookie, accepted: Vec<Cookie>) -> Result<(), Error> {
+        check_count(&accepted)?;
+        let cluster = self.cluster.fixed().cluster.clone();
+        let keys = self
+            .cluster
+            .fixed()
+            .platform
+            .unblock(move || key_ring(&cookie, &accepted, &cluster))
+            .await;
+        Ok(self.cluster.request(Request::SetKeys(Box::new(keys))).await?)
     }
 
     /// Makes this node also accept datagrams sealed with `cookies`. Other members are unaffected.
@@ -60,25 +83,30 @@ impl Keyring<'_> {
     /// is rejected from now on, unless this node has sealed with it or a member has installed it.
     ///
     /// Cancel safe.
-    pub async fn set_accepted(self, cookies: Vec<Cookie>) -> Result<(), Stopped> {
-        let platform = &self.0.fixed().platform;
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidInput`] for more than eight accepted cookies.
+    pub async fn set_accepted(self, cookies: Vec<Cookie>) -> Result<(), Error> {
+        check_count(&cookies)?;
+        let platform = &self.cluster.fixed().platform;
         let stretched = platform.unblock(move || cookies.iter().map(stretch).collect()).await;
-        self.0.request(Request::SetAccepted(stretched)).await
+        Ok(self.cluster.request(Request::SetAccepted(stretched)).await?)
     }
 
     /// Changes this node's encryption setting. [`Encryption`] describes the rollout order for a
     /// running cluster. Cancel safe.
     pub async fn set_encryption(self, encryption: Encryption) -> Result<(), Stopped> {
-        self.0.request(Request::Encrypt(encryption)).await
+        self.cluster.request(Request::Encrypt(encryption)).await
     }
 
     /// Returns the id of the key that is derived from `cookie` in this cluster. Cancel safe.
     pub async fn id_of(self, cookie: Cookie) -> KeyId {
-        let cluster = self.0.fixed().cluster.clone();
-        self.0.fixed().platform.unblock(move || key_ring(&cookie, &[], &cluster).id()).await
+        let cluster = self.cluster.fixed().cluster.clone();
+        self.cluster.fixed().platform.unblock(move || key_ring(&cookie, &[], &cluster).id()).await
     }
 
-    /// Lists each member's keys. Waits up to 5 seconds for unresponsive members.
+    /// Lists each member's keys. Waits up to 5 seconds for unresponsive members. Members that are
+    /// down are listed without a report.
     ///
     /// Needs a tokio runtime with time enabled. Cancel safe.
     pub async fn list(self) -> Result<Vec<MemberKeys>, Error> {
@@ -95,8 +123,8 @@ impl Keyring<'_> {
     /// # Errors
     /// [`Error`] if the key was revoked.
     pub async fn add(self, cookie: Cookie) -> Result<(KeyId, Vec<MemberKeys>), Error> {
-        let stretched = self.0.fixed().platform.unblock(move || stretch(&cookie)).await;
-        let id = KeyRing::new(&stretched, &self.0.fixed().cluster).id();
+        let stretched = self.cluster.fixed().platform.unblock(move || stretch(&cookie)).await;
+        let id = KeyRing::new(&stretched, &self.cluster.fixed().cluster).id();
         let members = self.change_keys(KeyChange::Accept(stretched)).await?;
         self.expect_accepted(id).await.map_err(|error| match error.kind() {
             ErrorKind::NotFound => {
@@ -121,27 +149,29 @@ impl Keyring<'_> {
 
     /// Makes all members seal with this key and returns each member's keys.
     ///
-    /// Every member must accept the key first. A member that does not will briefly reject its
-    /// peers' datagrams.
-    ///
     /// Needs a tokio runtime with time enabled. Not cancel safe.
     ///
     /// # Errors
-    /// [`Error`] if this node does not accept the key, or if another key change is in progress.
+    /// - [`ErrorKind::Unreachable`] if a member does not answer.
+    /// - [`ErrorKind::NotFound`] if a member does not accept the key: [`share`](Self::share) it.
+    /// - [`ErrorKind::Busy`] if another key change is in progress.
     pub async fn use_key(self, key: KeyId) -> Result<Vec<MemberKeys>, Error> {
         self.expect_accepted(key).await?;
+        if self.absent == AbsentMembers::Required {
+            expect_all_accept(&self.list().await?, key)?;
+        }
         self.change_keys(KeyChange::Seal(key)).await
     }
 
     /// Like [`use_key`](Self::use_key), but then revokes every other key on all members.
     ///
-    /// Down members catch up when they return, if they already accept the key. If a concurrent
+    /// A member that goes down meanwhile catches up when it returns. If a concurrent
     /// change leaves a member sealing with a different key, no key is revoked.
     ///
     /// Needs a tokio runtime with time enabled. Not cancel safe.
     ///
     /// # Errors
-    /// [`Error`] if this node does not accept the key, or if another key change is in progress.
+    /// As [`use_key`](Self::use_key).
     pub async fn use_only(self, key: KeyId) -> Result<Vec<MemberKeys>, Error> {
         let members = self.use_key(key).await?;
         for member in &members {
@@ -157,15 +187,19 @@ impl Keyring<'_> {
     /// Revokes a key on all members and returns each member's keys.
     ///
     /// Members then reject datagrams sealed with the key, so switch all members to another key
-    /// first. Down members catch up when they return.
+    /// first.
     ///
     /// Needs a tokio runtime with time enabled. Not cancel safe.
     ///
     /// # Errors
-    /// [`Error`] if no member accepts the key, or if a member still seals with it.
+    /// [`Error`] if no member accepts the key, if a member still seals with it, or if a member does
+    /// not answer.
     pub async fn revoke(self, key: KeyId) -> Result<Vec<MemberKeys>, Error> {
         let mut is_known = false;
         for member in self.list().await? {
+            if member.report.is_none() && self.absent == AbsentMembers::Required {
+                return Err(unanswered(&member));
+            }
             let keys = member.report.map(|report| report.keys).unwrap_or_default();
             if keys.first() == Some(&key) {
                 return Err(Error::invalid(format!(
@@ -179,7 +213,7 @@ impl Keyring<'_> {
     }
 
     async fn expect_accepted(self, key: KeyId) -> Result<(), Error> {
-        let keys = self.0.status().await?.keys;
+        let keys = self.cluster.status().await?.keys;
         if keys.iter().any(|known| known.id == key) { Ok(()) } else { Err(unknown(key)) }
     }
 
@@ -199,16 +233,61 @@ impl Keyring<'_> {
 
     async fn request_key_change(self, change: KeyChange) -> Result<Vec<MemberKeys>, Error> {
         let (answer, members) = oneshot::channel();
-        self.0.request(Request::ChangeKeys { change, answer }).await?;
-        let members = members.await.map_err(|_| Stopped)?;
+        self.cluster.request(Request::ChangeKeys { change, answer }).await?;
+        let mut members = members.await.map_err(|_| Stopped)?;
         // The node returns an empty list if it is busy. A successful result includes at least the
         // local node.
         if members.is_empty() {
             let message = "other key changes are in progress: try again in a few seconds";
             return Err(Error::new(ErrorKind::Busy, message));
         }
+        if self.absent == AbsentMembers::Required {
+            self.add_absent(&mut members);
+        }
         Ok(members)
     }
+
+    /// Adds the known members that were not up when the change finished. `members` is sorted by
+    /// name.
+    fn add_absent(self, members: &mut Vec<MemberKeys>) {
+        let snapshot = self.cluster.snapshot();
+        for known in snapshot.members().iter().chain(snapshot.departed()) {
+            if known.state == MemberState::Left {
+                continue;
+            }
+            if let Err(position) = members.binary_search_by(|member| member.name.cmp(&known.name)) {
+                members.insert(position, chisme_proto::unanswered_keys(known.name.clone()));
+            }
+        }
+    }
+}
+
+fn check_count(accepted: &[Cookie]) -> Result<(), Error> {
+    let count = accepted.len();
+    if count > MAX_KEPT_KEYS {
+        let message = format!("a node accepts at most {MAX_KEPT_KEYS} other cookies, not {count}");
+        return Err(Error::invalid(message));
+    }
+    Ok(())
+}
+
+fn expect_all_accept(members: &[MemberKeys], key: KeyId) -> Result<(), Error> {
+    for member in members {
+        let Some(report) = &member.report else { return Err(unanswered(member)) };
+        if !report.keys.contains(&key) {
+            let message = format!("{} does not accept key {key} yet: share the key", member.name);
+            return Err(Error::new(ErrorKind::NotFound, message));
+        }
+    }
+    Ok(())
+}
+
+fn unanswered(member: &MemberKeys) -> Error {
+    let message = format!(
+        "{} does not answer, and this key change could lock it out: bring it back, or forget it",
+        member.name
+    );
+    Error::new(ErrorKind::Unreachable, message)
 }
 
 fn unknown(key: KeyId) -> Error {

@@ -23,7 +23,8 @@ impl Cluster {
     ///
     /// Concurrent calls take turns, so `edit` sees the result of each earlier edit. The new tags
     /// are in the local snapshot when the call returns, and on other nodes within about a second.
-    /// Changes within 50 ms are sent together.
+    /// Changes within 50 ms are sent together. `edit` must not wait for another edit, which would
+    /// deadlock.
     ///
     /// Not cancel safe: the change may be made anyway.
     ///
@@ -59,7 +60,7 @@ impl Channels {
         edit: RecordEdit,
     ) -> Result<PendingEdit, Stopped> {
         let (answer, result) = oneshot::channel();
-        let request = Request::EditRecord { edit, guard, answer: Some(answer) };
+        let request = Request::EditRecord { edit, guard, answer };
         self.requests.send(request).await.map_err(|_| Stopped)?;
         Ok(result)
     }

@@ -3,10 +3,9 @@
 use std::sync::{Arc, Weak};
 
 use chisme_proto::{RecordEdit, Service, ServiceStatus};
-use tokio::sync::mpsc::error::TrySendError;
 
 use super::handle::{Channels, Cluster};
-use crate::driver::Request;
+use crate::driver::Release;
 use crate::driver::service_guards::GuardId;
 use crate::error::{Error, Stopped};
 
@@ -68,12 +67,14 @@ impl Registration {
     /// Not cancel safe: the change may be made anyway.
     ///
     /// # Errors
-    /// [`Error`] if the node has stopped.
+    /// [`Stopped`](crate::ErrorKind::Stopped) if the node is leaving, or has stopped.
     pub async fn set_status(&self, status: ServiceStatus) -> Result<(), Error> {
         self.edit(RecordEdit::SetStatus { name: self.id.clone(), status }).await
     }
 
-    /// Updates the service's details, such as its metadata or weight. The id stays the same.
+    /// Replaces the service's details, such as its metadata or weight. The id stays the same.
+    ///
+    /// The status is replaced too: to keep a service draining, set that status in `service`.
     ///
     /// Not cancel safe: the change may be made anyway.
     ///
@@ -104,16 +105,6 @@ impl Registration {
 impl Drop for Registration {
     fn drop(&mut self) {
         let Some(channels) = self.channels.upgrade() else { return };
-        let edit = RecordEdit::Deregister(std::mem::take(&mut self.id));
-        let request = Request::EditRecord { edit, guard: Some(self.guard), answer: None };
-        if let Err(TrySendError::Full(request)) = channels.requests.try_send(request) {
-            let requests = channels.requests.clone();
-            // The request queue is full, and `drop` must not block: send the request in the
-            // background. If the node stops first, there is nothing left to deregister.
-            match tokio::runtime::Handle::try_current() {
-                Ok(runtime) => drop(runtime.spawn(async move { requests.send(request).await })),
-                Err(_) => drop(std::thread::spawn(move || _ = requests.blocking_send(request))),
-            }
-        }
+        _ = channels.releases.send(Release::Service(std::mem::take(&mut self.id), self.guard));
     }
 }

@@ -128,6 +128,6 @@ impl Participation {
 
 impl Drop for Participation {
     fn drop(&mut self) {
-        _ = self.cluster.channels().releases.send(self.on_drop);
+        _ = self.cluster.channels().releases.send(self.on_drop.clone());
     }
 }

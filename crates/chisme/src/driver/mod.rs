@@ -72,8 +72,8 @@ const SEED_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The backoff after a socket receive error.
 const RECEIVE_ERROR_PAUSE: Duration = Duration::from_millis(10);
 
-/// A callback that saves a new cookie for the node's next start. Returns `true` on success.
-pub(crate) type SaveCookie = Arc<dyn Fn(Cookie) -> bool + Send + Sync>;
+/// A callback that saves a new cookie for the node's next start.
+pub(crate) type SaveCookie = Arc<dyn Fn(Cookie) -> std::io::Result<()> + Send + Sync>;
 
 pub(crate) struct Driver {
     pub(crate) node: Node,
@@ -108,6 +108,7 @@ pub(crate) struct State {
     not_ready: Option<NotReady>,
     lookups: JoinSet<Input<'static>>,
     lookup_wanted: bool,
+    is_leaving: bool,
     /// Events that are waiting to be published.
     events: Vec<Queued>,
     batch_record_memory: usize,
@@ -393,7 +394,7 @@ impl Driver {
                         .mark_answering(self.platform.time_of_day(), |contact| contact == addr);
                 }
                 Output::Connected { request, report } => {
-                    // Publish first: if the join was refused, `health` must show that by the time
+                    // Publish first: if the join was refused, the state must show that by the time
                     // the caller gets the answer.
                     self.publish();
                     if let Some(answer) = self.state.connects.remove(&request) {
@@ -556,7 +557,15 @@ impl Driver {
             );
             return;
         };
-        self.state.saving.spawn(self.platform.unblock(move || save(cookie).then_some(key)));
+        let saved = self.platform.unblock(move || save(cookie));
+        let saving = async move {
+            let Err(error) = saved.await else { return Some(key) };
+            tracing::error!(
+                "a member has changed the cookie, and this node cannot save it: {error}"
+            );
+            None
+        };
+        self.state.saving.spawn(saving.in_current_span());
     }
 
     /// Logs the seeds' findings while the node is alone or searches for its cluster.

@@ -67,11 +67,11 @@ pub(crate) enum Request {
     },
     Advertise(Vec<SocketAddr>),
     /// Edits this node's record. If `guard` is set, the edit fails when that guard no longer holds
-    /// the service. If `answer` is `None`, the result is discarded.
+    /// the service.
     EditRecord {
         edit: RecordEdit,
         guard: Option<GuardId>,
-        answer: Option<oneshot::Sender<Result<(), RecordError>>>,
+        answer: oneshot::Sender<Result<(), RecordError>>,
     },
 }
 
@@ -80,10 +80,12 @@ pub(crate) enum Request {
 ///
 /// The release queue stays short because guards are only created by requests, and the driver
 /// handles all releases before each request. The queue holds at most one release per queued
-/// request, plus a resignation and a withdrawal for each of up to
+/// request and per service, plus a resignation and a withdrawal for each of up to
 /// [`MAX_CANDIDACIES`](chisme_proto::MAX_CANDIDACIES) candidacies.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Release {
+    /// Deregisters the service with this id, if the guard holds it.
+    Service(String, GuardId),
     Resign(CandidacyId, Term),
     Withdraw(CandidacyId),
     Abandon(CandidacyId),
@@ -94,8 +96,7 @@ impl Driver {
         // Handle releases first, so that dropping a guard takes effect before any request sent
         // afterwards.
         self.handle_releases();
-        self.state.last_request += 1;
-        let id = RequestId(self.state.last_request);
+        let id = self.next_request_id();
         let command = match request {
             Request::Connect { contacts, answer } => {
                 self.state.connects.insert(id, answer);
@@ -134,6 +135,7 @@ impl Driver {
                 let snapshots = &self.publisher.snapshots;
                 snapshots.modify(|published| published.withdraw(MemberState::Left, &self.clock));
                 self.state.grants.close_all();
+                self.state.is_leaving = true;
                 Command::Leave
             }
             Request::SetAccepted(cookies) => Command::SetAccepted(cookies),
@@ -172,6 +174,11 @@ impl Driver {
         self.input(Input::Command(command));
     }
 
+    fn next_request_id(&mut self) -> RequestId {
+        self.state.last_request += 1;
+        RequestId(self.state.last_request)
+    }
+
     /// Handles all pending releases.
     pub(super) fn handle_releases(&mut self) {
         while let Ok(release) = self.releases.try_recv() {
@@ -181,6 +188,15 @@ impl Driver {
 
     pub(super) fn handle_release(&mut self, release: Release) {
         let command = match release {
+            Release::Service(id, guard) => {
+                let edit = RecordEdit::Deregister(id);
+                if self.state.guards.lost(&edit, Some(guard)).is_some() {
+                    return;
+                }
+                let request = self.next_request_id();
+                self.state.guards.begin_edit(request, &edit, Some(guard));
+                Command::EditRecord { request, edit }
+            }
             Release::Resign(id, term) => Command::Candidacy(id, CandidacyCommand::Resign(term)),
             Release::Abandon(id) => {
                 self.state.grants.close(id);
@@ -201,24 +217,24 @@ impl Driver {
         id: RequestId,
         edit: &RecordEdit,
         guard: Option<GuardId>,
-        answer: Option<oneshot::Sender<Result<(), RecordError>>>,
+        answer: oneshot::Sender<Result<(), RecordError>>,
     ) -> bool {
+        if self.state.is_leaving {
+            // Peers would not get the edit. Dropping `answer` reports that the node has stopped.
+            return false;
+        }
         let is_guarded_registration = guard.is_some() && matches!(edit, RecordEdit::Register(_));
-        if is_guarded_registration && answer.as_ref().is_some_and(oneshot::Sender::is_closed) {
+        if is_guarded_registration && answer.is_closed() {
             // Skip the registration because the caller has cancelled it. Its guard is already
             // dropped, so a service registered now might never be deregistered.
             return false;
         }
         if let Some(name) = self.state.guards.lost(edit, guard) {
-            if let Some(answer) = answer {
-                let _ = answer.send(Err(RecordError::NotRegistered(name.to_owned())));
-            }
+            let _ = answer.send(Err(RecordError::NotRegistered(name.to_owned())));
             return false;
         }
         self.state.guards.begin_edit(id, edit, guard);
-        if let Some(answer) = answer {
-            self.state.edits.insert(id, answer);
-        }
+        self.state.edits.insert(id, answer);
         true
     }
 

@@ -10,6 +10,7 @@ use chisme_proto::{RecordEdit, RecordError, SeedCadence, Sibling, VersionRange};
 use tokio::sync::{oneshot, watch};
 
 use crate::cluster::handle::ConnectReport;
+use crate::cluster::keyring::{AbsentMembers, Keyring};
 use crate::cluster::waiting::wait_for;
 use crate::driver::Request;
 use crate::seed::{SeedSource, Seeds, dns_sources};
@@ -102,11 +103,19 @@ pub trait ClusterExt {
     /// Like [`Cluster::connect`], but returns the result for each address, even if all failed.
     async fn try_connect(&self, seed: &str) -> Result<ConnectReport, Error>;
 
+    /// Like [`Cluster::keyring`], but key changes go ahead without the members that do not answer.
+    fn unchecked_keyring(&self) -> Keyring<'_>;
+
     /// Applies any edit to this node's tags and services.
     async fn edit_record(&self, edit: RecordEdit) -> Result<Result<(), RecordError>, Stopped>;
 }
 
+// `Self::name` calls the private inherent method of the same name, which takes precedence.
 impl ClusterExt for Cluster {
+    fn unchecked_keyring(&self) -> Keyring<'_> {
+        Keyring { cluster: self, absent: AbsentMembers::Ignored }
+    }
+
     fn state_since(&self) -> (NodeState, SystemTime) {
         let connectivity = self.channels().snapshots.get().connectivity;
         (connectivity.state, self.channels().clock.time_of_day(connectivity.state_since))

@@ -42,18 +42,18 @@ pub(crate) fn event(event: &Event) {
             let whose = if *ours { "this node's name" } else { "the same name" };
             tracing::error!(%name, %holder, %claimant, "name conflict: two live nodes use {whose}");
         }
-        Event::Refused { peer, by_peer: true, reason } => {
+        Event::Refused { peer, by_peer: true, reason, .. } => {
             tracing::error!(%peer, "refused by {peer}: {reason}");
         }
-        Event::Refused { peer, by_peer: false, reason } => {
+        Event::Refused { peer, by_peer: false, reason, .. } => {
             tracing::warn!(%peer, "refused {peer}: {reason}");
         }
-        Event::HighLatency { peer, round_trip, suggested } => tracing::warn!(
+        Event::HighLatency { peer, round_trip, suggested, .. } => tracing::warn!(
             %peer,
             "{peer} takes {} ms to answer, so running members may be reported down, and stay down: raise down_after to {suggested:?} on all nodes",
             round_trip.as_millis()
         ),
-        Event::Unreached { advertised, observed } => {
+        Event::Unreached { advertised, observed, .. } => {
             let seen = match observed {
                 Some(observed) => format!(" (peers see it at {observed})"),
                 None => String::new(),

@@ -23,7 +23,7 @@
 //! let network = Network::new(42);
 //! let mut nodes = Vec::new();
 //! for host in ["a", "b", "c", "d", "e"] {
-//!     let builder = Cluster::builder(&format!("web@{host}")).cookie(testing::cookie()).seed("a");
+//!     let builder = Cluster::builder(format!("web@{host}")).cookie(testing::cookie()).seed("a");
 //!     nodes.push(builder.run_on(network.host(host)).start().await?);
 //! }
 //! nodes[0].wait_for_members(5, Duration::from_secs(5)).await?;

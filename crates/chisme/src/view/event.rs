@@ -21,6 +21,8 @@ const MAX_QUEUED_RECORD_MEMORY: usize = 32 << 20;
 /// only while it is up. `Up` comes after the member was added to the snapshot, `Down` and `Left`
 /// after it was removed.
 ///
+/// The enum is non-exhaustive: later releases may add variants, so a `match` needs a wildcard arm.
+///
 /// ```no_run
 /// # async fn run(cluster: chisme::Cluster) {
 /// use chisme::{Change, Event};

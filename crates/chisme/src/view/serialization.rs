@@ -1,4 +1,4 @@
-//! Serde for [`Member`]. No field is optional, so that binary formats work too.
+//! Serde for [`Member`]. No field is skipped, so that binary formats work too.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::SystemTime;

@@ -36,6 +36,15 @@ async fn session_is_timestamped_before_cookie_stretching() {
 }
 
 #[tokio::test]
+async fn node_joins_through_a_seed_file() {
+    let a = started("a@h").await;
+    let file = tempfile::NamedTempFile::new().expect("create a file");
+    std::fs::write(&file, format!("{}\n", a.local_addrs()[0])).expect("write the seed");
+    let b = node("b@h", "127.0.0.1").seed_file(file.path()).start().await.expect("the node starts");
+    b.wait_for_members(2, TIMEOUT).await.expect("b joins a");
+}
+
+#[tokio::test]
 async fn connect_reports_result_of_each_contact() {
     let (a, b) = (started("a@h").await, started("b@h").await);
     let to_a = a.local_addrs()[0].to_string();

@@ -15,7 +15,7 @@ const HOSTS: [&str; 5] = ["a", "b", "c", "d", "e"];
 
 /// Returns a builder for the node `web@NAME`, with hosts `a` and `b` as its seeds.
 fn node(name: &str, host: Host) -> Builder {
-    let builder = Cluster::builder(&format!("web@{name}")).cookie(testing::cookie());
+    let builder = Cluster::builder(format!("web@{name}")).cookie(testing::cookie());
     builder.seed("a").seed("b").run_on(host)
 }
 

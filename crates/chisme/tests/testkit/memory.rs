@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chisme::testing::{self, Network};
-use chisme::{Cluster, DownReason, Event, Service, StartError, StopReason, select};
+use chisme::{Cluster, DownReason, ErrorKind, Event, Service, StartError, StopReason, select};
 use chisme_sim::{millis, secs};
 use tokio::time::{Instant, sleep};
 
@@ -113,7 +113,7 @@ async fn start_three(
     let mut nodes = Vec::new();
     for (number, host) in ["1", "2", "3"].into_iter().zip(hosts) {
         let [bind, advertise] = addrs.map(|addr| addr.replace('N', number).parse());
-        let mut builder = Cluster::builder(&format!("web@h{number}")).cookie(testing::cookie());
+        let mut builder = Cluster::builder(format!("web@h{number}")).cookie(testing::cookie());
         builder = builder.bind(bind.expect("an address")).seed(seed);
         if let Ok(addr) = advertise {
             builder = builder.advertise(addr);
@@ -160,6 +160,53 @@ async fn keys_rotate_in_virtual_time() {
     for member in nodes[0].keyring().use_only(key).await.expect("every member accepts the key") {
         assert_eq!(member.report.expect("the member has answered").keys, [key]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn key_rotation_does_not_lock_out_a_partitioned_member() {
+    let network = Network::new(6);
+    let nodes = formed(&network).await;
+    let keyring = nodes[0].keyring();
+    network.partition(&["a", "b", "c", "d"], &["e"]);
+    sleep(secs(30)).await;
+    let (key, members) = keyring.add(chisme::Cookie::random()).await.expect("the key is new");
+    assert_eq!(members[4].report, None);
+    assert_eq!(keyring.use_only(key).await.expect_err("refused").kind(), ErrorKind::Unreachable);
+    assert_eq!(keyring.revoke(key).await.expect_err("refused").kind(), ErrorKind::Unreachable);
+
+    network.heal();
+    sleep(secs(30)).await;
+    keyring.share(key).await.expect("share the key");
+    keyring.use_only(key).await.expect("every member accepts the key");
+    sleep(secs(30)).await;
+    assert_eq!(views(&nodes), ["abcde"; 5]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn too_many_accepted_cookies_are_an_error() {
+    let nodes = formed(&Network::new(6)).await;
+    let result = nodes[0].keyring().set_accepted(vec![chisme::Cookie::random(); 9]).await;
+    assert_eq!(result.expect_err("refused").kind(), ErrorKind::InvalidInput);
+}
+
+#[tokio::test(start_paused = true)]
+async fn edit_during_a_leave_fails() {
+    let nodes = formed(&Network::new(6)).await;
+    let edit = nodes[0].edit_tags(|tags| tags.insert("late", "1"));
+    let (_, edited) = tokio::join!(nodes[0].leave(), edit);
+    assert_eq!(edited.expect_err("refused").kind(), ErrorKind::Stopped);
+}
+
+#[tokio::test(start_paused = true)]
+async fn service_can_be_registered_again_right_after_many_guards_were_dropped() {
+    let nodes = formed(&Network::new(6)).await;
+    let mut registrations = Vec::new();
+    for number in 0..100 {
+        let service = Service::new(&format!("s{number}"), 80);
+        registrations.push(nodes[0].register(service).await.expect("the id is new"));
+    }
+    drop(registrations);
+    let _again = nodes[0].register(Service::new("s99", 80)).await.expect("the id is free");
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 /// Returns a builder for a node whose only seed is host `a`.
 fn seeded_by_a(network: &Network, host: &str) -> Builder {
-    let builder = Cluster::builder(&format!("web@{host}")).cookie(testing::cookie());
+    let builder = Cluster::builder(format!("web@{host}")).cookie(testing::cookie());
     builder.seed("a").run_on(network.host(host))
 }
 
@@ -57,7 +57,7 @@ async fn start(builder: Builder) -> Cluster {
 }
 
 fn without_seeds(network: &Network, host: &str) -> Builder {
-    Cluster::builder(&format!("web@{host}")).cookie(testing::cookie()).run_on(network.host(host))
+    Cluster::builder(format!("web@{host}")).cookie(testing::cookie()).run_on(network.host(host))
 }
 
 fn other_cookie() -> Cookie {

@@ -5,6 +5,7 @@ use axum::body::Bytes;
 use axum::extract::{FromRequest, Path, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use chisme::internal::ClusterExt;
 use chisme::keyring::{KeyId, MemberKeys};
 use chisme::{Cookie, ErrorKind};
 use serde::Serialize;
@@ -47,7 +48,7 @@ fn key_rows(members: Vec<MemberKeys>) -> Vec<MemberKeysRow> {
     responses((status = 200, description = "The keys of all members", body = Vec<MemberKeysRow>), Forbidden, Unavailable),
 ))]
 pub(crate) async fn keys(State(shared): State<HandlerState>) -> Response {
-    keys_answer(shared.agent.cluster.keyring().list().await.map(key_rows))
+    keys_answer(shared.agent.cluster.unchecked_keyring().list().await.map(key_rows))
 }
 
 /// Install the key of a cookie on all members.
@@ -75,7 +76,7 @@ pub(crate) async fn add_key(State(shared): State<HandlerState>, Secret(new): Sec
             Cookie::random()
         }
     };
-    let added = shared.agent.cluster.keyring().add(cookie).await;
+    let added = shared.agent.cluster.unchecked_keyring().add(cookie).await;
     keys_answer(
         added.map(|(key, members)| AddedKey { key: key.to_string(), members: key_rows(members) }),
     )
@@ -102,9 +103,9 @@ pub(crate) async fn use_key(
     };
     let cluster = &shared.agent.cluster;
     let members = match step {
-        KeyStep::Accept => cluster.keyring().share(key).await,
-        KeyStep::Seal => cluster.keyring().use_key(key).await,
-        KeyStep::Only => cluster.keyring().use_only(key).await,
+        KeyStep::Accept => cluster.unchecked_keyring().share(key).await,
+        KeyStep::Seal => cluster.unchecked_keyring().use_key(key).await,
+        KeyStep::Only => cluster.unchecked_keyring().use_only(key).await,
     };
     keys_answer(members.map(key_rows))
 }
@@ -123,7 +124,9 @@ pub(crate) async fn revoke_key(
     Path(key): Path<String>,
 ) -> Response {
     match key.parse::<KeyId>() {
-        Ok(key) => keys_answer(shared.agent.cluster.keyring().revoke(key).await.map(key_rows)),
+        Ok(key) => {
+            keys_answer(shared.agent.cluster.unchecked_keyring().revoke(key).await.map(key_rows))
+        }
         Err(error) => invalid(error),
     }
 }

@@ -35,7 +35,7 @@ const REPLAYS: usize = 5;
 ///
 /// fn shop(sim: &mut Simulation) {
 ///     sim.service("shop", 3, async |process| {
-///         let builder = Cluster::builder(&format!("shop@{}", process.name()));
+///         let builder = Cluster::builder(format!("shop@{}", process.name()));
 ///         let cluster = builder.cookie(testing::cookie()).seed("shop").start().await?;
 ///         loop {
 ///             cluster.lead("invoices", 3).await?.lost().await;

@@ -168,7 +168,7 @@ impl Lab {
     }
 
     pub(super) async fn start(&mut self, host: &'static str, spec: &Spec) {
-        let mut builder = Cluster::builder(&format!("{}@{host}", spec.name));
+        let mut builder = Cluster::builder(format!("{}@{host}", spec.name));
         for seed in HOSTS {
             builder = builder.seed(seed);
         }

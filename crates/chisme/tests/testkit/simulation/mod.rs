@@ -17,7 +17,7 @@ use chisme::{Cluster, StartError};
 
 /// Starts a node as in production, with the name of its service as the seed.
 async fn join(process: &Process, service: &str) -> Result<Cluster, StartError> {
-    let builder = Cluster::builder(&format!("{service}@{}", process.name()));
+    let builder = Cluster::builder(format!("{service}@{}", process.name()));
     builder.cookie(testing::cookie()).seed(service).start().await
 }
 

@@ -7,7 +7,7 @@ use libraries::{EventPrinter, flag};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
-    let mut builder = Cluster::builder(&flag("--name")?)
+    let mut builder = Cluster::builder(flag("--name")?)
         .cookie(Cookie::new(&std::env::var("CHISME_COOKIE")?)?)
         .bind(flag("--bind")?.parse()?)
         .seed(&flag("--connect")?);

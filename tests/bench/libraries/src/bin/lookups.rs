@@ -19,7 +19,7 @@ async fn main() -> anyhow::Result<()> {
     let mut nodes: Vec<Cluster> = Vec::new();
     let mut owners = Vec::new();
     for n in 0..NODES {
-        let mut builder = Cluster::builder(&format!("n{n}@bench.test"));
+        let mut builder = Cluster::builder(format!("n{n}@bench.test"));
         builder = builder.cookie(cookie.clone()).bind("127.0.0.1:0".parse()?);
         if let Some(first) = nodes.first() {
             builder = builder.seed(&first.local_addrs()[0].to_string());

@@ -3,14 +3,22 @@
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use self::sealed::ToText;
 use crate::testing::simulation::process::Process;
 use crate::testing::simulation::timeline::Source;
 
 /// An address, or a host name with a port, such as `"db:5432"` or `("db", 5432)`.
-pub trait ToSocketAddrs {
-    /// Internal: returns the text `HOST:PORT`.
-    #[doc(hidden)]
-    fn to_text(&self) -> String;
+///
+/// As in tokio, this trait is sealed: other crates cannot implement it.
+pub trait ToSocketAddrs: ToText {}
+
+impl<T: ToText + ?Sized> ToSocketAddrs for T {}
+
+mod sealed {
+    pub trait ToText {
+        /// Returns the text `HOST:PORT`.
+        fn to_text(&self) -> String;
+    }
 }
 
 /// Resolves the name of a simulated host or service. Faults do not affect the lookup.
@@ -49,7 +57,7 @@ pub(super) fn current() -> Process {
     Process::current().expect("chisme::testing::net works only in a process of a Simulation")
 }
 
-impl<T: ToSocketAddrs + ?Sized> ToSocketAddrs for &T {
+impl<T: ToText + ?Sized> ToText for &T {
     fn to_text(&self) -> String {
         (**self).to_text()
     }
@@ -57,7 +65,7 @@ impl<T: ToSocketAddrs + ?Sized> ToSocketAddrs for &T {
 
 macro_rules! impl_for_addresses {
     ($($address:ty),*) => {$(
-        impl ToSocketAddrs for $address {
+        impl ToText for $address {
             fn to_text(&self) -> String {
                 self.to_string()
             }
@@ -67,7 +75,7 @@ macro_rules! impl_for_addresses {
 
 macro_rules! impl_for_hosts_with_port {
     ($($host:ty),*) => {$(
-        impl ToSocketAddrs for ($host, u16) {
+        impl ToText for ($host, u16) {
             fn to_text(&self) -> String {
                 format!("{}:{}", self.0, self.1)
             }
