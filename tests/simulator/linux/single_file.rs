@@ -29,7 +29,7 @@ fn copied_link_repeats_a_partition_in_the_file_and_natively() {
     first.set("speed", "5");
     first.press("Half");
     first.press("Partition");
-    first.page.expect("(cut off) down.");
+    first.page.expect("(partitioned) down.");
     first.press("Pause");
     first.page.allow_clipboard();
     first.press("Copy link");
@@ -127,7 +127,7 @@ fn open_offline(url: &str) -> Playground {
 /// Waits until a paused page shows the partition. Returns the virtual time, the event log, and an
 /// image of the view matrix.
 fn wait_for_partition(playground: &mut Playground) -> Value {
-    playground.page.expect("(cut off) down.");
+    playground.page.expect("(partitioned) down.");
     // Wait two animation frames so that the canvas is up to date.
     playground
         .page
