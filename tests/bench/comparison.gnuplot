@@ -1,29 +1,48 @@
-# Plots the time to detect a dead host against idle traffic, as an SVG on stdout.
+# Plots the time to detect a dead host against false downs, as an SVG on stdout.
 #
 #   gnuplot -c comparison.gnuplot FIGURES     FIGURES has the output of `run compare`
 
 # Returns the number of a figure, without its unit.
 figure(name) = real(system(sprintf("sed -n 's/^%s = //p' '%s' | tr -cd '0-9.'", name, ARG1)))
 
-array system_label = ["chisme", "chisme, down-after 1 s", "chitchat", "kinship", \
-    "chisme agent", "chisme agent, down-after 1 s", "Serf", "Erlang"]
-array kind = [" (library)", " (library)", " (library)", " (library)", "", "", " (agent)", " (runtime)"]
-array colour = ["#0072b2", "#0072b2", "#009e73", "#cc79a7", "#56b4e9", "#56b4e9", "#d55e00", "#555555"]
-array shape = [7, 6, 9, 13, 5, 4, 15, 11]
+array system_label = ["chisme", "chisme, tuned", "kinship", "kinship, tuned", \
+    "kinship, fast probes", "chitchat", "chitchat, tuned", "Serf", "Serf, tuned", \
+    "Erlang", "Erlang, tuned"]
+array colour = ["#0072b2", "#0072b2", "#cc79a7", "#cc79a7", "#cc79a7", "#009e73", "#009e73", \
+    "#d55e00", "#d55e00", "#555555", "#555555"]
+array shape = [7, 6, 13, 12, 2, 9, 8, 5, 4, 11, 10]
 
-set terminal svg size 780,380 font "sans-serif,13" background "white" noenhanced
-set title sprintf("%d nodes: lower left is better", figure("nodes"))
-set xlabel "Idle traffic per node (B/s)"
+# Returns the percentage for a figure such as "2 of 9".
+percent(name) = real(system(sprintf("sed -n 's/^%s = //p' '%s' | awk '{print 100 * $1 / $3}'", name, ARG1)))
+
+set terminal svg size 940,380 font "sans-serif,13" background "white" noenhanced
+set multiplot layout 1,2 margins 0.08,0.79,0.16,0.88 spacing 0.05 \
+    title sprintf("%d nodes: lower left is better", figure("nodes"))
 set ylabel "Dead host known to all (s)"
-set logscale xy
-set xrange [90:11000]
+set logscale y
 set yrange [0.5:100]
-set xtics (100, 300, "1,000" 1000, "3,000" 3000, "10,000" 10000)
 set ytics (0.5, 1, 2, 5, 10, 20, 50, 100)
 set grid
-set key outside right center Left reverse spacing 1.5
+do for [i = 1:|system_label|] {
+    set style line i pointtype shape[i] pointsize 1.2 linewidth 2 linecolor rgb colour[i]
+}
 
-plot for [i = 1:|system_label|] \
-    "< echo 0" using (figure(system_label[i] . " sent")):(figure(system_label[i] . " stop")) \
-    with points pointtype shape[i] pointsize 1.2 linewidth 2 linecolor rgb colour[i] \
-    title system_label[i] . kind[i]
+# A logarithmic axis that includes zero.
+position(count) = log10(1 + count)
+set xlabel "False downs per node and minute at 30% loss"
+set xrange [-0.2:3.2]
+set xtics ("0" 0, "1" position(1), "10" position(10), "100" position(100), "1,000" position(1000))
+unset key
+plot for [i = 1:|system_label|] "< echo 0" \
+    using (position(figure(system_label[i] . " loss"))):(figure(system_label[i] . " stop")) \
+    with points linestyle i
+
+unset ylabel
+set xlabel "Pauses of 6 s reported down (%)"
+set xrange [-7:107]
+set xtics (0, 25, 50, 75, 100)
+set key at screen 0.8,0.5 left center Left reverse spacing 1.3 samplen 1
+plot for [i = 1:|system_label|] "< echo 0" \
+    using (percent(system_label[i] . " pause")):(figure(system_label[i] . " stop")) \
+    with points linestyle i title system_label[i]
+unset multiplot

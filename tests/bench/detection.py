@@ -19,15 +19,17 @@ FREEZE_SECONDS = 9
 def crash(system, fault, nodes, victims):
     """Measures how long it takes all other nodes to detect a crash.
 
-    `kill` is a process crash (SIGKILL), and `stop` stands in for a host crash (SIGSTOP). Each
-    victim is restarted before the next one crashes.
+    `kill` is a process crash (SIGKILL), and `stop` stands in for a host crash (SIGSTOP). With
+    `hang`, the stopped process's kernel still answers. Each victim is restarted before the next.
     """
-    times = crash_times(system, fault, nodes, victims)
+    cluster = Cluster.form(system, nodes)
+    times = crash_times(cluster, fault, victims, observers=cluster)
     return Results({f"{fault} {nodes} p{p}": show_seconds(percentile(times, p)) for p in (50, 99)})
 
 
-def crash_times(system, fault, nodes, victims):
-    cluster = Cluster.form(system, nodes)
+def crash_times(cluster, fault, victims, observers):
+    """Returns the time until all `observers` that still run have reported each victim down."""
+    nodes = len(cluster.nodes)
     signal = SIGKILL if fault == "kill" else SIGSTOP
     times = []
     for index in range(victims):
@@ -38,7 +40,8 @@ def crash_times(system, fault, nodes, victims):
             LOCAL.set_rules([f"ip daddr {loopback_address(number)} tcp flags == syn drop"])
         # Wait a random time so that crashes are not in phase with the probe period.
         time.sleep(random.uniform(1, 3))
-        times.append(time_detection(cluster, cluster.nodes[number], signal))
+        running = [node for node in cluster if node in observers]
+        times.append(time_detection(running, cluster.nodes[number], signal))
         print(f"{fault} {index + 1} of {victims}: {show_seconds(times[-1])}")
         cluster.kill(number)
         LOCAL.set_rules([])
@@ -47,9 +50,9 @@ def crash_times(system, fault, nodes, victims):
     return times
 
 
-def time_detection(cluster, victim, signal):
+def time_detection(nodes, victim, signal):
     """Signals the victim and returns how many seconds the slowest node took to report it down."""
-    observers = [node for node in cluster if node is not victim]
+    observers = [node for node in nodes if node is not victim]
     crashed = time.time()
     victim.process.send_signal(signal)
 

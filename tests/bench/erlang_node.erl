@@ -4,7 +4,7 @@
 -export([main/1]).
 
 %% Erlang does not reconnect by itself, so dial the seed at this interval.
--define(RECONNECT_MILLISECONDS, 2000).
+-define(RECONNECT_MILLISECONDS, 1000).
 
 main([Seed]) ->
     %% Keep log messages out of the events on stdout.

@@ -58,7 +58,7 @@ class AgentLike:
 
 @dataclass
 class Serf:
-    """The Serf agent, with encryption and its default LAN profile."""
+    """The Serf agent, with encryption."""
 
     program: Path
     flags: list[str]
@@ -99,7 +99,7 @@ class SerfNode:
 
 @dataclass
 class Erlang:
-    """An Erlang node with the default distribution settings, which runs `erlang_node.erl`."""
+    """An Erlang node that runs `erlang_node.erl`."""
 
     program: Path
     flags: list[str]

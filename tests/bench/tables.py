@@ -14,16 +14,21 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = [ROOT / "README.md", ROOT / "crates/chisme-book/src/explanation/benchmarks.md"]
 
-SYSTEMS = {
-    "chisme": "library",
-    "chisme, down-after 1 s": "library",
-    "chitchat": "library",
-    "kinship": "library",
-    "chisme agent": "agent",
-    "chisme agent, down-after 1 s": "agent",
-    "Serf": "agent",
-    "Erlang": "runtime",
-}
+# The README has each system with its defaults and tuned. The book also has the agent.
+MAIN_SYSTEMS = [
+    *["chisme", "chisme, tuned"],
+    *["kinship", "kinship, tuned", "kinship, fast probes"],
+    *["chitchat", "chitchat, tuned"],
+    *["Serf", "Serf, tuned"],
+    *["Erlang", "Erlang, tuned"],
+]
+SYSTEMS = [*MAIN_SYSTEMS, "chisme agent"]
+
+DETECTION_HEADER = (
+    "| System | Process crash | Dead host | Hung process | False downs at 30% loss"
+    " | 6 s pause reported down | Idle traffic |"
+)
+DETECTION_CELLS = "{kill} | {stop} | {hang} | {loss} | {pause} | {sent}"
 
 
 def row(label, cells):
@@ -46,13 +51,17 @@ def capacity(*sizes):
 
 # The lines of each table. `{NAME}` stands for the value of a figure.
 TABLES = {
+    "comparison-summary": [
+        DETECTION_HEADER,
+        "|---|--:|--:|--:|--:|--:|--:|",
+        *[row(system, DETECTION_CELLS) for system in MAIN_SYSTEMS],
+    ],
     "comparison": [
-        "| System | Kind | Process crash | Dead host | Partition healed | Idle traffic | Idle CPU"
-        " | Memory: private, resident |",
-        "|---|---|--:|--:|--:|--:|--:|--:|",
+        DETECTION_HEADER + " Partition healed | Idle CPU | Memory: private, resident |",
+        "|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|",
         *[
-            row(system, kind + " | {kill} | {stop} | {heal} | {sent} | {cpu} | {private}, {resident}")
-            for system, kind in SYSTEMS.items()
+            row(system, DETECTION_CELLS + " | {heal} | {cpu} | {private}, {resident}")
+            for system in SYSTEMS
         ],
     ],
     "node-cost": [

@@ -12,12 +12,19 @@ use chitchat::{ChitchatConfig, ChitchatId, FailureDetectorConfig, ProtocolVersio
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
     let (mut name, mut bind, mut seeds) = (None, None, Vec::new());
+    let mut gossip_interval = Duration::from_secs(1);
+    let mut detector = FailureDetectorConfig::default();
     let mut args = std::env::args().skip(2); // Skip the program name and `agent`.
     while let (Some(flag), Some(value)) = (args.next(), args.next()) {
         match flag.as_str() {
             "--name" => name = Some(value),
             "--bind" => bind = Some(value.parse::<SocketAddr>()?),
             "--connect" if value != "none" => seeds.push(value),
+            "--gossip-ms" => {
+                gossip_interval = Duration::from_millis(value.parse()?);
+                detector.initial_interval = gossip_interval;
+            }
+            "--phi" => detector.phi_threshold = value.parse()?,
             _ => {}
         }
     }
@@ -27,10 +34,10 @@ async fn main() -> anyhow::Result<()> {
     let config = ChitchatConfig {
         chitchat_id: ChitchatId::new(name.clone(), started, addr),
         cluster_id: "measure".to_owned(),
-        gossip_interval: Duration::from_secs(1),
+        gossip_interval,
         listen_addr: addr,
         seed_nodes: seeds,
-        failure_detector_config: FailureDetectorConfig::default(),
+        failure_detector_config: detector,
         marked_for_deletion_grace_period: Duration::from_secs(15 * 60),
         catchup_callback: None,
         extra_liveness_predicate: None,

@@ -18,15 +18,23 @@ pub struct EventPrinter {
 }
 
 impl EventPrinter {
-    /// Prints an event for each member that has come or gone since the last call. `members` are
-    /// the names of all members that are up, including this node.
-    pub fn update(&mut self, members: BTreeSet<String>) {
-        let t = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos();
-        let n = members.len();
-        for peer in self.members.symmetric_difference(&members) {
-            let event = if members.contains(peer) { "up" } else { "down" };
-            println!(r#"{{"t":{t},"event":"{event}","peer":"{peer}","n":{n}}}"#);
+    /// Prints that a member is up, unless it already was.
+    pub fn up(&mut self, name: &str) {
+        if self.members.insert(name.to_owned()) {
+            self.print("up", name);
         }
-        self.members = members;
+    }
+
+    /// Prints that a member is down, unless it already was.
+    pub fn down(&mut self, name: &str) {
+        if self.members.remove(name) {
+            self.print("down", name);
+        }
+    }
+
+    fn print(&self, event: &str, peer: &str) {
+        let t = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos();
+        let n = self.members.len();
+        println!(r#"{{"t":{t},"event":"{event}","peer":"{peer}","n":{n}}}"#);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chisme::{Cluster, Cookie};
+use chisme::{Cluster, Cookie, Event};
 use libraries::{EventPrinter, flag};
 
 #[tokio::main(flavor = "current_thread")]
@@ -17,9 +17,18 @@ async fn main() -> anyhow::Result<()> {
     let cluster = builder.start().await?;
     let mut events = cluster.events();
     let mut printer = EventPrinter::default();
-    while events.next().await.is_some() {
-        let snapshot = cluster.snapshot();
-        printer.update(snapshot.members().iter().map(|member| member.name.to_string()).collect());
+    while let Some(event) = events.next().await {
+        match event {
+            Event::Snapshot(snapshot) => {
+                for member in snapshot.members() {
+                    printer.up(member.name.as_str());
+                }
+            }
+            Event::Up(member) => printer.up(member.name.as_str()),
+            Event::Down(member) | Event::Left(member) => printer.down(member.name.as_str()),
+            Event::Lagged(count) => anyhow::bail!("{count} events were lost"),
+            _ => {}
+        }
     }
     Ok(())
 }
