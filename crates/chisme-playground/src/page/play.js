@@ -557,7 +557,7 @@ let last = performance.now();
 function frame(real) {
   const passed = Math.min(Math.max(real - last, 0), 200) * 1000 * speed;
   last = real;
-  now = Math.max(now, Math.min(playing ? now + passed : now, end));
+  now = Math.max(now, Math.min(playing ? now + Math.round(passed) : now, end));
   const ahead = Math.max(0.4 * SECOND * speed, 1000);
   if (end < Math.min(now + (playing ? ahead : 0), offer.longest)) ask(now + 2 * ahead);
   if (playing && now >= offer.longest) {
@@ -694,7 +694,7 @@ function listen() {
     play(!playing);
   });
   on("step", "click", () => {
-    now = Math.min(now + 0.1 * SECOND * speed, offer.longest);
+    now = Math.min(now + Math.round(0.1 * SECOND * speed), offer.longest);
     play(false);
   });
   on("speed", "change", ({ target }) => {
