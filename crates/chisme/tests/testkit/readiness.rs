@@ -171,7 +171,7 @@ async fn node_that_cannot_join_gives_the_reason_instead_of_a_list() {
     assert!(timeout(secs(60), watch.next()).await.is_err());
     assert_eq!((stranger.snapshot().members().len(), stranger.instances("web").len()), (1, 0));
     assert!(matches!(timeout(millis(1), stranger.events().next()).await, Ok(Some(_))));
-    assert!(matches!(timeout(millis(1), stranger.status()).await, Ok(Ok(_))));
+    assert!(matches!(timeout(millis(1), stranger.diagnostics()).await, Ok(Ok(_))));
     let reason = NotReady::SeedIgnoresNode(nodes[0].local_addrs()[0]);
     let error = stranger.wait_for_members(1, secs(1)).await.expect_err("not ready");
     assert_eq!(error.kind(), ErrorKind::NotReady);
