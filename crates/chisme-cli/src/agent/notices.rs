@@ -187,7 +187,7 @@ pub(crate) fn describe(event: &Event) -> Option<NoticeText> {
         Event::Reconnected => {
             (EventKind::Reconnected, "a member answers this node again".to_owned())
         }
-        Event::NameConflict { name, holder, claimant, ours } => {
+        Event::NameConflict { name, holder, claimant, ours, .. } => {
             let whose = if *ours { " (the name of this node)" } else { "" };
             (
                 EventKind::NameConflict,
@@ -213,7 +213,7 @@ pub(crate) fn describe(event: &Event) -> Option<NoticeText> {
                 round_trip.as_millis()
             ),
         ),
-        Event::Rejected { from, reason, count: rejected } => {
+        Event::Rejected { from, reason, count: rejected, .. } => {
             count = *rejected;
             let is_wrong_key = matches!(reason, Rejection::UnknownKey | Rejection::BadTag);
             rejection = Some(*reason);
@@ -238,10 +238,12 @@ pub(crate) fn describe(event: &Event) -> Option<NoticeText> {
 
 #[cfg(test)]
 mod tests {
+    use chisme_proto::variants;
+
     use super::*;
 
     fn rejected(ip: u8, reason: Rejection) -> Event {
-        Event::Rejected { from: ([10, 0, 0, ip], 4747).into(), reason, count: 3 }
+        variants::rejected(([10, 0, 0, ip], 4747).into(), reason, 3)
     }
 
     #[test]
@@ -274,12 +276,11 @@ mod tests {
     fn flood_of_one_kind_does_not_evict_other_kinds() {
         let mut notices = Notices::default();
         let now = SystemTime::UNIX_EPOCH;
-        let conflict = Event::NameConflict {
-            name: "n1@a".parse().expect("valid"),
-            holder: ([10, 0, 0, 1], 1).into(),
-            claimant: ([10, 0, 0, 2], 1).into(),
-            ours: false,
-        };
+        let conflict = variants::name_conflict(
+            "n1@a".parse().expect("valid"),
+            ([10, 0, 0, 1], 1).into(),
+            ([10, 0, 0, 2], 1).into(),
+        );
         notices.add(&conflict, now);
         for ip in 0..100 {
             notices.add(&rejected(ip, Rejection::UnknownKey), now);

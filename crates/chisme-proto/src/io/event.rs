@@ -113,6 +113,7 @@ pub enum Event<M = MemberView, S = Infallible> {
     /// any more.
     Reconnected,
     /// Two live nodes have the same name.
+    #[non_exhaustive]
     NameConflict {
         /// The contested name.
         name: NodeName,
@@ -156,6 +157,7 @@ pub enum Event<M = MemberView, S = Infallible> {
     },
     /// Incoming datagrams were dropped. This event is emitted at most once every ten seconds for
     /// each source.
+    #[non_exhaustive]
     Rejected {
         /// The source address.
         from: SocketAddr,

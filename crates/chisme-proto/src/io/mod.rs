@@ -7,6 +7,7 @@ mod event;
 mod input;
 mod output;
 mod reports;
+pub mod variants;
 mod warning;
 
 pub use candidacy::{CandidacyCommand, CandidacyError, CandidacyId, Goal, Grant, OwnClaim, Right};

@@ -24,6 +24,7 @@ pub enum Warning {
         from: IpAddr,
     },
     /// The kernel keeps refusing to send datagrams.
+    #[non_exhaustive]
     SendFails {
         /// The destination of the latest failure.
         to: SocketAddr,
@@ -31,6 +32,7 @@ pub enum Warning {
         error: String,
     },
     /// A test or the demo has told this node to drop traffic.
+    #[non_exhaustive]
     FaultInjected {
         /// The addresses whose traffic is dropped.
         blocked: Vec<SocketAddr>,

@@ -203,6 +203,7 @@ pub enum QuorumConflict {
     #[error(
         "a majority needs {majority} participants, but this node sees only {running}: start more, restore the network, or lower a bound that is too high"
     )]
+    #[non_exhaustive]
     TooFew {
         /// The number of participants that are up.
         running: usize,
@@ -214,6 +215,7 @@ pub enum QuorumConflict {
     #[error(
         "{running} participants are up, but the bound is {bound}: raise the bound, unless one of them has just crashed"
     )]
+    #[non_exhaustive]
     Exceeded {
         /// The number of participants that are up.
         running: usize,
@@ -222,6 +224,7 @@ pub enum QuorumConflict {
     },
     /// The participants were started with different bounds.
     #[error("the participants have bounds from {smallest} to {largest}: use the same bound")]
+    #[non_exhaustive]
     BoundsDiffer {
         /// The smallest bound.
         smallest: usize,
@@ -232,6 +235,7 @@ pub enum QuorumConflict {
     #[error(
         "the participants have leases from {shortest:?} to {longest:?}: use the same lease. To shorten it, wait {longest:?} between stopping a participant and starting it again"
     )]
+    #[non_exhaustive]
     LeasesDiffer {
         /// The shortest configured lease.
         shortest: Duration,

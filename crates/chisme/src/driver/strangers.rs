@@ -30,6 +30,8 @@ impl Strangers {
 
 #[cfg(test)]
 mod tests {
+    use chisme_proto::variants;
+
     use super::*;
 
     #[test]
@@ -41,8 +43,7 @@ mod tests {
             ("10.0.0.1:1", Rejection::BadTag, false),
             ("10.0.0.2:1", Rejection::UnknownKey, false),
         ] {
-            let event =
-                Event::Rejected { from: from.parse().expect("an address"), reason, count: 1 };
+            let event = variants::rejected(from.parse().expect("an address"), reason, 1);
             assert_eq!(strangers.is_repeat(&event), is_repeat, "{event:?}");
         }
     }

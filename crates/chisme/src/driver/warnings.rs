@@ -5,7 +5,7 @@ use std::mem::{Discriminant, discriminant};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use chisme_proto::{Node, Warning};
+use chisme_proto::{Node, Warning, variants};
 
 /// How long and how often sends must fail before they cause a warning. A full buffer or a changing
 /// route clears sooner.
@@ -38,13 +38,13 @@ impl Warnings {
         let earlier = self.recent_failures(now);
         let first = earlier.map_or(now, |failures| failures.first);
         let count = earlier.map_or(1, |failures| failures.count + 1);
-        let warning = Warning::SendFails { to, error: error.to_string() };
+        let warning = variants::send_fails(to, error.to_string());
         self.failed_sends = Some(FailedSends { first, last: now, count, warning });
     }
 
     pub(super) fn set_blocked(&mut self, blocked: Vec<SocketAddr>) {
         self.injected_fault =
-            if blocked.is_empty() { None } else { Some(Warning::FaultInjected { blocked }) };
+            if blocked.is_empty() { None } else { Some(variants::fault_injected(blocked)) };
     }
 
     pub(super) fn current(&self, node: &Node, now: Instant) -> Vec<Warning> {

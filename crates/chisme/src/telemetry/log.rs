@@ -38,7 +38,7 @@ pub(crate) fn event(event: &Event) {
         }
         Event::CutOff => tracing::warn!("no member answers: this node may be isolated"),
         Event::Reconnected => tracing::info!("a member answers again"),
-        Event::NameConflict { name, holder, claimant, ours } => {
+        Event::NameConflict { name, holder, claimant, ours, .. } => {
             let whose = if *ours { "this node's name" } else { "the same name" };
             tracing::error!(%name, %holder, %claimant, "name conflict: two live nodes use {whose}");
         }
@@ -63,7 +63,7 @@ pub(crate) fn event(event: &Event) {
                 "no member reaches this node at {advertised}, its advertised address{seen}: advertise an address that peers can reach"
             );
         }
-        Event::Rejected { from, reason, count } => rejected(*from, *reason, *count),
+        Event::Rejected { from, reason, count, .. } => rejected(*from, *reason, *count),
         Event::Stopped(reason) => tracing::info!(?reason, "stopped"),
         _ => {}
     }

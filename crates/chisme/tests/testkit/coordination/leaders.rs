@@ -175,9 +175,12 @@ async fn leader_stays_when_the_majority_grows() {
     sleep(secs(20)).await;
     let job = lab.job_on("a");
     assert_eq!(job.majority, 4);
-    assert_eq!(
-        job.problems,
-        [JobProblem::Quorum(QuorumConflict::BoundsDiffer { smallest: 5, largest: 7 })]
+    assert!(
+        matches!(
+            job.problems[..],
+            [JobProblem::Quorum(QuorumConflict::BoundsDiffer { smallest: 5, largest: 7, .. })]
+        ),
+        "{job:?}"
     );
     assert!(lab.observed().terms.len() == 1 && lab.leader().is_some());
 }
@@ -187,9 +190,12 @@ async fn too_many_candidates_are_reported_and_count_while_they_are_up() {
     let lab = Lab::with_leader(1, 4, 3).await;
     let job = lab.job_on("a");
     assert_eq!(job.majority, 3);
-    assert_eq!(
-        job.problems,
-        [JobProblem::Quorum(QuorumConflict::Exceeded { running: 4, bound: 3 })]
+    assert!(
+        matches!(
+            job.problems[..],
+            [JobProblem::Quorum(QuorumConflict::Exceeded { running: 4, bound: 3, .. })]
+        ),
+        "{job:?}"
     );
 }
 
@@ -199,8 +205,15 @@ async fn too_few_candidates_are_reported() {
     sleep(secs(2)).await;
     assert_eq!(lab.job_on("a").voters, 0, "new candidates do not vote");
     sleep(secs(2)).await;
-    let too_few = JobProblem::Quorum(QuorumConflict::TooFew { running: 3, majority: 6 });
-    assert_eq!((lab.job_on("a").voters, lab.job_on("a").problems), (3, vec![too_few]));
+    let job = lab.job_on("a");
+    assert_eq!(job.voters, 3);
+    assert!(
+        matches!(
+            job.problems[..],
+            [JobProblem::Quorum(QuorumConflict::TooFew { running: 3, majority: 6, .. })]
+        ),
+        "{job:?}"
+    );
 }
 
 /// Each side of a partition has a whole bound of candidates.

@@ -35,9 +35,15 @@ async fn rollback_restores_the_old_lease() {
     let canary = lab.others(leader)[0];
     restart(&mut lab, canary, LONG).await;
     sleep(secs(5)).await;
-    let conflict = QuorumConflict::LeasesDiffer { shortest: SHORT, longest: LONG };
-    assert_eq!(lab.job_on(leader).problems, [JobProblem::Quorum(conflict)]);
-    assert_eq!(lab.owners_on(leader).conflicts(), [conflict]);
+    let conflicts = lab.owners_on(leader).conflicts();
+    assert!(
+        matches!(
+            conflicts[..],
+            [QuorumConflict::LeasesDiffer { shortest: SHORT, longest: LONG, .. }]
+        ),
+        "{conflicts:?}"
+    );
+    assert_eq!(lab.job_on(leader).problems, [JobProblem::Quorum(conflicts[0])]);
 
     restart(&mut lab, canary, SHORT).await;
     sleep(secs(3)).await;
