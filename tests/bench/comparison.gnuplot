@@ -29,7 +29,7 @@ do for [i = 1:|system_label|] {
 
 # A logarithmic axis that includes zero.
 position(count) = log10(1 + count)
-set xlabel "False downs per node and minute at 30% loss"
+set xlabel "False downs in a minute at 30% loss"
 set xrange [-0.2:3.2]
 set xtics ("0" 0, "1" position(1), "10" position(10), "100" position(100), "1,000" position(1000))
 unset key

@@ -104,14 +104,14 @@ def pauses(system, nodes, settle, victims):
 
 
 def packet_loss(system, nodes, settle):
-    """Counts the false downs that the average node reports for a minute of packet loss."""
+    """Counts the false downs that all nodes together report for a minute of packet loss."""
     cluster = settled(system, nodes, settle)
     before = cluster.count_downs()
     LOCAL.set_rules([loss_rule(LOSS_PERCENT)])
     time.sleep(LOSS_SECONDS)
     LOCAL.set_rules([])
     time.sleep(AFTERMATH_SECONDS)
-    return {"loss": [(cluster.count_downs() - before) / nodes]}
+    return {"loss": [cluster.count_downs() - before]}
 
 
 def healing(system, nodes):

@@ -26,9 +26,9 @@ SYSTEMS = [*MAIN_SYSTEMS, "chisme agent"]
 
 DETECTION_HEADER = (
     "| System | Process crash | Dead host | Hung process | False downs at 30% loss"
-    " | 6 s pause reported down | Idle traffic |"
+    " | 6 s pause reported down | Partition healed | Idle traffic |"
 )
-DETECTION_CELLS = "{kill} | {stop} | {hang} | {loss} | {pause} | {sent}"
+DETECTION_CELLS = "{kill} | {stop} | {hang} | {loss} | {pause} | {heal} | {sent}"
 
 
 def row(label, cells):
@@ -53,14 +53,14 @@ def capacity(*sizes):
 TABLES = {
     "comparison-summary": [
         DETECTION_HEADER,
-        "|---|--:|--:|--:|--:|--:|--:|",
+        "|---|--:|--:|--:|--:|--:|--:|--:|",
         *[row(system, DETECTION_CELLS) for system in MAIN_SYSTEMS],
     ],
     "comparison": [
-        DETECTION_HEADER + " Partition healed | Idle CPU | Memory: private, resident |",
+        DETECTION_HEADER + " Idle CPU | Memory: private, resident |",
         "|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|",
         *[
-            row(system, DETECTION_CELLS + " | {heal} | {cpu} | {private}, {resident}")
+            row(system, DETECTION_CELLS + " | {cpu} | {private}, {resident}")
             for system in SYSTEMS
         ],
     ],

@@ -19,6 +19,9 @@ async fn main() -> anyhow::Result<()> {
     if let Ok(multiplier) = flag("--suspicion-mult") {
         config = config.with_suspicion_mult(multiplier.parse()?);
     }
+    if let Ok(multiplier) = flag("--suspicion-max-mult") {
+        config = config.with_suspicion_max_mult(multiplier.parse()?);
+    }
     if let Ok(count) = flag("--indirect-checks") {
         config = config.with_indirect_checks(count.parse()?);
     }
@@ -30,7 +33,11 @@ async fn main() -> anyhow::Result<()> {
         config = config.with_probe_interval(interval).with_probe_timeout(interval / 2);
     }
     if let Ok(millis) = flag("--reconnect-ms") {
-        config = config.with_reconnect_interval(Duration::from_millis(millis.parse()?));
+        // kinship forgets dead members after 30 s, so a longer partition heals through the seeds.
+        let interval = Duration::from_millis(millis.parse()?);
+        config = config.with_reconnect_interval(interval).with_rejoin_interval(interval);
+        // An attempt that began during the partition must not delay the next one.
+        config = config.with_tcp_timeout(interval).with_tcp_header_timeout(interval);
     }
     let cluster = Cluster::start(config).await?;
     let mut events = cluster.events();
