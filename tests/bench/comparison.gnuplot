@@ -41,7 +41,7 @@ unset ylabel
 set xlabel "Pauses of 6 s reported down (%)"
 set xrange [-7:107]
 set xtics (0, 25, 50, 75, 100)
-set key at screen 0.8,0.5 left center Left reverse spacing 1.3 samplen 1
+set key at screen 0.8,0.5 left center Left reverse samplen 1
 plot for [i = 1:|system_label|] "< echo 0" \
     using (percent(system_label[i] . " pause")):(figure(system_label[i] . " stop")) \
     with points linestyle i title system_label[i]
