@@ -82,7 +82,7 @@ counters! {
     host_probes_sent,
     /// Probes that a member did not answer, either directly or through a relay.
     probes_failed,
-    /// Lifelines that this node has opened.
+    /// Attempts to open a lifeline, including those that failed.
     lifelines_opened,
     /// Lifelines that closed, or could not be opened.
     lifelines_ended,

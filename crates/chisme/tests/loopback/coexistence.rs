@@ -13,7 +13,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::timeout;
 
 use super::ports::unused_addr;
-use super::{TIMEOUT, cookie, join, node, node_at, started, until};
+use super::{TIMEOUT, cookie, join, lifelines_opened, node, node_at, started, until};
 
 /// A seed source that blocks its thread until the test drops the sender of `release`.
 struct Blocking {
@@ -60,12 +60,7 @@ async fn peers_do_not_connect_to_another_server_on_the_gossip_port() {
     // `a`'s TCP port, it would have done so by then.
     let c = started("c@h").await;
     join(&c, &a).await;
-    let has_lifeline = async {
-        while b.status().await.expect("the node is running").node.counters.lifelines_opened == 0 {
-            tokio::time::sleep(TIMEOUT / 10_000).await;
-        }
-    };
-    timeout(TIMEOUT, has_lifeline).await.expect("b connects to c");
+    lifelines_opened(&b, 1).await;
     assert_eq!(server.accept().map(drop).map_err(|error| error.kind()), Err(ErrorKind::WouldBlock));
 }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use chisme::internal::ClusterExt;
 use chisme::{Cluster, Member, MemberState};
 
-use super::{NEVER, TIMEOUT, join, node, unused_addr};
+use super::{NEVER, TIMEOUT, join, lifelines_opened, node, unused_addr};
 
 async fn started(name: &str, ip: &str) -> Cluster {
     node(name, ip).start().await.expect("start the node")
@@ -17,16 +17,6 @@ async fn started(name: &str, ip: &str) -> Cluster {
 async fn counter(cluster: &Cluster, wanted: &str) -> u64 {
     let counters = cluster.status().await.expect("the node is running").node.counters;
     counters.iter().find(|(name, _)| name == wanted).expect("a counter").1
-}
-
-/// Waits until the node has opened at least `count` lifelines.
-async fn lifelines_opened(cluster: &Cluster, count: u64) {
-    let opened = async {
-        while counter(cluster, "lifelines_opened").await < count {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, opened).await.expect("the node opens lifelines");
 }
 
 /// Waits until `cluster` lists `name` as departed and returns the member's state.
@@ -177,8 +167,8 @@ mod linux {
     use chisme::internal::ClusterExt;
     use socket2::{Domain, Socket, Type};
 
-    use super::{counter, gone, lifelines_opened, pair, started};
-    use crate::join;
+    use super::{counter, gone, pair, started};
+    use crate::{join, lifelines_opened};
 
     /// Checks that a silent member whose kernel still responds is declared down after `max_freeze`
     /// rather than `down_after`.

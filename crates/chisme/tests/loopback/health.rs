@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use chisme::Cluster;
 use chisme::internal::ClusterExt;
 
-use super::{TIMEOUT, join, node, started, until};
+use super::{TIMEOUT, join, lifelines_opened, node, started, until};
 
 /// Starts a node with the default `down_after`, which also determines how soon the node considers
 /// itself isolated.
@@ -48,6 +48,10 @@ async fn node_remembers_contact_and_is_not_cut_off_by_a_crash() {
     let diagnostics = a.diagnostics().await.expect("the node runs");
     assert!(diagnostics.last_heard.is_some_and(|since| since <= before.elapsed()));
     assert!(diagnostics.counters.values().any(|&count| count > 0));
+    // Without ICMP, only an open lifeline reveals the exit. Its TCP handshake takes one round trip,
+    // so it is complete once a later ping has been answered.
+    lifelines_opened(&a, 1).await;
+    a.ping("b@h").await.expect("the peer responds");
     // Crash the only peer. Node `a` knows that the process exited, so it must not report isolation.
     drop(b);
     until(&a, |a| a.snapshot().members().len() == 1).await;

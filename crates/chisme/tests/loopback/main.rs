@@ -77,6 +77,20 @@ pub(crate) async fn join(from: &Cluster, to: &Cluster) {
     to.wait_for_members(2, TIMEOUT).await.expect("the other sees it");
 }
 
+/// Waits until the node has begun to open at least `count` lifelines.
+pub(crate) async fn lifelines_opened(cluster: &Cluster, count: u64) {
+    let opened = async {
+        loop {
+            let status = cluster.status().await.expect("the node is running");
+            if status.node.counters.lifelines_opened >= count {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, opened).await.expect("the node opens lifelines");
+}
+
 /// Waits until `holds` returns true, checking again after each event.
 pub(crate) async fn until(cluster: &Cluster, holds: impl Fn(&Cluster) -> bool) {
     let mut events = cluster.events();
