@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use crate::types::{Endpoints, MemberState, NodeName, Reachability, Service};
+use crate::types::{Endpoints, MemberState, NodeName, Reachability, Service, has_loopback_address};
 
 /// What the rule reads of a service instance, or of a member, as the calling node sees it.
 #[derive(Clone, Copy, Debug)]
@@ -68,7 +68,7 @@ impl Offer<'_> {
     /// Returns whether the service has a loopback address on another host.
     #[inline]
     pub fn is_out_of_reach(&self) -> bool {
-        !self.is_on_this_host && self.service.is_some_and(Service::has_loopback_address)
+        !self.is_on_this_host && self.service.is_some_and(has_loopback_address)
     }
 
     #[inline]

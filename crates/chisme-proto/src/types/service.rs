@@ -118,20 +118,20 @@ impl Service {
     pub fn has_name(&self, name: &str) -> bool {
         self.name.eq_ignore_ascii_case(name)
     }
+}
 
-    /// Returns whether the address is a loopback address, `localhost`, a name below it
-    /// (RFC 6761) or one of its usual aliases. Such a service is offered only on its own host.
-    pub fn has_loopback_address(&self) -> bool {
-        if self.address.is_empty() {
-            return false;
-        }
-        if let Ok(ip) = self.address.parse::<std::net::IpAddr>() {
-            return ip.to_canonical().is_loopback();
-        }
-        let name = self.address.trim_end_matches('.').to_ascii_lowercase();
-        let aliases = ["localhost", "localhost.localdomain", "ip6-localhost", "ip6-loopback"];
-        aliases.contains(&name.as_str()) || name.ends_with(".localhost")
+/// Returns whether a service's address is a loopback address, `localhost`, a name below it
+/// (RFC 6761) or one of its usual aliases. Such a service is offered only on its own host.
+pub fn has_loopback_address(service: &Service) -> bool {
+    if service.address.is_empty() {
+        return false;
     }
+    if let Ok(ip) = service.address.parse::<std::net::IpAddr>() {
+        return ip.to_canonical().is_loopback();
+    }
+    let name = service.address.trim_end_matches('.').to_ascii_lowercase();
+    let aliases = ["localhost", "localhost.localdomain", "ip6-localhost", "ip6-loopback"];
+    aliases.contains(&name.as_str()) || name.ends_with(".localhost")
 }
 
 numbered! {

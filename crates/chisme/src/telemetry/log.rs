@@ -1,6 +1,6 @@
 //! Logs one tracing event per change, with stable names and fields, inside the node's span.
 
-use chisme_proto::{NodeName, Rejection};
+use chisme_proto::{NodeName, Rejection, has_loopback_address};
 use tracing::Span;
 
 use crate::{Change, Event, Member, Service};
@@ -100,7 +100,7 @@ fn check_service_addresses(local: &Member, changes: &[Change]) {
 
 /// Warns if a local service is hidden from other hosts because it has a loopback address.
 pub(crate) fn warn_if_loopback(local: &Member, service: &Service) {
-    if service.has_loopback_address() && !local.service_ips().all(|ip| ip.is_loopback()) {
+    if has_loopback_address(service) && !local.service_ips().all(|ip| ip.is_loopback()) {
         tracing::warn!(
             "the service {} has the loopback address {}, so it is offered only on this host: omit the address to offer it to other hosts",
             service.id,

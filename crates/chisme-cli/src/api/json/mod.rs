@@ -250,7 +250,7 @@ impl TryFrom<Service> for chisme_proto::Service {
     fn try_from(json: Service) -> Result<Self, RecordError> {
         let mut service = Self::new(&json.name, json.port)
             .version(&json.version)
-            .status(json.status.parse()?)
+            .status(json.status.parse().map_err(RecordError::Status)?)
             .weight(json.weight);
         service.metadata = (&json.metadata).into();
         service.address = json.address;

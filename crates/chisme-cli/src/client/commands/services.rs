@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use chisme::{Instance, shutdown_signal};
+use chisme_proto::has_loopback_address;
 use chisme_terminal::{complain, out, stdout_has_colours};
 
 use crate::api::json;
@@ -41,7 +42,7 @@ pub(crate) async fn register(args: &RegisterArgs, target: &Target) -> anyhow::Re
     let spec = ServiceSpec { ttl, checks: args.check.plans(), ..ServiceSpec::of(&service) };
     let registration = Registration::new(&service.id, &spec, target);
     let registered = registration.renew().await?;
-    if service.has_loopback_address() {
+    if has_loopback_address(&service) {
         eprintln!(
             "note: {} is a loopback address, so the service is offered only on this host",
             service.address
