@@ -40,7 +40,7 @@ fn page_shows_a_partition_while_it_lasts() {
         members.as_str().expect("a string").contains("down no response for ")
     });
     net.heal();
-    browser.expect("a member answers this node again");
+    browser.expect("this node is no longer cut off");
     until("the mark is gone", || !is_marked(&mut browser));
     assert_eq!(browser.errors(), [Value::Null; 0]);
 }

@@ -184,9 +184,7 @@ pub(crate) fn describe(event: &Event) -> Option<NoticeText> {
     let mut rejection = None;
     let (kind, text) = match event {
         Event::CutOff => (EventKind::CutOff, CUT_OFF_TEXT.to_owned()),
-        Event::Reconnected => {
-            (EventKind::Reconnected, "a member answers this node again".to_owned())
-        }
+        Event::Reconnected => (EventKind::Reconnected, "this node is no longer cut off".to_owned()),
         Event::NameConflict { name, holder, claimant, ours, .. } => {
             let whose = if *ours { " (the name of this node)" } else { "" };
             (

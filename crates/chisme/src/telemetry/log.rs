@@ -37,7 +37,7 @@ pub(crate) fn event(event: &Event) {
             tracing::info!(peer = %m.name, addr = %m.endpoints, "member reachable again")
         }
         Event::CutOff => tracing::warn!("no member answers: this node may be isolated"),
-        Event::Reconnected => tracing::info!("a member answers again"),
+        Event::Reconnected => tracing::info!("this node is no longer isolated"),
         Event::NameConflict { name, holder, claimant, ours, .. } => {
             let whose = if *ours { "this node's name" } else { "the same name" };
             tracing::error!(%name, %holder, %claimant, "name conflict: two live nodes use {whose}");
