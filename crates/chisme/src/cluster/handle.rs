@@ -276,7 +276,8 @@ impl Cluster {
     /// stuck, the call logs a warning and returns after 2 s.
     ///
     /// Peers receive the tags and services as they were before this call, so the `Left` event can
-    /// carry state for a successor.
+    /// carry state for a successor. A [`Registration`](crate::Registration) that is dropped before
+    /// the call returns may still deregister its service.
     ///
     /// As soon as the leave begins, the node drops out of its own member and instance lists, so it
     /// owns no keys, and its watches end.
