@@ -9,6 +9,7 @@ Each table replaces the text between `<!-- table: TABLE -->` and `<!-- end of ta
 import re
 import sys
 from datetime import date
+from decimal import Decimal
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -28,7 +29,7 @@ DETECTION_HEADER = (
     "| System | Process crash | Dead host | Hung process | False downs at 30% loss"
     " | 6 s pause reported down | Partition healed | Idle traffic |"
 )
-DETECTION_CELLS = "{kill} | {stop} | {hang} | {loss} | {pause} | {heal} | {sent}"
+DETECTION_CELLS = "{kill} | {stop:timeout} | {hang:timeout} | {loss} | {pause} | {heal} | {sent}"
 
 
 def row(label, cells):
@@ -49,7 +50,19 @@ def capacity(*sizes):
     ]
 
 
-# The lines of each table. `{NAME}` stands for the value of a figure.
+def two_digits(number):
+    return f"{float(f'{number:.2g}'):,g}"
+
+
+def timeout(seconds):
+    """Rounds a detection time. Medians of the longer ones vary by most of a second between runs."""
+    return str(round(seconds) if seconds >= 3 else round(seconds, 1))
+
+
+ROUNDINGS = {"two_digits": two_digits, "timeout": timeout}
+
+# The lines of each table. `{NAME}` stands for the value of a figure, and `{NAME:ROUNDING}` rounds
+# it. Only the tables are rounded, so that targets are checked against the measured values.
 TABLES = {
     "comparison-summary": [
         DETECTION_HEADER,
@@ -70,10 +83,11 @@ TABLES = {
         "| Idle CPU of the library | {library cpu_ratio} | 1.05, plus 0.05 for noise |",
         "| Private memory of the library | {library private} | 1.0 MiB |",
         "| Idle traffic | {idle 128 sent} | 300 B/s |",
-        "| Process crash known to all: p50, p99 | {kill 128 p50}, {kill 128 p99} | |",
-        "| Datagrams for one crash, in the whole cluster | {kill 128 datagrams} | |",
-        "| Finding a key's owner among 1,000 instances | {lookup owner} | |",
-        "| Listing 1,000 instances | {lookup instances} | |",
+        "| Process crash known to all: p50, p99 | {kill 128 p50:two_digits},"
+        " {kill 128 p99:two_digits} | |",
+        "| Datagrams for one crash, in the whole cluster | {kill 128 datagrams:two_digits} | |",
+        "| Finding a key's owner among 1,000 instances | {lookup owner:two_digits} | |",
+        "| Listing 1,000 instances | {lookup instances:two_digits} | |",
     ],
     "catalog": [
         "| Service names | Share of a core | Resident memory | Longest time from a change to DNS |",
@@ -93,8 +107,16 @@ TABLES = {
 }
 
 
+def cell(placeholder, figures):
+    name, _, rounding = placeholder.partition(":")
+    if not rounding:
+        return figures[name]
+    number, space, unit = figures[name].partition(" ")
+    return ROUNDINGS[rounding](Decimal(number)) + space + unit
+
+
 def write_table(name, figures):
-    table = re.sub(r"\{(.+?)\}", lambda found: figures[found[1]], "\n".join(TABLES[name]))
+    table = re.sub(r"\{(.+?)\}", lambda found: cell(found[1], figures), "\n".join(TABLES[name]))
     start = f"<!-- table: {name} -->"
     end = "<!-- end of table -->"
     pages = [page for page in PAGES if start in page.read_text()]
