@@ -55,10 +55,14 @@ async fn echo(
     last: Arc<AtomicU8>,
 ) -> io::Result<()> {
     stream.write_u8(last.load(Ordering::SeqCst)).await?;
+    // Echoing a full socket buffer byte by byte takes so long that a busy machine looks stuck to
+    // the simulation's watchdog.
+    let mut buffer = [0; 4096];
     loop {
-        let byte = stream.read_u8().await?;
+        let len = stream.read(&mut buffer).await?;
+        let Some(&byte) = buffer[..len].last() else { return Ok(()) };
         last.store(byte, Ordering::SeqCst);
-        stream.write_u8(byte).await?;
+        stream.write_all(&buffer[..len]).await?;
     }
 }
 
