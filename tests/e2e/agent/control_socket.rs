@@ -34,6 +34,17 @@ fn misbehaving_client_does_not_affect_others() {
     half.write_all(b"POST /v1/connect HTTP/1.1\r\nHost: x\r\nContent-Length: 50\r\n\r\nhalf")
         .expect("write");
     assert!(works(), "others are served while half a request waits");
+    assert!(agent.is_running());
+    assert!(agent.changes().len() == 1, "none of that is an event: {agent:?}");
+}
+
+#[test]
+#[ignore = "needs 1,024 open files"]
+fn many_idle_clients_do_not_affect_others() {
+    let loopback = Loopback::new();
+    let mut agent = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
+    let socket = socket_in(agent.dir());
+    let works = || agent.run(&["status"]).succeeded();
 
     let crowd: Vec<_> = (0..200).filter_map(|_| UnixStream::connect(&socket).ok()).collect();
     until("others are served although many clients connect and send nothing", works);

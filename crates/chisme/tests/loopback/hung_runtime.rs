@@ -17,6 +17,7 @@ fn runtime() -> Runtime {
 
 /// Starts two nodes. The tests' quorum is two out of three, so both nodes must vote.
 async fn two_nodes() -> [Cluster; 2] {
+    crate::turns::wait_for_turn();
     let builder =
         |name| Cluster::builder(name).cookie(testing::cookie()).bind(([127, 0, 0, 1], 0).into());
     let first = builder("a@h").start().await.expect("start the node");

@@ -11,6 +11,7 @@ mod messages;
 mod ports;
 mod services;
 mod tower_discover;
+mod turns;
 
 use std::net::SocketAddr;
 use std::time::Duration;

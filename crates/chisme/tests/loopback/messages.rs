@@ -67,6 +67,7 @@ async fn slow_reader_gets_one_missed() {
 async fn node_that_has_not_joined_sends_nothing() {
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").expect("a free port");
     let seed = silent.local_addr().expect("a local address").to_string();
+    crate::turns::wait_for_turn();
     let builder = Cluster::builder("a@h").cookie(Cookie::random()).seed(&seed);
     let node = builder.bind(([127, 0, 0, 1], 0).into()).start().await.expect("start the node");
     let error = node.publish("cache", "user:42").await.expect_err("no peer has the message");

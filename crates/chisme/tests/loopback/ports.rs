@@ -7,6 +7,8 @@
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use crate::turns::wait_for_turn;
+
 /// The start of the port range. The range lies below both the end-to-end tests' ports (12,000 and
 /// up) and the ephemeral ports.
 const FIRST_PORT: u32 = 10_000;
@@ -17,9 +19,10 @@ const PORTS: u32 = 2_000;
 const PROCESS_STRIDE: u32 = 37;
 
 /// Returns an address on `ip` whose port is free for both UDP and TCP. Never returns the same port
-/// twice in one process.
+/// twice in one process. A test's first call waits for its turn to open sockets.
 pub(crate) fn unused_addr(ip: &str) -> SocketAddr {
     static TRIED: AtomicU32 = AtomicU32::new(0);
+    wait_for_turn();
     let ip = ip.parse().expect("an IP address");
     assert!(UdpSocket::bind(SocketAddr::new(ip, 0)).is_ok(), "this test needs the address {ip}");
     let start = std::process::id() % PORTS * PROCESS_STRIDE;
