@@ -306,6 +306,13 @@ mod linux {
         query
     }
 
+    /// Adds an OPT record that allows UDP responses of any size (RFC 6891).
+    fn with_edns(mut query: Vec<u8>) -> Vec<u8> {
+        query[11] = 1;
+        query.extend_from_slice(&[0, 0, 41, 255, 255, 0, 0, 0, 0, 0, 0]);
+        query
+    }
+
     fn query_over_tcp(server: SocketAddr, query: &[u8]) -> Vec<u8> {
         let mut stream = TcpStream::connect(server).expect("connect");
         let mut length = u16::try_from(query.len()).expect("the value fits").to_be_bytes();
@@ -325,7 +332,7 @@ mod linux {
 
     fn query_over_udp(client: &UdpSocket, query: &[u8]) -> Vec<u8> {
         client.send(query).expect("sent");
-        let mut response = [0; 1500];
+        let mut response = vec![0; u16::MAX.into()];
         let length = client.recv(&mut response).expect("a response");
         response[..length].to_vec()
     }
@@ -337,12 +344,16 @@ mod linux {
     #[test]
     fn forged_dns_queries_are_not_amplified_beyond_the_rate_limit() {
         const BYTES_PER_SECOND: u64 = 64 * 1024;
+        const INSTANCES: u8 = 100;
         let target = Target::start(Loopback::with_own_addresses());
-        // Responses repeat the service name, so use a long name to reach the byte limit in fewer
-        // queries.
-        let service = "w".repeat(60);
-        target.put(&format!("/v1/services/{service}"), &json!({ "port": 80 }));
-        let query = srv_query(&service);
+        // With large responses, even an overloaded machine reaches the limit within a second.
+        for port in 1..=INSTANCES {
+            let instance = json!({ "Name": "web", "ID": format!("{port:060}"), "Port": port });
+            target.put("/v1/agent/service/register", &instance);
+        }
+        let query = with_edns(srv_query("web"));
+        let full_len = query_over_tcp(target.loopback.dns(1), &query).len() as u64;
+        assert!(full_len > BYTES_PER_SECOND / 16, "{full_len} bytes");
         let victim = udp_client(target.loopback.ip(2).into(), target.loopback.dns(1));
         let started = Instant::now();
         let mut amplified = 0;
@@ -356,12 +367,16 @@ mod linux {
                 amplified += response.len() as u64;
             }
             let windows = started.elapsed().as_secs() + 2;
-            assert!(amplified <= windows * (BYTES_PER_SECOND + 512), "{amplified} bytes");
+            assert!(amplified <= windows * (BYTES_PER_SECOND + full_len), "{amplified} bytes");
             assert!(started.elapsed() < DEADLINE, "the limit is not reached");
         }
         assert_eq!(target.metric("chisme_dns_rate_limited_total"), 1000);
         let other = udp_client(target.loopback.ip(3).into(), target.loopback.dns(1));
         assert!(!is_truncated(&query_over_udp(&other, &query)), "other addresses are not limited");
-        assert_eq!(query_over_tcp(target.loopback.dns(1), &query)[7], 1, "TCP has the record");
+        assert_eq!(
+            query_over_tcp(target.loopback.dns(1), &query)[7],
+            INSTANCES,
+            "TCP is not limited"
+        );
     }
 }

@@ -344,8 +344,13 @@ fn malformed_messages_are_rejected_or_dropped() {
     assert_eq!(code(&update), Some(4), "not implemented");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn oldest_connection_is_evicted_at_the_limit() {
+    // A blocking task holds the paused clock still, so that no connection reaches its idle timeout
+    // on a busy machine. The task's own timeout only guards against hangs.
+    let (_running, ended) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || ended.recv_timeout(Duration::from_secs(120)));
+
     let sockets = Sockets::bind(([127, 0, 0, 1], 0).into()).await.expect("a free port");
     let addr = sockets.local_addr().expect("bound");
     let responder = responder(0, cluster());
