@@ -4,8 +4,9 @@ permissions:
   contents: read
 jobs:
   run:
-    runs-on: ubuntu-latest
-    timeout-minutes: 45
+    runs-on: ubuntu-24.04
+    # Twice the longest run that we measured on two cores.
+    timeout-minutes: 100
     env:
       # Pinned, because a newer toolchain may add Clippy warnings, which fail the build, or change
       # the rustdoc JSON format that .ci/api reads.
@@ -16,8 +17,8 @@ jobs:
           persist-credentials: false
       - run: .ci/run
   macos:
-    runs-on: macos-latest
-    timeout-minutes: 60
+    runs-on: macos-15
+    timeout-minutes: 100
     env:
       RUSTUP_TOOLCHAIN: "1.95.0"
     steps:
@@ -26,11 +27,11 @@ jobs:
           persist-credentials: false
       - run: brew install dnsmasq prometheus victoriametrics
       - run: echo "$(brew --prefix)/sbin" >>"$GITHUB_PATH"
-      # The skipped tests need Chromium.
-      - run: cargo test --workspace --no-fail-fast -- --include-ignored --skip unix::playground --skip unix::detection
+      # The skipped tests need Chromium, and an ignored test needs more than 256 open files.
+      - run: ulimit -n 4096 && cargo test --workspace --no-fail-fast -- --include-ignored --skip 'browser::'
   windows:
-    runs-on: windows-latest
-    timeout-minutes: 60
+    runs-on: windows-2025
+    timeout-minutes: 100
     env:
       RUSTUP_TOOLCHAIN: "1.95.0"
     steps:

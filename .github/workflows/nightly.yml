@@ -9,7 +9,7 @@ permissions:
   contents: read
 jobs:
   list:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     outputs:
       jobs: ${{ steps.list.outputs.jobs }}
     steps:
@@ -22,8 +22,9 @@ jobs:
   run:
     needs: list
     name: ${{ matrix.job }}
-    runs-on: ubuntu-latest
-    timeout-minutes: 60
+    runs-on: ubuntu-24.04
+    # One scenario of `scenarios-slow` alone takes an hour of CPU time.
+    timeout-minutes: 180
     strategy:
       fail-fast: false
       matrix:

@@ -11,7 +11,7 @@ concurrency:
   group: pages
 jobs:
   build:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 30
     env:
       RUSTUP_TOOLCHAIN: "1.95.0"
@@ -31,7 +31,7 @@ jobs:
           path: target/site
   deploy:
     needs: build
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     permissions:
       pages: write # Deploys the site.
       id-token: write # Authenticates this workflow to Pages.

@@ -15,6 +15,8 @@ mod harness {
     pub(crate) mod wait;
 }
 
+#[cfg(unix)]
+mod browser;
 mod fixtures;
 #[cfg(target_os = "linux")]
 mod linux;
@@ -23,8 +25,6 @@ mod replay;
 mod run;
 mod scenario_lookup;
 mod swarm;
-#[cfg(unix)]
-mod unix;
 
 /// Returns the path of the binary under test. The simulator uses every core, so this first waits
 /// for other CPU-heavy tests to finish.

@@ -28,6 +28,12 @@ impl Browser {
     ///
     /// Browsers are CPU-heavy, so this first acquires the [CPU lock](cpu_lock::acquire).
     pub(crate) fn open(mut shell: Command, url: &str) -> Self {
+        let thread = std::thread::current();
+        let test = thread.name().expect("a test's thread has its name");
+        assert!(
+            test.contains("browser::") || test.contains("linux::"),
+            "move this test to a module named `browser`, so that the macOS workflow skips it"
+        );
         let program = system::find_program(&["chromium", "chromium-browser", "google-chrome"]);
         cpu_lock::acquire();
         let home = TempDir::new().expect("a folder for the profile");

@@ -12,9 +12,9 @@ use std::process::Command;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::browser::page::{Playground, STORY, saved, serve};
 use crate::harness::browser::Browser;
 use crate::harness::wait::until;
-use crate::unix::page::{Playground, STORY, saved, serve};
 
 /// How much of each scenario to compare, in microseconds of virtual time.
 const COMPARED: u64 = 60_000_000;
