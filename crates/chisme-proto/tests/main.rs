@@ -3,6 +3,7 @@
 mod anti_entropy;
 mod assumed_members;
 mod handshake;
+mod lost_datagrams;
 mod network;
 mod process_crashes;
 mod protocol_document;

@@ -47,6 +47,7 @@ const MIN_NEIGHBOURS_IN_CHURN: usize = 2;
 const NEWCOMER_PERIOD: Duration = Duration::from_secs(4);
 const MAX_NEWCOMERS: usize = 16;
 
+#[derive(Debug)]
 pub(crate) struct Broadcast {
     /// When updates were last forwarded.
     last: Instant,
@@ -206,7 +207,7 @@ impl Broadcast {
 const MAX_LEAVES: usize = 256;
 
 /// The changes that have not been sent to this node's neighbours yet.
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct PendingUpdates {
     /// Updates about members that have left. They are built when queued, because a member may
     /// restart before its update is sent. Neighbours that heard only of the new process would

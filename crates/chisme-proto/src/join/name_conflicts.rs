@@ -36,6 +36,7 @@ const REPORT_PERIOD: Duration = Duration::from_secs(10);
 /// The maximum number of concurrent name conflicts.
 const MAX_CONFLICTS: usize = 64;
 
+#[derive(Debug)]
 pub(super) struct Conflicts {
     pub(super) open: BTreeMap<NameHash, Conflict>,
     reported: OncePer<NameHash>,

@@ -38,6 +38,7 @@ const PADDED_HANDSHAKE_LEN: usize = 448;
 const UNREQUESTED_PERIOD: Duration = Duration::from_millis(100);
 const MAX_UNREQUESTED: usize = 4_096;
 
+#[derive(Debug)]
 pub(crate) struct Security {
     pub(crate) keys: KeyRing,
     /// The key whose cookie is persisted and will be loaded on the next start.

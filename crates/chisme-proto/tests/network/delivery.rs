@@ -123,6 +123,9 @@ impl Network {
                     }
                     self.transmit(Datagram { sent_at: self.now, from, to, bytes }, probe);
                 }
+                Output::TransmitFromNewSocket { to, bytes } => {
+                    self.sent_from_new_ports.push(Datagram { sent_at: self.now, from, to, bytes });
+                }
                 Output::OpenLifeline { lifeline, to, bytes } if self.carries_tcp => {
                     self.send(Packet::OpenLifeline { from: n, to, lifeline, bytes });
                 }

@@ -45,6 +45,10 @@ pub(crate) struct Network {
 
     /// Every datagram sent, including those that were lost.
     pub(crate) sent: Vec<Datagram>,
+    /// The datagrams sent from temporary ports, which the network does not deliver.
+    pub(crate) sent_from_new_ports: Vec<Datagram>,
+    /// The number of forged datagrams, each of which needs a sequence number of its own.
+    pub(crate) forgeries: u64,
     /// Every event, with its time and the node that emitted it.
     pub(crate) events: Vec<(Instant, u8, Event)>,
     /// The results of all `Connect` commands.

@@ -74,6 +74,15 @@ pub(super) struct Instance {
     pub(super) crossings: Vec<Crossing>,
 }
 
+impl std::fmt::Debug for Instance {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Instance")
+            .field("members", &self.member_count())
+            .field("backlog", &self.backlog())
+            .finish_non_exhaustive()
+    }
+}
+
 impl Instance {
     pub(super) fn new(id: ShortId, settings: &Detector, seed: [u8; 32]) -> Self {
         Self {

@@ -61,6 +61,7 @@ pub(crate) struct ProbeCycle {
     pub(crate) ping: Option<Ping>,
 }
 
+#[derive(Debug)]
 pub(crate) struct Swim {
     foca: Instance,
     /// The number of leading name hash bits that a member must share with this node to be in its

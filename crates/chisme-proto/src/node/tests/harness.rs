@@ -2,18 +2,55 @@
 //! forging.
 
 use std::any::Any;
+use std::net::SocketAddr;
 
 use super::boundary_checks::Boundary;
-use super::network::Network;
 use super::network::setup::{START, addr, name, session};
+use super::network::{Datagram, Network};
+use crate::crypto::TAG_LEN;
 use crate::types::{Flags, Status};
 use crate::wire::envelope::{self, Header, Salt, Sequence};
 use crate::wire::tests::golden::ring;
-use crate::wire::{Body, Kind, Sender, Update, write_updates};
+use crate::wire::{Body, Kind, Sender, Update, pad_to, parse_anonymous, write_updates};
 use crate::{DownCause, DownReason, Endpoints, Session};
 
 /// The last octet of the source address of forged datagrams.
 const FORGER: u8 = 99;
+
+/// Everything about a forged datagram but its body.
+pub(super) struct Forgery {
+    pub(super) from: SocketAddr,
+    pub(super) header: Header,
+    pub(super) sender: Sender,
+    /// Encrypts the datagram, if set.
+    pub(super) salt: Option<Salt>,
+    pub(super) padded_len: usize,
+}
+
+impl Forgery {
+    pub(super) fn seal(&self, body: &Body<'_>) -> Vec<u8> {
+        let mut sections = Vec::new();
+        body.append_to(&self.sender, &mut sections);
+        self.seal_sections(&sections)
+    }
+
+    pub(super) fn seal_sections(&self, sections: &[u8]) -> Vec<u8> {
+        let mut datagram = envelope::start();
+        datagram.extend_from_slice(sections);
+        pad_to(self.padded_len, &mut datagram);
+        envelope::seal(ring().primary(), self.salt, &self.header, &mut datagram);
+        datagram
+    }
+}
+
+impl Datagram {
+    /// Parses the body of an unencrypted datagram.
+    pub(super) fn body(&self) -> Body<'_> {
+        let kind = Kind::decode(self.bytes[1]).expect("the kind is known");
+        let sections = &self.bytes[envelope::HEADER_LEN..self.bytes.len() - TAG_LEN];
+        parse_anonymous(kind, sections).expect("the body is valid")
+    }
+}
 
 impl Network {
     /// Returns an empty network that runs the foca boundary checks after each input.
@@ -44,13 +81,21 @@ impl Network {
 
     /// Sends node `to` a forged datagram that impersonates node `by`.
     pub(super) fn forge(&mut self, by: u8, to: u8, body: &Body<'_>) {
-        let forged = self.sent.iter().filter(|datagram| datagram.from == addr(FORGER)).count();
+        let datagram = self.forgery(by, to, body.kind()).seal(body);
+        self.inject(addr(FORGER), addr(to), datagram);
+        self.deliver_all();
+    }
+
+    /// Returns a valid envelope for a `kind` datagram from node `by` to node `to`.
+    pub(super) fn forgery(&mut self, by: u8, to: u8, kind: Kind) -> Forgery {
+        self.forgeries += 1;
+        let is_for_anybody = matches!(kind, Kind::Hello | Kind::Redial);
         let header = Header {
             version: 1,
-            kind: body.kind() as u8,
+            kind: kind as u8,
             sender: session(by),
-            receiver: self.node(to).session(),
-            sequence: Sequence(5_001 + forged as u64),
+            receiver: if is_for_anybody { Session::NONE } else { self.node(to).session() },
+            sequence: Sequence(5_000 + self.forgeries),
         };
         let sender = Sender {
             name: name(by),
@@ -58,12 +103,10 @@ impl Network {
             incarnation: 0,
             flags: Flags::default(),
         };
-        let mut datagram = envelope::start();
-        body.append_to(&sender, &mut datagram);
-        let salt = (body.kind() == Kind::Keys).then_some(Salt([0; 8]));
-        envelope::seal(ring().primary(), salt, &header, &mut datagram);
-        self.inject(addr(FORGER), addr(to), datagram);
-        self.deliver_all();
+        let salt = (kind == Kind::Keys).then_some(Salt([0; 8]));
+        let padded_len =
+            if matches!(kind, Kind::Hello | Kind::Proof) { 448 } else { envelope::OVERHEAD };
+        Forgery { from: addr(by), header, sender, salt, padded_len }
     }
 
     /// Forges an update from node `by` that tells node `to` the status of node `about`.

@@ -8,8 +8,12 @@ mod groups;
 mod harness;
 mod joining;
 mod keys;
+mod leaving;
+mod long_life;
 #[path = "../../../tests/network/mod.rs"]
 mod network;
 mod paths;
 mod random_steps;
+mod receiving;
+mod redials;
 mod sessions;
