@@ -1,6 +1,6 @@
 //! Checks the structure of the source code: imports, orphaned files, portability and comment width.
 //!
-//! These tests only read files, so `cargo test -p chisme-architecture` takes seconds.
+//! These tests only read files, so `cargo test --workspace --test architecture` takes seconds.
 
 mod comments;
 mod components;

@@ -16,6 +16,18 @@ fn each_file_is_declared_as_a_module() {
     assert!(orphans.is_empty(), "no `mod` declares these: {orphans:#?}");
 }
 
+#[test]
+fn each_example_is_declared_as_a_target() {
+    let manifest = read(&repository().join("tests/examples/Cargo.toml"));
+    for folder in ["crates/chisme/examples", "crates/chisme-proto/examples"] {
+        for file in entries(&repository().join(folder)).iter().filter(|path| is_module(path)) {
+            let name = file.file_name().expect("the file has a name").display();
+            let path = format!("{folder}/{name}");
+            assert!(manifest.contains(&path), "add {path} to tests/examples/Cargo.toml");
+        }
+    }
+}
+
 fn find_orphans(folder: &Path, orphans: &mut Vec<PathBuf>) {
     let mut declarations = String::new();
     let parents = PARENTS.map(|name| folder.join(name));
@@ -32,8 +44,7 @@ fn find_orphans(folder: &Path, orphans: &mut Vec<PathBuf>) {
         if path.is_dir() && !path.is_symlink() && !path.ends_with("target") {
             find_orphans(&path, orphans);
         }
-        // Skip folders that have no parent module, such as `examples`. Cargo discovers their files
-        // automatically.
+        // Skip folders that have no parent module, such as `examples`. Their files are targets.
         if declarations.is_empty() || !is_module(&path) {
             continue;
         }

@@ -3,8 +3,8 @@
 //!
 //! ```text
 //! export CHISME_COOKIE=a-long-shared-secret
-//! cargo run -p chisme-proto --example tcp -- a@one 127.0.0.1:9001
-//! cargo run -p chisme-proto --example tcp -- b@two 127.0.0.1:9002 127.0.0.1:9001
+//! cargo run -p chisme-examples --example tcp -- a@one 127.0.0.1:9001
+//! cargo run -p chisme-examples --example tcp -- b@two 127.0.0.1:9002 127.0.0.1:9001
 //! ```
 //!
 //! Each datagram is sent as a frame with a two-byte length prefix. Connections are one-way, and

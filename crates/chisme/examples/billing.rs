@@ -5,8 +5,8 @@
 //!
 //! ```text
 //! export CHISME_COOKIE=a-long-shared-secret
-//! cargo run -p chisme --example billing -- bill-1@127.0.0.1 8001
-//! cargo run -p chisme --example billing -- bill-2@127.0.0.1 8002 127.0.0.1:4747
+//! cargo run -p chisme-examples --example billing -- bill-1@127.0.0.1 8001
+//! cargo run -p chisme-examples --example billing -- bill-2@127.0.0.1 8002 127.0.0.1:4747
 //! ```
 
 use std::pin::pin;

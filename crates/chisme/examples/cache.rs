@@ -8,9 +8,9 @@
 //!
 //! ```text
 //! export CHISME_COOKIE=a-long-shared-secret
-//! cargo run -p chisme --example cache -- /tmp/values a@127.0.0.1
-//! cargo run -p chisme --example cache -- /tmp/values b@127.0.0.1 127.0.0.1:4747
-//! cargo run -p chisme --example cache -- /tmp/values c@127.0.0.1 127.0.0.1:4747
+//! cargo run -p chisme-examples --example cache -- /tmp/values a@127.0.0.1
+//! cargo run -p chisme-examples --example cache -- /tmp/values b@127.0.0.1 127.0.0.1:4747
+//! cargo run -p chisme-examples --example cache -- /tmp/values c@127.0.0.1 127.0.0.1:4747
 //! ```
 
 use std::collections::HashMap;

@@ -1,6 +1,9 @@
 //! A custom seed source: the contacts come from the output of a command, one `ip:port` per line.
 //!
-//! `CHISME_COOKIE=... cargo run -p chisme --example custom_seed_source -- n1@10.0.0.7 'consul ...'`
+//! ```text
+//! export CHISME_COOKIE=...
+//! cargo run -p chisme-examples --example custom_seed_source -- n1@10.0.0.7 'consul ...'
+//! ```
 
 use chisme::seed::{Contact, SeedError, SeedFuture, SeedSource};
 use chisme::{Cluster, Cookie};

@@ -6,8 +6,8 @@
 //!
 //! ```text
 //! export CHISME_COOKIE=a-long-shared-secret
-//! cargo run -p chisme --example http_service -- web-1@127.0.0.1 8001
-//! cargo run -p chisme --example http_service -- web-2@127.0.0.1 8002 127.0.0.1:4747
+//! cargo run -p chisme-examples --example http_service -- web-1@127.0.0.1 8001
+//! cargo run -p chisme-examples --example http_service -- web-2@127.0.0.1 8002 127.0.0.1:4747
 //! curl localhost:8001/peers
 //! curl --location localhost:8001/customers/ada
 //! ```

@@ -8,9 +8,9 @@
 //!
 //! ```text
 //! export CHISME_COOKIE=a-long-shared-secret
-//! cargo run -p chisme --example quota -- a@127.0.0.1 8001
-//! cargo run -p chisme --example quota -- b@127.0.0.1 8002 127.0.0.1:4747
-//! cargo run -p chisme --example quota -- c@127.0.0.1 8003 127.0.0.1:4747
+//! cargo run -p chisme-examples --example quota -- a@127.0.0.1 8001
+//! cargo run -p chisme-examples --example quota -- b@127.0.0.1 8002 127.0.0.1:4747
+//! cargo run -p chisme-examples --example quota -- c@127.0.0.1 8003 127.0.0.1:4747
 //! echo INC ada | nc localhost 8001
 //! echo GET ada | nc localhost 8002
 //! ```

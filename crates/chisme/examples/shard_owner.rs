@@ -6,8 +6,8 @@
 //!
 //! ```text
 //! export CHISME_COOKIE=a-long-shared-secret
-//! cargo run -p chisme --example shard_owner -- a@127.0.0.1
-//! cargo run -p chisme --example shard_owner -- b@127.0.0.1 127.0.0.1:4747
+//! cargo run -p chisme-examples --example shard_owner -- a@127.0.0.1
+//! cargo run -p chisme-examples --example shard_owner -- b@127.0.0.1 127.0.0.1:4747
 //! ```
 
 use std::collections::BTreeSet;

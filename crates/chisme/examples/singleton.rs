@@ -8,9 +8,9 @@
 //!
 //! ```text
 //! export CHISME_COOKIE=a-long-shared-secret
-//! cargo run -p chisme --example singleton -- /tmp/store a@127.0.0.1
-//! cargo run -p chisme --example singleton -- /tmp/store b@127.0.0.1 127.0.0.1:4747
-//! cargo run -p chisme --example singleton -- /tmp/store c@127.0.0.1 127.0.0.1:4747
+//! cargo run -p chisme-examples --example singleton -- /tmp/store a@127.0.0.1
+//! cargo run -p chisme-examples --example singleton -- /tmp/store b@127.0.0.1 127.0.0.1:4747
+//! cargo run -p chisme-examples --example singleton -- /tmp/store c@127.0.0.1 127.0.0.1:4747
 //! ```
 
 use std::fs::File;

@@ -13,7 +13,7 @@ use crate::harness::{Program, Spec, temp_dir, until};
 const FIRST: &str = "127.0.0.1:4747";
 const COOKIE: &str = "a cookie of the tests";
 
-/// Starts an example that `cargo test` has built.
+/// Starts an example that `cargo test --workspace` has built.
 #[track_caller]
 fn example(name: &str, arguments: &[&str]) -> Program {
     let test = std::env::current_exe().expect("a path");

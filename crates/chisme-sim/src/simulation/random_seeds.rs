@@ -42,8 +42,7 @@ fn parse_range(text: &str) -> Option<RangeInclusive<u64>> {
 
 /// Returns the command that reruns the current test with only the given seed.
 ///
-/// The test name comes from the thread name, the target from the executable name, and the package
-/// from cargo's environment.
+/// The test name comes from the thread name, and the target from the executable name.
 pub(crate) fn command(seed: u64) -> String {
     let thread = std::thread::current();
     let package = env::var("CARGO_PKG_NAME").ok();
@@ -59,7 +58,6 @@ fn binary_name() -> Option<String> {
 }
 
 fn compose(seed: u64, package: Option<&str>, binary: Option<&str>, test: &str) -> String {
-    let of_package = package.map_or_else(String::new, |package| format!(" -p {package}"));
     // A binary named after the package holds the library's unit tests, so it needs `--lib`.
     let target = match binary {
         Some(name) if package.is_some_and(|package| package.replace('-', "_") == name) => {
@@ -68,7 +66,8 @@ fn compose(seed: u64, package: Option<&str>, binary: Option<&str>, test: &str) -
         Some(name) => format!(" --test {name}"),
         None => String::new(),
     };
-    format!("{VARIABLE}={seed} cargo test{of_package}{target} {test} -- --include-ignored")
+    // `-p` would select other features of the dependencies, and so compile them again.
+    format!("{VARIABLE}={seed} cargo test --workspace{target} {test} -- --include-ignored")
 }
 
 #[cfg(test)]
@@ -85,18 +84,18 @@ mod tests {
     }
 
     #[test]
-    fn the_command_names_package_and_target() {
+    fn the_command_names_the_target_and_the_test() {
         assert_eq!(
             compose(7, Some("my-shards"), Some("failover"), "a_leader_remains"),
-            "CHISME_SIM_SEED=7 cargo test -p my-shards --test failover a_leader_remains -- --include-ignored"
+            "CHISME_SIM_SEED=7 cargo test --workspace --test failover a_leader_remains -- --include-ignored"
         );
         assert_eq!(
             compose(7, Some("my-shards"), Some("my_shards"), "ring::moves"),
-            "CHISME_SIM_SEED=7 cargo test -p my-shards --lib ring::moves -- --include-ignored"
+            "CHISME_SIM_SEED=7 cargo test --workspace --lib ring::moves -- --include-ignored"
         );
         assert_eq!(
             compose(7, None, None, "moves"),
-            "CHISME_SIM_SEED=7 cargo test moves -- --include-ignored"
+            "CHISME_SIM_SEED=7 cargo test --workspace moves -- --include-ignored"
         );
     }
 }

@@ -1,6 +1,6 @@
 //! Generates the book's tables of commands and settings from the command-line definition.
 //!
-//! `UPDATE_EXPECT=1 cargo test -p chisme-cli --lib reference` updates the pages.
+//! `UPDATE_EXPECT=1 cargo test --lib reference` updates the pages.
 
 use std::fs;
 

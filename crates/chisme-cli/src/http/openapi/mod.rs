@@ -1,8 +1,8 @@
 //! Generates `openapi.json` from the handlers and their types, and checks the committed file. Only
 //! tests compile this.
 //!
-//! After an API change, `UPDATE_EXPECT=1 cargo test -p chisme-cli --lib openapi` regenerates the
-//! file. The doc comments of handlers and fields become its descriptions.
+//! After an API change, `UPDATE_EXPECT=1 cargo test --lib openapi` regenerates the file. The doc
+//! comments of handlers and fields become its descriptions.
 
 pub(super) mod responses;
 

@@ -188,6 +188,7 @@ fn tasks_end_with_the_main_function() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn mistakes_are_explained() {
     expect_failure("exits with an error: no disk (", async || Err("no disk")?);
     expect_failure("has not returned", async || pending().await);

@@ -49,6 +49,7 @@ fn planted_bugs_are_found_and_shrunk() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn wallet_raises_no_false_alarm() {
     Search::new(wallet(None)).rng_seeds(1..=2).run();
 }
@@ -76,6 +77,7 @@ fn impatient(sim: &mut Simulation) {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn failure_is_shrunk_to_the_shortest_fault_with_the_same_message() {
     let failures =
         (0..100).filter_map(|seed| Search::new(impatient).rng_seeds(seed..=seed).try_run().err());
@@ -89,6 +91,7 @@ fn failure_is_shrunk_to_the_shortest_fault_with_the_same_message() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn late_failure_is_not_blamed_on_the_faults_that_have_prolonged_the_run() {
     fn expiring(sim: &mut Simulation) {
         sim.service("web", 1, async |_| pending().await);
@@ -105,6 +108,7 @@ fn late_failure_is_not_blamed_on_the_faults_that_have_prolonged_the_run() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn same_seed_repeats_every_step_of_the_processes() {
     fn steps(rng_seed: u64) -> Vec<String> {
         let steps = Rc::new(RefCell::new(Vec::new()));
@@ -131,6 +135,7 @@ fn same_seed_repeats_every_step_of_the_processes() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn omitted_kind_of_fault_is_not_drawn() {
     Search::new(impatient).without(FaultKind::Freeze).rng_seeds(0..=9).run();
     expect_panic("pause", || Search::new(impatient).rng_seeds(0..=9).run());

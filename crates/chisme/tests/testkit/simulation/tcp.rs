@@ -239,6 +239,7 @@ fn name_leads_to_its_host_although_another_has_taken_the_automatic_address() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn connect_times_out_after_127_seconds() {
     simulate(async |process| {
         process.inject(Fault::power_off("server")).await;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use chisme_sim::scenario::Scenario;
 
-const REFERENCE: &str = include_str!("../../../chisme-book/src/reference/scenario-files.md");
+const REFERENCE: &str = include_str!("../../../crates/chisme-book/src/reference/scenario-files.md");
 
 /// Returns the substrings that are enclosed in backticks.
 pub(crate) fn quoted(text: &str) -> impl Iterator<Item = &str> {

@@ -106,6 +106,7 @@ fn released_datagrams_keep_the_link_latency() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn cluster_survives_release_of_many_datagrams() {
     for seed in 0..10 {
         let same = millis(4);

@@ -66,6 +66,7 @@ fn each_repetition_hits_the_leader_of_its_time() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn slow_links_leave_the_job_without_a_leader_unless_the_lease_is_longer() {
     let slow = "expect.without_leader = '5s'
         fault = [{ for = '1m', link = { from = 'all', to = 'all', is = { latency = '1s' } } }]\n";

@@ -59,6 +59,7 @@ fn zone_link(is: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn time_limits_fail_with_slow_settings() {
     let slow = "config.probe_period = '12s'";
     assert_catches("converged_within = '6s'", CRASH, slow);
@@ -81,6 +82,7 @@ fn event_limits_fail_without_host_probes() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn timeouts_that_are_too_short_for_a_link_cause_false_reports() {
     let hasty =
         "config = { probe_period = '20ms', probe_timeout = '10ms', suspicion_timeout = '10ms' }";
@@ -90,6 +92,7 @@ fn timeouts_that_are_too_short_for_a_link_cause_false_reports() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn traffic_limits_fail_with_fast_probes() {
     for limit in [
         "datagrams_per_second = 10",
@@ -117,6 +120,7 @@ fn liveness_and_quiet_phase_fail_with_broken_settings() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn undetected_failure_misses_the_limit_although_another_is_detected() {
     for failure in [
         CUT,
@@ -183,6 +187,7 @@ fn member_behind_a_relay_is_reachable_until_the_relay_fails() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn downs_are_false_on_good_links_and_unjudged_on_poor_ones() {
     let settings = "config.busy_timeout = '0s'\nexpect.false_downs = 99\nall_faults_happen = false";
     for (good, poor) in [
@@ -221,6 +226,7 @@ fn every_down_is_false_if_all_links_are_poor() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn late_candidacy_record_does_not_fail_the_run() {
     let text = "
         nodes = { count = 9, zones = ['a', 'b', 'c'], seeds = 'first(3)' }

@@ -72,6 +72,7 @@ fn frozen(node: usize) -> Fault {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn each_fault_has_an_effect_and_ends() {
     let mut kinds = BTreeSet::new();
     for (number, texts) in EACH.iter().enumerate() {

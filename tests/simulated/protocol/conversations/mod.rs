@@ -2,7 +2,7 @@
 //! datagrams and events that they should produce.
 //!
 //! After changing the protocol, regenerate the files and review the diff:
-//! `UPDATE_EXPECT=1 cargo test -p chisme-sim --test simulated conversations`
+//! `UPDATE_EXPECT=1 cargo test --test simulated conversations`
 //!
 //! A file consists of blocks: commands, a line `----`, and the expected text up to the next empty
 //! line.
@@ -200,7 +200,7 @@ fn replay(text: &str) -> String {
 
 #[test]
 fn conversations_match_their_files() {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/protocol/conversations");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("protocol/conversations");
     let entries = std::fs::read_dir(&dir).expect("the folder is there");
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("readable").path()).collect();
     files.retain(|file| file.extension().is_some_and(|extension| extension == "txt"));
