@@ -1,6 +1,6 @@
 //! An in-process agent and DNS server, for the fuzz targets `api` and `dns`.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -37,6 +37,9 @@ pub const OPENAPI: &str = router::OPENAPI;
 /// How long to keep reading a response after its status line. A limit is needed because event
 /// streams never end.
 const BODY_TIMEOUT: Duration = Duration::from_millis(2);
+
+/// A closed port, so that no DNS query leaves the host.
+const NO_NAME_SERVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9);
 
 /// Returns every route's path, with parameters in braces.
 pub fn paths() -> Vec<String> {
@@ -133,21 +136,25 @@ impl Agent {
 /// registers.
 async fn start_node(dir: &Path) -> Arc<AgentState> {
     let loopback = "127.0.0.1:0".parse().expect("an address");
-    let nameserver = "127.0.0.1:9".parse().expect("an address");
-    let resolver = ResolverSettings::with_nameservers(vec![nameserver]);
     let cluster = Cluster::builder("n1@fuzz")
         .cookie(Cookie::random())
         .bind(loopback)
         .allow("127.0.0.0/8".parse().expect("a network"))
-        .name_server(nameserver)
+        .name_server(NO_NAME_SERVER)
         .start()
         .await
         .expect("valid settings");
+    agent_state(cluster, dir, Retention::default())
+}
+
+/// Builds an agent's state around a running node. The state file is written to `dir`.
+pub(crate) fn agent_state(cluster: Cluster, dir: &Path, retention: Retention) -> Arc<AgentState> {
+    let resolver = ResolverSettings::with_nameservers(vec![NO_NAME_SERVER]);
     let dialer = Dialer::new(Resolver::new(resolver));
     let path = dir.join("state");
     let registry =
         Registry::start(cluster.clone(), DesiredState::default(), path, dialer).expect("a thread");
-    let catalog = Catalog::follow(&cluster, Retention::default());
+    let catalog = Catalog::follow(&cluster, retention);
     Arc::new(AgentState {
         dns_ttl: Duration::ZERO,
         max_members: chisme_proto::DEFAULT_MAX_MEMBERS,

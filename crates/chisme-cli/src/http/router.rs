@@ -23,13 +23,8 @@ pub(crate) const OPENAPI: &str = include_str!("openapi.json");
 
 /// Builds the router and middleware stack for a listener.
 pub(crate) fn router(agent: Arc<AgentState>, access: Access) -> Router {
-    // The demo partitions its agents with this route. It is not part of the API.
-    let mut router = Router::new().route("/v1/block", post(members::block));
-    for (path, methods) in routes().into_iter().chain(consul_routes()) {
-        router = router.route(path, methods);
-    }
     let shared = HandlerState { agent, reporting: Arc::default(), access };
-    router
+    handlers()
         .fallback(fallback)
         .method_not_allowed_fallback(wrong_method)
         .layer(middleware::from_fn(schedule))
@@ -40,6 +35,16 @@ pub(crate) fn router(agent: Arc<AgentState>, access: Access) -> Router {
         ))
         .layer(middleware::from_fn_with_state(shared.clone(), record_refusal))
         .with_state(shared)
+}
+
+/// Returns all routes, without any middleware.
+pub(super) fn handlers() -> Router<HandlerState> {
+    // The demo partitions its agents with this route. It is not part of the API.
+    let mut router = Router::new().route("/v1/block", post(members::block));
+    for (path, methods) in routes().into_iter().chain(consul_routes()) {
+        router = router.route(path, methods);
+    }
+    router
 }
 
 /// Returns the paths that `openapi.json` documents, in OpenAPI's parameter syntax.

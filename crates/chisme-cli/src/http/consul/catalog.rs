@@ -75,10 +75,12 @@ pub(crate) async fn datacenters(State(shared): State<HandlerState>) -> Json<[Str
 pub(crate) async fn nodes(State(shared): State<HandlerState>, query: ConsulQuery) -> Answer {
     let changed =
         wait_for_change(&shared.agent, Api::Catalog, &query, Topic::Members, |snapshot| {
+            let near = query.near(snapshot);
             let mut indexes = Vec::new();
             for member in snapshot.members().iter().filter(|member| query.includes_member(member)) {
                 let ips: Vec<_> = member.service_ips().collect();
-                indexes.push(index_of(&(member.name.as_str(), ips, member.tags())));
+                let distance = near.as_ref().map(|near| near.distance(member));
+                indexes.push(index_of(&(member.name.as_str(), ips, member.tags(), distance)));
             }
             index_of(&indexes)
         });

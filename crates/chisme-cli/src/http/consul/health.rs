@@ -14,7 +14,7 @@ use chisme::{Instance, Member, Snapshot};
 use super::blocking_query::{Api, index_of, wait_for_change, with_index};
 use super::check_status::CheckStatus;
 use super::parameters::{ConsulQuery, nodes_named};
-use super::rows::{CheckRow, HealthRow};
+use super::rows::{CheckRow, HealthRow, serf_health};
 use crate::agent::catalog;
 use crate::agent::state::AgentState;
 use crate::agent::watchers::Topic;
@@ -158,9 +158,10 @@ fn checks_index(
 ) -> u64 {
     let members = selection.members(snapshot, query);
     let entries = selection.entries(snapshot, query, &members);
-    let mut names = Vec::new();
+    let mut member_checks = Vec::new();
     for index in members {
-        names.push(snapshot.members()[index].name.as_str());
+        let member = &snapshot.members()[index];
+        member_checks.push((member.name.as_str(), serf_health(member)));
     }
     let mut listed = Vec::new();
     let mut checked_services = Vec::new();
@@ -173,7 +174,7 @@ fn checks_index(
             checked_services.push(&row.service_id);
         }
     }
-    index_of(&(entries, names, listed, checked_services))
+    index_of(&(entries, member_checks, listed, checked_services))
 }
 
 fn check_keys(

@@ -16,4 +16,6 @@ mod definition;
 pub(super) mod health;
 mod parameters;
 mod rows;
+#[cfg(test)]
+mod tests;
 pub(super) mod unsupported;

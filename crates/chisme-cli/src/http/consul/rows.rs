@@ -258,17 +258,22 @@ fn metadata(service: &Service) -> BTreeMap<String, String> {
     metadata
 }
 
+/// Returns the status and output of a member's `serfHealth` check. If the member is down, the check
+/// passes only while this agent is isolated and serving the last known state.
+pub(super) fn serf_health(member: &Member) -> (CheckStatus, &'static str) {
+    if member.state.is_up() {
+        return (CheckStatus::Passing, "Agent alive and reachable");
+    }
+    if member.services().any(|service| service.status.accepts_requests()) {
+        return (CheckStatus::Passing, "Last known state: this agent is cut off");
+    }
+    (CheckStatus::Critical, "Agent not live or unreachable")
+}
+
 impl CheckRow {
-    /// Returns a member's `serfHealth` check. If the member is down, the check passes only while
-    /// this agent is isolated and serving the last known state.
+    /// Returns a member's `serfHealth` check.
     pub(super) fn of_member(member: &Member) -> Self {
-        let mut services = member.services();
-        let is_served = services.any(|service| service.status.accepts_requests());
-        let (status, output) = match member.state.is_up() {
-            true => (CheckStatus::Passing, "Agent alive and reachable"),
-            false if is_served => (CheckStatus::Passing, "Last known state: this agent is cut off"),
-            false => (CheckStatus::Critical, "Agent not live or unreachable"),
-        };
+        let (status, output) = serf_health(member);
         Self {
             node: host_name(&member.name),
             check_id: "serfHealth".to_owned(),

@@ -1,0 +1,255 @@
+//! A blocking query wakes whenever its answer differs.
+//!
+//! The index and the watchers both compare lists of fields that are kept by hand. So this test
+//! follows every endpoint as a client does, changes one thing at a time in a simulated cluster, and
+//! compares what each client has with a fresh answer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::http::Request;
+use chisme::internal::ClusterExt;
+use chisme::testing::{Network, cookie};
+use chisme::{Cluster, Service};
+use chisme_proto::{Record, RecordEdit};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tower::ServiceExt;
+
+use crate::agent::catalog::Retention;
+use crate::agent::watchers::DEBOUNCE_INTERVAL;
+use crate::fuzzing::{agent_state, paths};
+use crate::http::access::Access;
+use crate::http::extract::HandlerState;
+use crate::http::router::handlers;
+
+const FILTERS: [&str; 7] = [
+    "",
+    "passing",
+    "tag=primary",
+    "node-meta=zone:west",
+    "near=_agent",
+    "near=n.c",
+    "near=_agent&node-meta=role:app",
+];
+
+const RETENTION: Retention =
+    Retention { stale_timeout: Duration::from_secs(10), down_retention: Duration::from_secs(10) };
+
+/// An agent on host `a` with its clients, and peers on the hosts `b`, `c` and `d`.
+struct Lab {
+    network: Network,
+    peers: Vec<Cluster>,
+    api: Router,
+    /// The URL of each client, and the last answer that it has received.
+    clients: Vec<(String, watch::Receiver<String>)>,
+    _dir: TempDir,
+}
+
+impl Lab {
+    async fn start() -> Self {
+        let network = Network::new(1);
+        let dir = TempDir::new().expect("a directory");
+        let agent = agent_state(node(&network, "a", "a").await, dir.path(), RETENTION);
+        let state = HandlerState { agent, reporting: Arc::default(), access: Access::Full };
+        let api = handlers().with_state(state);
+        let mut peers = Vec::new();
+        for host in ["b", "c", "d"] {
+            let peer = node(&network, host, host).await;
+            publish(&peer, web()).await;
+            peers.push(peer);
+        }
+        sleep(Duration::from_secs(10)).await;
+        let mut clients = Vec::new();
+        for url in urls() {
+            let (answer, Some(index)) = get(&api, &url).await else { panic!("{url} has no index") };
+            let (latest, client) = watch::channel(answer);
+            tokio::spawn(follow(api.clone(), url.clone(), index, latest));
+            clients.push((url, client));
+        }
+        Self { network, peers, api, clients, _dir: dir }
+    }
+
+    /// Checks once a second, for `seconds`, that no client is behind. The change must alter at
+    /// least one answer.
+    async fn expect_wakeups(&mut self, change: &str, seconds: usize) {
+        for _ in 0..seconds {
+            sleep(Duration::from_secs(1)).await;
+            for (url, client) in &self.clients {
+                let (fresh, _) = get(&self.api, url).await;
+                if *client.borrow() == fresh {
+                    continue;
+                }
+                // The answer may have changed just now.
+                sleep(3 * DEBOUNCE_INTERVAL).await;
+                if get(&self.api, url).await.0 == fresh {
+                    assert_eq!(*client.borrow(), fresh, "{url} slept through: {change}");
+                }
+            }
+        }
+        let mut has_changed = false;
+        for (_, client) in &mut self.clients {
+            has_changed |= client.borrow_and_update().has_changed();
+        }
+        assert!(has_changed, "no answer shows the change: {change}");
+    }
+
+    async fn put(&self, path: &str, body: &Value) {
+        let request = Request::put(path).header("content-type", "application/json");
+        let request = request.body(Body::from(body.to_string())).expect("a request");
+        let response = self.api.clone().oneshot(request);
+        // A blocking task holds the paused clock still while the agent writes its state file.
+        let runtime = tokio::runtime::Handle::current();
+        let response = tokio::task::spawn_blocking(move || runtime.block_on(response));
+        let Ok(response) = response.await.expect("the handler does not panic");
+        assert_eq!(response.status(), 200, "{path}");
+    }
+}
+
+async fn node(network: &Network, name: &str, host: &str) -> Cluster {
+    let builder = Cluster::builder(format!("n@{name}")).cookie(cookie()).seed("a");
+    builder.run_on(network.host(host)).start().await.expect("the node starts")
+}
+
+async fn publish(node: &Cluster, record: Record) {
+    let edited = node.edit_record(RecordEdit::Replace(record)).await;
+    edited.expect("the node runs").expect("the record is valid");
+}
+
+fn web() -> Record {
+    Record::default().with_service(Service::new("web", 80))
+}
+
+/// Returns each endpoint that supports blocking queries, with each filter.
+fn urls() -> Vec<String> {
+    let mut urls = Vec::new();
+    for path in paths() {
+        let is_consul = path.starts_with("/v1/catalog/") || path.starts_with("/v1/health/");
+        if !is_consul || path.ends_with("/datacenters") {
+            continue;
+        }
+        let (prefix, values): (&str, &[&str]) = match path.split_once('{') {
+            None => (&path, &[""]),
+            Some((prefix, "state}")) => (prefix, &["passing", "critical"]),
+            Some((prefix, _)) if prefix.ends_with("/node/") => (prefix, &["n.a", "n.b"]),
+            Some((prefix, _)) => (prefix, &["web"]),
+        };
+        for value in values {
+            urls.extend(FILTERS.map(|filter| format!("{prefix}{value}?{filter}")));
+        }
+    }
+    urls
+}
+
+/// Returns the body of the response, and its index unless it is an error.
+async fn get(api: &Router, url: &str) -> (String, Option<String>) {
+    let request = Request::get(url).body(Body::empty()).expect("a request");
+    let Ok(response) = api.clone().oneshot(request).await;
+    let index = response.headers().get("x-consul-index");
+    let index = index.map(|index| index.to_str().expect("a number").to_owned());
+    let body = to_bytes(response.into_body(), usize::MAX).await.expect("a body");
+    (String::from_utf8(body.into()).expect("JSON is text"), index)
+}
+
+/// Repeats a blocking query whose wait outlasts the test.
+async fn follow(api: Router, url: String, mut index: String, latest: watch::Sender<String>) {
+    loop {
+        let (answer, next) = get(&api, &format!("{url}&index={index}&wait=10m")).await;
+        index = next.unwrap_or_else(|| panic!("{url}: {answer}"));
+        if *latest.borrow() != answer {
+            latest.send_replace(answer);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn queries_wake_for_each_field_of_a_service() {
+    let mut lab = Lab::start().await;
+    let other_values = json!({
+        "name": ["Web", "db"],
+        "id": ["web-2"],
+        "address": ["10.9.9.9", "127.0.0.1"],
+        "tags": [["primary"]],
+        "version": ["2.0"],
+        "port": [81],
+        "status": ["warning", "draining"],
+        "weight": [2, 0],
+        "metadata": [{ "shard": "7" }],
+    });
+    let usual = json!(Service::new("web", 80));
+    for field in usual.as_object().expect("an object").keys() {
+        let Some(values) = other_values[field].as_array() else { panic!("add {field} above") };
+        for value in values.iter().chain([&usual[field]]) {
+            let mut service = usual.clone();
+            service[field] = value.clone();
+            let service = serde_json::from_value(service).expect("a service");
+            publish(&lab.peers[0], Record::default().with_service(service)).await;
+            lab.expect_wakeups(&format!("{field} = {value}"), 1).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn queries_wake_for_each_change_of_a_member() {
+    let mut lab = Lab::start().await;
+    for (peer, zone) in [(0, "east"), (2, "west"), (1, "west"), (1, "east")] {
+        publish(&lab.peers[peer], web().with_tags([("role", "app"), ("zone", zone)].into())).await;
+        lab.expect_wakeups("a peer's zone", 1).await;
+    }
+    lab.put("/v1/tags", &json!({ "zone": "west" })).await;
+    lab.expect_wakeups("the agent's zone", 1).await;
+
+    let newcomer = node(&lab.network, "e", "e").await;
+    lab.expect_wakeups("a member without services joins", 1).await;
+    publish(&newcomer, web()).await;
+    lab.expect_wakeups("a service is registered", 1).await;
+    // Each successor starts within the debounce interval, so that only one field differs.
+    let mut current = newcomer;
+    for (name, host, change) in [("e", "f", "a member's address"), ("f", "f", "a member's name")] {
+        current.leave().await;
+        current = node(&lab.network, name, host).await;
+        publish(&current, web()).await;
+        lab.expect_wakeups(change, 1).await;
+    }
+    current.leave().await;
+    lab.expect_wakeups("a member leaves", 1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn queries_wake_for_each_stage_of_a_failure() {
+    let mut lab = Lab::start().await;
+    lab.network.partition(&["a"], &["b"]);
+    lab.expect_wakeups("a member is unreachable", 10).await;
+    lab.network.power_off("b");
+    lab.expect_wakeups("a member is suspect, then down, and then expires", 17).await;
+    assert_eq!(get(&lab.api, "/v1/catalog/node/n.b").await.0, "null");
+    lab.network.partition(&["a"], &["c", "d"]);
+    lab.expect_wakeups("the agent is cut off, and its last view expires", 17).await;
+    assert_eq!(get(&lab.api, "/v1/catalog/service/web").await.0, "[]");
+    lab.network.heal();
+    lab.expect_wakeups("the agent reconnects", 5).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn queries_wake_for_each_change_of_a_local_check() {
+    let mut lab = Lab::start().await;
+    for (path, body) in [
+        ("service/register", json!({ "Name": "web", "Port": 80 })),
+        ("check/register", json!({ "ID": "db", "Name": "a", "ServiceID": "web", "TTL": "1h" })),
+        ("check/register", json!({ "ID": "db", "Name": "b", "ServiceID": "web", "TTL": "1h" })),
+        ("check/update/db", json!({ "Status": "passing", "Output": "one" })),
+        ("check/update/db", json!({ "Status": "passing", "Output": "two" })),
+        ("check/update/db", json!({ "Status": "warning", "Output": "two" })),
+        ("check/register", json!({ "Name": "disk", "TTL": "1h", "Status": "passing" })),
+        ("maintenance?enable=true", Value::Null),
+        ("check/deregister/db", Value::Null),
+        ("service/deregister/web", Value::Null),
+    ] {
+        lab.put(&format!("/v1/agent/{path}"), &body).await;
+        lab.expect_wakeups(&format!("{path} {body}"), 1).await;
+    }
+}
