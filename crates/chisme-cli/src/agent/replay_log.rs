@@ -127,3 +127,26 @@ impl<T> State<T> {
         self.evicted + self.entries.len() as u64
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An entry that consists of its size.
+    impl Entry for usize {
+        fn payload_bytes(&self) -> usize {
+            *self
+        }
+    }
+
+    #[test]
+    fn evicted_entries_free_their_room() {
+        let log = ReplayLog::new("1".to_owned());
+        for (bytes, retained) in [(MAX_PAYLOAD_BYTES / 4, 4), (1, MAX_ENTRIES)] {
+            for _ in 0..2 * MAX_ENTRIES {
+                log.push(bytes);
+            }
+            assert_eq!(log.state.borrow().entries.len(), retained);
+        }
+    }
+}

@@ -98,6 +98,16 @@ mod tests {
     }
 
     #[test]
+    fn reader_that_keeps_up_does_not_lag() {
+        let mut queue = EventQueue::default();
+        let queued = Arc::new(Queued { event: Event::CutOff, version: 1, record_memory: 1 << 20 });
+        for _ in 0..2 * MAX_QUEUED_EVENTS {
+            queue.push(&queued);
+            assert_eq!(queue.pop().expect("an event").event, Event::CutOff);
+        }
+    }
+
+    #[test]
     fn reader_lags_beyond_either_limit() {
         assert_eq!(first_after(1_024, 0), Event::CutOff);
         assert_eq!(first_after(1_025, 0), Event::Lagged(1_025));

@@ -94,3 +94,44 @@ impl Instance {
         self.member.offer(Some(&self.service)).is_in_doubt()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use chisme_proto::{MemberState, Reachability, Session};
+
+    use super::*;
+
+    /// A service watch wakes only if its instances compare unequal.
+    #[test]
+    fn instances_differ_in_each_field_that_clients_see() {
+        let usual = Instance::new(Member::started("a@h", 1), Service::new("web", 80));
+        // A new field stops this pattern from compiling. If clients see it, add a change below.
+        #[rustfmt::skip]
+        let Member {
+            name: _, session: _, state: _, is_busy: _, is_local: _, is_on_this_host: _,
+            reachability: _, endpoints: _, host_ip: _, record: _,
+            is_forgotten: _, down_cause: _, since: _, is_record_known: _, context: _,
+        } = *usual.member;
+        let changes: [fn(&mut Member); 10] = [
+            |member| member.name = Member::started("b@h", 1).name,
+            |member| member.session = Session::new(2, 0),
+            |member| member.state = MemberState::Suspect,
+            |member| member.is_busy = true,
+            |member| member.is_local = true,
+            |member| member.is_on_this_host = true,
+            |member| member.reachability = Reachability::Unreachable,
+            |member| member.endpoints.set(([10, 0, 0, 1], 4747).into()),
+            |member| member.host_ip = Some([10, 0, 0, 1].into()),
+            |member| Arc::make_mut(&mut member.record).tags = [("zone", "a")].into(),
+        ];
+        for change in changes {
+            let mut changed = usual.clone();
+            change(Arc::make_mut(&mut changed.member));
+            assert_ne!(changed, usual);
+        }
+        for member in [Arc::clone(&usual.member), Arc::new(Member::started("a@h", 1))] {
+            assert_eq!(Instance::new(Arc::clone(&member), Service::new("web", 80)), usual);
+            assert_ne!(Instance::new(member, Service::new("web", 81)), usual);
+        }
+    }
+}
