@@ -21,11 +21,16 @@ const PODS: [u8; 6] = [11, 12, 13, 14, 15, 16];
 /// The node that claims the name of a running pod.
 const TWIN: u8 = 20;
 
+const JOB: CandidacyId = CandidacyId(1);
+const KEYS: CandidacyId = CandidacyId(2);
+
 /// The fields that need not return to their earlier size, by the end of their path.
 const EXCEPTIONS: &[&str] = &[
     // Serial numbers, high-water marks, and other numbers that count no entries.
     "timers.count",
     "lifelines.last",
+    "progress.version",
+    "published.version",
     "members.tombstone_clock",
     "members.peak",
     "windows.most_live",
@@ -53,9 +58,8 @@ const EXCEPTIONS: &[&str] = &[
 /// The fields that are only cleaned up when they are next used. After five rounds, they may hold
 /// three times as much as after the first.
 const CLEANED_ON_USE: &[&str] = &[
+    "members.entries",
     "members.free",
-    "role.released",
-    "roster.listed",
     "paths.probes",
     "log.arrivals",
     "log.bytes",
@@ -93,7 +97,7 @@ fn sizes(node: &Node) -> Sizes {
             parents.push("");
             continue;
         }
-        if parents.last().is_some_and(|parent| opens_collection(parent)) && text != "None," {
+        if parents.last().is_some_and(|parent| opens_collection(parent)) {
             *sizes.entry(path(&parents)).or_default() += 1;
         }
         let is_in_collection = parents.iter().any(|parent| opens_collection(parent));
@@ -144,10 +148,23 @@ fn start(net: &mut Network, n: u8, name: &str) {
     let edit = RecordEdit::Register(Service::new("web", 80));
     net.command(n, Command::EditRecord { request: RequestId(1), edit });
     let keys = Goal::OwnKeys { service: "web".into(), instance: "web".into(), hash_seed: 1 };
-    for (id, goal) in [(1, Goal::Lead("job".into())), (2, keys)] {
+    for (id, goal) in [(JOB, Goal::Lead("job".into())), (KEYS, keys)] {
         let begin = CandidacyCommand::Begin { goal, bound: 5, lease: LeaseTime::DEFAULT };
-        net.command(n, Command::Candidacy(CandidacyId(id), begin));
-        net.command(n, Command::Candidacy(CandidacyId(id), CandidacyCommand::Campaign));
+        net.command(n, Command::Candidacy(id, begin));
+    }
+}
+
+/// Runs the network while each node keeps campaigning, as its application would.
+fn campaign_for(net: &mut Network, seconds: u64) {
+    let mut running: Vec<u8> = net.nodes().map(|(n, _)| n).collect();
+    running.retain(|&n| !net.is_paused(n));
+    for _ in 0..seconds {
+        for &n in &running {
+            for id in [JOB, KEYS] {
+                net.command(n, Command::Candidacy(id, CandidacyCommand::Campaign));
+            }
+        }
+        net.run_for(secs(1));
     }
 }
 
@@ -161,11 +178,11 @@ fn publish(net: &mut Network, n: u8) {
 }
 
 /// Lets the pods join, use each feature on a faulty network, and end in different ways.
-fn churn(net: &mut Network, round: usize) {
+fn churn(net: &mut Network, round: u8) {
     for n in PODS {
         start(net, n, &format!("pod{n}-{round}@host"));
     }
-    net.run_for(secs(5));
+    campaign_for(net, 5);
     let [leaving, crashing, hanging, restarting, unreachable, vanishing] = PODS;
     net.block(1, unreachable, Firewall::Drops);
     net.lose_every(7);
@@ -173,10 +190,10 @@ fn churn(net: &mut Network, round: usize) {
         publish(net, n);
     }
     start(net, TWIN, &format!("pod{leaving}-{round}@host"));
-    net.run_for(secs(20));
+    campaign_for(net, 20);
     net.kill(TWIN);
     start(net, restarting, &format!("pod{restarting}-{round}@host"));
-    net.run_for(secs(3));
+    campaign_for(net, 3);
 
     for n in PODS {
         publish(net, n);
@@ -187,8 +204,11 @@ fn churn(net: &mut Network, round: usize) {
     net.run_for(millis(3));
     net.kill(crashing);
     net.pause(hanging);
+    let request = RequestId(net.now.as_nanos());
+    net.command(1, Command::Ping { request, name: net.node(hanging).name().clone() });
+    net.connect(2, hanging);
     net.partition(&[restarting, unreachable]);
-    net.run_for(secs(20));
+    campaign_for(net, 20);
     for n in PODS {
         net.kill(n);
     }
@@ -197,7 +217,8 @@ fn churn(net: &mut Network, round: usize) {
 
 /// Waits until all departed members are forgotten. Returns the sizes of all veterans together.
 fn sizes_at_rest(net: &mut Network) -> Sizes {
-    net.run_for(secs(300));
+    net.run_for(secs(270));
+    campaign_for(net, 30);
     let mut total = Sizes::new();
     for n in VETERANS {
         assert_eq!(net.node(n).status().tombstones, 0);
@@ -218,7 +239,7 @@ fn all_tables_and_counts_return_to_their_size_after_churn() {
         start(net, n, &format!("n{n}@host"));
     }
     let before = sizes_at_rest(net);
-    assert_eq!((before["members.entries"], before["members.up"]), (6, 6), "the sizes are read");
+    assert_eq!((before["lifelines.watched"], before["members.up"]), (6, 6), "the sizes are read");
     churn(net, 0);
     let after_first = sizes_at_rest(net);
     for round in 1..5 {
