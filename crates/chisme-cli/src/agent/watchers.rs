@@ -177,12 +177,26 @@ mod tests {
     }
 
     #[test]
+    fn watcher_wakes_when_the_same_snapshot_becomes_complete() {
+        let snapshot = Arc::new(Snapshot::new(Member::started("a@h", 1), []));
+        let seen = Listing { snapshot, is_complete: false, expires_in: None };
+        let (wake, _woken) = oneshot::channel();
+        let mut watchers = vec![Watcher { topic: Topic::Services, seen: seen.clone(), wake }];
+        wake_changed(&mut watchers, &seen);
+        assert_eq!(watchers.len(), 1);
+        wake_changed(&mut watchers, &Listing { is_complete: true, ..seen });
+        assert!(watchers.is_empty());
+    }
+
+    #[test]
     fn service_ignores_joins_and_other_services() {
         let local = Member::started("a@h", 1);
         let web = Record::default().with_service(Service::new("Web", 80));
         let host = member("b@h", web.clone());
         let mut suspect = host.clone();
         suspect.state = MemberState::Suspect;
+        let mut nearby = host.clone();
+        nearby.is_on_this_host = true;
         let old = Snapshot::new(local.clone(), [host.clone()]);
         for (others, has_same_web, has_same_services) in [
             (vec![host.clone(), member("c@h", Record::default())], true, true),
@@ -190,6 +204,7 @@ mod tests {
             (vec![host, member("c@h", web.clone())], false, false),
             (vec![member("b@h", web.with_tags([("zone", "a")].into()))], false, false),
             (vec![suspect], false, false),
+            (vec![nearby], false, false),
             (vec![], false, false),
         ] {
             let new = Snapshot::new(local.clone(), others);

@@ -228,7 +228,7 @@ async fn queries_wake_for_each_stage_of_a_failure() {
     lab.expect_wakeups("a member is suspect, then down, and then expires", 17).await;
     assert_eq!(get(&lab.api, "/v1/catalog/node/n.b").await.0, "null");
     lab.network.partition(&["a"], &["c", "d"]);
-    lab.expect_wakeups("the agent is cut off, and its last view expires", 17).await;
+    lab.expect_wakeups("the agent is cut off, and its last view expires", 25).await;
     assert_eq!(get(&lab.api, "/v1/catalog/service/web").await.0, "[]");
     lab.network.heal();
     lab.expect_wakeups("the agent reconnects", 5).await;
