@@ -7,14 +7,9 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use chisme::internal::in_background;
 use chisme::{Cluster, MemberState, NodeState, Session, Snapshot};
-
-/// How often to poll the node's state while it is joining. Polling is needed because the node can
-/// finish joining without emitting an event.
-const JOINING_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct PeerMarker {
     path: PathBuf,
@@ -44,7 +39,8 @@ impl PeerMarker {
                 event = events.next() => if event.is_none() {
                     return;
                 },
-                () = tokio::time::sleep(JOINING_CHECK_INTERVAL), if is_joining => {}
+                // The node can finish joining without an event.
+                _ = cluster.ready(), if is_joining => {}
             }
         }
     }
@@ -92,9 +88,38 @@ fn has_peers(snapshot: &Snapshot) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::time::{Duration, Instant};
+
     use chisme::Member;
+    use chisme::testing::{Network, cookie};
 
     use super::*;
+
+    /// The nodes meet at once, and become ready when the dial to their third seed times out.
+    #[tokio::test(start_paused = true)]
+    async fn marker_is_written_when_the_node_becomes_ready_without_an_event() {
+        let network = Network::new(1);
+        network.host("c");
+        let mut nodes = Vec::new();
+        for host in ["a", "b"] {
+            let builder = Cluster::builder(format!("n@{host}")).cookie(cookie());
+            let builder = builder.seed("a").seed("b").seed("c").require_seeds(true);
+            nodes.push(builder.run_on(network.host(host)).start().await.expect("the node starts"));
+        }
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("marker");
+        tokio::spawn(PeerMarker::read(path.clone()).follow(nodes[0].clone()));
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!((nodes[0].members().len(), nodes[0].state()), (2, NodeState::Joining));
+        nodes[0].ready().await.expect("the node runs");
+
+        // Yielding keeps the simulated time still, while a real thread writes the file.
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while !path.exists() {
+            assert!(Instant::now() < deadline, "the marker is missing");
+            tokio::task::yield_now().await;
+        }
+    }
 
     #[test]
     fn stopping_before_joining_keeps_the_marker() {
