@@ -34,20 +34,31 @@ pub fn best<'a, C>(
     let mut group = Vec::with_capacity(candidates.len());
     let mut in_doubt = 0;
     // Only an isolated agent lists members that are down: they are its last known view.
-    let mut is_last_view = false;
+    let mut last_view = Vec::new();
     for one in candidates {
         let offer = offer(one);
-        if offer.takes_requests() {
+        if !offer.takes_requests() {
+            continue;
+        }
+        if offer.state.is_up() {
             group.push(one);
             in_doubt += usize::from(offer.is_in_doubt());
-            is_last_view |= !offer.state.is_up();
+        } else {
+            last_view.push(one);
         }
     }
+    // A lone node cannot know which side has failed. If its peers are dead, the last view is no
+    // worse than an empty answer, but it is worse than any other instance.
+    if group.is_empty() {
+        let nearest = last_view.iter().map(|one| distance(one)).min();
+        last_view.retain(|one| Some(distance(one)) == nearest);
+        return last_view;
+    }
     // If most are in doubt, the fault is more likely the caller's (Envoy's panic threshold).
-    if in_doubt > 0 && in_doubt * 2 <= group.len() && !is_last_view {
+    if in_doubt > 0 && in_doubt * 2 <= group.len() {
         group.retain(|one| !offer(one).is_in_doubt());
     }
-    let trusted = group.iter().filter(|one| is_last_view || !offer(one).is_in_doubt());
+    let trusted = group.iter().filter(|one| !offer(one).is_in_doubt());
     if let Some(nearest) = trusted.map(|one| distance(one)).min() {
         group.retain(|one| distance(one) <= nearest);
     }

@@ -29,6 +29,7 @@ class Fault(Enum):
     CLOCK = "clock"
     ROTATE = "rotate"
     MAINTENANCE = "maintenance"
+    LOSE_ALL_BUT_ONE = "lose_all_but_one"
 
 
 class Job(Enum):
@@ -317,6 +318,28 @@ class OwnServices(Entry):
     process: Process
     # Maps each service name to its status, followed by its version if it has one.
     statuses: dict[str, str]
+
+
+@dataclass(frozen=True)
+class Alone(Entry):
+    """All other agents were dead or frozen from `since` to `time`."""
+
+    node: int
+    since: float
+
+
+@dataclass(frozen=True)
+class Offered(Entry):
+    """A lone agent's answer to a query for `site`, a service that runs on every host."""
+
+    asked: float
+    node: int
+    # "DNS", "passing", "checks" or "instances".
+    interface: str
+    # The node whose instance the query selects by its tag, or None for all instances.
+    only: int | None
+    # The sorted nodes of the offered instances. Empty if the query failed.
+    offered: list[int]
 
 
 @dataclass(frozen=True)

@@ -11,10 +11,11 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from signal import SIGKILL, SIGTERM, Signals
 
-from history.entries import ClockSet, Fault, InMaintenance, Link, Process, Rotated
+from history.entries import Alone, ClockSet, Fault, InMaintenance, Link, Process, Rotated
 from lab.cluster import Cluster
 from lab.host import Host
 from lab.network import Impairment
+from lab.offers import record_offers
 
 HOUR = 3600
 MONTH = 30 * 24 * HOUR
@@ -25,6 +26,11 @@ AFTERMATH = 3
 LONGEST_SINGLE_PARTITION = 59
 # Enough for an election after the previous round's last disturbance of a candidate, in seconds.
 ELECTION_TIME = 6
+# How long the last survivor stays alone: until well over a minute after its peers are down.
+ALONE_SECONDS = 90
+# How long its new peers run without a network. Their first publish fails after 5 s.
+OFFLINE_SECONDS = 6
+ALONE_MESSAGE_PAUSE = 0.5
 
 
 @dataclass(frozen=True)
@@ -52,7 +58,7 @@ class Context:
     def split_nodes(self) -> tuple[list[int], list[int]]:
         """Splits the nodes at random into a minority and a majority."""
         nodes = self.rng.sample(self.cluster.nodes, len(self.cluster.nodes))
-        size = self.rng.choice([1, 1, 2, len(nodes) // 2])
+        size = min(self.rng.choice([1, 1, 2, len(nodes) // 2]), len(nodes) - 1)
         return nodes[:size], nodes[size:]
 
 
@@ -69,7 +75,7 @@ async def kill(context: Context) -> None:
 async def terminate(context: Context) -> None:
     """Restarts agents gracefully, one after the other, or most of them at once."""
     if context.is_first or context.rng.random() < 0.3:
-        hosts = context.take_hosts(len(context.cluster.hosts) - 2)
+        hosts = context.take_hosts(max(1, len(context.cluster.hosts) - 2))
         downtime = context.rng.choice([0, 1, 4])
         await asyncio.gather(*(_restart(context, host, SIGTERM, downtime) for host in hosts))
         await asyncio.sleep(AFTERMATH)
@@ -101,6 +107,34 @@ async def power_off(context: Context) -> None:
             await asyncio.sleep(downtime)
         await host.start()
         context.available.append(host)
+
+
+async def lose_all_but_one(context: Context) -> None:
+    """Leaves one agent alone, and records what it offers. The other hosts lose power, or their
+    agents hang. These agents never return: the hosts boot again without their state.
+    """
+    cluster = context.cluster
+    lost = context.take_hosts(len(cluster.hosts) - 1)
+    (survivor,) = [host for host in cluster.hosts if host not in lost]
+    for writer in cluster.writers:
+        writer.message_pause = ALONE_MESSAGE_PAUSE
+    hangs = context.rng.random() < 0.3
+    if hangs:
+        for host in lost:
+            host.freeze()
+        await _watch_survivor(cluster, survivor, lost[0])
+    links = _both_directions(itertools.combinations(cluster.nodes, 2))
+    async with cluster.network.impaired(Impairment(blocked=links)):
+        await asyncio.gather(*(host.lose_power() for host in lost))
+        if hangs:
+            # This only ends the freeze in the history.
+            for host in lost:
+                host.thaw()
+        else:
+            await _watch_survivor(cluster, survivor, lost[0])
+        await asyncio.gather(*(host.start() for host in lost))
+        await asyncio.sleep(OFFLINE_SECONDS)
+    context.available.extend(lost)
 
 
 async def freeze(context: Context) -> None:
@@ -241,7 +275,14 @@ RECIPES = {
     Fault.CLOCK: Recipe(clock, single_weight=1, mixed_weight=1),
     Fault.ROTATE: Recipe(rotate, single_weight=1, mixed_weight=1),
     Fault.MAINTENANCE: Recipe(maintenance, single_weight=1, mixed_weight=2),
+    Fault.LOSE_ALL_BUT_ONE: Recipe(lose_all_but_one, single_weight=1, mixed_weight=0),
 }
+
+
+async def _watch_survivor(cluster: Cluster, survivor: Host, peer: Host) -> None:
+    since = cluster.recorder.now()
+    await record_offers(cluster, survivor, peer.node, ALONE_SECONDS)
+    cluster.recorder.add(Alone(cluster.recorder.now(), survivor.node, since))
 
 
 async def _restart(context: Context, host: Host, how: Signals, downtime: float) -> None:

@@ -124,10 +124,11 @@ def _begin_round(cluster: Cluster, faults: list[Fault]) -> float:
 
 def _choose_faults(options: Options, rng: random.Random) -> list[Fault]:
     single_weights = [RECIPES[fault].single_weight for fault in options.faults]
-    if rng.random() < options.single_share and any(single_weights):
+    mixed_weights = [RECIPES[fault].mixed_weight for fault in options.faults]
+    is_single = rng.random() < options.single_share and any(single_weights)
+    if is_single or not any(mixed_weights):
         return rng.choices(options.faults, single_weights)
 
-    mixed_weights = [RECIPES[fault].mixed_weight for fault in options.faults]
     faults: list[Fault] = []
     for fault in rng.choices(options.faults, mixed_weights, k=rng.choice([2, 3, 3, 4])):
         # Allow only one key rotation per round, because the checkpoint sees only the final keys.

@@ -3,6 +3,7 @@
 | service | registered by                       | what changes                       |
 |---------|-------------------------------------|------------------------------------|
 | `conf`  | the configuration file              | its version by SIGHUP; maintenance |
+| `site`  | the configuration file              | nothing                            |
 | `beat`  | a Consul client, with a TTL check   | pass, warn, fail, or no heartbeat  |
 | `shop`  | a Consul client, with an HTTP check | the status of its responses        |
 | `app`   | `chisme run`                        | the program is stopped or killed   |
@@ -84,6 +85,7 @@ class Services:
             "beat": HEARTBEATS[self._heartbeat],
             "conf": f"{conf} {self._conf_version}",
             "shop": {200: "running", 429: "warning"}.get(self._shop_status, "failing"),
+            "site": "running",
         }
 
     async def _change(self) -> None:
@@ -107,6 +109,7 @@ class Services:
 
     def _write_configuration(self) -> None:
         text = f'[[service]]\nname = "conf"\nport = 1\nversion = "{self._conf_version}"\n'
+        text += f'[[service]]\nname = "site"\nport = 1\ntags = ["n{self._host.node}"]\n'
         self._host.replace_file(self._host.config_file, text)
 
     def _is_in_maintenance(self) -> bool:

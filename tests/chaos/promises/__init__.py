@@ -3,12 +3,22 @@
 A checker sees only the history. It shares no code with chisme, and does not import the lab.
 """
 
-from promises import convergence, detection, events, messages, missed, operations, services
+from promises import (
+    convergence,
+    detection,
+    events,
+    messages,
+    missed,
+    operations,
+    services,
+    survivor,
+)
 from promises.promise import Promise
 
 
 def all_promises() -> list[Promise]:
     promises = []
-    for module in (messages, missed, convergence, events, detection, services, operations):
+    modules = (messages, missed, survivor, convergence, events, detection, services, operations)
+    for module in modules:
         promises += [item for item in vars(module).values() if isinstance(item, Promise)]
     return promises

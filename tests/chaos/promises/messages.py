@@ -6,15 +6,18 @@ from collections.abc import Iterator
 from history.deliveries import Delivery, deliveries
 from history.entries import (
     CACHE,
+    EVENTS,
     Fault,
     Link,
     LinksChanged,
     LinksChanging,
+    MemberEvent,
     Missed,
     Outcome,
     PoweredOff,
     Process,
     Published,
+    Reader,
     ReaderEntry,
     Received,
     Started,
@@ -26,6 +29,13 @@ SEPARATE_CLUSTERS = Quote(
     "Nodes that formed their own cluster are a separate cluster until the two meet. Their readers"
     " may hear nothing of a sender that has stopped by then."
 )
+WITHOUT_PEERS = Quote(
+    "Without peers, `publish` succeeds, unless a peer went down within the last minute without"
+    " having exited."
+)
+MISSING_PEER_SECONDS = 60
+# How long a reader may lag behind its agent, in seconds.
+READ_DELAY = 1
 ORDER = Quote(
     "Messages from one sender arrive in order and at most once, with `Missed` before any gap."
 )
@@ -40,6 +50,7 @@ ORDER = Quote(
     Quote("The reader must have subscribed before and keep running."),
     Quote("While a partition lasts, a cache may be stale"),
     SEPARATE_CLUSTERS,
+    Quote("A message that a node publishes without peers may reach nobody else if that node stops"),
 )
 def no_silent_loss(history: History) -> Cases:
     """Each reader gets each confirmed message, or a `missed` after the message was sent.
@@ -52,6 +63,8 @@ def no_silent_loss(history: History) -> Cases:
         reader = history.process_at(delivery.reader.node, deadline)
         if delivery.received < NEVER or delivery.missed <= deadline:
             yield Held()
+        elif _ended_alone(history, message):
+            continue
         elif not _ended_in_other_cluster(history, message.sender, reader):
             detail = f"{delivery.reader.describe()} got neither {message.name} nor missed"
             yield Violation(message.sent, "lost", detail)
@@ -168,12 +181,13 @@ def message_content(history: History) -> Cases:
         "`publish` succeeds only after another member has the message, unless the node has no"
         " peers."
     ),
+    WITHOUT_PEERS,
 )
 def publish_confirmation(history: History) -> Cases:
     """A publish fails if the sender's host is isolated for the whole request.
 
-    An agent is exempt if all its peers have stopped, or if it may consider itself the first node of
-    a new cluster. In the lab, the latter only happens after a power loss erases its saved peers.
+    An agent is exempt if it has become a cluster of one, or if it may consider itself the first
+    node of a new cluster. In the lab, that happens after a power loss erases its saved peers.
     """
     for message in history.messages.values():
         if not _was_isolated(history, message):
@@ -182,7 +196,7 @@ def publish_confirmation(history: History) -> Cases:
             yield Held()
         elif _may_be_first(history, message.sender, message.sent):
             continue
-        elif not _has_outlived_peers(history, message.sender, message.returned):
+        elif not _is_cluster_of_one(history, message.sender, message.returned):
             detail = f"{message.name} was confirmed on an isolated host"
             yield Violation(message.sent, "confirmed by nobody", detail)
 
@@ -261,6 +275,17 @@ def _ended_in_other_cluster(history: History, sender: Process, reader: Process) 
     return sender not in cluster
 
 
+def _ended_alone(history: History, message: Message) -> bool:
+    """Returns whether the sender had no peers from this message until it stopped."""
+    node = message.sender.node
+    ended = history.stopped(message.sender)
+    since = min(message.returned + READ_DELAY, ended)
+    if ended == NEVER or history.peers_at(node, since):
+        return False
+    events = [entry for entry in history.all(MemberEvent) if entry.reader == Reader(node, EVENTS)]
+    return not any(event.kind == "up" and since < event.time < ended for event in events)
+
+
 def _is_known(history: History, due: Message, got: Message, reader: Process, time: float) -> bool:
     """Returns whether the reader knew the sender of `due` by the time it received `got`."""
     return due.sender == got.sender or due.sender in history.processes_met(reader, time)
@@ -277,11 +302,34 @@ def _may_be_first(history: History, process: Process, time: float) -> bool:
     return not any(history.processes_met(run, time) for run in since_boot)
 
 
-def _has_outlived_peers(history: History, process: Process, time: float) -> bool:
-    """Returns whether the process had peers, and all of them had left or exited by `time`."""
+def _is_cluster_of_one(history: History, process: Process, time: float) -> bool:
+    """Returns whether the process had peers, and each of them has left, has exited, or has been
+    down for a minute.
+    """
     # The short-lived members of an old cluster have all stopped before the first fault.
     peers = [peer for peer in history.processes_met(process, time) if peer.node in history.nodes]
-    return bool(peers) and all(history.stopped(peer) < time for peer in peers)
+    down_since = {}
+    for entry in history.seen_by(Reader(process.node, EVENTS)):
+        if isinstance(entry, MemberEvent) and entry.run == process.run and entry.time <= time:
+            if entry.kind in ("up", "down"):
+                down_since[entry.peer] = entry.time if entry.kind == "down" else NEVER
+    # Only the latest process of each node counts, because it has replaced the earlier ones.
+    latest = {peer.node: peer for peer in sorted(peers, key=lambda peer: peer.run)}
+    for peer in latest.values():
+        down_for = time - down_since.get(peer.node, NEVER)
+        if down_for < MISSING_PEER_SECONDS - READ_DELAY and not _has_exited(history, peer, time):
+            return False
+    return bool(peers)
+
+
+def _has_exited(history: History, process: Process, time: float) -> bool:
+    """Returns whether the process has stopped by `time`, on a host that is running."""
+    if history.stopped(process) >= time:
+        return False
+    if history.process_at(process.node, time) != process:
+        return True
+    losses = [lost.time for lost in history.all(PoweredOff) if lost.node == process.node]
+    return not any(history.started(process) < lost < time for lost in losses)
 
 
 def _streams(history: History) -> Iterator[list[ReaderEntry]]:

@@ -12,6 +12,7 @@ from history.entries import (
     Led,
     MemberEvent,
     Missed,
+    Offered,
     Outcome,
     OwnServices,
     Panicked,
@@ -25,7 +26,16 @@ from history.entries import (
     Usage,
 )
 from history.state import Record
-from promises import convergence, detection, events, messages, missed, operations, services
+from promises import (
+    convergence,
+    detection,
+    events,
+    messages,
+    missed,
+    operations,
+    services,
+    survivor,
+)
 from promises.promise import Promise
 from tests.sample_run import BACKENDS, MEMBERS, NEW_KEYS, OLD_KEYS, STATUSES, SampleRun
 
@@ -172,6 +182,35 @@ def refused_message_arrives(sample: SampleRun) -> None:
 @breaks(messages.publish_error, "unclear error")
 def error_does_not_say_what_happened(sample: SampleRun) -> None:
     sample.change(sample.find(Published, message="m7"), outcome=Outcome.OTHER_ERROR)
+
+
+# The last survivor
+
+
+@breaks(survivor.survivor_fails_over, "DNS", Fault.LOSE_ALL_BUT_ONE)
+def survivor_offers_a_dead_host(sample: SampleRun) -> None:
+    sample.change(sample.find(Offered, only=None), offered=[1, 2])
+
+
+@breaks(survivor.survivor_fails_over, "DNS", Fault.LOSE_ALL_BUT_ONE)
+@breaks(survivor.survivor_keeps_last_view, "DNS", Fault.LOSE_ALL_BUT_ONE)
+def survivor_offers_nothing(sample: SampleRun) -> None:
+    sample.change(sample.find(Offered), offered=[])
+
+
+@breaks(survivor.survivor_delivers, "not delivered", Fault.LOSE_ALL_BUT_ONE)
+def survivor_drops_its_own_message(sample: SampleRun) -> None:
+    sample.remove(sample.find(Received, message="m8"))
+
+
+@breaks(survivor.survivor_publishes, "fails", Fault.LOSE_ALL_BUT_ONE)
+def survivor_still_fails_after_a_minute(sample: SampleRun) -> None:
+    sample.change(sample.find(Published, message="m9"), outcome=Outcome.MAYBE_DELIVERED)
+
+
+@breaks(messages.publish_confirmation, "confirmed by nobody", Fault.LOSE_ALL_BUT_ONE)
+def survivor_confirms_within_the_minute(sample: SampleRun) -> None:
+    sample.change(sample.find(Published, message="m8"), outcome=Outcome.CONFIRMED)
 
 
 # Missed

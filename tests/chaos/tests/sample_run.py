@@ -6,6 +6,7 @@ from typing import Any
 from history.entries import (
     CACHE,
     EVENTS,
+    Alone,
     Checkpoint,
     Connection,
     Entry,
@@ -19,8 +20,10 @@ from history.entries import (
     LinksChanging,
     MemberEvent,
     Missed,
+    Offered,
     Outcome,
     OwnServices,
+    PoweredOff,
     Process,
     Published,
     Publishing,
@@ -63,6 +66,8 @@ class SampleRun:
     | 14       | a key rotation succeeds, and n3 publishes m6                  |
     | 15 to 31 | n2 cannot send, and fails to publish m7                       |
     | 20, 31   | only in a partition: n2 is cut off and reconnects             |
+
+    With the fault `lose_all_but_one`, n1 is then alone from second 50 to 140.
     """
 
     def __init__(self, fault: Fault) -> None:
@@ -88,6 +93,8 @@ class SampleRun:
         state = ClusterState(agents, MEMBERS, ["10.0.1.2"], BACKENDS)
         self.add(Checkpoint(40, state, seconds_to_agree=0.5, load_average=0))
         self.add(Usage(40, node=1, resident_kib=9000, descriptors=30, log_bytes=100))
+        if fault is Fault.LOSE_ALL_BUT_ONE:
+            self._leave_n1_alone()
 
     def history(self) -> History:
         return History(self.entries)
@@ -172,6 +179,21 @@ class SampleRun:
         self.add(Publishing(21, Process(2, 1), CACHE, "m7", checksum=7))
         self.add(Published(21.1, "m7", Outcome.NOT_SENT, "the message was not sent"))
         self.add(LinksChanging(31), LinksChanged(31.1, [], loss_percent=0))
+
+    def _leave_n1_alone(self) -> None:
+        self.add(LinksChanging(49), LinksChanged(49.1, [Link(1, 2), Link(1, 3)], loss_percent=0))
+        for process, members_up in [(Process(2, 1), 2), (Process(3, 2), 1)]:
+            self.add(PoweredOff(50, process.node), Stopped(50, process, "SIGKILL"))
+            self.add(MemberEvent(55, Reader(1, EVENTS), 1, "", "down", process.node, members_up))
+        self.add_missed(55, node=1)
+        self.add(Offered(56.1, 56, node=1, interface="DNS", only=None, offered=[1]))
+        self.add(Offered(56.1, 56, node=1, interface="DNS", only=2, offered=[2]))
+        results = [(113, "m8", Outcome.MAYBE_DELIVERED), (115, "m9", Outcome.CONFIRMED)]
+        for time, name, outcome in results:
+            self.add(Publishing(time, Process(1, 1), CACHE, name, checksum=0))
+            self.add(Published(time + 0.1, name, outcome, error=""))
+            self.add(Received(time + 0.1, Reader(1, CACHE), 1, "", 1, name, checksum=0))
+        self.add(Alone(140, node=1, since=50))
 
     def _report_partition(self) -> None:
         for time, kind in [(20, "cut_off"), (31.2, "reconnected")]:

@@ -21,7 +21,7 @@ class Harness(unittest.TestCase):
 
     def test_each_fault_can_be_chosen(self) -> None:
         for fault in Fault:
-            self.assertGreater(RECIPES[fault].mixed_weight, 0)
+            self.assertGreater(RECIPES[fault].single_weight + RECIPES[fault].mixed_weight, 0)
 
     def test_term_ends_with_no_or_a_pause(self) -> None:
         log = ["yes 1.0 1.01", "yes 1.1 1.11", "no", "yes 1.2 1.21", "yes 1.3 1.31"]

@@ -67,6 +67,25 @@ fn last_view_expires_after_the_stale_timeout() {
 }
 
 #[test]
+#[ignore = "slow: waits for real timeouts"]
+fn survivor_of_a_pair_offers_only_its_own_instance() {
+    let loopback = Loopback::new();
+    let (survivor, api) = agent(&loopback, 1, &[]);
+    let (peer, _) = agent(&loopback, 2, &[]);
+    for (agent, id) in [(&survivor, "own"), (&peer, "other")] {
+        let service = json!({ "name": "web", "port": 80, "tags": [id] });
+        put(agent, &format!("/v1/services/{id}"), &service);
+    }
+    until("both instances pass", || health(&api, "web?passing").len() == 2);
+
+    peer.freeze();
+    survivor.expect("down", &peer.name);
+    assert_eq!(health(&api, "web?passing"), [("own".to_owned(), true)]);
+    assert!(health(&api, "web").contains(&("other".to_owned(), false)));
+    assert_eq!(health(&api, "web?passing&tag=other"), [("other".to_owned(), true)]);
+}
+
+#[test]
 fn instances_of_a_crashed_member_stay_listed_as_critical() {
     expect_critical_instance_after_crash(&Loopback::new());
 }

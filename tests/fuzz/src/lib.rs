@@ -94,8 +94,8 @@ pub enum Report {
     MissingSeeds,
     /// A host probe was answered with a TCP reset.
     HostReset,
-    /// The driver has dropped datagrams after a pause.
-    StaleDatagrams,
+    /// The next datagram has waited in the socket during a pause.
+    Pause,
 }
 
 /// The node under test, and the state needed to check its invariants.
@@ -107,6 +107,7 @@ pub struct Member {
     up: BTreeSet<NodeName>,
     down: BTreeSet<NodeName>,
     is_leaving: bool,
+    is_next_datagram_stale: bool,
     secrets: Secrets,
     last_probe: Option<ProbeId>,
     last_lifeline: Option<LifelineId>,
@@ -202,6 +203,7 @@ impl Member {
             up: BTreeSet::new(),
             down: BTreeSet::new(),
             is_leaving: false,
+            is_next_datagram_stale: false,
             secrets: Secrets::default(),
             last_probe: None,
             last_lifeline: None,
@@ -230,6 +232,9 @@ impl Member {
     /// Delivers an authenticated datagram with arbitrary sections. `from` is any node number.
     pub fn receive_sections(&mut self, from: u8, kind: u8, sections: &[u8]) {
         let bytes = self.seal(from, kind, sections);
+        if std::mem::take(&mut self.is_next_datagram_stale) {
+            return self.input(Input::StaleDatagram { from: addr(from), bytes: &bytes });
+        }
         let accepted = self.node.status().counters.datagrams_accepted;
         self.input(Input::Datagram { from: addr(from), bytes: &bytes });
         let was_accepted = self.node.status().counters.datagrams_accepted > accepted;
@@ -331,6 +336,7 @@ impl Member {
             Step::Message(from, fragment) => {
                 self.receive(*from, Kind::Transfer as u8, &fragment.to_bytes())
             }
+            Step::Report(Report::Pause) => self.is_next_datagram_stale = true,
             Step::Report(report) => {
                 if let Some(input) = self.input_of(report) {
                     self.input(input);
@@ -345,7 +351,7 @@ impl Member {
             Report::Refused => Input::Refused(self.last_probe?),
             Report::HostAnswered => Input::HostAnswered(self.last_probe?),
             Report::HostReset => Input::HostReset(self.last_probe?),
-            Report::StaleDatagrams => Input::StaleDatagrams,
+            Report::Pause => return None,
             Report::LifelineEnded(was_open) => {
                 Input::LifelineEnded { lifeline: self.last_lifeline?, was_open }
             }

@@ -43,9 +43,9 @@ const MANY: usize = 40;
 /// scenario's random choices change. In that case, paste in the hashes that the test prints.
 const HASHES: [(&str, u64, u64); 6] = [
     ("auth-hostile", 1, 0x74df_9a65_a72d_4fe1),
-    ("clock-step-back", 2, 0xfb94_7b66_4139_415c),
-    ("dns-faults", 1, 0x90c5_cabe_0553_6982),
-    ("replay-after-restart", 1, 0x2aca_b9fb_3ac1_f862),
+    ("clock-step-back", 2, 0x0e99_32d8_46c1_9b5f),
+    ("dns-faults", 1, 0x148b_8361_8f1d_bdba),
+    ("replay-after-restart", 1, 0x7abc_3d96_7e88_cb3f),
     ("split-half-heal", 2, 0x6fba_94d8_e40a_4ff3),
     ("swizzle-clog", 1, 0xc16e_3d41_6cd0_caf8),
 ];

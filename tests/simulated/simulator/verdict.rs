@@ -278,9 +278,9 @@ fn failure_that_nobody_suspects_misses_the_limit() {
 }
 
 #[test]
-fn duplicate_may_take_the_name_of_a_frozen_holder() {
+fn duplicate_does_not_take_the_name_of_a_frozen_holder() {
     let faults = "{ duplicate_name = 'node[3]' }, { at = '30s', for = '8s', freeze = 'node[3]' }";
     for summary in passing("", faults) {
-        assert_eq!((summary.downs, summary.unjudged_downs), (8, 8));
+        assert_eq!((summary.downs, summary.unjudged_downs), (0, 0));
     }
 }

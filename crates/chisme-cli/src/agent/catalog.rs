@@ -5,6 +5,7 @@
 //!
 //! - While the node is joining, the catalog is [`Unavailable`], so proxies keep their backends.
 //! - While the node is isolated, lost members keep their last known services for the stale timeout.
+//!   `select::best` offers them only to a query that finds no other instance.
 //! - Otherwise, a down member's services are listed as failing for the down retention period.
 //!
 //! While any member's record is missing, a service with no known instances is also [`Unavailable`].

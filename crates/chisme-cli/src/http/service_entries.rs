@@ -18,6 +18,7 @@ pub(super) struct Entry<'a> {
 pub(super) enum Exclusion {
     NoWeight,
     Suspected,
+    Down,
     Unreachable,
 }
 
@@ -26,6 +27,7 @@ impl Exclusion {
         match self {
             Self::NoWeight => "its weight is 0",
             Self::Suspected => "its member is suspected",
+            Self::Down => "its member is down",
             Self::Unreachable => "its member is unreachable from this agent",
         }
     }
@@ -67,6 +69,11 @@ pub(super) fn passing<'a>(instances: &[&'a Instance], preference: &Preference) -
     // them only after that call. The second call picks the nearest of the remaining instances.
     let mut passing = select::best(instances, &Preference::default());
     passing.retain(|one| one.service.status == ServiceStatus::Running);
+    if passing.is_empty() {
+        // An instance with a warning displaces the last view, but this query cannot offer it.
+        passing.extend(instances.iter().filter(|one| !one.member.state.is_up()));
+        passing.retain(|one| one.service.status == ServiceStatus::Running);
+    }
     let nearest = select::best(&passing, preference);
     nearest.into_iter().map(|&&instance| Entry { instance, exclusion: None }).collect()
 }
@@ -79,6 +86,8 @@ fn exclusion(Instance { member, service, .. }: &Instance) -> Option<Exclusion> {
         Some(Exclusion::NoWeight)
     } else if member.state == MemberState::Suspect {
         Some(Exclusion::Suspected)
+    } else if member.state == MemberState::Down {
+        Some(Exclusion::Down)
     } else {
         Some(Exclusion::Unreachable)
     }
@@ -136,5 +145,26 @@ mod tests {
         let members: Vec<&str> =
             web.iter().map(|entry| entry.instance.member.name.local()).collect();
         assert_eq!(members, ["b", "c"]);
+    }
+
+    #[test]
+    fn last_view_passes_only_if_no_other_instance_does() {
+        for (own_status, expected) in [
+            (ServiceStatus::Running, "a"),
+            (ServiceStatus::Warning, "b"),
+            (ServiceStatus::Failing, "b"),
+        ] {
+            let [mut me, mut down] = ["a@h", "b@h"].map(|name| Member::started(name, 1));
+            let web = Service::new("web", 80);
+            me.set_record(Record::default().with_service(web.clone().status(own_status)).into());
+            down.set_record(Record::default().with_service(web).into());
+            down.state = MemberState::Down;
+            let alone = Snapshot::new(me, []);
+            let last_view = alone.with_listed(vec![down], &alone);
+
+            let web = passing(&by_service(&last_view, Some("web"))[0], &Preference::default());
+            let members: Vec<_> = web.iter().map(|one| one.instance.member.name.local()).collect();
+            assert_eq!(members, [expected], "{own_status:?}");
+        }
     }
 }

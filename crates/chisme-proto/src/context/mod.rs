@@ -43,6 +43,16 @@ pub(crate) enum Lifeline {
     NeverOpen,
 }
 
+/// What the verifier knows about a member whose name a newcomer wants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Liveness {
+    /// The member has answered, directly or through a relay.
+    Answered,
+    /// Only the member's host has answered.
+    Frozen,
+    Silent,
+}
+
 /// The data and services that a component may use while it handles one input.
 pub(crate) struct Context<'a> {
     pub(crate) now: Instant,

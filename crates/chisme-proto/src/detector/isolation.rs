@@ -37,11 +37,20 @@ impl Isolation {
         }
     }
 
-    /// Clears the isolated state if the last unreachable member turns out to have left or exited.
+    /// Handles a member that is no longer up.
+    ///
+    /// If it went missing while no member answers, the isolation begins with its Down, so that the
+    /// agent's last view includes that member. If the last missing member turns out to have left or
+    /// exited, the isolation ends.
     pub(crate) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
-        if !change.status.is_up() {
-            self.end_if_none_is_missing(cx);
+        if change.status.is_up() {
+            return;
         }
+        let is_missing = cx.members.get(&change.id).is_some_and(|one| cx.members.is_missing(one));
+        if change.was_up && is_missing && is_unanswered(cx) {
+            self.begin(cx);
+        }
+        self.end_if_none_is_missing(cx);
     }
 
     pub(crate) fn end_if_none_is_missing(&mut self, cx: &mut Context<'_>) {
@@ -63,12 +72,9 @@ impl Isolation {
         if silence < cx.config.detector.probe_period * 3 / 2 {
             return;
         }
-        if silence >= cx.local.health.isolation_timeout() && cx.members.is_any_missing() {
-            self.is_cut_off = true;
-            cx.event(Event::CutOff);
-            // Retry the seeds now, in case the other members have moved to new addresses.
-            cx.timers.set_earlier(Timer::Seeds, cx.now);
-            return;
+        // A host that answers shows that the network works, and that its member is only frozen.
+        if is_unanswered(cx) && cx.members.is_any_missing() && !cx.members.is_any_busy() {
+            return self.begin(cx);
         }
         let token = Token(cx.rng.random());
         self.isolation_probe = Some(token);
@@ -105,4 +111,20 @@ impl Isolation {
     pub(crate) fn is_isolation_probe(&self, token: Token) -> bool {
         self.isolation_probe == Some(token)
     }
+
+    fn begin(&mut self, cx: &mut Context<'_>) {
+        if self.is_cut_off {
+            return;
+        }
+        self.is_cut_off = true;
+        cx.event(Event::CutOff);
+        // Retry the seeds now, in case the other members have moved to new addresses.
+        cx.timers.set_earlier(Timer::Seeds, cx.now);
+    }
+}
+
+/// Returns whether no member has answered for so long that this node may be isolated.
+fn is_unanswered(cx: &Context<'_>) -> bool {
+    let health = &cx.local.health;
+    health.unanswered_for(cx.now).is_some_and(|silence| silence >= health.isolation_timeout())
 }

@@ -10,8 +10,8 @@ use super::{Command, Contact, LifelineId, ProbeId, SeedPort};
 /// The maximum number of seed addresses that a node keeps. Further addresses are dropped.
 pub const MAX_SEEDS: usize = 256;
 
-/// How long a datagram may wait in the socket. After a pause, a driver must drop older datagrams
-/// instead of passing them to the node, because they may announce processes that have since exited.
+/// How long a datagram may wait in the socket. After a pause, a driver must pass older datagrams
+/// as [`Input::StaleDatagram`], because they may announce processes that have since exited.
 pub const MAX_DATAGRAM_AGE: Duration = Duration::from_secs(3);
 
 /// An input to a node: see [`Node::handle_input`](crate::Node::handle_input).
@@ -27,8 +27,14 @@ pub enum Input<'a> {
         /// [`MAX_DATAGRAM`](crate::MAX_DATAGRAM) bytes.
         bytes: &'a [u8],
     },
-    /// The driver has dropped datagrams that were older than [`MAX_DATAGRAM_AGE`].
-    StaleDatagrams,
+    /// A datagram has waited for longer than [`MAX_DATAGRAM_AGE`] during a pause. The node takes
+    /// only the leaves from it.
+    StaleDatagram {
+        /// The source address.
+        from: SocketAddr,
+        /// The payload.
+        bytes: &'a [u8],
+    },
     /// A member's host refused a probe with ICMP "port unreachable": no process listens on the
     /// port.
     Refused(ProbeId),

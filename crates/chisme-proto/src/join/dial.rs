@@ -10,7 +10,6 @@ use rand::RngExt;
 use super::{Join, refusals};
 use crate::context::{Action, Carrier, Context, Timer};
 use crate::membership::Peer;
-use crate::membership::readiness::Evidence;
 use crate::types::is_usable;
 use crate::wire::{Body, Challenge, Hello, HelloAck, Nonce, Proof, RefusalBody, Welcome};
 use crate::{
@@ -294,9 +293,12 @@ impl Join {
         if let Some(reason) = refusals::incompatibility(peer, ack.versions, cx) {
             let refusal = refusals::to_wire(&reason, ack.nonce, ack.challenge, cx);
             cx.send(peer.from, peer.session, Body::Refused(refusal));
-            cx.act(Action::Readiness(Evidence::Refused));
             refusals::report_refusal_sent(peer.from, reason.clone(), cx);
             return self.end_attempt(ack.nonce, ContactResult::Refused(reason), cx);
+        }
+        if !self.may_prove(peer, cx) {
+            // This dial says nothing about a refusal.
+            return self.close_attempt(ack.nonce, ContactResult::NoAnswer, cx);
         }
         let was_up = cx.sender(peer).is_some();
         if let Some(attempt) = self.attempts.get_mut(&ack.nonce) {
@@ -357,13 +359,19 @@ impl Join {
             let claimant = cx.local.endpoints.of_family(holder).unwrap_or(peer.from);
             self.conflicts.report(cx.local.name.clone(), holder, claimant, cx);
         }
-        cx.act(Action::Readiness(Evidence::Refused));
         refusals::report_refusal_received(peer.from, reason.clone(), cx);
         self.end_attempt(body.nonce, ContactResult::Refused(reason), cx);
         is_key_revoked
     }
 
     fn end_attempt(&mut self, nonce: Nonce, result: ContactResult, cx: &mut Context<'_>) {
+        let Some(attempt) = self.attempts.get(&nonce) else { return };
+        self.track_refusal(attempt.addr, &result, cx);
+        self.close_attempt(nonce, result, cx);
+    }
+
+    /// Removes an attempt, and passes its result to whatever has started it.
+    fn close_attempt(&mut self, nonce: Nonce, result: ContactResult, cx: &mut Context<'_>) {
         let Some(attempt) = self.attempts.remove(&nonce) else { return };
         cx.timers.clear(Timer::Dial(nonce));
         match attempt.dial_reason {

@@ -1,6 +1,10 @@
 //! Resolves name conflicts between two processes. The node checks that the current holder of the
 //! name is still alive. If this node is the holder, it checks the newer process.
 //!
+//! Against a newcomer, the verifier's evidence counts too, so a frozen holder keeps its name. A
+//! newer session that another member has already admitted does not wait for a frozen holder,
+//! because that holder would have to yield as soon as it resumed.
+//!
 //! protocol.md lists the cases under "Name conflicts".
 
 use std::collections::BTreeMap;
@@ -10,10 +14,12 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::Join;
-use crate::context::{Action, Context, Newcomer, Timer};
+use super::claims::RefusedClaims;
+use crate::context::{Action, Context, Liveness, Newcomer, Timer};
 use crate::limit::OncePer;
-use crate::membership::Peer;
-use crate::types::NameHash;
+use crate::membership::readiness::Evidence;
+use crate::membership::{Entry, Peer};
+use crate::types::{Id, NameHash};
 use crate::wire::{Body, Notice, Token, Update};
 use crate::{DownCause, Event, Instant, NodeName, Refusal, Session, Usage};
 
@@ -39,6 +45,7 @@ const MAX_CONFLICTS: usize = 64;
 #[derive(Debug)]
 pub(super) struct Conflicts {
     pub(super) open: BTreeMap<NameHash, Conflict>,
+    refused: RefusedClaims,
     reported: OncePer<NameHash>,
 }
 
@@ -46,7 +53,6 @@ pub(super) struct Conflicts {
 /// `claimant` gets it.
 #[derive(Debug)]
 pub(super) struct Conflict {
-    name: NodeName,
     process: Process,
     token: Token,
     probes_sent: u8,
@@ -95,13 +101,18 @@ pub(crate) enum NameWinner {
 }
 
 impl Conflicts {
-    pub(super) const fn new() -> Self {
-        Self { open: BTreeMap::new(), reported: OncePer::new(REPORT_PERIOD, MAX_CONFLICTS) }
+    pub(super) fn new() -> Self {
+        Self {
+            open: BTreeMap::new(),
+            refused: RefusedClaims::default(),
+            reported: OncePer::new(REPORT_PERIOD, MAX_CONFLICTS),
+        }
     }
 
-    pub(super) fn usage(&self) -> [Usage; 2] {
+    pub(super) fn usage(&self) -> [Usage; 3] {
         [
             Usage::new("conflicts", self.open.len(), MAX_CONFLICTS),
+            self.refused.usage(),
             self.reported.usage("conflicts_reported"),
         ]
     }
@@ -119,14 +130,47 @@ impl Conflicts {
             cx.event(Event::NameConflict { name, holder, claimant, ours });
         }
     }
+
+    /// Returns whether `holder` keeps its name against `claimant`, although it has not answered the
+    /// Echos of this round.
+    fn keeps_name(
+        &self,
+        holder: &Entry,
+        claimant: &Peer,
+        liveness: Liveness,
+        cx: &Context<'_>,
+    ) -> bool {
+        // Both processes have run at the same time, so this is no restart, and there is no hurry.
+        if self.refused.has_answered(holder.id(), claimant) {
+            return true;
+        }
+        match liveness {
+            Liveness::Answered => true,
+            Liveness::Frozen => !self.has_newcomer_at(holder, claimant, cx),
+            Liveness::Silent => false,
+        }
+    }
+
+    /// Returns whether a newcomer has `holder`'s address, and so has answered the host probes. It
+    /// may want another name, because nodes that restart together can swap their addresses.
+    fn has_newcomer_at(&self, holder: &Entry, claimant: &Peer, cx: &Context<'_>) -> bool {
+        let Some(address) = cx.local.address_of(holder) else { return false };
+        let mut newcomers = vec![claimant];
+        newcomers.extend(self.refused.claimants(cx.now));
+        for conflict in self.open.values() {
+            if let Claimant::Newcomer(newcomer) = &conflict.claimant {
+                newcomers.push(&newcomer.peer);
+            }
+        }
+        newcomers.iter().any(|one| one.from == address || one.sender.endpoints.contains(address))
+    }
 }
 
 impl Join {
     /// Opens a conflict for a newcomer whose name is in use. The newcomer gets the name if the
-    /// current holder does not answer.
+    /// current holder neither answers nor is frozen.
     pub(super) fn dispute_newcomer(&mut self, newcomer: Newcomer, cx: &mut Context<'_>) {
-        let name = newcomer.peer.sender.name.clone();
-        self.probe_holder(name, Claimant::Newcomer(Box::new(newcomer)), cx);
+        self.probe_holder(newcomer.peer.hash, Claimant::Newcomer(Box::new(newcomer)), cx);
     }
 
     /// Opens a conflict when gossip reports a newer session for a member that is still up.
@@ -143,14 +187,26 @@ impl Join {
             return;
         }
         let claimant = Claimant::Report(Box::new(update.clone()));
-        self.probe_holder(update.name.clone(), claimant, cx);
+        self.probe_holder(update.hash(), claimant, cx);
     }
 
-    fn probe_holder(&mut self, name: NodeName, claimant: Claimant, cx: &mut Context<'_>) {
-        let Some(entry) = cx.members.find(NameHash::of(&name)) else { return };
+    fn probe_holder(&mut self, hash: NameHash, claimant: Claimant, cx: &mut Context<'_>) {
+        let Some(entry) = cx.members.find(hash) else { return };
         // Probe every known address, in case the holder has just moved.
         let process = Process { session: entry.id().session, addrs: cx.dial_addresses(entry) };
-        self.open_conflict(name, process, claimant, cx);
+        let is_new = !self.conflicts.open.contains_key(&hash);
+        if is_new && matches!(claimant, Claimant::Newcomer(_)) {
+            cx.act(Action::VerifyHolder(entry.id()));
+        }
+        self.open_conflict(hash, process, claimant, cx);
+    }
+
+    /// Dials the newcomer that waits for the name of a member that is no longer up. Its own next
+    /// attempt may be 15 s away.
+    pub(crate) fn name_freed(&mut self, holder: Id, cx: &mut Context<'_>) {
+        if let Some(claimant) = self.conflicts.refused.remove(holder, cx.now) {
+            cx.act(Action::Dial { addrs: vec![claimant], member: None });
+        }
     }
 
     /// Handles a Notice about this node's name. If the notice reports a newer session that has
@@ -167,7 +223,7 @@ impl Join {
                 if session > cx.local.session {
                     let process = Process { session, addrs: cx.restrict(holder).all().collect() };
                     let claimant = Claimant::ThisNode(Contest::default());
-                    self.open_conflict(cx.local.name.clone(), process, claimant, cx);
+                    self.open_conflict(cx.local.hash, process, claimant, cx);
                 }
             }
             Notice::Claimed { claimant } => {
@@ -181,12 +237,11 @@ impl Join {
     /// Opens a conflict and starts probing `process`, unless the name already has an open conflict.
     fn open_conflict(
         &mut self,
-        name: NodeName,
+        hash: NameHash,
         process: Process,
         claimant: Claimant,
         cx: &mut Context<'_>,
     ) {
-        let hash = NameHash::of(&name);
         let open = &mut self.conflicts.open;
         if open.contains_key(&hash) || open.len() >= MAX_CONFLICTS {
             return;
@@ -196,7 +251,7 @@ impl Join {
             return;
         }
         let token = Token(cx.rng.random());
-        open.insert(hash, Conflict { name, process, token, probes_sent: 0, claimant });
+        open.insert(hash, Conflict { process, token, probes_sent: 0, claimant });
         self.probe(hash, cx);
     }
 
@@ -210,10 +265,11 @@ impl Join {
     }
 
     /// Sends a conflict's next probe. Once the probes are exhausted, closes the conflict and
-    /// returns the winner.
+    /// returns the claimant if it has won. `liveness` matters only against a newcomer.
     pub(crate) fn conflict_due(
         &mut self,
         hash: NameHash,
+        liveness: Liveness,
         cx: &mut Context<'_>,
     ) -> Option<NameWinner> {
         if self.conflicts.open.get(&hash)?.probes_sent < HOLDER_PROBES {
@@ -229,7 +285,11 @@ impl Join {
                 return None;
             }
             Claimant::ThisNode(_) => {
-                self.has_lost_name = false;
+                if std::mem::take(&mut self.has_lost_name) {
+                    // The rival's last answer counts as the last refusal.
+                    cx.act(Action::Readiness(Evidence::Refused));
+                    self.lift_refusal(cx);
+                }
                 return Some(NameWinner::ThisNode { above: process.session });
             }
             Claimant::Newcomer(newcomer) => NameWinner::Newcomer(*newcomer),
@@ -237,14 +297,37 @@ impl Join {
         };
         // If a different session now holds the name, the conflict was already resolved elsewhere.
         let holder = cx.members.in_session(hash, process.session)?;
-        if holder.is_up() {
-            cx.act(Action::DeclareDown(
-                holder.id(),
-                holder.status.incarnation,
-                DownCause::restarted(),
-            ));
+        if !holder.is_up() {
+            return Some(winner);
         }
+        if let NameWinner::Newcomer(newcomer) = &winner
+            && self.conflicts.keeps_name(holder, &newcomer.peer, liveness, cx)
+        {
+            self.refuse_claim(newcomer, &process, liveness, cx);
+            return None;
+        }
+        cx.act(Action::DeclareDown(holder.id(), holder.status.incarnation, DownCause::restarted()));
         Some(winner)
+    }
+
+    /// Refuses a newcomer in favour of `holder`, and tells both.
+    fn refuse_claim(
+        &mut self,
+        newcomer: &Newcomer,
+        holder: &Process,
+        liveness: Liveness,
+        cx: &mut Context<'_>,
+    ) {
+        let peer = &newcomer.peer;
+        let Some(member) = cx.members.in_session(peer.hash, holder.session) else { return };
+        self.conflicts.refused.insert(member.id(), peer, liveness, cx.now);
+        let addr = holder.addrs[0];
+        cx.send(addr, holder.session, Body::Notice(Notice::Claimed { claimant: peer.from }));
+        self.refuse(
+            newcomer,
+            Refusal::NameConflict { name: member.name.clone(), holder: addr },
+            cx,
+        );
     }
 
     /// Handles an Echo reply. If it answers a conflict probe, its sender keeps the name.
@@ -254,7 +337,7 @@ impl Join {
             return;
         }
         let Some(conflict) = self.conflicts.open.remove(&peer.hash) else { return };
-        let Conflict { name, mut process, claimant, .. } = conflict;
+        let Conflict { mut process, claimant, .. } = conflict;
         if let Some(index) = process.addrs.iter().position(|addr| *addr == peer.from) {
             process.addrs.swap(0, index);
         }
@@ -268,9 +351,7 @@ impl Join {
             // elsewhere.
             _ if is_settled => {}
             Claimant::Newcomer(newcomer) => {
-                let claimed = Notice::Claimed { claimant: newcomer.peer.from };
-                cx.send(holder, process.session, Body::Notice(claimed));
-                self.refuse(&newcomer, Refusal::NameConflict { name, holder }, cx);
+                self.refuse_claim(&newcomer, &process, Liveness::Answered, cx);
             }
             Claimant::Report(update) => {
                 // Tell the holder about the newer process. The holder then sends its own probes,
@@ -294,16 +375,15 @@ impl Join {
         missed: u8,
         cx: &mut Context<'_>,
     ) {
-        let name = cx.local.name.clone();
         if let Some(&addr) = process.addrs.first() {
-            self.conflicts.report(name.clone(), addr, cx.local.address_for(addr), cx);
+            self.conflicts.report(cx.local.name.clone(), addr, cx.local.address_for(addr), cx);
         }
         if missed == 0 && cx.now - since >= NAME_LOST_AFTER && !self.has_lost_name {
             self.lose_name(cx);
         }
         let token = Token(cx.rng.random());
         let claimant = Claimant::ThisNode(Contest { answered_since: Some(since), missed });
-        let conflict = Conflict { name, process, token, probes_sent: 0, claimant };
+        let conflict = Conflict { process, token, probes_sent: 0, claimant };
         self.conflicts.open.insert(cx.local.hash, conflict);
         cx.timers.set(Timer::Conflict(cx.local.hash), cx.now + HOLDER_PROBE_INTERVAL);
     }
@@ -313,6 +393,7 @@ impl Join {
             "another process has the name of this node; this node joins again when the name is free"
         );
         self.has_lost_name = true;
+        self.was_name_taken = true;
         cx.act(Action::YieldName);
     }
 

@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use crate::types::NameHash;
-use crate::{Detector, Instant};
+use crate::{Detector, Instant, MAX_DATAGRAM_AGE};
 
 /// An instant on a clock that does not advance while this process is paused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,6 +44,8 @@ pub(crate) struct LocalHealth {
     /// When the last valid datagram arrived.
     last_heard: Instant,
     last_sender: Option<NameHash>,
+    /// When the driver last passed a datagram that had waited during a pause.
+    last_stale: Option<Instant>,
     /// When datagrams last resumed after a silence of at least `isolation_timeout`.
     hears_since: Option<RunTime>,
     /// When a member last answered a probe of any kind.
@@ -59,6 +61,7 @@ impl LocalHealth {
             stopped_for: Duration::ZERO,
             last_heard: now,
             last_sender: None,
+            last_stale: None,
             hears_since: None,
             last_answer: None,
             delays: [Duration::ZERO; 3],
@@ -78,6 +81,11 @@ impl LocalHealth {
         }
         self.last_heard = now;
         self.last_sender = Some(from);
+    }
+
+    /// Records a stale datagram. Returns whether it is the first one after its pause.
+    pub(crate) fn note_stale_datagram(&mut self, now: Instant) -> bool {
+        self.last_stale.replace(now).is_none_or(|last| now - last > MAX_DATAGRAM_AGE)
     }
 
     /// Records that a member answered one of this node's probes.

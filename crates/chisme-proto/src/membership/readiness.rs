@@ -28,9 +28,9 @@ const MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(10);
 /// less than that.
 const FORMER_PEERS_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// How long a [`Rejection`] counts. Remembering it stops this node from starting its own cluster
-/// while the seed is restarting.
-const REJECTION_MEMORY: Duration = Duration::from_secs(60);
+/// How long a [`Rejection`] or a [`LastRefusal`] counts. Remembering it stops this node from
+/// starting its own cluster while the seed is restarting.
+pub(crate) const REJECTION_MEMORY: Duration = Duration::from_secs(60);
 
 /// How long after startup a searching node greets with `Greeting::Starting`, which can make other
 /// starting nodes wait for it. The period is long enough for a 30 s negative DNS cache entry to
@@ -71,6 +71,8 @@ pub(crate) enum Evidence {
     PeerRejected(SeedRejection),
     /// A handshake has ended with a refusal, for example because the name is taken.
     Refused,
+    /// A later dial to the address of the last refusal has ended without a refusal.
+    NoLongerRefused,
     /// A ready member has admitted this node.
     Accepted,
     /// This node knows every member that a peer knows.
@@ -115,8 +117,20 @@ pub(crate) struct Readiness {
     /// Whether this node has started the cluster. A misconfigured seed that appears later must not
     /// make such a node unready.
     is_founder: bool,
-    was_refused: bool,
+    refusal: Option<LastRefusal>,
     rejection: Option<Rejection>,
+}
+
+/// The last refusal of this node, or the loss of its name.
+#[derive(Clone, Copy, Debug)]
+enum LastRefusal {
+    /// No dial has shown yet that the cause is gone.
+    Standing {
+        at: Instant,
+    },
+    Expiring {
+        until: Instant,
+    },
 }
 
 /// A ready seed that has ignored this node or a peer. It is only recorded with `require_seeds`.
@@ -133,7 +147,7 @@ impl Readiness {
             started: now,
             lookup: Lookup::Unanswered,
             is_founder: false,
-            was_refused: false,
+            refusal: None,
             rejection: None,
         }
     }
@@ -174,8 +188,18 @@ impl Readiness {
                     self.rejection = Some(Rejection { seed, until });
                 }
             }
-            Evidence::Refused | Evidence::NameLost => self.was_refused = true,
+            Evidence::Refused | Evidence::NameLost => {
+                self.refusal = Some(LastRefusal::Standing { at: facts.now });
+            }
+            Evidence::NoLongerRefused => {
+                if let Some(LastRefusal::Standing { at }) = self.refusal {
+                    self.refusal = Some(LastRefusal::Expiring { until: at + REJECTION_MEMORY });
+                }
+            }
             _ => {}
+        }
+        if matches!(self.refusal, Some(LastRefusal::Expiring { until }) if until <= facts.now) {
+            self.refusal = None;
         }
     }
 
@@ -241,7 +265,7 @@ impl Readiness {
             // Two nodes with the same wrong cookie find each other, so a peer is no proof.
             return if facts.config.require_seeds { self.seed_obstacle(facts) } else { None };
         }
-        if self.was_refused {
+        if self.refusal.is_some() {
             return Some(NotReady::Refused);
         }
         if let Some(obstacle) = self.seed_obstacle(facts) {
@@ -306,8 +330,9 @@ impl Readiness {
         if let State::FetchingMembers { since } = self.state {
             return Some(since + MEMBER_LIST_TIMEOUT);
         }
-        match self.not_ready()? {
-            NotReady::FormerPeers => Some(self.started + FORMER_PEERS_TIMEOUT),
+        match (self.not_ready()?, self.refusal) {
+            (NotReady::FormerPeers, _) => Some(self.started + FORMER_PEERS_TIMEOUT),
+            (NotReady::Refused, Some(LastRefusal::Expiring { until })) => Some(until),
             _ => Some(self.rejection?.until),
         }
     }
@@ -376,9 +401,9 @@ impl Readiness {
         matches!(self.state, State::MissingPeers | State::Stranded(None))
     }
 
-    /// Returns whether the node was refused or lost its name, and has not been admitted since.
+    /// Returns whether the node is joining, and a refusal or the loss of its name still counts.
     pub(crate) fn is_refused(&self) -> bool {
-        self.was_refused && self.protocol_state() == NodeState::Joining
+        self.refusal.is_some() && self.protocol_state() == NodeState::Joining
     }
 
     /// Returns the current rejection, for sharing with a peer.

@@ -193,12 +193,17 @@ impl Members {
         self.causes.get(&entry.index)
     }
 
-    /// Returns whether a member is unexpectedly silent, as opposed to having left or exited.
+    /// Returns whether any member is suspect although its host has answered during this suspicion.
+    pub(crate) fn is_any_busy(&self) -> bool {
+        self.iter().any(|entry| entry.is_busy)
+    }
+
     pub(crate) fn is_any_missing(&self) -> bool {
         self.iter().any(|entry| self.is_missing(entry))
     }
 
-    fn is_missing(&self, entry: &Entry) -> bool {
+    /// Returns whether a member is unexpectedly silent, as opposed to having left or exited.
+    pub(crate) fn is_missing(&self, entry: &Entry) -> bool {
         match entry.state() {
             MemberState::Suspect => true,
             MemberState::Down => {

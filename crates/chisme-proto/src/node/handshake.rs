@@ -93,8 +93,7 @@ impl Node {
 impl Components {
     pub(super) fn handle_hello(&mut self, peer: &Peer, hello: &Hello, cx: &mut Context<'_>) {
         if self.security.may_answer_hello(peer, hello, cx) {
-            let newest = self.security.newest_session(peer.hash, cx);
-            self.join.handle_hello(peer, hello, newest, cx);
+            self.join.handle_hello(peer, hello, cx);
         }
     }
 }

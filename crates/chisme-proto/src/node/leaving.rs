@@ -50,7 +50,7 @@ impl Node {
         }
     }
 
-    fn mark_as_left(&mut self, peer: &Peer, last: LastPublished) -> Option<Id> {
+    pub(super) fn mark_as_left(&mut self, peer: &Peer, last: LastPublished) -> Option<Id> {
         let id = self.members.in_session(peer.hash, peer.session)?.id();
         let left = Status::new(MemberState::Left, peer.sender.incarnation);
         self.apply_update(

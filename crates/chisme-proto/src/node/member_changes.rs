@@ -168,6 +168,7 @@ impl Components {
         }
         if change.was_up && !is_up {
             self.join.member_gone(cx);
+            self.join.name_freed(change.id, cx);
         }
         self.lifelines.on_change(change, cx);
     }

@@ -97,7 +97,10 @@ impl Node {
                 self.run(|components, cx| components.join.ping_due(request, cx));
             }
             Timer::Conflict(name) => {
-                let winner = self.run(|components, cx| components.join.conflict_due(name, cx));
+                let winner = self.run(|components, cx| {
+                    let holder = components.verifier.liveness_of_holder(name, cx);
+                    components.join.conflict_due(name, holder, cx)
+                });
                 match winner {
                     None => {}
                     Some(NameWinner::Newcomer(newcomer)) => self.handle_proof(newcomer),

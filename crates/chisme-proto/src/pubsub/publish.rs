@@ -29,6 +29,10 @@ const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(200);
 const CONFIRMATIONS: usize = 2;
 const SINGLE_CONFIRMATION_AFTER: Duration = Duration::from_secs(1);
 
+/// How long a missing member counts as a peer after its Down. If it returns within this time, it
+/// still receives the messages. After that, a lone node is a cluster of one.
+const MISSING_PEER_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// How long to wait after publishing a message before announcing a checkpoint. Checkpoints are also
 /// at least `CHECKPOINT_INTERVAL` apart, because each one changes the anti-entropy digest on every
 /// node.
@@ -116,7 +120,7 @@ impl PubSub {
     }
 
     /// Sends as many queued messages as the send window allows. Messages stay queued while the node
-    /// is joining, and fail if it is cut off.
+    /// is joining.
     pub(super) fn send_waiting(&mut self, cx: &mut Context<'_>) {
         while cx.local.state != NodeState::Joining
             && self.outbox.bytes_in_flight() < SEND_WINDOW_BYTES
@@ -130,11 +134,6 @@ impl PubSub {
     }
 
     fn send(&mut self, request: RequestId, bytes: Vec<u8>, cx: &mut Context<'_>) {
-        // The state takes a few probe periods to follow the loss of the last reachable member.
-        let has_lost_all = cx.members.up() == 0 && cx.members.is_any_missing();
-        if cx.local.state == NodeState::CutOff || has_lost_all {
-            return answer(request, Err(PublishError::CutOff), cx);
-        }
         self.outbox.last_number += 1;
         let id = ContentId::message(cx.local.origin(), self.outbox.last_number);
         cx.counters.messages_published += 1;
@@ -144,7 +143,7 @@ impl PubSub {
         self.deliver(&cx.local.name, &id, cx);
         self.schedule_checkpoint(cx);
         if cx.members.up() == 0 {
-            return answer(request, Ok(()), cx);
+            return answer(request, result_without_peers(cx), cx);
         }
         let in_flight = InFlight {
             request,
@@ -185,6 +184,10 @@ impl PubSub {
         self.outbox.in_flight.retain(|_, message| {
             if message.is_confirmed(cx) {
                 answer(message.request, Ok(()), cx);
+                return false;
+            }
+            if cx.members.up() == 0 {
+                answer(message.request, result_without_peers(cx), cx);
                 return false;
             }
             if now - message.since >= PUBLISH_TIMEOUT {
@@ -272,6 +275,23 @@ impl PubSub {
             answer(request, Err(PublishError::NotConfirmed), cx);
         }
     }
+}
+
+/// Returns the result of a publish when no member is up to confirm it.
+fn result_without_peers(cx: &Context<'_>) -> Result<(), PublishError> {
+    // The node has lost its name, and has dropped members that still run.
+    if cx.local.state == NodeState::Joining {
+        return Err(PublishError::NotConfirmed);
+    }
+    for member in cx.members.gone() {
+        // A new node also hears of members that died long before it started.
+        let was_peer = member.was_listed();
+        let is_recent = cx.now - member.since < MISSING_PEER_TIMEOUT;
+        if was_peer && is_recent && cx.members.is_missing(member) {
+            return Err(PublishError::NotConfirmed);
+        }
+    }
+    Ok(())
 }
 
 fn answer(request: RequestId, result: Result<(), PublishError>, cx: &mut Context<'_>) {

@@ -243,19 +243,10 @@ fn is_for_this_node(header: &Header, kind: Kind, cx: &Context<'_>) -> bool {
 
 /// Methods that handle datagrams from superseded sessions.
 impl Security {
-    /// Returns the newest known session for a name, which may be this node's own name.
-    pub(crate) fn newest_session(&self, hash: NameHash, cx: &Context<'_>) -> Option<Session> {
-        if hash == cx.local.hash {
-            return Some(cx.local.session);
-        }
-        let known = cx.members.find(hash).map(|entry| entry.id().session);
-        known.max(self.windows.newest(hash))
-    }
-
     /// Tells a peer that a newer session exists under its name. If that session is still running,
     /// the peer gives up the name. Otherwise, the peer switches to an even newer session.
     pub(crate) fn notify_stale_session(&mut self, peer: &Peer, cx: &mut Context<'_>) {
-        let Some(session) = self.newest_session(peer.hash, cx) else { return };
+        let Some(session) = newest_session(peer.hash, cx) else { return };
         if session <= peer.session || !self.may_answer(AnswerClass::Outdated, peer.from, cx) {
             return;
         }
@@ -273,4 +264,13 @@ impl Security {
         };
         cx.send(peer.from, peer.session, Body::Notice(notice));
     }
+}
+
+/// Returns the newest session that has held a name, which may be this node's own name. A process
+/// that was never admitted does not count, or it would supersede the name's holder.
+fn newest_session(hash: NameHash, cx: &Context<'_>) -> Option<Session> {
+    if hash == cx.local.hash {
+        return Some(cx.local.session);
+    }
+    cx.members.find(hash).map(|entry| entry.id().session)
 }

@@ -10,6 +10,7 @@ use super::inbound::Datagram;
 use super::name_map::NameMap;
 use super::rate_limits::{AnswerClass, class_of};
 use crate::context::{Action, Context};
+use crate::membership::Entry;
 use crate::types::NameHash;
 use crate::wire::Body;
 use crate::wire::envelope::Sequence;
@@ -55,6 +56,16 @@ impl Security {
         {
             self.windows.open_for_member(peer.hash, peer.session);
         }
+        // Refused newcomers must not push out the window of the name's holder.
+        if let Some(older) = self.windows.evicted_by(peer.hash, peer.session)
+            && cx.members.in_session(peer.hash, older).is_some_and(Entry::is_up)
+        {
+            if Some(peer.session) > self.windows.newest(peer.hash) {
+                self.windows.evict_newest(peer.hash);
+            } else if is_proved {
+                return self.check_tag(AnswerClass::Outdated, datagram, cx);
+            }
+        }
         let mut verdict = self.windows.accept(peer.hash, peer.session, *sequence, is_proved);
         if verdict == Verdict::OverLimit {
             // Evict the windows of non-members and retry. Otherwise, nodes that were refused
@@ -79,15 +90,11 @@ impl Security {
                     cx.act(Action::Dial { addrs, member: Some(entry.id()) });
                 }
             }
-            Verdict::OlderSession => {
-                self.notify_stale_session(peer, cx);
-                // If the sender is a current member, its replay window was dropped when we forgot
-                // it, and gossip has since reintroduced the member. Dial it, because only a
-                // handshake can prove that its datagrams aren't replays.
-                if cx.sender(peer).is_some() {
-                    cx.dial_back(peer);
-                }
-            }
+            // A member lacks its window if gossip has reintroduced it after we forgot it, or if a
+            // refused newcomer of the same name came first. Dial it, because only a handshake can
+            // prove that its datagrams aren't replays.
+            Verdict::OlderSession if cx.sender(peer).is_some() => cx.dial_back(peer),
+            Verdict::OlderSession => self.notify_stale_session(peer, cx),
         }
         Err(Rejection::Replayed)
     }
@@ -222,6 +229,23 @@ impl Windows {
         verdict
     }
 
+    /// Returns the session that would lose its window to `session`.
+    fn evicted_by(&self, name: NameHash, session: Session) -> Option<Session> {
+        let sender = self.senders.get(name)?;
+        let older = sender.older.as_ref()?.session;
+        (session != older && session != sender.newest.session).then_some(older)
+    }
+
+    /// Drops the newer of a name's two windows. The caller must then accept a still newer session,
+    /// or the dropped session's datagrams could be replayed.
+    fn evict_newest(&mut self, name: NameHash) {
+        if let Some(sender) = self.senders.get_mut(name)
+            && let Some(older) = sender.older.take()
+        {
+            sender.newest = *older;
+        }
+    }
+
     /// Notes that a session has entered the member table.
     pub(crate) fn note_member(&mut self, name: NameHash, session: Session) {
         if Some(session) <= self.floor {
@@ -255,7 +279,7 @@ impl Windows {
     }
 
     /// Returns the newest session tracked for `name`.
-    pub(crate) fn newest(&self, name: NameHash) -> Option<Session> {
+    fn newest(&self, name: NameHash) -> Option<Session> {
         self.senders.get(name).map(|sender| sender.newest.session)
     }
 

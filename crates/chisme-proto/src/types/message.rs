@@ -66,17 +66,13 @@ pub enum PublishError {
         "the message was not sent: this node has not joined the cluster within 5 s; check its seeds and its cookie"
     )]
     NotJoined,
-    /// The node is [cut off](crate::NodeState::CutOff).
-    #[error(
-        "the message was not sent: this node is cut off from the cluster; retry later, or forget the down members if they are gone for good"
-    )]
-    CutOff,
     /// The node is leaving, or has stopped.
     #[error("the message was not sent: this node has stopped")]
     Stopped,
-    /// The message was sent, but no member confirmed it before the 5 s timeout expired or this node
-    /// stopped. It may still have been delivered.
-    #[error("the message may have been delivered, but no member has confirmed it")]
+    /// The message was sent, but no other member has confirmed it: the 5 s timeout expired, the
+    /// last peer went missing less than a minute ago, or this node stopped. Unless the node has
+    /// stopped, its own subscribers have the message. Others may still receive it.
+    #[error("the message may have been delivered, but no other member has confirmed it")]
     NotConfirmed,
 }
 

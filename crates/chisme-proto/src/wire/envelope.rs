@@ -106,6 +106,11 @@ pub(crate) fn key_id(datagram: &[u8]) -> Result<KeyId, Rejection> {
     Ok(KeyId(u32::from_be_bytes(at(header, 2))))
 }
 
+/// Returns the kind that a datagram's header claims.
+pub(crate) fn unauthenticated_kind(datagram: &[u8]) -> Option<u8> {
+    datagram.get(1).copied()
+}
+
 /// Opens a datagram with the matching key from `ring`.
 pub(crate) fn open<'a>(
     ring: &KeyRing,

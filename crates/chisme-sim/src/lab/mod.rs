@@ -8,7 +8,7 @@
 //! - `sweep` runs many seeds and grid points. `summary` aggregates their measurements, and
 //!   `targets` compares the result with the scenario's targets.
 //! - `shrink` minimizes failing scenarios. `swarm` generates random scenarios, and `swarm_subnets`
-//!   adds subnets to some of them.
+//!   adds subnets to some of them. `swarm_false_downs` decides which may have false Downs.
 
 mod error_log;
 mod expect;
@@ -23,6 +23,7 @@ mod service_address_tests;
 mod shrink;
 mod summary;
 mod swarm;
+mod swarm_false_downs;
 mod swarm_subnets;
 mod sweep;
 mod targets;

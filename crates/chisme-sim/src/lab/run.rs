@@ -18,8 +18,8 @@ use crate::conditions::Link;
 use crate::faults::{FaultSpan, needs_recordings};
 use crate::observers::convergence::{self, NodeEvent};
 use crate::observers::{
-    DownsByFault, Effect, Invariants, Judge, Leadership, Lookups, TrafficMeter, UsageLimits,
-    Window, check_all_queues,
+    DownsByFault, Effect, Invariants, Judge, Leadership, LonePublishes, Lookups, TrafficMeter,
+    UsageLimits, Window, check_all_queues,
 };
 use crate::scenario::{AllowedEvent, CONVERGED, Fault, Group, QUIET, Scenario, ScenarioError};
 use crate::secs;
@@ -108,6 +108,7 @@ pub(super) fn observed(seed: u64) -> Simulation {
     let mut cluster = Simulation::new(seed);
     cluster.world.observe(UsageLimits::default());
     cluster.world.observe(Invariants::default());
+    cluster.world.observe(LonePublishes::default());
     cluster.world.observe(Judge::default());
     cluster.world.observe(DownsByFault::default());
     cluster.world.observe(TrafficMeter::default());

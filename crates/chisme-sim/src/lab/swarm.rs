@@ -12,8 +12,8 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use toml::Table;
 
-use super::swarm_subnets;
-use crate::scenario::{Ranges, Scenario, ScenarioError};
+use super::{swarm_false_downs, swarm_subnets};
+use crate::scenario::{Ranges, Scenario, ScenarioError, TimedFault, validate};
 
 /// `EARLIEST_FAULT_MILLIS` is the earliest time at which a fault can start, and `MIN_FAULT_MILLIS`
 /// is a fault's minimum duration.
@@ -59,6 +59,14 @@ fn drawn(name: &str, file: &Table, ranges: &Ranges, seed: u64) -> Result<Scenari
             table.insert(key.to_owned(), value.clone());
         }
     }
+    let scenario = Scenario::parse(name, &table.to_string())?;
+    if !swarm_false_downs::have_known_cause(&scenario) {
+        return Ok(scenario);
+    }
+    // Allow practically any number: such a cluster only has to converge.
+    let max = 1_000 * scenario.nodes.count.pow(2);
+    let expect: Table = format!("false_downs = {max}").parse().expect("valid TOML");
+    table.insert("expect".to_owned(), expect.into());
     Scenario::parse(name, &table.to_string())
 }
 
@@ -75,7 +83,7 @@ const LATENCIES: [&str; 4] = [
     "latency = { percent = <1..10>, usual = '<1..10ms>', rare = '<40..80ms>' }",
 ];
 
-/// Network settings as `(n, template, may cause false downs)`. Each is included with probability
+/// Network settings as `(n, template, loses datagrams)`. Each is included with probability
 /// `1/n`.
 const NETWORK: [(u32, &str, bool); 6] = [
     (2, "<latency>", false),
@@ -117,8 +125,7 @@ const OUTSIDE: [&str; 2] = [
     "attack = { nodes = 'NODES', kind = '<wrong_key|foreign_cluster|tamper|replay|reflect|flood>', rate = <1..50> }",
 ];
 
-/// Templates for process faults. The flag marks faults that temporarily impair a running process,
-/// which may cause false downs.
+/// Templates for process faults. The flag marks faults that temporarily impair a running process.
 const PROCESSES: [(&str, bool); 13] = [
     ("kill = 'NODES'<return>", false),
     ("power_off = 'NODES'<return>", false),
@@ -193,6 +200,21 @@ const AT_THE_LEADER: [&str; 5] = [
 ];
 const APPLICATION_STREAM: u64 = 5;
 
+/// A cluster of at most this size always has a service and publishes throughout, so that the
+/// observers see what a lone node offers and delivers.
+const SMALL_CLUSTER: usize = 3;
+const SMALL_JOB: &str = "nodes = 'all'\nconfig = { max_candidates = 3, lease = '<1000..10000ms>' }";
+const STEADY_MESSAGES: &str =
+    "[[fault]]\nmessage.nodes = 'all'\nfor = '1s'\nagain = { times = 40, pause = '2s' }\n";
+
+/// Ways to lose all nodes except `n0` for good.
+const ALL_BUT_ONE: [&str; 4] = [
+    "power_off = 'node[1..]'",
+    "power_off = 'node[1..]'",
+    "kill = 'node[1..]'",
+    "terminate = { nodes = 'node[1..]', every = '<0..8000ms>' }",
+];
+
 /// Generates the TOML text of a random scenario.
 struct Draw<'a> {
     rng: ChaCha8Rng,
@@ -200,8 +222,6 @@ struct Draw<'a> {
     nodes: usize,
     /// Nodes not yet targeted by a process fault.
     free: Vec<usize>,
-    /// Whether faults or packet loss may cause false Downs.
-    may_cause_false_downs: bool,
 }
 
 impl<'a> Draw<'a> {
@@ -211,7 +231,7 @@ impl<'a> Draw<'a> {
         // Exempt n0 from process faults, so that at least one seed node stays up.
         let mut free: Vec<usize> = (1..nodes).collect();
         free.shuffle(&mut rng);
-        Self { rng, ranges, nodes, free, may_cause_false_downs: false }
+        Self { rng, ranges, nodes, free }
     }
 
     fn scenario(&mut self, seed: u64) -> String {
@@ -219,15 +239,17 @@ impl<'a> Draw<'a> {
         let nodes = self.fill(
             "zones = <['a', 'b']|['a', 'b', 'c']>\nseeds = '<all|half|first(2)>'\nspread = '<0..2000ms>'",
         );
+        let small_cluster_faults = self.small_cluster_faults();
         let mut network = String::new();
+        let mut is_network_lossy = false;
         for (sides, setting, is_lossy) in NETWORK {
             if self.coin(sides) {
-                self.may_cause_false_downs |= is_lossy;
+                is_network_lossy |= is_lossy;
                 network += &(self.fill(setting) + "\n");
             }
         }
         // Skip the quiet phase on a lossy network, where suspicions can occur at any time.
-        let quiet = if self.may_cause_false_downs { "quiet = '0s'" } else { "" };
+        let quiet = if is_network_lossy { "quiet = '0s'" } else { "" };
         let faults = self.rng.random_range(self.ranges.faults.clone());
         let mut faults: Vec<String> =
             (0..faults).map(|_| format!("[[fault]]\n{}\n", self.fault())).collect();
@@ -255,29 +277,53 @@ impl<'a> Draw<'a> {
         let history =
             if subnets.is_empty() { self.turnover(seed, &mut faults) } else { String::new() };
         let application = self.application(seed, &mut faults);
-        let faults = faults.concat();
+        let faults = faults.concat() + &small_cluster_faults;
         let surroundings = self.surroundings(seed);
-        // Allow practically unlimited false downs: lossy or impaired clusters only have to
-        // converge.
-        let max = 1_000 * count * count;
-        let expect = if self.may_cause_false_downs {
-            format!("expect = {{ false_downs = {max} }}")
-        } else {
-            String::new()
-        };
         // Disable `all_faults_happen`, because a random fault may have no effect: a DNS fault may
         // be too short, or a small buffer may never overflow.
         format!(
             "why = 'A random combination of faults.'\n\
              expected = 'No invariant is violated, and the views converge.'\n\
-             source = 'chance'\nseeds = '{seed}'\nliveness = '{LIVENESS}'\n{quiet}\n{expect}\n\
+             source = 'chance'\nseeds = '{seed}'\nliveness = '{LIVENESS}'\n{quiet}\n\
              {quiet_allows}\n{known_misses}\n\
              all_faults_happen = false\n[nodes]\ncount = {count}\n{nodes}\n{virtual_seed}\n{history}\n\
              [network]\n{network}{surroundings}{application}\n{subnets}\n{faults}"
         )
     }
 
+    /// Returns a small cluster's steady messages, and sometimes the loss of all nodes except `n0`.
+    fn small_cluster_faults(&mut self) -> String {
+        if self.nodes > SMALL_CLUSTER {
+            return String::new();
+        }
+        if !self.coin(2) {
+            return STEADY_MESSAGES.to_owned();
+        }
+        self.free.clear();
+        let loss = self.pick(&ALL_BUT_ONE);
+        format!("{STEADY_MESSAGES}[[fault]]\n{}\nat = '{}'\n", self.fill(loss), self.begin())
+    }
+
     fn fault(&mut self) -> String {
+        loop {
+            let fault = self.fault_for_any_size();
+            if self.has_nodes_for(&fault) {
+                return fault;
+            }
+        }
+    }
+
+    /// Returns whether the cluster is large enough for `fault`. A bridge needs three nodes, for
+    /// example.
+    fn has_nodes_for(&self, fault: &str) -> bool {
+        let timed =
+            TimedFault::try_from(fault).unwrap_or_else(|error| panic!("{error} in {fault}"));
+        let zones = ["a", "b", "c"].map(String::from);
+        let mut layouts = [&zones[..2], &zones[..]].into_iter();
+        layouts.all(|zones| validate::fault(&timed, self.nodes, zones, false).is_ok())
+    }
+
+    fn fault_for_any_size(&mut self) -> String {
         let fault = match self.rng.random_range(0..10) {
             0..=2 => self.cut(),
             3 => self.link(),
@@ -332,17 +378,18 @@ impl<'a> Draw<'a> {
     fn application(&mut self, seed: u64, faults: &mut Vec<String>) -> String {
         self.rng = ChaCha8Rng::seed_from_u64(seed);
         self.rng.set_stream(APPLICATION_STREAM);
-        let service = if self.coin(APPLICATION_IN) { self.fill(SERVICE) } else { String::new() };
+        let is_small = self.nodes <= SMALL_CLUSTER;
+        let has_service = is_small || self.coin(APPLICATION_IN);
+        let service = if has_service { self.fill(SERVICE) } else { String::new() };
         if !self.coin(APPLICATION_IN) {
             return service;
         }
         if faults.len() < *self.ranges.faults.end() && self.coin(2) {
-            self.may_cause_false_downs = true;
             let fault = self.pick(&AT_THE_LEADER);
             let fault = self.fill(&format!("{fault}\nfor = '<usual>'"));
             faults.push(format!("[[fault]]\n{fault}\nat = '{}'\n", self.begin()));
         }
-        let job = self.pick(&JOBS);
+        let job = if is_small { SMALL_JOB } else { self.pick(&JOBS) };
         service + &self.fill(&format!("[[override]]\n{job}\n"))
     }
 
@@ -360,14 +407,12 @@ impl<'a> Draw<'a> {
     }
 
     fn cut(&mut self) -> String {
-        self.may_cause_false_downs = true;
         let nodes = self.pick(&["half", "third", "random(1)", "random(2)", "zone:a", "zone:b"]);
         let fault = self.pick(&CUTS);
         self.fill(&fault.replace("NODES", nodes))
     }
 
     fn link(&mut self) -> String {
-        self.may_cause_false_downs = true;
         let link = self.pick(&LINKS);
         self.fill(&format!(
             "link = {{ is = {{ {link} }}, from = '<all|zone:a|random(2)>', to = '<all|zone:b|half>', \
@@ -387,7 +432,6 @@ impl<'a> Draw<'a> {
         let nodes: Vec<String> =
             self.free.drain(..count).map(|node| format!("node[{node}]")).collect();
         let (fault, is_impaired) = PROCESSES[self.rng.random_range(0..PROCESSES.len())];
-        self.may_cause_false_downs |= is_impaired;
         let lasts = if is_impaired { "\nfor = '<usual>'" } else { "" };
         Some(self.fill(&(fault.replace("NODES", &nodes.join("+")) + lasts)))
     }
@@ -412,13 +456,7 @@ impl<'a> Draw<'a> {
             }
             "node" => return self.rng.random_range(0..self.nodes).to_string(),
             "return" if self.coin(2) => return self.fill("\nfor = '<usual>'"),
-            "clock" if self.coin(3) => {
-                // A process whose clock is behind renews its session, which peers report as a
-                // second restart.
-                let step = self.fill("<-100000..100000>");
-                self.may_cause_false_downs |= step.starts_with('-');
-                return format!(", clock = {step}");
-            }
+            "clock" if self.coin(3) => return self.fill(", clock = <-100000..100000>"),
             "return" | "clock" => return String::new(),
             _ => {}
         }
@@ -471,7 +509,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::scenario::{Fault, TimedFault};
+    use crate::scenario::Fault;
 
     /// Returns every fault key, extracted from the parser's "unknown field" error.
     fn all_kinds() -> BTreeSet<String> {

@@ -79,7 +79,7 @@ pub(super) fn draw(seed: u64, nodes: usize, ranges: &Ranges) -> Option<Subnets> 
     }
     let Template { tables, fault, has_end } = TEMPLATES[rng.random_range(0..TEMPLATES.len())];
     let last = nodes - 1;
-    let one = format!("node[{}]", rng.random_range(1..last));
+    let one = format!("node[{}]", rng.random_range(1..last.max(2)));
     let tables = tables.replace("LAST", &format!("node[{last}]"));
     let tables = tables.replace("OTHERS", &format!("node[0..{last}]"));
     let fault = fault.replace("LAST", &format!("node[{last}]")).replace("ONE", &one);

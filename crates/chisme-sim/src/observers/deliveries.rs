@@ -4,9 +4,10 @@
 //! > was published.
 //!
 //! Every process counts as a reader. The observer also checks per-sender ordering, and that a
-//! message reported as "not sent" was indeed never sent.
+//! message reported as "not sent" was indeed never sent. `lone_node` checks the result of a
+//! publish without peers.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use chisme_proto::{
@@ -27,6 +28,8 @@ pub(crate) struct Deliveries {
     processes: BTreeMap<usize, Process>,
     /// All messages, in send order.
     messages: Vec<Sent>,
+    /// The indices of the messages whose sender has had no peer since `publish` returned.
+    sent_alone: BTreeSet<usize>,
     /// Maps sender name, session and sequence number to an index into `messages`.
     indices: BTreeMap<(NameHash, Session, u64), usize>,
     /// The number of `Missed` notifications that readers received, excluding those received while
@@ -53,6 +56,10 @@ struct Process {
 enum Relation {
     /// The reader knew the sender's current session.
     KnowsSender,
+    /// The reader had reported the sender down, and has met no process since. The delivery
+    /// guarantee does not apply if no process on the sender's side outlives the partition. The
+    /// reader would have met such a process by the time that the views have converged.
+    Partitioned,
     /// The reader was in the sender's cluster, or had not joined a cluster yet.
     SameCluster,
     /// The reader's cluster had no process in common with the sender's. The delivery guarantee does
@@ -80,13 +87,19 @@ impl Observer for Deliveries {
         }
     }
 
-    fn event(&mut self, _: &World, machine: usize, event: &Event) {
+    fn event(&mut self, world: &World, machine: usize, event: &Event) {
         let Event::Up(member) = event else { return };
+        self.sent_alone.retain(|&index| {
+            let message = &self.messages[index];
+            message.machine != machine || message.run != world.hosts[machine].run
+        });
         let process = self.processes.entry(machine).or_default();
         for (&(_, index), relation) in &mut process.owed {
             let has_met_sender = self.messages[index].session == member.session;
             if has_met_sender && *relation == Relation::SeparateCluster {
                 *relation = Relation::SameCluster;
+            } else if *relation == Relation::Partitioned {
+                *relation = Relation::KnowsSender;
             }
         }
     }
@@ -110,6 +123,9 @@ impl Observer for Deliveries {
         }
         if let Some(index) = index {
             self.messages[index].is_confirmed = result.is_ok();
+            if world.hosts[machine].log.view.up() == 0 {
+                self.sent_alone.insert(index);
+            }
         }
     }
 
@@ -205,9 +221,9 @@ impl Deliveries {
                 let message = &self.messages[index];
                 let sender = &world.hosts[message.machine];
                 let sender_has_ended = sender.run != message.run || sender.process.is_none();
-                if !message.is_confirmed
-                    || (relation == Relation::SeparateCluster && sender_has_ended)
-                {
+                let was_separate = self.sent_alone.contains(&index)
+                    || matches!(relation, Relation::SeparateCluster | Relation::Partitioned);
+                if !message.is_confirmed || (was_separate && sender_has_ended) {
                     continue;
                 }
                 let age = world.now - message.at;
@@ -226,8 +242,10 @@ impl Deliveries {
 /// Classifies the reader's relationship to the sender. The reader is in a separate cluster if it
 /// has joined but knows none of the processes in `known_to_sender`.
 fn relation(reader: &Member, message: &Message, known_to_sender: &[MemberView]) -> Relation {
-    if reader.member(&message.from).is_some_and(|sender| sender.session == message.session) {
-        return Relation::KnowsSender;
+    if let Some(sender) = reader.member(&message.from)
+        && sender.session == message.session
+    {
+        return if sender.state.is_up() { Relation::KnowsSender } else { Relation::Partitioned };
     }
     if !reader.reach().state.has_joined() {
         return Relation::SameCluster;

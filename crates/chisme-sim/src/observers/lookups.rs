@@ -1,8 +1,9 @@
 //! Looks up the scenario's service on the working nodes, and counts the bad answers.
+//! Also checks that the last survivor of a cluster soon offers only its own instance.
 
 use std::time::Duration;
 
-use chisme_proto::{Instant, NodeName};
+use chisme_proto::{Detector, Instant, NodeName};
 
 use super::figures::{Answers, Impact, ImpactKind};
 use crate::millis;
@@ -14,6 +15,10 @@ const INTERVAL_MILLIS: u64 = 100;
 /// The maximum number of lookups in one round. The nodes of a larger cluster take turns.
 const MAX_LOOKUPS: usize = 16;
 
+/// For how many probe periods beyond its suspicion timeout the last survivor may offer dead
+/// members. It is slow to report them down: see the `power-off-all-but-one` scenario.
+const SURVIVOR_PROBE_PERIODS: u32 = 18;
+
 pub(crate) struct Lookups {
     pub(crate) answers: Answers,
     next_round: Instant,
@@ -22,6 +27,8 @@ pub(crate) struct Lookups {
     /// The number of lookups in the latest round that had any.
     round_size: usize,
     bad_period: Option<BadPeriod>,
+    /// Since when a single process has been running, and working.
+    alone_since: Option<Instant>,
     /// If set, collects the start and end of each period with bad answers.
     recorded: Option<Vec<Impact>>,
 }
@@ -54,6 +61,7 @@ impl Observer for Lookups {
                 0 => self.round_without_nodes(world, self.next_round),
                 lookups => self.round_size = lookups,
             }
+            self.check_survivor(world, self.next_round);
             self.answers.are_bad_now = self.bad_period.is_some();
             if self.answers.are_bad_now {
                 self.answers.bad_millis += INTERVAL_MILLIS;
@@ -72,6 +80,7 @@ impl Lookups {
             next_caller: 0,
             round_size: world.running().count().min(MAX_LOOKUPS),
             bad_period: None,
+            alone_since: None,
             recorded: None,
         }
     }
@@ -110,6 +119,30 @@ impl Lookups {
             }
         }
         lookups
+    }
+
+    fn check_survivor(&mut self, world: &World, at: Instant) {
+        let Some(survivor) = last_survivor(world) else {
+            self.alone_since = None;
+            return;
+        };
+        let host = &world.hosts[survivor];
+        let alone_for = at - *self.alone_since.get_or_insert(at);
+        let Detector { probe_period, suspicion_timeout, .. } = host.setup.config.detector;
+        if alone_for <= suspicion_timeout + probe_period * SURVIVOR_PROBE_PERIODS {
+            return;
+        }
+        if host.setup.config.record.services.is_empty() {
+            return;
+        }
+        let answer = world.look_up_in_last_view(survivor);
+        let offered: Vec<String> = answer.iter().map(|member| label(&member.name)).collect();
+        if offered != [label(&host.setup.name)] {
+            world.report_violation(&format!(
+                "{} has been the only node for {alone_for:?}, and offers {offered:?}",
+                host.label
+            ));
+        }
     }
 
     /// Counts a round as empty, so that a total outage does not look flawless.
@@ -160,6 +193,13 @@ impl Lookups {
 /// short failure would be seen in every run or in none. The factor spreads consecutive seeds.
 fn offset(seed: u64) -> Duration {
     millis(1 + seed.wrapping_mul(61) % INTERVAL_MILLIS)
+}
+
+/// Returns the machine with the only process, if that process is working.
+fn last_survivor(world: &World) -> Option<usize> {
+    let mut running = world.hosts.iter().enumerate().filter(|(_, host)| host.process.is_some());
+    let (machine, host) = running.next()?;
+    (running.next().is_none() && answers_lookups(host)).then_some(machine)
 }
 
 fn answers_lookups(host: &Host) -> bool {

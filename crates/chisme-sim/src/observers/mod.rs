@@ -6,6 +6,7 @@
 //! - `truth` has the rule for correct views. `judge` applies it throughout a run and collects
 //!   `detections`, and `convergence` applies it after the faults.
 //! - `deliveries` checks message delivery, and `views` checks that a cluster is complete.
+//! - `lone_node` checks what `publish` returns on a node without peers.
 //! - `invariants` checks events across nodes, and holds the run's `figures`.
 //! - `downs` attributes Down events to faults, and `traffic` counts datagrams.
 //! - `leadership` and `lookups` measure what the faults do to the job and to the service.
@@ -20,6 +21,7 @@ mod figures;
 mod invariants;
 mod judge;
 mod leadership;
+mod lone_node;
 mod lookups;
 mod recorder;
 mod resource_limits;
@@ -34,6 +36,7 @@ pub use figures::{Answers, DetectionTime, FaultDowns, Figures, Impact, ImpactKin
 pub(crate) use invariants::Invariants;
 pub(crate) use judge::Judge;
 pub(crate) use leadership::Leadership;
+pub(crate) use lone_node::LonePublishes;
 pub(crate) use lookups::Lookups;
 pub(crate) use recorder::Recorder;
 pub use recorder::{Change, Flight, ProcessChange, Receipt, Seen};

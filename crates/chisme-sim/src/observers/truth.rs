@@ -191,10 +191,9 @@ fn rivals(world: &World) -> Vec<usize> {
         if first == machine {
             continue;
         }
-        // A refused process takes the name as soon as its holder stops answering.
-        if process.node.reach().is_refused && first_process.reads() {
+        if process.node.reach().is_refused {
             rivals.push(machine);
-        } else if first_process.node.reach().is_refused && process.reads() {
+        } else if first_process.node.reach().is_refused {
             rivals.push(first);
         } else {
             rivals.extend([first, machine]);

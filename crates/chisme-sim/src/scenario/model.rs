@@ -188,7 +188,7 @@ impl Default for Ranges {
     /// expose the most bugs, because every fault affects every node.
     fn default() -> Self {
         Self {
-            nodes: 4..=20,
+            nodes: 2..=20,
             faults: 1..=6,
             begin_within: Duration::from_secs(40),
             last_at_most: Duration::from_secs(45),

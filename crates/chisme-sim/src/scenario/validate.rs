@@ -88,7 +88,7 @@ fn not_zero(key: &str, time: Duration) -> Checked {
 pub(super) fn swarm(scenario: &Scenario) -> Checked {
     let Some(ranges) = &scenario.swarm else { return Ok(()) };
     for nodes in [ranges.nodes.start(), ranges.nodes.end()] {
-        within("swarm.nodes", *nodes, 4..=1_000)?;
+        within("swarm.nodes", *nodes, 2..=1_000)?;
     }
     for faults in [ranges.faults.start(), ranges.faults.end()] {
         within("swarm.faults", *faults, 1..=100)?;

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 
 use chisme_proto::selection::{self, Offer};
-use chisme_proto::{Instant, MemberView};
+use chisme_proto::{Instant, MemberState, MemberView};
 
 use super::World;
 use super::process_log::label;
@@ -13,10 +13,19 @@ use super::process_log::label;
 impl World {
     /// Returns the members whose instances `Cluster::instances` would return on machine `caller`.
     pub(crate) fn look_up(&self, caller: usize) -> Vec<MemberView> {
+        self.select(caller, MemberState::is_up)
+    }
+
+    /// Like `look_up`, but as an isolated agent answers, whose last view includes down members.
+    pub(crate) fn look_up_in_last_view(&self, caller: usize) -> Vec<MemberView> {
+        self.select(caller, |state| state != MemberState::Left)
+    }
+
+    fn select(&self, caller: usize, is_listed: fn(MemberState) -> bool) -> Vec<MemberView> {
         let Some(process) = &self.hosts[caller].process else { return Vec::new() };
         let mut members = process.node.members();
         members.push(process.node.local());
-        members.retain(|member| member.state.is_up() && !member.record.services.is_empty());
+        members.retain(|member| is_listed(member.state) && !member.record.services.is_empty());
         let best = selection::best(&members, offer_of, |member| self.distance(caller, member));
         best.into_iter().cloned().collect()
     }

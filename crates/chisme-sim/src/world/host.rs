@@ -368,15 +368,14 @@ impl Process {
         *self.older_than_timer.get_or_insert(self.inbox.len()) > 0
     }
 
-    /// Drops the datagrams that have waited too long, as the production driver does after a pause.
-    /// Returns whether there were any.
-    pub(super) fn drop_stale_datagrams(&mut self, now: Instant) -> bool {
-        let waiting = self.inbox.len();
-        if self.reads() && now - self.stopped_reading > MAX_DATAGRAM_AGE {
-            self.inbox.retain(|(arrived, _)| now - *arrived <= MAX_DATAGRAM_AGE);
-            self.older_than_timer = None;
+    /// Removes and returns the datagrams that the production driver finds stale after a pause.
+    pub(super) fn take_stale_datagrams(&mut self, now: Instant) -> Vec<Datagram> {
+        if !self.reads() || now - self.stopped_reading <= MAX_DATAGRAM_AGE {
+            return Vec::new();
         }
-        self.inbox.len() < waiting
+        self.older_than_timer = None;
+        let stale = self.inbox.partition_point(|(arrived, _)| now - *arrived > MAX_DATAGRAM_AGE);
+        self.inbox.drain(..stale).map(|(_, datagram)| datagram).collect()
     }
 
     pub(super) fn has_timer_due(&self, now: Instant) -> bool {

@@ -136,13 +136,10 @@ impl World {
         if process.frozen > 0 {
             return;
         }
-        let has_dropped = process.drop_stale_datagrams(self.now);
         let seeds_came = std::mem::take(&mut process.seeds_came);
         let ended = std::mem::take(&mut process.ended_lifelines);
         self.notify(|observer, world| observer.frozen(world, index, false));
-        if has_dropped {
-            self.feed(index, Input::StaleDatagrams);
-        }
+        self.read_stale_datagrams(index);
         self.read_now(index);
         for (lifeline, was_open) in ended {
             self.feed(index, Input::LifelineEnded { lifeline, was_open });
@@ -167,11 +164,16 @@ impl World {
     pub(crate) fn unstall(&mut self, index: usize) {
         if let Some(process) = &mut self.hosts[index].process {
             process.stalled = process.stalled.saturating_sub(1);
-            if process.drop_stale_datagrams(self.now) {
-                self.feed(index, Input::StaleDatagrams);
-            }
+            self.read_stale_datagrams(index);
             self.read_now(index);
             self.read_later(index);
+        }
+    }
+
+    fn read_stale_datagrams(&mut self, index: usize) {
+        let Some(process) = &mut self.hosts[index].process else { return };
+        for datagram in process.take_stale_datagrams(self.now) {
+            self.feed(index, Input::StaleDatagram { from: datagram.from, bytes: &datagram.bytes });
         }
     }
 

@@ -30,9 +30,11 @@ impl Cluster {
     /// that the message outlives this process. Subscribers then receive the message or
     /// [`Received::Missed`]. The book's page "Guarantees" has the exact conditions.
     ///
-    /// A [joining](crate::NodeState::Joining) node waits for up to 5 s to meet a member. If
-    /// this is the [first](crate::NodeState::First) node, or all its peers have exited, it delivers
-    /// to local subscribers and returns immediately.
+    /// A [joining](crate::NodeState::Joining) node waits for up to 5 s to meet a member. After
+    /// that, the node's own subscribers get the message whether or not a peer confirms it.
+    ///
+    /// A node without peers returns immediately. It returns `Ok`, although the message may reach no
+    /// other node, unless a peer went down within the last minute without having exited.
     ///
     /// A message is limited to 16 KiB, including its topic. Messages are not persisted: use a queue
     /// for work that must not be lost.
@@ -51,10 +53,10 @@ impl Cluster {
     /// ```
     ///
     /// # Errors
-    /// [`PublishError`] if the message is too long, if the node has not joined or is isolated, or
-    /// if no member confirms the message within 5 s. Only in the last case [may some subscribers
-    /// still receive it](PublishError::may_have_been_delivered). While 64 messages are in flight, a
-    /// further call waits for up to 5 s.
+    /// [`PublishError`] if the message is too long, if the node has not joined, or if no peer
+    /// confirms the message within 5 s. Only in the last case [do any subscribers receive
+    /// it](PublishError::may_have_been_delivered). While 64 messages are in flight, a further call
+    /// waits for up to 5 s.
     pub async fn publish(&self, topic: &str, data: impl Into<Vec<u8>>) -> Result<(), PublishError> {
         let data = data.into();
         let turn = timeout(SLOT_TIMEOUT, self.channels().publishing.acquire()).await;

@@ -304,7 +304,6 @@ impl Driver {
     async fn read_arrived(&mut self, buffer: &mut [u8]) -> bool {
         let mut begun = self.platform.now();
         self.state.stale_filter.begin_batch(begun);
-        let dropped_before = self.state.dropped_stale;
         for n in 0..MAX_DATAGRAMS {
             let result = self.transport.try_receive(buffer);
             self.state.stale_filter.note_read(self.platform.now());
@@ -316,20 +315,18 @@ impl Driver {
                 self.state.dropped_blocked += 1;
                 continue;
             }
-            if self.state.stale_filter.is_stale(age) {
-                self.transport.end_of_datagram();
-                if self.state.dropped_stale == dropped_before {
-                    self.input(Input::StaleDatagrams);
-                }
-                self.state.dropped_stale += 1;
-                continue;
-            }
+            let is_stale = self.state.stale_filter.is_stale(age);
             let mut rest = &buffer[..len];
             loop {
                 let (bytes, later) = rest.split_at(segment_len.min(rest.len()));
-                #[cfg(feature = "metrics")]
-                self.state.metrics.received.count(bytes);
-                self.input(Input::Datagram { from, bytes });
+                if is_stale {
+                    self.state.dropped_stale += 1;
+                    self.input(Input::StaleDatagram { from, bytes });
+                } else {
+                    #[cfg(feature = "metrics")]
+                    self.state.metrics.received.count(bytes);
+                    self.input(Input::Datagram { from, bytes });
+                }
                 if later.is_empty() {
                     break;
                 }

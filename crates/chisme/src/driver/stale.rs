@@ -1,4 +1,4 @@
-//! Drops datagrams that have waited in the socket while the process was paused.
+//! Recognises datagrams that have waited in the socket while the process was paused.
 //!
 //! Receive timestamps use the time of day, which may be wrong, and some systems have none. So the
 //! filter applies only briefly, after the monotonic clock has shown a long gap between two reads.
@@ -40,8 +40,8 @@ impl StaleFilter {
         }
     }
 
-    /// Returns whether the datagram just read counts as lost. One of unknown age may be as old as
-    /// the pause.
+    /// Returns whether the datagram just read is stale. One of unknown age may be as old as the
+    /// pause.
     pub(super) fn is_stale(&self, age: Option<Duration>) -> bool {
         self.resumed.is_some() && age.is_none_or(|age| age > MAX_DATAGRAM_AGE)
     }
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_and_undated_datagrams_are_dropped_only_right_after_a_pause() {
+    fn old_and_undated_datagrams_are_stale_only_right_after_a_pause() {
         let start = Instant::now();
         let mut filter = StaleFilter::default();
         for (millis, drops) in

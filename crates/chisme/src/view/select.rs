@@ -102,11 +102,11 @@ impl<C: Candidate> Candidate for &C {
 ///
 /// 1. Candidates that take no requests are excluded: those with weight 0, services that are not
 ///    running, and services at a loopback address of another host.
-/// 2. Candidates [in doubt](Instance::is_in_doubt) are excluded, unless they are the majority: the
-///    fault is then more likely this node's (Envoy's panic threshold). They are also kept if any
-///    candidate is down, which means that the list is an isolated agent's last known view.
-/// 3. A candidate is excluded if a nearer candidate is not in doubt. In a last known view, any
-///    nearer candidate excludes it.
+/// 2. Candidates on members that are down are excluded, unless no other candidate remains. The
+///    nearest of them are then the result. Only an isolated agent's last known view has them.
+/// 3. Candidates [in doubt](Instance::is_in_doubt) are excluded, unless they are the majority: the
+///    fault is then more likely this node's (Envoy's panic threshold).
+/// 4. A candidate is excluded if a nearer candidate is not in doubt.
 pub fn best<'a, C: Candidate>(candidates: &'a [C], preference: &Preference) -> Vec<&'a C> {
     selection::best(candidates, offer_of, |one| preference.distance(one.member()))
 }
@@ -367,8 +367,20 @@ mod tests {
             ("a+ bu cs", "a+ bu cs"),
             ("a+ b? c?", "a+ b? c?"),
             ("a0 b0 cs", "cs"),
-            ("a+ bd", "a+ bd"),
             ("a0", ""),
+        ] {
+            assert_eq!(best_of(all, &[]), expected, "{all}");
+        }
+    }
+
+    #[test]
+    fn instances_of_down_members_are_offered_only_if_there_is_no_other() {
+        for (all, expected) in [
+            ("a+ bd", "a+"),
+            ("a+ bd cd", "a+"),
+            ("a+ bs cd", "a+"),
+            ("as bd", "as"),
+            ("a0 bd cd", "bd cd"),
         ] {
             assert_eq!(best_of(all, &[]), expected, "{all}");
         }
@@ -384,6 +396,7 @@ mod tests {
             ("as bs c+", "as bs c+"),
             ("as bs", "as bs"),
             ("ad bd", "ad"),
+            ("ad b+", "b+"),
         ] {
             assert_eq!(best_of(all, &["node", "zone", "region"]), expected, "{all}");
         }

@@ -20,6 +20,7 @@ pub struct Status {
     /// The conditions that currently weaken failure detection. Empty if none is known.
     pub warnings: Vec<Warning>,
     /// The number of datagrams dropped because they had waited in the socket during a pause.
+    /// The node takes only leaves from them.
     pub stale: u64,
     /// The number of datagrams that the kernel did not accept.
     pub not_sent: u64,

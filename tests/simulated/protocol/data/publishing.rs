@@ -68,7 +68,8 @@ fn publish_fails_if_no_peer_receives_the_message() {
         cluster.isolate("n2");
         assert_eq!(publish(&mut cluster, "n2"), Err(PublishError::NotConfirmed));
         cluster.run_for(secs(60));
-        assert_eq!(publish(&mut cluster, "n2"), Err(PublishError::CutOff));
+        assert_eq!(publish(&mut cluster, "n2"), Err(PublishError::NotConfirmed));
+        assert_eq!(texts(&cluster, "n2"), ["text", "text"]);
         cluster.heal();
         cluster.expect_complete_within(secs(10));
         assert_eq!(publish(&mut cluster, "n2"), Ok(()));
@@ -94,12 +95,12 @@ fn last_node_on_its_side_of_a_partition_is_cut_off() {
         for stop in [Simulation::leave, Simulation::kill] {
             let mut cluster = settled(5, seed);
             cluster.partition(&["n3", "n4"]);
-            cluster.run_for(secs(60));
+            cluster.run_for(secs(30));
             assert_eq!(publish(&mut cluster, "n4"), Ok(()));
 
             stop(&mut cluster, "n3");
             cluster.run_for(secs(1));
-            assert_eq!(publish(&mut cluster, "n4"), Err(PublishError::CutOff), "seed {seed}");
+            assert_eq!(publish(&mut cluster, "n4"), Err(PublishError::NotConfirmed), "seed {seed}");
             cluster.run_for(secs(5));
             assert_eq!(state(&cluster, "n4"), NodeState::CutOff, "seed {seed}");
 
@@ -122,7 +123,62 @@ fn cut_off_ends_when_the_last_missing_member_expires() {
     assert_eq!(state(&cluster, "n0"), NodeState::CutOff);
 
     cluster.run_for(secs(120));
-    assert_eq!(publish(&mut cluster, "n0"), Ok(()));
+    assert_eq!(state(&cluster, "n0"), NodeState::Joined);
+}
+
+#[test]
+fn survivor_is_a_cluster_of_one_a_minute_after_the_down() {
+    for fail in [Simulation::power_off, Simulation::freeze, Simulation::isolate] {
+        let mut cluster = settled(2, 1);
+        fail(&mut cluster, "n1");
+        let in_flight = cluster.publish("n0", "cache", "text");
+        cluster.expect_within(secs(13), "n1 is down", |cluster| cluster.up_view("n0").is_empty());
+
+        cluster.run_for(millis(59_900));
+        assert_eq!(answer(&cluster, "n0", in_flight), Some(Err(PublishError::NotConfirmed)));
+        assert_eq!(publish(&mut cluster, "n0"), Err(PublishError::NotConfirmed));
+        cluster.run_for(millis(100));
+        assert_eq!(publish(&mut cluster, "n0"), Ok(()));
+        assert_eq!(texts(&cluster, "n0"), ["text"; 3]);
+        assert_eq!(state(&cluster, "n0"), NodeState::CutOff);
+    }
+}
+
+#[test]
+fn old_death_does_not_stop_the_last_node_from_publishing() {
+    for stop in [Simulation::leave, Simulation::kill] {
+        for (last, other) in [("n0", "new"), ("new", "n0")] {
+            let mut cluster = settled(2, 1);
+            cluster.power_off("n1");
+            cluster.run_for(secs(600));
+            cluster.start("new");
+            cluster.run_for(secs(5));
+            stop(&mut cluster, other);
+            for _ in 0..3 {
+                assert_eq!(publish(&mut cluster, last), Ok(()), "{last}");
+                cluster.run_for(secs(5));
+            }
+        }
+    }
+}
+
+#[test]
+fn frozen_peers_isolate_a_node_only_when_one_is_down() {
+    for seed in few_seeds(3, 20) {
+        for peers in [&["n2"][..], &["n2", "n3"]] {
+            let mut cluster = settled(2 + peers.len(), seed);
+            // An old death is no evidence either while a host answers.
+            cluster.power_off("n1");
+            cluster.run_for(secs(100));
+            peers.iter().for_each(|peer| cluster.freeze(peer));
+            cluster.expect_within(secs(20), "n0 is cut off", |cluster| {
+                state(cluster, "n0") == NodeState::CutOff
+            });
+            let members = peers.iter().filter_map(|peer| cluster.member("n0", peer));
+            let first_down = members.filter(|one| !one.state.is_up()).map(|one| one.since).min();
+            assert_eq!(first_down, Some(cluster.connectivity("n0").state_since), "seed {seed}");
+        }
+    }
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Failure detection: failed members are declared down, and healthy members are not.
 
+mod container_crash;
 mod dead_host;
 mod down_reasons;
 mod false_accusations;

@@ -208,3 +208,184 @@ fn resumed_node_does_not_give_a_name_to_an_exited_process() {
         assert_eq!(run(&scenario, &BTreeMap::new(), seed).verdict, Verdict::Passed, "seed {seed}");
     }
 }
+
+/// Starts the node `second` under the same name as `holder`.
+fn start_twin(cluster: &mut Simulation, holder: &str) {
+    let name = cluster.setup(holder).name.clone();
+    cluster.setup("second").name = name;
+    cluster.start("second");
+}
+
+fn has_twin_replaced_n1(cluster: &Simulation) -> bool {
+    let holder = cluster.member("n0", "n1").expect("n1 is a member");
+    holder.session == cluster.session("second") && holder.state.is_up()
+}
+
+#[test]
+fn frozen_holder_keeps_its_name_for_max_freeze() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = Simulation::of(3, seed);
+        cluster.run_for(secs(10));
+        cluster.freeze("n1");
+        start_twin(&mut cluster, "n1");
+        cluster.run_for(secs(10));
+        assert!(cluster.connectivity("second").is_refused, "seed {seed}");
+        cluster.assert_never_down(&["n1"]);
+        cluster.expect_within(secs(1), "the twin has the name", has_twin_replaced_n1);
+    }
+}
+
+#[test]
+fn closed_lifeline_frees_the_name_although_the_port_answers() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = Simulation::of(2, seed);
+        cluster.run_for(secs(10));
+        let address = cluster.address("n1").to_string();
+        cluster.kill("n1");
+        cluster.move_to("stranger", &address);
+        cluster.start("stranger");
+        cluster.freeze("stranger");
+        start_twin(&mut cluster, "n1");
+        cluster.expect_within(secs(1), "the successor has the name", has_twin_replaced_n1);
+    }
+}
+
+#[test]
+fn holder_that_has_answered_keeps_its_name_through_a_short_outage() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = cluster_with_duplicate_name(seed);
+        cluster.run_for(secs(20));
+        cluster.isolate("n1");
+        cluster.connect("second", &["n0"]);
+        cluster.run_for(secs(2));
+        cluster.heal();
+        cluster.run_for(secs(20));
+        cluster.assert_never_down(&["n1"]);
+    }
+}
+
+#[test]
+fn refused_newcomer_evicts_nobody_when_members_dial_it_as_a_seed() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = cluster_with_duplicate_name(seed);
+        cluster.run_for(secs(1));
+        cluster.set_seed_nodes(&["n0", "second"]);
+        cluster.run_for(secs(300));
+        cluster.assert_never_down(&["n1"]);
+        assert!(has_given_way(&cluster, "second"), "seed {seed}");
+    }
+}
+
+#[test]
+fn refusal_expires_60_s_after_the_last_one() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = Simulation::of(1, seed);
+        cluster.run_for(secs(1));
+        start_twin(&mut cluster, "n0");
+        cluster.run_for(secs(1));
+        // The refusal stands, although the seeds no longer lead to the node that has refused.
+        cluster.set_seed_nodes(&["second"]);
+        let is_lifted = |cluster: &Simulation| !has_given_way(cluster, "second");
+        assert!(!cluster.run_until(secs(300), is_lifted));
+
+        cluster.leave("n0");
+        let mut events = cluster.events_of("second").iter();
+        let last = events.rfind(|(_, event)| matches!(event, Event::Refused { by_peer: true, .. }));
+        let expiry = last.expect("a refusal").0 + secs(60);
+        cluster.run_for(expiry - cluster.now() - millis(1));
+        assert!(has_given_way(&cluster, "second"));
+        cluster.run_for(millis(2));
+        assert_eq!(cluster.connectivity("second").state, NodeState::First);
+    }
+}
+
+#[test]
+fn node_that_has_lost_its_name_is_refused_as_long_as_its_rival_answers() {
+    let mut cluster = Simulation::of(2, 1);
+    cluster.run_for(secs(10));
+    cluster.isolate("n1");
+    cluster.run_for(secs(10));
+    start_twin(&mut cluster, "n1");
+    cluster.run_for(secs(10));
+    cluster.heal();
+    cluster.expect_within(secs(60), "n1 gives way", |cluster| has_given_way(cluster, "n1"));
+    cluster.leave("n0");
+    cluster.set_seed_nodes(&["n1"]);
+    assert!(!cluster.run_until(secs(300), |cluster| !has_given_way(cluster, "n1")));
+
+    cluster.leave("second");
+    cluster.expect_within(secs(65), "n1 is ready", |cluster| {
+        cluster.connectivity("n1").not_ready.is_none()
+    });
+}
+
+#[test]
+fn restarts_of_a_refused_newcomer_do_not_disturb_the_holder() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = cluster_with_duplicate_name(seed);
+        let since = cluster.now();
+        for _ in 0..5 {
+            cluster.run_for(secs(5));
+            cluster.restart("second");
+        }
+        cluster.assert_quiet(since, &["second"]);
+    }
+}
+
+#[test]
+fn refused_newcomer_does_not_get_in_through_a_new_node() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = cluster_with_duplicate_name(seed);
+        cluster.run_for(secs(20));
+        cluster.setup("new").seeds = Some(vec!["n0".to_owned(), "second".to_owned()]);
+        cluster.partition(&["new", "second"]);
+        cluster.start("new");
+        cluster.run_for(secs(2));
+        cluster.heal();
+        cluster.run_for(secs(120));
+        cluster.assert_never_down(&["n1"]);
+    }
+}
+
+#[test]
+fn refused_newcomer_does_not_try_its_luck_with_other_seeds() {
+    let text = r#"
+        nodes = { count = 16, seeds = "all" }
+        expect.downs = 0
+        fault = [
+            { at = "10s", for = "10s", duplicate_name = "node[1]" },
+            { at = "10500ms", for = "2s", pause = "node[1]" },
+        ]
+    "#;
+    let scenario = Scenario::parse("test", text).expect("a valid scenario");
+    for seed in few_seeds(2, 10) {
+        assert_eq!(run(&scenario, &BTreeMap::new(), seed).verdict, Verdict::Passed, "seed {seed}");
+    }
+}
+
+#[test]
+fn newcomer_evicts_nobody_when_a_member_dials_it_first() {
+    let mut cluster = Simulation::of(2, 1);
+    cluster.run_for(secs(10));
+    cluster.freeze("n1");
+    start_twin(&mut cluster, "n1");
+    cluster.connect("n0", &["second"]);
+    cluster.run_for(secs(5));
+    cluster.thaw("n1");
+    cluster.run_for(secs(30));
+    cluster.assert_never_down(&["n1"]);
+}
+
+#[test]
+fn several_duplicates_do_not_disturb_the_holder() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = cluster_with_duplicate_name(seed);
+        let since = cluster.now();
+        cluster.run_for(secs(5));
+        cluster.setup("third").name = cluster.setup("n1").name.clone();
+        cluster.start("third");
+        cluster.run_for(secs(120));
+        cluster.assert_quiet(since, &["second", "third"]);
+        assert!(has_given_way(&cluster, "second") && has_given_way(&cluster, "third"));
+    }
+}

@@ -1,5 +1,5 @@
 //! Datagrams that are still queued on a link or in a buffer when their sender crashes must not
-//! revive the sender.
+//! revive the sender. The leaves among them still count.
 
 use chisme_sim::{FaultId, Simulation, few_seeds, micros, millis, secs, seeds};
 
@@ -264,5 +264,42 @@ fn cluster_recovers_quickly_after_total_outage() {
         cluster.run_for(secs(60));
         cluster.end_fault(outage);
         cluster.expect_complete_within(secs(5));
+    }
+}
+
+#[test]
+fn graceful_restart_during_a_pause_is_a_leave() {
+    // Among 20 nodes, the paused node often hears of the leave only from other members.
+    for nodes in [2, 4, 20] {
+        for seed in few_seeds(3, 10) {
+            let mut cluster = Simulation::of(nodes, seed);
+            cluster.run_for(secs(10));
+            let since = cluster.now();
+            let paused = format!("n{}", 1 + seed % (nodes as u64 - 1));
+            cluster.freeze(&paused);
+            cluster.leave("n0");
+            cluster.run_for(secs(2));
+            cluster.start("n0");
+            cluster.run_for(secs(5));
+            cluster.thaw(&paused);
+            cluster.run_for(secs(20));
+            assert_eq!(cluster.comings_and_goings(&paused, since), ["left n0", "up n0"]);
+        }
+    }
+}
+
+#[test]
+fn all_peers_may_leave_during_a_pause() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = formed(seed);
+        let since = cluster.now();
+        cluster.freeze("n0");
+        (1..8).for_each(|peer| cluster.leave(&format!("n{peer}")));
+        cluster.run_for(secs(9));
+        cluster.thaw("n0");
+        cluster.run_for(secs(20));
+        let changes = cluster.comings_and_goings("n0", since);
+        assert!(changes.iter().all(|change| change.starts_with("left")), "{changes:?}");
+        assert_eq!(changes.len(), 7);
     }
 }

@@ -230,8 +230,8 @@ pub(crate) enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Broadcast a message on a topic. Exits with status 1 if the node has not joined or is
-    /// isolated, or if no member confirms the message within 5 seconds.
+    /// Broadcast a message on a topic. Exits with status 1 if the node has not joined, or if it has
+    /// peers or has just lost them, and none confirms the message.
     #[command(after_help = "Examples:\n  chisme publish cache user:42\n  \
         echo reload | chisme publish settings -")]
     Publish {

@@ -64,7 +64,8 @@ pub(crate) async fn messages(
 /// Publish a message to all members.
 ///
 /// The request returns once two members have the message, or after a second once one has it. An
-/// error message states whether the message may have been delivered.
+/// agent without peers returns at once. An error message states whether the message may have been
+/// delivered.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/messages/{name}",
     params(("name" = String, Path, description = "The topic. It may contain slashes.")),

@@ -40,7 +40,8 @@ pub(crate) async fn services(State(shared): State<HandlerState>, _: NoFilter) ->
 ///
 /// Suspected and unreachable instances are left out, unless they are more than half, and `--prefer`
 /// applies. Local instances come first, then the others in random order. While the agent is
-/// joining, the status is 503. While it is cut off, the response has the last known instances.
+/// joining, the status is 503. While it is cut off, the response has the last known instances
+/// if there are no others.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/instances/{name}",
     params(("name" = String, Path, description = "The name of the service. It may contain slashes.")),

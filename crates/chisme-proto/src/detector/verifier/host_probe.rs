@@ -9,10 +9,10 @@ use std::net::SocketAddr;
 use super::Verifier;
 use super::retransmission::Route;
 use super::state::{Evidence, HOST_SILENCE_TIMEOUT, Host, State, Verification};
-use crate::context::{Context, Lifeline};
+use crate::context::{Context, Lifeline, Liveness};
 use crate::limit::Rate;
 use crate::membership::Entry;
-use crate::types::{Id, ProbeToken};
+use crate::types::{Id, NameHash, ProbeToken};
 use crate::{DownReason, Output, ProbeId};
 
 /// The limit on the host probes that a node sends for other members.
@@ -62,6 +62,27 @@ impl Verifier {
         if let Some(id) = self.probed_member(probe) {
             self.handle(id, Evidence::HostReset, cx);
         }
+    }
+
+    /// Returns what is known about the holder of `name`, after [`Evidence::NameClaimed`].
+    pub(crate) fn liveness_of_holder(&self, name: NameHash, cx: &Context<'_>) -> Liveness {
+        let Some(holder) = cx.members.find(name).filter(|holder| holder.is_up()) else {
+            return Liveness::Silent;
+        };
+        let verification = self.verifications.get(&holder.id().index);
+        // Only an answer or a refutation ends the verification of a member that is still up.
+        let Some(verification) = verification.filter(|known| known.is_name_claimed) else {
+            return Liveness::Answered;
+        };
+        // An older answer counts too. The later ones may be lost, and a dead host is soon down.
+        if verification.host_answer.is_none() {
+            return Liveness::Silent;
+        }
+        // The host's answers may come from another process.
+        if verification.has_lifeline_closed || is_replaced(holder, cx) {
+            return Liveness::Silent;
+        }
+        Liveness::Frozen
     }
 
     /// Returns the member that `probe` was sent to, if its verification still runs.
@@ -114,11 +135,10 @@ pub(super) fn needs_answer(verification: &Verification, cx: &Context<'_>) -> boo
         State::Confirming(cause) => {
             cause.reason != DownReason::Frozen && verification.probes.sent > 1
         }
-        // A firewall can close the lifeline and send resets too, so give the member time to answer.
-        // See the `reset-and-loss` scenario.
-        State::Disconnected(Lifeline::Closed) => {
-            cx.run_time() - verification.since >= cx.config.detector.probe_timeout
-        }
+        // Probe at once: a crashed container soon loses its network, or another process takes the
+        // port. See the test `crash_is_detected_although_the_network_disappears`.
+        State::Disconnected(Lifeline::Closed) => true,
+        State::Probing | State::Disconnected(Lifeline::NeverOpen) => verification.is_name_claimed,
         _ => false,
     }
 }
@@ -129,7 +149,7 @@ pub(super) fn needs_relayed_answer(verification: &Verification, cx: &Context<'_>
         State::Frozen => {
             verification.host_answer.is_some_and(|answer| answer.route != Route::Direct)
         }
-        State::Disconnected(_) => false,
+        State::Disconnected(Lifeline::Closed) => false,
         _ => needs_answer(verification, cx),
     }
 }

@@ -24,7 +24,7 @@ mod state;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::context::{Action, Context, Timer};
+use crate::context::{Action, Context, Lifeline, Timer};
 use crate::limit::TokenBucket;
 use crate::membership::{Entry, RunTime, StatusChange};
 use crate::types::{Id, Index, NameHash, Status};
@@ -202,7 +202,7 @@ impl Verifier {
             return;
         }
         let id = verification.id;
-        if let State::Disconnected(_) = verification.state {
+        if matches!(verification.state, State::Disconnected(_) | State::Reset) {
             // Use the refusal as a latency sample. The member may be alive but far away, behind a
             // firewall that refuses probes. In that case, the deadline must leave enough time for
             // an answer to arrive through a relay.
@@ -310,6 +310,12 @@ impl Verifier {
         match evidence {
             Evidence::HostAnswered(route) => verification.note_host_answer(route, cx),
             Evidence::AddressTaken | Evidence::ProbeRefused => verification.host_answer = None,
+            Evidence::NameClaimed => {
+                verification.is_name_claimed = true;
+                // The conflict is decided in half a second, so probe the host at once.
+                verification.probes.due = cx.run_time();
+            }
+            Evidence::LifelineEnded(Lifeline::Closed) => verification.has_lifeline_closed = true,
             _ => {}
         }
         let cause = match verification.state.next(evidence, cx) {
@@ -515,6 +521,8 @@ fn idle(member: &Entry, cx: &mut Context<'_>) -> Verification {
         since: now,
         to_exceed: None,
         host_answer: None,
+        is_name_claimed: false,
+        has_lifeline_closed: false,
         probes,
     }
 }

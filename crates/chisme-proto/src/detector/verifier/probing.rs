@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Verifier;
 use super::host_probe::{needs_answer, needs_relayed_answer, probe_host};
-use super::state::{State, Verification};
+use super::state::{State, Verification, is_early_exit_report};
 use crate::context::{Context, Transmission};
 use crate::membership::Entry;
 use crate::wire::{DetectorMessage, Probe, Relay};
@@ -87,15 +87,15 @@ impl Verifier {
                 let timeouts = u32::try_from(timeouts.min(MAX_WAITING_TIMEOUTS)).unwrap_or(1);
                 settings.base_suspicion() * timeouts
             }
-            State::Disconnected(_) if sent <= QUICK_PROBES => QUICK_PROBE_INTERVAL,
-            State::Probing | State::Disconnected(_) | State::Contested => {
+            State::Disconnected(_) | State::Reset if sent <= QUICK_PROBES => QUICK_PROBE_INTERVAL,
+            State::Probing | State::Disconnected(_) | State::Reset | State::Contested => {
                 self.round_trips.wait_after(sent)
             }
             State::Refused(_) => {
                 self.answer_time(&verification.id, cx).min(settings.suspect_probe_interval)
             }
             State::Suspecting(_) | State::Frozen => self.suspect_interval(verification, cx),
-            State::Confirming(cause) if cause.reason == DownReason::ProcessExited => {
+            State::Confirming(cause) if is_early_exit_report(cause, settings) => {
                 self.round_trips.wait_after(sent)
             }
             State::Confirming(_) => {
@@ -156,9 +156,11 @@ fn transmission(verification: &Verification, target: &Entry) -> Transmission {
         State::Probing if verification.probes.sent == 0 && verification.to_exceed.is_none() => {
             Transmission::WithDigest
         }
-        State::Probing | State::Disconnected(_) | State::Suspecting(_) | State::Frozen => {
-            verification.probes.watched(target)
-        }
+        State::Probing
+        | State::Disconnected(_)
+        | State::Reset
+        | State::Suspecting(_)
+        | State::Frozen => verification.probes.watched(target),
         State::Confirming(cause) if cause.reason == DownReason::ProcessExited => {
             verification.probes.watched(target)
         }
@@ -176,7 +178,9 @@ fn uses_relays(verification: &Verification, cx: &Context<'_>) -> bool {
     let probes = &verification.probes;
     match verification.state {
         State::Idle | State::Waiting | State::Confirming(_) => false,
-        State::Probing | State::Disconnected(_) | State::Contested => probes.should_relay(cx),
+        State::Probing | State::Disconnected(_) | State::Reset | State::Contested => {
+            probes.should_relay(cx)
+        }
         State::Refused(_) => true,
         State::Suspecting(_) | State::Frozen => {
             probes.sent.is_multiple_of(PROBES_PER_RELAYED_PROBE)

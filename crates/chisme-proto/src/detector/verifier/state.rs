@@ -35,6 +35,9 @@ pub(super) enum State {
     Probing,
     /// The lifeline to the member closed, or could not be opened.
     Disconnected(Lifeline),
+    /// The lifeline closed, and the host then reset a host probe. A firewall can do both, so the
+    /// member still has until `probe_timeout` to answer. See the `reset-and-loss` scenario.
+    Reset,
     /// The member has no open lifeline and its host refuses or resets probes.
     Refused(Lifeline),
     /// The member failed to answer this node's probe.
@@ -65,6 +68,8 @@ pub(crate) enum Evidence {
     Due,
     /// The member was marked suspect in the member table.
     Suspected,
+    /// A newcomer wants the member's name.
+    NameClaimed,
     /// foca's Ping went unanswered.
     PingFailed,
     LifelineEnded(Lifeline),
@@ -115,7 +120,8 @@ pub(super) struct Verification {
     pub(super) state: State,
     /// When the verification started.
     pub(super) started: RunTime,
-    /// When the current state was entered. Not reset between `Suspecting` and `Frozen`.
+    /// When the current state was entered. Unchanged between `Suspecting` and `Frozen`, and from
+    /// `Disconnected` to `Reset`.
     pub(super) since: RunTime,
     /// The incarnation at which the member is suspect or down. It is included in probes so that the
     /// member can refute that status with a higher incarnation.
@@ -123,6 +129,9 @@ pub(super) struct Verification {
     /// How long the member may stay suspect while its host answers.
     pub(super) max_freeze: Duration,
     pub(super) host_answer: Option<HostAnswer>,
+    /// Whether a name conflict waits for the result.
+    pub(super) is_name_claimed: bool,
+    pub(super) has_lifeline_closed: bool,
     pub(super) probes: Retransmission,
 }
 
@@ -152,18 +161,19 @@ impl State {
     pub(super) fn next(&self, evidence: Evidence, cx: &Context<'_>) -> Next {
         use DownReason::{NoResponse, ProcessExited};
         use Evidence::{
-            AddressTaken, Due, HostAnswered, HostFellSilent, HostReset, LifelineEnded, PingFailed,
-            ProbeRefused, RelayRequested, Reported, SignOfLife, StaleReport, Suspected, Timeout,
+            AddressTaken, Due, HostAnswered, HostFellSilent, HostReset, LifelineEnded, NameClaimed,
+            PingFailed, ProbeRefused, RelayRequested, Reported, SignOfLife, StaleReport, Suspected,
+            Timeout,
         };
         use State::{
-            Confirming, Contested, Disconnected, Frozen, Idle, Probing, Refused, Returning,
+            Confirming, Contested, Disconnected, Frozen, Idle, Probing, Refused, Reset, Returning,
             Suspecting, Waiting,
         };
 
         let state = match (self, evidence) {
             // Transitions for a member that stops answering.
             (Idle, Suspected) => Waiting,
-            (Idle | Waiting, Due | StaleReport(_)) => Probing,
+            (Idle | Waiting, Due | NameClaimed | StaleReport(_)) => Probing,
             (Idle | Waiting | Probing, PingFailed)
             | (Probing | Disconnected(_) | Contested, Timeout) => Suspecting(Host::Silent),
             (Suspecting(Host::Silent), Timeout) => return Next::Detected(NoResponse),
@@ -175,7 +185,8 @@ impl State {
             }
             (Disconnected(lifeline), ProbeRefused) => Refused(*lifeline),
             // A reset takes the place of a refusal where ICMP is dropped or rate-limited.
-            (Disconnected(Lifeline::Closed), HostReset) => Refused(Lifeline::Closed),
+            (Disconnected(Lifeline::Closed), HostReset) => Reset,
+            (Reset, ProbeRefused | Timeout) => Refused(Lifeline::Closed),
             (Probing | Suspecting(_) | Frozen, ProbeRefused) if !cx.config.lifelines => {
                 Refused(Lifeline::NeverOpen)
             }
@@ -201,7 +212,7 @@ impl State {
             (Confirming(cause), HostAnswered(_)) if cause.reason != DownReason::Frozen => Contested,
 
             // Transitions for a failure reported by another node.
-            (Refused(_), Reported(_, cause)) => return Next::Confirmed(cause),
+            (Reset | Refused(_), Reported(_, cause)) => return Next::Confirmed(cause),
             (
                 Idle | Waiting | Probing | Disconnected(_) | Suspecting(_) | Frozen | Contested,
                 Reported(_, cause),
@@ -228,10 +239,13 @@ impl State {
 }
 
 impl Verification {
-    /// Enters `state` and restarts the timeout, except when moving between suspicion states.
+    /// Enters `state` and restarts the timeout, unless the state continues the previous one.
     pub(super) fn enter(&mut self, state: State, cx: &mut Context<'_>) {
         let old = std::mem::replace(&mut self.state, state);
         if old.is_suspicion() && self.state.is_suspicion() {
+            return;
+        }
+        if self.state == State::Reset {
             return;
         }
         let starts_probing = old == State::Waiting && !self.state.is_suspicion();
@@ -267,6 +281,7 @@ impl Verification {
             State::Probing | State::Disconnected(_) | State::Contested => {
                 self.since + settings.probe_period
             }
+            State::Reset => self.since + settings.probe_timeout,
             State::Refused(_) => {
                 self.since + settings.probe_timeout.min(answer_time * RELAYED_ANSWER_TIMES)
             }
@@ -282,7 +297,7 @@ impl Verification {
             }
             State::Frozen => self.end_of_freeze(cx),
             // If the process really exited, a refusal or reset confirms it before this deadline.
-            State::Confirming(cause) if cause.reason == DownReason::ProcessExited => {
+            State::Confirming(cause) if is_early_exit_report(cause, settings) => {
                 self.since + settings.probe_timeout
             }
             State::Confirming(_) if self.since - self.started >= settings.probe_period => {
@@ -336,6 +351,13 @@ impl Verification {
 /// `down_after`.
 pub(super) fn max_freeze(member: &Entry, settings: &Detector) -> Duration {
     member.max_freeze().max(settings.down_after())
+}
+
+/// Returns whether a process exit was reported before the member had a full `probe_timeout` to
+/// answer, so that this node must allow that time. If each hop of the broadcast allowed it again,
+/// a crashed container whose network is gone would not be known within a second.
+pub(super) fn is_early_exit_report(cause: &DownCause, settings: &Detector) -> bool {
+    cause.reason == DownReason::ProcessExited && cause.silence < settings.probe_timeout
 }
 
 /// Returns whether a reporter has waited less than this node would, because it has a shorter

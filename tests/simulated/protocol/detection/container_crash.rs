@@ -1,0 +1,49 @@
+//! A container crashes where ICMP is dropped. Its port resets connections only for a moment.
+
+use chisme_proto::DownReason;
+use chisme_sim::{Simulation, few_seeds, millis, secs};
+
+/// Returns a cluster in which n1 has crashed 100 ms ago.
+fn just_crashed(nodes: usize, seed: u64) -> Simulation {
+    let mut cluster = Simulation::of(nodes, seed);
+    cluster.begin_fault("link = { from = 'all', to = 'all', is.drop_icmp = true }");
+    cluster.run_for(secs(15));
+    cluster.kill("n1");
+    cluster.run_for(millis(100));
+    cluster
+}
+
+fn assert_exit_is_known(cluster: &Simulation, nodes: usize) {
+    for label in (0..nodes).filter(|node| *node != 1).map(|node| format!("n{node}")) {
+        let cause = cluster.member(&label, "n1").and_then(|member| member.down_cause);
+        let reason = cause.map(|cause| cause.reason);
+        assert_eq!(reason, Some(DownReason::ProcessExited), "{label} of {nodes} nodes");
+    }
+}
+
+#[test]
+fn crash_is_detected_although_the_network_disappears() {
+    for nodes in [2, 4, 9] {
+        for seed in few_seeds(3, 20) {
+            let mut cluster = just_crashed(nodes, seed);
+            cluster.isolate("n1");
+            cluster.run_for(millis(900));
+            assert_exit_is_known(&cluster, nodes);
+        }
+    }
+}
+
+#[test]
+fn crash_is_detected_although_a_stranger_takes_the_port() {
+    for nodes in [2, 4] {
+        for seed in few_seeds(3, 20) {
+            let mut cluster = just_crashed(nodes, seed);
+            let address = cluster.address("n1").to_string();
+            cluster.setup("stranger").seeds = Some(Vec::new());
+            cluster.move_to("stranger", &address);
+            cluster.start("stranger");
+            cluster.run_for(millis(900));
+            assert_exit_is_known(&cluster, nodes);
+        }
+    }
+}
