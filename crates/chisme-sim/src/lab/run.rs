@@ -384,7 +384,9 @@ impl<'a> Run<'a> {
         {
             self.found(verdict);
         }
-        if self.verdict == Verdict::Passed && !self.has_ended() {
+        // Messages are due only once the cluster has merged, which may be a known miss.
+        let has_converged = figures(&mut self.cluster).converged.is_some();
+        if has_converged && self.verdict == Verdict::Passed && !self.has_ended() {
             self.check_messages();
         }
         wait_for_leader(&mut self.cluster, self.scenario);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::conditions::Link;
-use crate::scenario::{Fault, Group, Partition, Scenario, TimedFault};
+use crate::scenario::{Fault, Group, Partition, Scenario, SubnetChange, TimedFault};
 
 /// The highest packet loss that excuses no false Down.
 const MAX_LOSS: f64 = 0.5;
@@ -46,6 +46,7 @@ fn is_partial_partition(fault: &Fault) -> bool {
         Fault::Partition(Partition::Bridge(_) | Partition::Between(..) | Partition::Majorities) => {
             true
         }
+        Fault::Subnet { change, .. } => !matches!(change, SubnetChange::Attach),
         Fault::Link { from, to, link, .. } => {
             link.clog && *from != Group::all() && *to != Group::all()
         }
