@@ -1,12 +1,17 @@
-"""The program of `chisme run --leader`. It works until it is killed, and appends the time to the
-given file in the format of `leader.rs`.
+"""The program of `chisme run --leader`. Its worker, a child process in another session, works
+until it is killed, and appends the time to the given file in the format of `leader.rs`.
 """
 
+import os
 import signal
 import sys
 import time
 
 signal.signal(signal.SIGTERM, signal.SIG_IGN)
+if os.fork() != 0:
+    os.wait()
+    sys.exit("the worker has ended")
+os.setsid()
 with open(sys.argv[1], "a", buffering=1) as log:
     log.write("no\n")
     while True:

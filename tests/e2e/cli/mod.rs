@@ -6,4 +6,5 @@ mod habits;
 mod help;
 mod inspection;
 mod leader;
+mod leader_workers;
 mod usage_errors;

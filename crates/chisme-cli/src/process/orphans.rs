@@ -1,23 +1,36 @@
-//! Terminates orphaned processes left behind by a program under `chisme run`.
+//! Terminates the processes that a program under `chisme run` leaves behind.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use chisme_terminal::complain;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
 
 use super::os;
 
-/// How long to wait for a killed process to exit. Even SIGKILL does not terminate a process while
-/// it is stuck in disk I/O.
+/// How long a killed process may take to exit before the user is told.
+const SURVIVOR_WARNING_DELAY: Duration = Duration::from_secs(1);
+
+/// The minimum time to wait for a killed process to exit.
 const REAP_TIMEOUT: Duration = Duration::from_secs(10);
+
 const REAP_INTERVAL: Duration = Duration::from_millis(10);
+const SURVIVOR_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Processes that still exist after SIGKILL.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the program has not stopped: the processes {0:?} still exist after SIGKILL; check whether they wait for a disk or belong to another user"
+)]
+pub(crate) struct Survivors(Vec<i32>);
 
 /// Tracks the orphaned descendants of this process.
 ///
 /// On Linux, this finds all orphans. On other systems, it finds only those in the process groups
 /// that the caller specifies.
+#[derive(Clone)]
 pub(crate) struct Orphans {
     /// Processes that must not be terminated because they were already running before the
     /// supervised program started. One example is the agent in `chisme agent & exec chisme run`.
@@ -34,30 +47,73 @@ impl Orphans {
     /// Reaps exited children and returns the orphans that are still running.
     pub(crate) fn running(&self, groups: &[Pid]) -> Vec<Pid> {
         while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
-        let mut running = os::orphans(groups);
-        running.retain(|process| !self.unrelated.contains(process));
-        running
+        self.list(groups)
     }
 
-    /// Sends SIGTERM to all orphans, followed by SIGKILL after `timeout`. Rescans until none are
-    /// left because the children of a terminated process become orphans in turn.
-    pub(crate) fn terminate(&self, groups: &[Pid], timeout: Duration) {
+    /// Returns the orphans without reaping any, for use while another thread waits for a child.
+    pub(crate) fn list(&self, groups: &[Pid]) -> Vec<Pid> {
+        let mut orphans = os::orphans(groups);
+        orphans.retain(|process| !self.unrelated.contains(process));
+        orphans
+    }
+
+    /// Sends SIGTERM to each process as it becomes an orphan. After `timeout`, kills all remaining
+    /// descendants.
+    pub(crate) fn terminate(&self, groups: &[Pid], timeout: Duration) -> Result<(), Survivors> {
         let start = Instant::now();
         let mut signalled = BTreeSet::new();
-        while start.elapsed() < timeout + REAP_TIMEOUT {
+        while start.elapsed() < timeout {
             let running = self.running(groups);
             if running.is_empty() {
-                return;
+                return Ok(());
             }
-            let is_late = start.elapsed() >= timeout;
-            let signal = if is_late { Signal::KILL } else { Signal::TERM };
             for orphan in running {
-                if is_late || signalled.insert(orphan.as_raw_pid()) {
+                if signalled.insert(orphan.as_raw_pid()) {
                     // Ignore errors, since the orphan may have exited in the meantime.
-                    _ = kill_process(orphan, signal);
+                    _ = kill_process(orphan, Signal::TERM);
                 }
             }
             sleep(REAP_INTERVAL);
         }
+        kill_until_gone(|| self.running(groups), || true)
+    }
+}
+
+/// Kills the processes that `find_roots` returns, with their descendants, until it returns none.
+/// Prints a warning if that takes over a second.
+///
+/// # Errors
+/// [`Survivors`] once [`REAP_TIMEOUT`] has passed and `may_give_up` returns true.
+pub(crate) fn kill_until_gone(
+    find_roots: impl Fn() -> Vec<Pid>,
+    may_give_up: impl Fn() -> bool,
+) -> Result<(), Survivors> {
+    let start = Instant::now();
+    let mut has_warned = false;
+    loop {
+        let roots = find_roots();
+        if roots.is_empty() {
+            return Ok(());
+        }
+        kill_trees(&roots);
+        let survivors = Survivors(roots.into_iter().map(Pid::as_raw_pid).collect());
+        if start.elapsed() >= REAP_TIMEOUT && may_give_up() {
+            return Err(survivors);
+        }
+        if !has_warned && start.elapsed() >= SURVIVOR_WARNING_DELAY {
+            complain(&survivors.to_string());
+            has_warned = true;
+        }
+        sleep(if has_warned { SURVIVOR_POLL_INTERVAL } else { REAP_INTERVAL });
+    }
+}
+
+/// Sends SIGKILL to `roots` and all of their descendants.
+///
+/// Waiting for the children to become orphans would let them work on: a killed parent first frees
+/// its memory, and does not exit at all while it waits for a hung disk.
+pub(crate) fn kill_trees(roots: &[Pid]) {
+    for process in os::with_descendants(roots) {
+        _ = kill_process(process, Signal::KILL);
     }
 }

@@ -32,7 +32,7 @@ use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithOrigin;
 
 use super::deadline::DeadlineReceiver;
-use super::orphans::Orphans;
+use super::orphans::{Orphans, kill_trees, kill_until_gone};
 use super::os::{self, ignores_hangup, process_group};
 use super::pid1::wait_for;
 
@@ -150,20 +150,21 @@ pub(crate) fn supervise(
     spawn(move || forward(received, program, parent));
     if let Some(term) = term.clone() {
         term.report_start(program);
-        spawn(move || stop_after_term(&term, program));
+        let orphans = orphans.clone();
+        spawn(move || stop_after_term(&term, program, &orphans));
     }
     let status = wait_for(program);
     HAS_ENDED.store(true, Ordering::Relaxed);
-    // Also look for orphans in the program's own process group, if it has one.
-    let groups = Vec::from_iter(process_group().into_iter().chain([program]));
+    let groups = orphan_groups(program);
     let was_signalled = status > SIGNAL_EXIT_BASE;
     let was_ended = was_signalled || IS_ENDING.load(Ordering::Relaxed);
     let is_in_background = !was_ended && !orphans.running(&groups).is_empty();
     if let Some(term) = term {
-        orphans.terminate(&groups, term.deadline().time_to_stop());
-        term.report_cleanup();
+        if orphans.terminate(&groups, term.deadline().time_to_stop()).is_ok() {
+            term.report_cleanup();
+        }
     } else if was_ended {
-        orphans.terminate(&groups, KILL_TIMEOUT);
+        _ = orphans.terminate(&groups, KILL_TIMEOUT);
     }
     if is_in_background {
         complain(
@@ -194,8 +195,14 @@ pub(crate) fn exec_program(
     Err(Command::new(program).args(arguments).exec()).with_context(|| program.clone())
 }
 
-/// Stops a leader's program when its term ends: sends SIGTERM, then SIGKILL after the grace period.
-fn stop_after_term(term: &DeadlineReceiver, program: Pid) {
+/// Returns the process groups in which the program's orphans may be.
+fn orphan_groups(program: Pid) -> Vec<Pid> {
+    process_group().into_iter().chain([program]).collect()
+}
+
+/// Stops a leader's program when its term ends: sends SIGTERM to its main process, and SIGKILL to
+/// all of its processes after the grace period.
+fn stop_after_term(term: &DeadlineReceiver, program: Pid, orphans: &Orphans) {
     term.wait_for_end_of_term();
     if HAS_ENDED.load(Ordering::Relaxed) {
         return;
@@ -204,9 +211,19 @@ fn stop_after_term(term: &DeadlineReceiver, program: Pid) {
     term.report_stop();
     _ = kill_process(program, Signal::TERM);
     term.wait_for_stop_time();
-    if !HAS_ENDED.load(Ordering::Relaxed) {
-        _ = kill_process(program, Signal::KILL);
+    _ = kill_until_gone(|| program_and_orphans(program, orphans), || false);
+}
+
+/// Returns no processes once the program has been reaped, because the main thread then takes over.
+fn program_and_orphans(program: Pid, orphans: &Orphans) -> Vec<Pid> {
+    let mut processes = orphans.list(&orphan_groups(program));
+    if HAS_ENDED.load(Ordering::Relaxed) {
+        return Vec::new();
     }
+    if !processes.contains(&program) {
+        processes.push(program);
+    }
+    processes
 }
 
 /// Forwards signals from `chisme run` to the program and stops the program if `chisme run` exits.
@@ -233,7 +250,7 @@ fn forward(mut received: SignalsInfo<WithOrigin>, program: Pid, parent: Option<P
         if is_orphan {
             sleep(KILL_TIMEOUT);
             if !HAS_ENDED.load(Ordering::Relaxed) {
-                _ = kill_process(program, Signal::KILL);
+                kill_trees(&[program]);
             }
             return;
         }

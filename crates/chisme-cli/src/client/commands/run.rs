@@ -27,7 +27,7 @@ use crate::client::lease::{LEASE_TTL, Registration, validate};
 use crate::client::stdio::notice;
 use crate::config::flags::{RunArgs, Target, remove_secrets};
 use crate::process::deadline::DeadlineSender;
-use crate::process::orphans::Orphans;
+use crate::process::orphans::{Orphans, Survivors, kill_until_gone};
 use crate::process::os;
 use crate::process::pid1::wait_for;
 use crate::process::supervisor::{
@@ -71,7 +71,10 @@ pub(crate) async fn run(args: &RunArgs, target: &Target) -> anyhow::Result<ExitC
             };
             let mut candidacy = Candidacy::new(job, request, target);
             let status = runner.run_as_leader(&mut candidacy).await;
-            tokio::join!(candidacy.withdraw(), runner.deregister());
+            // A withdrawal reports that the work has stopped. Without it, the term expires.
+            if !status.as_ref().is_err_and(anyhow::Error::is::<Survivors>) {
+                tokio::join!(candidacy.withdraw(), runner.deregister());
+            }
             status?
         }
         None => runner.run_as_service().await?,
@@ -130,7 +133,7 @@ impl Runner<'_> {
         };
         self.deregister().await;
         if status > SIGNAL_EXIT_BASE {
-            self.orphans.terminate(&[group], KILL_TIMEOUT);
+            _ = self.orphans.terminate(&[group], KILL_TIMEOUT);
         }
         Ok(status)
     }
@@ -161,7 +164,11 @@ impl Runner<'_> {
                 "this node is the leader in term {}: starting the program",
                 term.number
             ));
-            let Outcome { status, lost } = self.run_term(candidacy, term).await?;
+            let (Outcome { status, lost }, groups) = self.run_term(candidacy, term).await?;
+            if lost.is_none() {
+                must_exit.store(true, Ordering::SeqCst);
+            }
+            self.clean_up(groups, Arc::clone(&must_exit)).await?;
             let Some(why) = lost else { return Ok(status) };
             notice(&format!("this node lost leadership and stopped the program: {why}"));
             if must_exit.load(Ordering::SeqCst) {
@@ -171,13 +178,13 @@ impl Runner<'_> {
         }
     }
 
-    /// Runs the program for one term. Before returning, kills any processes that the program left
-    /// behind.
+    /// Runs the program for one term. Also returns the process groups in which the program may have
+    /// left processes behind.
     async fn run_term(
         &mut self,
         candidacy: &mut Candidacy<'_>,
         mut term: Term,
-    ) -> anyhow::Result<Outcome> {
+    ) -> anyhow::Result<(Outcome, Vec<Pid>)> {
         let (deadlines, input) = DeadlineSender::open(term.deadline)?;
         let mut command = this_program()?;
         command.stdin(input).env(TERM_VARIABLE, term.number.to_string());
@@ -210,8 +217,26 @@ impl Runner<'_> {
         // The supervisor may have been killed before it cleaned up the program's own process group.
         let mut groups = vec![group];
         groups.extend(deadlines.group_to_clean_up());
-        self.orphans.terminate(&groups, Duration::ZERO);
-        Ok(outcome)
+        Ok((outcome, groups))
+    }
+
+    /// Kills the program's remaining processes after a term, and waits until they are gone.
+    /// Meanwhile, the candidate votes without campaigning. Gives up only if `must_exit` is set.
+    async fn clean_up(
+        &self,
+        groups: Vec<Pid>,
+        must_exit: Arc<AtomicBool>,
+    ) -> Result<(), Survivors> {
+        let orphans = self.orphans.clone();
+        let mut killed = pin!(in_background(move || {
+            kill_until_gone(|| orphans.running(&groups), || must_exit.load(Ordering::SeqCst))
+        }));
+        tokio::select! {
+            biased;
+            result = &mut killed => result,
+            // A survivor may keep its port open, so do not leave the service registered meanwhile.
+            () = self.deregister() => killed.await,
+        }
     }
 
     /// Keeps the service registered and forwards signals, draining the service before termination.

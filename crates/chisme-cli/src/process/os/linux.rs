@@ -104,8 +104,24 @@ pub(crate) fn adopt_orphans() -> io::Result<()> {
 
 /// Returns this process's children, including adopted orphans, regardless of process group.
 pub(crate) fn orphans(_groups: &[Pid]) -> Vec<Pid> {
+    children("self")
+}
+
+/// Returns `roots` and their descendants in any session, each parent before its children.
+pub(crate) fn with_descendants(roots: &[Pid]) -> Vec<Pid> {
+    let mut found = Vec::new();
+    let mut unvisited = roots.to_vec();
+    while let Some(process) = unvisited.pop() {
+        found.push(process);
+        unvisited.extend(children(&process.as_raw_pid().to_string()));
+    }
+    found
+}
+
+/// Returns the children of all threads of the process that has this name in `/proc`.
+fn children(process: &str) -> Vec<Pid> {
     let mut children = Vec::new();
-    for task in fs::read_dir("/proc/self/task").into_iter().flatten().flatten() {
+    for task in fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten() {
         let list = fs::read_to_string(task.path().join("children")).unwrap_or_default();
         let ids = list.split_whitespace().filter_map(|id| Pid::from_raw(id.parse().ok()?));
         children.extend(ids);

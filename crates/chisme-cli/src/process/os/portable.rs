@@ -58,15 +58,12 @@ pub(crate) fn signal_on_parent_exit(signal: Signal) -> io::Result<()> {
 /// it if the supervisor is killed.
 pub(crate) fn set_program_group(_program: &mut Command) {}
 
-/// Kills the process group of a leader's supervisor. If the supervised program has its own process
-/// group, that group is killed too.
+/// Kills a leader's supervisor and its descendants, along with the process groups that they lead.
 pub(crate) fn kill_supervisor(supervisor: Pid) {
-    for process in processes() {
-        if process.parent == supervisor {
-            _ = kill_process_group(process.id, Signal::KILL);
-        }
+    for process in with_descendants(&[supervisor]) {
+        _ = kill_process_group(process, Signal::KILL);
+        _ = kill_process(process, Signal::KILL);
     }
-    _ = kill_process_group(supervisor, Signal::KILL);
 }
 
 /// Returns whether a signal may have come from the terminal. macOS reports the terminal emulator as
@@ -98,6 +95,19 @@ pub(crate) fn orphans(groups: &[Pid]) -> Vec<Pid> {
         }
     }
     orphans
+}
+
+/// Returns `roots` and their descendants in any session, each parent before its children.
+pub(crate) fn with_descendants(roots: &[Pid]) -> Vec<Pid> {
+    let mut others = processes();
+    let mut found = Vec::new();
+    let mut unvisited = roots.to_vec();
+    while let Some(parent) = unvisited.pop() {
+        found.push(parent);
+        let children = others.extract_if(.., |process| process.parent == parent);
+        unvisited.extend(children.map(|child| child.id));
+    }
+    found
 }
 
 /// Returns the process group of this process.
