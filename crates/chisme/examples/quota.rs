@@ -14,6 +14,12 @@
 //! echo INC ada | nc localhost 8001
 //! echo GET ada | nc localhost 8002
 //! ```
+//!
+//! In a rolling restart, wait until the new instance can vote before you stop the next one:
+//!
+//! ```text
+//! until echo READY | nc localhost 8001 | grep -q OK; do sleep 0.2; done
+//! ```
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -145,6 +151,11 @@ impl Quota {
             // A forwarded request. Never forward it again, because instances may disagree on the
             // owner.
             ["HERE", verb, key] => Ok(self.count_here(verb, key)),
+            // The readiness probe. A rollout that does not wait for it runs out of voters.
+            ["READY"] => {
+                ensure!(self.owners.has_majority(), "this instance has no majority yet");
+                Ok("OK".to_owned())
+            }
             ["MERGE", key, part, count] => {
                 self.merge(key, part, count.parse()?);
                 Ok("OK".to_owned())

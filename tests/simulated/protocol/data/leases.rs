@@ -2,8 +2,8 @@
 //! processes, duplicated datagrams and latency jitter.
 
 use chisme_proto::{
-    CandidacyCommand, CandidacyId, ClaimId, Command, Goal, Grant, Instant, LeaseTime, OwnClaim,
-    Right, Service, Term,
+    CandidacyCommand, CandidacyId, ClaimId, Command, Goal, Grant, Instant, LeaseTime, Right,
+    Service, Term,
 };
 use chisme_sim::{Simulation, few_seeds, millis, secs};
 
@@ -163,10 +163,11 @@ fn term_increases_without_a_common_voter_if_clocks_differ_by_a_third_of_the_leas
 /// if the node is not currently allowed to serve keys.
 fn settled_claims(cluster: &Simulation, label: &str) -> Option<(Vec<ClaimId>, ClaimId)> {
     let grant = cluster.log(label).grants.last()?.2.as_ref()?;
-    let Right::AssignKeys { claims, own: OwnClaim::Settled(own) } = &grant.right else {
+    let Right::AssignKeys { claims, own } = &grant.right else {
         return None;
     };
-    (cluster.now() < grant.until).then(|| (claims.iter().map(|claim| claim.id).collect(), *own))
+    let own = own.in_force()?;
+    (cluster.now() < grant.until).then(|| (claims.iter().map(|claim| claim.id).collect(), own))
 }
 
 /// Every owner must know all other owners' claims, which ensures that no key has two owners.

@@ -1,5 +1,7 @@
 //! Tests how keys are assigned to instances and handed over.
 
+use std::time::Duration;
+
 use chisme::internal::ClusterExt;
 use chisme::testing::Network;
 use chisme::{MAX_OWNERS, Owners, Quorum, Service, ServiceStatus, select};
@@ -7,7 +9,7 @@ use chisme_sim::{millis, secs};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::lab::{End, KEYS, Lab, Spec, expect_at_most, for_seeds, renewal_phase};
-use crate::node;
+use crate::{HOSTS, node};
 
 async fn settled(seed: u64, count: usize, quorum: impl Into<Quorum>) -> Lab {
     let lab = Lab::of(seed, count, &Spec::instance(quorum)).await;
@@ -50,6 +52,49 @@ fn keys_move_in_time() {
             start.elapsed()
         });
         expect_at_most(&format!("keys without an owner after {how:?}"), &gaps, limit);
+    }
+}
+
+#[test]
+fn rollout_leaves_no_key_without_an_owner_for_over_200_ms() {
+    let gaps = for_seeds(1, async |seed| {
+        let mut lab = settled(seed, 5, 5).await;
+        let mut last_owned = [Instant::now(); KEYS as usize];
+        let mut longest_gap = Duration::ZERO;
+        for host in HOSTS {
+            lab.end(host, End::Graceful).await;
+            // Every other rollout gives the new processes new names.
+            let name = if seed.is_multiple_of(2) { "new" } else { "web" };
+            lab.start(host, &Spec { name: name.to_owned(), ..Spec::instance(5) }).await;
+            let started = Instant::now();
+            while !lab.owners_on(host).has_majority() {
+                assert!(started.elapsed() < secs(4), "the rollout is stuck");
+                sleep(millis(10)).await;
+                for (key, owned) in (0..KEYS).zip(&mut last_owned) {
+                    longest_gap = longest_gap.max(owned.elapsed());
+                    if !lab.owners_of(key).is_empty() {
+                        *owned = Instant::now();
+                    }
+                }
+            }
+        }
+        longest_gap
+    });
+    expect_at_most("a key without an owner during a rollout", &gaps, millis(200));
+}
+
+#[tokio::test(start_paused = true)]
+async fn instance_in_any_status_has_a_majority_only_once_it_can_vote() {
+    for status in [ServiceStatus::Starting, ServiceStatus::Running] {
+        let mut lab = settled(1, 2, 3).await;
+        let started = Instant::now();
+        let service = Some(Service::new("carts", 80).status(status));
+        lab.start("c", &Spec { service, ..Spec::instance(3) }).await;
+        let owners = lab.owners_on("c");
+        while !owners.has_majority() {
+            timeout(secs(3), owners.changed()).await.expect("a change").expect("the node runs");
+        }
+        assert!(started.elapsed() >= millis(2_500), "{status:?}");
     }
 }
 
