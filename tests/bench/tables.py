@@ -86,7 +86,8 @@ TABLES = {
         "| Process crash known to all: p50, p99 | {kill 128 p50:two_digits},"
         " {kill 128 p99:two_digits} | |",
         "| Datagrams for one crash, in the whole cluster | {kill 128 datagrams:two_digits} | |",
-        "| Finding a key's owner among 1,000 instances | {lookup owner:two_digits} | |",
+        "| `select::owner` among 1,000 instances | {lookup select_owner:two_digits} | |",
+        "| `Owners::owner` among 10 owners | {lookup owner:two_digits} | |",
         "| Listing 1,000 instances | {lookup instances:two_digits} | |",
     ],
     "catalog": [

@@ -36,6 +36,7 @@ pub struct NameHash(u128);
 
 impl NameHash {
     /// Returns the hash of `name`.
+    #[inline]
     pub fn of(name: &NodeName) -> Self {
         name.0.hash
     }
@@ -53,7 +54,8 @@ impl NameHash {
 
     /// Returns the high 64 bits, which are unique in practice unless a collision was deliberately
     /// crafted.
-    pub(crate) const fn high(self) -> u64 {
+    #[inline]
+    pub const fn high(self) -> u64 {
         (self.0 >> 64) as u64
     }
 

@@ -12,15 +12,15 @@
 //! the same owner, in whatever order the candidates are. If a candidate is added or removed, only
 //! its own keys move.
 //!
-//! A candidate's score for a key is FNV-1a (64 bits), followed by the SplitMix64 finalizer, over
-//! these bytes: its node name, a space and its id if it has one, a zero byte, and the key. The
-//! highest score wins. The algorithm is stable across releases, because nodes of different versions
-//! must agree.
+//! The highest score wins. With `mix` as the SplitMix64 finalizer, a candidate's score for a key is
+//! `mix(seed ^ mix(fnv(key)))`, where `fnv` is FNV-1a with 64 bits. The seed is the FNV-1a hash of
+//! the candidate's id, starting from the first 64 bits of the SHA-256 of its node name. The
+//! algorithm is stable across releases, because nodes of different versions must agree.
 
 use std::cmp::Reverse;
 
 use chisme_proto::selection::{self, Offer};
-use chisme_proto::{NodeName, Service};
+use chisme_proto::{NameHash, NodeName, Service};
 use rand::RngExt;
 
 use super::instance::Instance;
@@ -70,6 +70,7 @@ impl Candidate for Instance {
         self.service.weight
     }
 
+    #[inline]
     fn id(&self) -> &str {
         distinct_id(&self.service)
     }
@@ -153,8 +154,9 @@ fn at_weight<C: Candidate>(candidates: &[C], at: u64) -> Option<&C> {
 
 /// Returns the candidate that owns `key`: the first of [`ranked`].
 pub fn owner<C: Candidate>(candidates: &[C], key: impl AsRef<[u8]>) -> Option<&C> {
+    let key = KeyHash::of(key.as_ref());
     let able = candidates.iter().filter(|one| one.weight() > 0);
-    able.max_by_key(|one| rank(*one, key.as_ref()))
+    able.max_by_key(|one| rank(*one, key))
 }
 
 /// Ranks the candidates for `key`: the owner first, then the replicas in order.
@@ -168,11 +170,12 @@ pub fn owner<C: Candidate>(candidates: &[C], key: impl AsRef<[u8]>) -> Option<&C
 /// let members = ["n1@h", "n2@h", "n3@h"].map(|name| Member::started(name, 1));
 /// let names: Vec<_> =
 ///     select::ranked(&members, "customer-4711").iter().map(|m| m.name.local()).collect();
-/// assert_eq!(names, ["n2", "n3", "n1"]);
+/// assert_eq!(names, ["n3", "n2", "n1"]);
 /// ```
 pub fn ranked<C: Candidate>(candidates: &[C], key: impl AsRef<[u8]>) -> Vec<&C> {
+    let key = KeyHash::of(key.as_ref());
     let mut able: Vec<&C> = candidates.iter().filter(|one| one.weight() > 0).collect();
-    able.sort_by_cached_key(|one| Reverse(rank(*one, key.as_ref())));
+    able.sort_by_cached_key(|one| Reverse(rank(*one, key)));
     able
 }
 
@@ -183,9 +186,10 @@ pub fn ranked<C: Candidate>(candidates: &[C], key: impl AsRef<[u8]>) -> Vec<&C> 
 /// × 0x9e3779b97f4a7c15, for *i* from 0 to *w* − 1. The highest score counts.
 pub fn ranked_by_weight<C: Candidate>(candidates: &[C], key: impl AsRef<[u8]>) -> Vec<&C> {
     const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
+    let key = KeyHash::of(key.as_ref());
     let mut able: Vec<&C> = candidates.iter().filter(|one| one.weight() > 0).collect();
     able.sort_by_cached_key(|one| {
-        let (score, name) = rank(*one, key.as_ref());
+        let (score, name) = rank(*one, key);
         let mut highest = 0;
         for n in 0..u64::from(one.weight()) {
             highest = highest.max(mix(score.wrapping_add(n.wrapping_mul(STEP))));
@@ -196,9 +200,9 @@ pub fn ranked_by_weight<C: Candidate>(candidates: &[C], key: impl AsRef<[u8]>) -
 }
 
 /// Returns a candidate's sort key: its score for `key`, with the node name as a tie-breaker.
-fn rank<'a, C: Candidate>(candidate: &'a C, key: &[u8]) -> (u64, &'a NodeName) {
+fn rank<C: Candidate>(candidate: &C, key: KeyHash) -> (u64, &NodeName) {
     let name = &candidate.member().name;
-    (score(hash_seed(name, candidate.id()), key), name)
+    (key.score(hash_seed(name, candidate.id())), name)
 }
 
 /// Returns the part of an instance's scores that does not depend on the key.
@@ -207,25 +211,36 @@ pub(crate) fn instance_seed(member: &NodeName, service: &Service) -> u64 {
 }
 
 /// Returns the service id, or an empty string if the id is the default (the service name).
+#[inline]
 fn distinct_id(service: &Service) -> &str {
     if service.id == service.name { "" } else { &service.id }
 }
 
+#[inline]
 fn hash_seed(member: &NodeName, id: &str) -> u64 {
-    const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
-    let mut hash = fnv(OFFSET, member.as_str().as_bytes());
-    if !id.is_empty() {
-        hash = fnv(fnv(hash, b" "), id.as_bytes());
-    }
-    fnv(hash, &[0])
+    // A name carries its hash, so this reads only the id.
+    fnv(NameHash::of(member).high(), id.as_bytes())
 }
 
-/// Returns the score of `key` for the candidate with the given `instance_seed`.
-pub(crate) fn score(hash_seed: u64, key: &[u8]) -> u64 {
-    mix(fnv(hash_seed, key))
+/// The part of a key's scores that does not depend on the candidate.
+#[derive(Clone, Copy)]
+pub(crate) struct KeyHash(u64);
+
+impl KeyHash {
+    pub(crate) fn of(key: &[u8]) -> Self {
+        const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
+        Self(mix(fnv(OFFSET, key)))
+    }
+
+    /// Returns the key's score for the candidate with the given [`instance_seed`].
+    #[inline]
+    pub(crate) const fn score(self, hash_seed: u64) -> u64 {
+        mix(hash_seed ^ self.0)
+    }
 }
 
 /// Feeds `bytes` into an FNV-1a hash.
+#[inline]
 fn fnv(mut hash: u64, bytes: &[u8]) -> u64 {
     const PRIME: u64 = 0x0000_0100_0000_01b3;
     for byte in bytes {
@@ -236,6 +251,7 @@ fn fnv(mut hash: u64, bytes: &[u8]) -> u64 {
 
 /// The SplitMix64 finalizer. Needed because FNV barely mixes the last input bytes into the high
 /// bits.
+#[inline]
 const fn mix(hash: u64) -> u64 {
     let hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -301,6 +317,30 @@ mod tests {
         assert!(owned.iter().all(|&keys| (850..1_150).contains(&keys)), "{owned:?}");
     }
 
+    /// Names, ids and keys that differ in one character are the hardest input for a weak hash.
+    #[test]
+    fn similar_keys_are_balanced_over_similar_instances() {
+        const INSTANCES: usize = 50;
+        const SHARE: usize = 400;
+        // Uniformly random owners exceed this with a probability of 0.1 %.
+        const MAX_CHI_SQUARED: usize = 85;
+        for hosts in [1, 5, INSTANCES] {
+            let mut all = Vec::new();
+            for n in 0..INSTANCES {
+                let member = Member::started(&format!("web@10.0.0.{}", n % hosts), 1);
+                let service = Service::new("web", n as u16).id(&format!("web-{}", n / hosts));
+                all.push(Instance::new(member, service));
+            }
+            let mut owned = [0_usize; INSTANCES];
+            for key in 0..INSTANCES * SHARE {
+                let owner = owner(&all, format!("customer-{key}")).expect("the key has an owner");
+                owned[usize::from(owner.service.port)] += 1;
+            }
+            let squares: usize = owned.iter().map(|keys| keys.abs_diff(SHARE).pow(2)).sum();
+            assert!(squares / SHARE <= MAX_CHI_SQUARED, "{hosts} hosts: {owned:?}");
+        }
+    }
+
     #[test]
     fn keys_are_distributed_by_weight() {
         let all = [instance(0, 1), instance(1, 3), instance(2, 0)];
@@ -319,14 +359,17 @@ mod tests {
         let found = ["a", "b", "c", "customer-4711"]
             .map(|key| [order(ranked(&all, key)), order(ranked_by_weight(&all, key))].join(", "));
         let expected = [
-            "n4 n3 n2 n0 n1, n3 n4 n2 n1 n0",
-            "n0 n2 n1 n4 n3, n3 n2 n1 n0 n4",
-            "n0 n2 n1 n3 n4, n2 n4 n3 n0 n1",
-            "n3 n4 n2 n1 n0, n2 n1 n4 n0 n3",
+            "n2 n4 n0 n1 n3, n0 n4 n1 n2 n3",
+            "n4 n3 n2 n1 n0, n1 n2 n4 n3 n0",
+            "n3 n0 n2 n4 n1, n4 n2 n3 n1 n0",
+            "n1 n2 n0 n4 n3, n2 n0 n3 n1 n4",
         ];
         assert_eq!(found, expected);
-        let (score, _) = rank(&all[0], b"a");
-        assert_eq!(format!("{score:016x}"), "56b10bacbf44bafd");
+        let (score, _) = rank(&all[0], KeyHash::of(b"a"));
+        assert_eq!(format!("{score:016x}"), "a5f618a2c95b6ae4");
+        let with_id = Instance::new(Arc::clone(&all[0].member), Service::new("web", 80).id("w1"));
+        let (score, _) = rank(&with_id, KeyHash::of(b"a"));
+        assert_eq!(format!("{score:016x}"), "fb119991aa8f85ac");
     }
 
     /// Runs `best` for a caller in zone `a`. Each word of `instances` is a zone letter followed by

@@ -7,7 +7,7 @@
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-use chisme::{Cluster, Cookie, Member, Service};
+use chisme::{Cluster, Cookie, Member, Service, select};
 
 const NODES: usize = 10;
 const INSTANCES_PER_NODE: usize = 100;
@@ -44,6 +44,9 @@ async fn main() -> anyhow::Result<()> {
     let owner = time(|key| own.owner(key).expect("each key has an owner")).await;
     let owns = time(|key| own.owns(key)).await;
     let instances = time(|_| node.instances(SERVICE)).await;
+    let running = node.running_instances(SERVICE);
+    let select_owner = time(|key| select::owner(&running, key).expect("instances run")).await;
+    println!("lookup select_owner = {select_owner:.2} µs");
     println!("lookup reference = {reference:.0} µs");
     for (name, micros) in [("owner", owner), ("owns", owns), ("instances", instances)] {
         println!("lookup {name} = {micros:.2} µs");
