@@ -31,6 +31,9 @@ pub enum ErrorKind {
     Unreachable,
     /// Another operation is in progress. Try again later.
     Busy,
+    /// The node is frozen, because the [runtime that it watches](crate::Builder::watch_runtime) has
+    /// stalled. An operation that began before the freeze may still take effect.
+    Stalled,
     /// The node is leaving, or has stopped.
     Stopped,
 }

@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant, SystemTime};
 
 use rand::TryRng;
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use crate::net::os_transport::OsTransport;
@@ -32,6 +33,12 @@ pub(crate) trait Platform: Debug + Send + Sync {
         node: BoxFuture<'static, ()>,
         on_end: Box<dyn Send>,
     ) -> io::Result<Option<NodeThread>>;
+
+    /// Returns the caller's runtime, if it can stall while the node runs. The default is `None`,
+    /// because a simulated node shares its thread with the application.
+    fn application_runtime(&self) -> Option<Handle> {
+        None
+    }
 
     /// Runs blocking work without stalling other tasks.
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()>;
@@ -98,6 +105,10 @@ impl Platform for OperatingSystem {
         on_end: Box<dyn Send>,
     ) -> io::Result<Option<NodeThread>> {
         NodeThread::spawn(node, on_end).map(Some)
+    }
+
+    fn application_runtime(&self) -> Option<Handle> {
+        Handle::try_current().ok()
     }
 
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {

@@ -37,6 +37,8 @@ pub(super) async fn start(
     for source in seed_sources.replace(&settings.seeds) {
         builder = builder.seed_source(source);
     }
+    // The host's services have their own checks, and must not drop out because the agent is busy.
+    let builder = builder.watch_runtime(false);
     let cluster = builder.start().await.map_err(|error| start_error(settings, &error))?;
     seed_sources.set_node(cluster.clone());
     Ok(cluster)

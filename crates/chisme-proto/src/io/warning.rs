@@ -31,6 +31,8 @@ pub enum Warning {
         /// The kernel's error message.
         error: String,
     },
+    /// The application's runtime runs no tasks, so the node acts as frozen and its view is stale.
+    RuntimeStalled,
     /// A test or the demo has told this node to drop traffic.
     #[non_exhaustive]
     FaultInjected {
@@ -56,6 +58,9 @@ impl fmt::Display for Warning {
             Self::ProxyIntercepts { from } => write!(
                 f,
                 "a proxy intercepts this node's TCP port (members connect from {from}), so a dead host looks frozen and is detected late: exclude the port from the service mesh, inbound and outbound"
+            ),
+            Self::RuntimeStalled => f.write_str(
+                "the tokio runtime that started this node has stalled, so the node acts as frozen until the runtime runs tasks again: look for a deadlock or a blocking call, or set Builder::watch_runtime(false) if the runtime is idle on purpose",
             ),
             Self::FaultInjected { blocked } => write!(
                 f,

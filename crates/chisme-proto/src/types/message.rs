@@ -66,6 +66,11 @@ pub enum PublishError {
         "the message was not sent: this node has not joined the cluster within 5 s; check its seeds and its cookie"
     )]
     NotJoined,
+    /// The node has been frozen for 5 s, because the application's runtime has stalled.
+    #[error(
+        "the message was not sent: the tokio runtime that started this node has stalled; see Builder::watch_runtime"
+    )]
+    Stalled,
     /// The node is leaving, or has stopped.
     #[error("the message was not sent: this node has stopped")]
     Stopped,

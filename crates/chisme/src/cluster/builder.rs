@@ -83,6 +83,7 @@ pub struct Builder {
     pub(super) max_record_memory: Option<usize>,
     pub(super) prefer: Vec<String>,
     pub(super) lifelines: bool,
+    pub(super) watch_runtime: bool,
     pub(super) had_peers: bool,
     pub(super) require_seeds: bool,
     pub(super) encryption: Encryption,
@@ -131,6 +132,7 @@ impl Builder {
             max_record_memory: None,
             prefer: Vec::new(),
             lifelines: true,
+            watch_runtime: true,
             had_peers: false,
             require_seeds: false,
             encryption: Encryption::Off,
@@ -365,6 +367,23 @@ impl Builder {
     /// [`start`](Self::start) fails if the value is below `down_after` or above one hour.
     pub fn max_freeze(mut self, time: Duration) -> Self {
         self.max_freeze = Some(time);
+        self
+    }
+
+    /// Sets whether the node acts as frozen while the tokio runtime that calls
+    /// [`start`](Self::start) is stalled, for example by a deadlock. Default true.
+    ///
+    /// A runtime is stalled once a task has waited for it for over a second. Callers then drop the
+    /// node's services within a few seconds, and peers report the node down after
+    /// [`max_freeze`](Self::max_freeze). It returns when the runtime resumes or is dropped.
+    ///
+    /// A frozen node neither votes nor updates its view, so streams and waits see no updates from
+    /// peers. Other threads can still change its tags and services, and leave. Calls that need a
+    /// peer, such as `publish`, `ping` and `connect`, fail as `Stalled` after 5 s.
+    ///
+    /// Turn this off if you enter a current-thread runtime only now and then, with `block_on`.
+    pub fn watch_runtime(mut self, enabled: bool) -> Self {
+        self.watch_runtime = enabled;
         self
     }
 

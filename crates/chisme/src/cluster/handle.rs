@@ -48,6 +48,9 @@ const CONNECT_RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 /// The node has its own thread, so most methods and all streams work on any executor. A method that
 /// needs a tokio runtime says so, and panics without one.
 ///
+/// While the runtime that started the node is stalled, the node acts as frozen.
+/// [`watch_runtime`](crate::Builder::watch_runtime) describes the effect on calls.
+///
 /// # Cancel safety
 ///
 /// Dropping the future of a method that is documented as cancel safe has no effect, so you can use
@@ -264,10 +267,10 @@ impl Cluster {
         Ok(report)
     }
 
-    async fn dial(&self, contacts: Vec<Contact>) -> Result<Vec<ContactReport>, Stopped> {
+    async fn dial(&self, contacts: Vec<Contact>) -> Result<Vec<ContactReport>, Error> {
         let (answer, reports) = oneshot::channel();
         self.request(Request::Connect { contacts, answer }).await?;
-        reports.await.map_err(|_| Stopped)
+        reports.await.map_err(|_| Stopped)?
     }
 
     /// Leaves the cluster gracefully and stops the node, within about one second.
@@ -338,7 +341,7 @@ impl Cluster {
         let name = NodeName::parse(name.as_ref()).map_err(Error::invalid)?;
         let (answer, rtt) = oneshot::channel();
         self.request(Request::Ping { name: name.clone(), answer }).await?;
-        rtt.await.map_err(|_| Stopped)?.ok_or_else(|| {
+        rtt.await.map_err(|_| Stopped)??.ok_or_else(|| {
             let message = format!("{name} did not answer: it is not up, or it is unreachable");
             Error::new(ErrorKind::Unreachable, message)
         })

@@ -234,7 +234,7 @@ impl Keyring<'_> {
     async fn request_key_change(self, change: KeyChange) -> Result<Vec<MemberKeys>, Error> {
         let (answer, members) = oneshot::channel();
         self.cluster.request(Request::ChangeKeys { change, answer }).await?;
-        let mut members = members.await.map_err(|_| Stopped)?;
+        let mut members = members.await.map_err(|_| Stopped)??;
         // The node returns an empty list if it is busy. A successful result includes at least the
         // local node.
         if members.is_empty() {

@@ -7,13 +7,14 @@ use std::sync::Arc;
 use chisme_proto::{
     Command, DEFAULT_PORT, Identity, Input, Node, NodeName, PORT_SPAN, Session, is_allowed,
 };
+use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
 use tracing::Instrument;
 
 use super::builder::{Builder, StartError, check_bind};
 use super::handle::{Channels, Cluster, FixedSettings, NodeTask};
 use super::messages::MAX_IN_FLIGHT;
-use crate::driver::{Driver, Publisher, Release, Request, State};
+use crate::driver::{Driver, Publisher, Release, Request, RuntimeWatch, State};
 use crate::net::lifelines::Lifelines;
 use crate::net::transport::{Addresses, Transport};
 use crate::platform::Platform;
@@ -35,8 +36,9 @@ type Opened = (Channels, FixedSettings);
 impl Builder {
     /// Starts the node. Returns as soon as its sockets are open, without waiting for the seeds.
     ///
-    /// The node runs on a dedicated thread, so your tasks cannot stall it, and this method needs no
-    /// tokio runtime. In a test with paused time, use [`run_on`](Self::run_on).
+    /// The node runs on a dedicated thread, so this method needs no tokio runtime. If it is called
+    /// on one, the node [watches that runtime](Self::watch_runtime) for stalls. In a test with
+    /// paused time, use [`run_on`](Self::run_on).
     ///
     /// Not cancel safe: a node that has already started stops again and frees its port, but peers
     /// may have seen it.
@@ -53,7 +55,8 @@ impl Builder {
         let (sender, opened) = oneshot::channel();
         let (stop, stop_signal) = latest::channel(());
         let (on_end, sockets) = latest::channel(());
-        let node = Box::pin(self.run(session, stop_signal, sender));
+        let watched = if self.watch_runtime { platform.application_runtime() } else { None };
+        let node = Box::pin(self.run(session, watched, stop_signal, sender));
         let thread = platform.spawn(node, Box::new(on_end)).map_err(StartError::System)?;
         let task = NodeTask { stop, sockets, _thread: thread };
         let Ok(opened) = opened.await else {
@@ -67,11 +70,12 @@ impl Builder {
     async fn run(
         self,
         session: Session,
+        watched: Option<Handle>,
         stop: latest::Receiver<()>,
         sender: oneshot::Sender<Result<Opened, StartError>>,
     ) {
         // Ignore errors from `send`, which only mean that the caller has cancelled `start`.
-        match self.open(session).await {
+        match self.open(session, watched).await {
             Ok((opened, driver)) => {
                 _ = sender.send(Ok(opened));
                 let span = crate::telemetry::log::span(driver.node.name());
@@ -82,7 +86,11 @@ impl Builder {
     }
 
     /// Opens the sockets and builds the driver and the parts of its handle.
-    async fn open(self, session: Session) -> Result<(Opened, Driver), StartError> {
+    async fn open(
+        self,
+        session: Session,
+        watched: Option<Handle>,
+    ) -> Result<(Opened, Driver), StartError> {
         let name = NodeName::parse(&self.name).map_err(StartError::invalid)?;
         let cluster = self.cluster()?;
         let mut config = self.config(&cluster)?;
@@ -156,6 +164,7 @@ impl Builder {
         let driver = Driver {
             node,
             alarm: platform.alarm(),
+            runtime_watch: watched.map(|runtime| RuntimeWatch::new(&runtime, platform.now())),
             platform,
             clock,
             transport,

@@ -101,9 +101,10 @@ impl Cluster {
 
 /// This node's part in the election for a job. Returned by [`Cluster::candidacy`].
 ///
-/// A candidacy votes for as long as it exists, even while your runtime is blocked. It campaigns
-/// only while a task waits on [`elected`](Self::elected). So a candidacy that nobody waits on is a
-/// witness, which gives two workers the third vote that failover needs.
+/// A candidacy votes for as long as it exists, except while your runtime is
+/// [stalled](crate::Builder::watch_runtime). It campaigns only while a task waits on
+/// [`elected`](Self::elected). So a candidacy that nobody waits on is a witness, which gives two
+/// workers the third vote that failover needs.
 ///
 /// The candidacy ends when this value and its [`Leader`] are dropped. It keeps the node running.
 #[derive(Debug)]

@@ -62,6 +62,10 @@ struct Channel {
 }
 
 impl Channel {
+    fn expiry(&self) -> Option<Instant> {
+        Some(self.grants.get().grant?.until)
+    }
+
     fn is_dead(&self) -> bool {
         // The core would ignore the end of a candidacy that has not begun.
         let has_begun = self.answer.is_none();
@@ -103,6 +107,19 @@ impl Grants {
         if let Some(channel) = self.channels.get(&id) {
             channel.grants.modify(|granted| granted.replace(grant, now));
         }
+    }
+
+    /// Ends the grants that have expired, which the core cannot report while the node is frozen.
+    pub(super) fn end_expired(&self, now: Instant) {
+        for (id, channel) in &self.channels {
+            if channel.expiry().is_some_and(|expiry| expiry <= now) {
+                self.publish(*id, None, now);
+            }
+        }
+    }
+
+    pub(super) fn next_expiry(&self) -> Option<Instant> {
+        self.channels.values().filter_map(Channel::expiry).min()
     }
 
     pub(super) fn close(&mut self, id: CandidacyId) {

@@ -4,12 +4,15 @@
 //! out a probe whose Ack is already in its socket buffer, and suspect a healthy peer.
 //!
 //! `requests` handles calls from `Cluster` handles, and `publishing` sends snapshots and events
-//! back.
+//! back. `runtime_watch` detects that the application has stalled, and `freeze` then pauses the
+//! node.
 
+mod freeze;
 mod grants;
 mod probe_waits;
 mod publishing;
 mod requests;
+mod runtime_watch;
 mod seed_warnings;
 pub(crate) mod service_guards;
 mod stale;
@@ -31,16 +34,19 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
+use self::freeze::Freeze;
 use self::grants::Grants;
 pub(crate) use self::grants::{Granted, LivenessCheck};
 use self::probe_waits::ProbeWaits;
 pub(crate) use self::publishing::Publisher;
 pub(crate) use self::requests::{Release, Request};
+pub(crate) use self::runtime_watch::RuntimeWatch;
 use self::seed_warnings::SeedWarnings;
 use self::service_guards::ServiceGuards;
 use self::stale::StaleFilter;
 use self::strangers::Strangers;
 use self::warnings::Warnings;
+use crate::error::Error;
 use crate::net::lifelines::{FirstBytes, LifelineEvent, Lifelines, probe};
 use crate::net::transport::{Addresses, MAX_RECEIVE_BYTES, Received, Transport};
 use crate::platform::Platform;
@@ -88,6 +94,7 @@ pub(crate) struct Driver {
     pub(crate) seeds: Arc<Seeds>,
     pub(crate) save_cookie: Option<SaveCookie>,
     pub(crate) publisher: Publisher,
+    pub(crate) runtime_watch: Option<RuntimeWatch>,
     pub(crate) state: State,
 }
 
@@ -118,13 +125,14 @@ pub(crate) struct State {
     /// written last.
     saving: JoinSet<Option<KeyId>>,
     unsaved: Option<(KeyId, Cookie)>,
-    connects: BTreeMap<RequestId, oneshot::Sender<Vec<ContactReport>>>,
-    pings: BTreeMap<RequestId, oneshot::Sender<Option<Duration>>>,
+    connects: BTreeMap<RequestId, oneshot::Sender<Result<Vec<ContactReport>, Error>>>,
+    pings: BTreeMap<RequestId, oneshot::Sender<Result<Option<Duration>, Error>>>,
     edits: BTreeMap<RequestId, oneshot::Sender<Result<(), RecordError>>>,
     published: BTreeMap<RequestId, oneshot::Sender<Result<(), PublishError>>>,
-    key_changes: BTreeMap<RequestId, oneshot::Sender<Vec<MemberKeys>>>,
+    key_changes: BTreeMap<RequestId, oneshot::Sender<Result<Vec<MemberKeys>, Error>>>,
     guards: ServiceGuards,
     grants: Grants,
+    freeze: Freeze,
     /// The node's next timeout, and its cached conversion to the tokio clock.
     next_timeout: Option<(Instant, tokio::time::Instant)>,
     last_request: u64,
@@ -178,7 +186,9 @@ impl Driver {
         loop {
             self.lifelines.set_greeting(self.node.greeting());
             let wake = self.wait(&stop).await;
-            if !self.read_arrived(&mut buffer).await {
+            let wake = self.freeze_if_stalled(wake, &stop).await;
+            // A node that is about to stop must not answer probes, or refute a suspicion.
+            if !matches!(wake, Wake::Stop) && !self.read_arrived(&mut buffer).await {
                 self.state.not_received += 1;
                 // Back off, because a failing socket that stays readable would cause a busy loop.
                 tokio::time::sleep(RECEIVE_ERROR_PAUSE).await;
@@ -206,6 +216,7 @@ impl Driver {
                     // may have queued a release as it was dropped.
                     self.handle_releases();
                     self.publisher.stop_reason.get_or_insert(StopReason::Stopped);
+                    return self.publish();
                 }
                 Wake::Seeds(found) => {
                     // Refresh the node's wall clock, which may have been adjusted since the last
@@ -221,6 +232,7 @@ impl Driver {
                     self.input(Input::Command(Command::SetSiblings(siblings)));
                 }
             }
+            self.handle_deferred();
             if self.publisher.stop_reason.is_none()
                 && let Ok(request) = self.requests.try_recv()
             {
@@ -342,7 +354,7 @@ impl Driver {
     }
 
     fn input(&mut self, input: Input<'_>) {
-        let now = self.clock.now();
+        let now = self.state.freeze.core_time.unwrap_or_else(|| self.clock.now());
         // A candidate may have died while this process was paused. Its handle would report that
         // only after the node has answered the waiting vote requests.
         for id in self.state.grants.close_dead(now) {
@@ -396,12 +408,12 @@ impl Driver {
                     self.publish();
                     if let Some(answer) = self.state.connects.remove(&request) {
                         // Ignore a send error: the caller may have dropped its future.
-                        let _ = answer.send(report);
+                        let _ = answer.send(Ok(report));
                     }
                 }
                 Output::Ponged { request, rtt } => {
                     if let Some(answer) = self.state.pings.remove(&request) {
-                        let _ = answer.send(rtt);
+                        let _ = answer.send(Ok(rtt));
                     }
                 }
                 Output::RecordEdited { request, result } => {
@@ -442,7 +454,7 @@ impl Driver {
                 }
                 Output::KeysChanged { request, members } => {
                     if let Some(answer) = self.state.key_changes.remove(&request) {
-                        let _ = answer.send(members);
+                        let _ = answer.send(Ok(members));
                     }
                 }
                 Output::NewCookie { key, cookie } => {

@@ -7,13 +7,14 @@ use std::time::Duration;
 use chisme_proto::{
     CandidacyCommand, CandidacyError, CandidacyId, Command, Contact, ContactReport, Encryption,
     Input, KeyChange, KeyRing, MemberKeys, MemberState, NodeName, PublishError, RecordEdit,
-    RecordError, RequestId, StretchedCookie, Term,
+    RecordError, RequestId, StretchedCookie, Term, Warning,
 };
 use tokio::sync::oneshot;
 
 use super::Driver;
 use super::grants::{Granted, LivenessCheck};
 use crate::driver::service_guards::GuardId;
+use crate::error::Error;
 use crate::net::transport::Addresses;
 use crate::seed::Seeds;
 use crate::view::latest;
@@ -27,11 +28,11 @@ const MAX_BLOCKED: usize = 1_024;
 pub(crate) enum Request {
     Connect {
         contacts: Vec<Contact>,
-        answer: oneshot::Sender<Vec<ContactReport>>,
+        answer: oneshot::Sender<Result<Vec<ContactReport>, Error>>,
     },
     Ping {
         name: NodeName,
-        answer: oneshot::Sender<Option<Duration>>,
+        answer: oneshot::Sender<Result<Option<Duration>, Error>>,
     },
     Status {
         answer: oneshot::Sender<Status>,
@@ -57,7 +58,7 @@ pub(crate) enum Request {
     Encrypt(Encryption),
     ChangeKeys {
         change: KeyChange,
-        answer: oneshot::Sender<Vec<MemberKeys>>,
+        answer: oneshot::Sender<Result<Vec<MemberKeys>, Error>>,
     },
     SetSeeds(Arc<Seeds>),
     RefreshSeeds,
@@ -256,11 +257,15 @@ impl Driver {
         self.seeds.mark_answering(self.platform.time_of_day(), |addr| {
             snapshot.others().any(|member| member.endpoints.contains(addr))
         });
+        let mut warnings = self.state.warnings.current(&self.node, self.platform.now());
+        if self.state.freeze.core_time.is_some() {
+            warnings.push(Warning::RuntimeStalled);
+        }
         Status {
             node,
             seeds: self.seeds.status_with(&self.node.seed_findings()),
             keys,
-            warnings: self.state.warnings.current(&self.node, self.platform.now()),
+            warnings,
             stale: self.state.dropped_stale,
             not_sent: self.state.not_sent,
             not_received: self.state.not_received,

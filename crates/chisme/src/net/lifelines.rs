@@ -53,7 +53,8 @@ pub(crate) struct Lifelines {
     accepted: mpsc::Receiver<FirstBytes>,
     _listeners: JoinSet<()>,
     is_listening: bool,
-    greeting: watch::Sender<Greeting>,
+    /// `None` while the node is frozen.
+    greeting: watch::Sender<Option<Greeting>>,
 }
 
 /// A lifeline event for the driver to handle.
@@ -73,7 +74,7 @@ impl Lifelines {
         let (sender, accepted) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
         let mut listeners = JoinSet::new();
         let mut is_listening = true;
-        let greeting = watch::Sender::new(Greeting::Starting);
+        let greeting = watch::Sender::new(Some(Greeting::Starting));
         for (addr, listener) in transport.listen() {
             match listener {
                 Ok(listener) => {
@@ -105,7 +106,7 @@ impl Lifelines {
             accepted,
             _listeners: JoinSet::new(),
             is_listening: false,
-            greeting: watch::Sender::new(Greeting::Starting),
+            greeting: watch::Sender::new(Some(Greeting::Starting)),
         }
     }
 
@@ -117,9 +118,14 @@ impl Lifelines {
 
     /// Sets the greeting that is sent to new incoming connections.
     pub(crate) fn set_greeting(&self, greeting: Greeting) {
-        if *self.greeting.borrow() != greeting {
-            self.greeting.send_replace(greeting);
+        if *self.greeting.borrow() != Some(greeting) {
+            self.greeting.send_replace(Some(greeting));
         }
+    }
+
+    /// Leaves new connections waiting until the next [`set_greeting`](Self::set_greeting).
+    pub(crate) fn withhold_greeting(&self) {
+        self.greeting.send_replace(None);
     }
 
     pub(crate) fn open(&mut self, id: LifelineId, connecting: Connecting, bytes: Vec<u8>) {
@@ -194,7 +200,7 @@ async fn wait_for_end(stream: &mut Connection) {
 async fn accept(
     mut listener: Box<dyn Listener>,
     allowed: Vec<IpNet>,
-    greeting: watch::Receiver<Greeting>,
+    mut greetings: watch::Receiver<Option<Greeting>>,
     node: mpsc::Sender<FirstBytes>,
 ) {
     let mut kept = JoinSet::new();
@@ -222,7 +228,8 @@ async fn accept(
                 let from_one = sources.get(&source).copied().unwrap_or(0);
                 if kept.len() < MAX_ACCEPTED && from_one < MAX_ACCEPTED_PER_IP {
                     sources.insert(source, from_one + 1);
-                    let (greeting, node) = (*greeting.borrow(), node.clone());
+                    let Some(greeting) = wait_for_greeting(&mut greetings).await else { return };
+                    let node = node.clone();
                     kept.spawn(async move {
                         keep(stream, SocketAddr::new(source, from.port()), greeting, node).await;
                         source
@@ -231,6 +238,11 @@ async fn accept(
             }
         }
     }
+}
+
+/// Waits until the node is not frozen, and returns its greeting. Returns `None` if it has stopped.
+async fn wait_for_greeting(greetings: &mut watch::Receiver<Option<Greeting>>) -> Option<Greeting> {
+    *greetings.wait_for(Option::is_some).await.ok()?
 }
 
 /// Sends the greeting, then holds the connection open if the node accepts the peer's first message.
@@ -289,7 +301,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let addr = listener.local_addr().expect("a local address");
         let (node, _first_bytes) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
-        let (_sender, greeting) = watch::channel(Greeting::Ready);
+        let (_sender, greeting) = watch::channel(Some(Greeting::Ready));
         tokio::spawn(accept(Box::new(listener), Vec::new(), greeting, node));
         // tokio does not auto-advance a paused clock while a blocking task runs, so no connection
         // can time out during these checks.

@@ -1,4 +1,4 @@
-//! Runs the node on a dedicated thread, so that application code cannot stall it.
+//! Runs the node on a dedicated thread, so that a busy application does not delay its probes.
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};

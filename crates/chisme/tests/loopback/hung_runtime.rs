@@ -1,61 +1,241 @@
-//! Tests that a service whose runtime hangs or shuts down loses its leadership and keys, while its
-//! node keeps voting.
+//! Tests that a service whose runtime stalls is treated like a frozen process.
+//!
+//! Each server starts on a runtime of its own. The test's runtime stands for the callers, and for
+//! the server's other threads.
 
+use std::sync::mpsc;
 use std::time::Duration;
 
-use chisme::{Cluster, Quorum, Service, testing};
-use tokio::runtime::{Builder, Runtime};
-use tokio::time::{sleep, timeout};
+use chisme::diagnostics::Warning;
+use chisme::{Builder, Cluster, DownReason, ErrorKind, Event, PublishError, Quorum, Service};
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
+use tokio::runtime::Runtime;
+use tokio::time::{Instant, sleep, timeout};
 
-const QUORUM: Quorum = Quorum::new(3).lease(Duration::from_secs(1));
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::{TIMEOUT, join, node, started};
 
-/// Returns a runtime that makes progress only inside `block_on`.
-fn runtime() -> Runtime {
-    Builder::new_current_thread().enable_all().build().expect("a runtime")
+const LEASE: Duration = Duration::from_secs(1);
+const QUORUM: Quorum = Quorum::new(3).lease(LEASE);
+
+struct Server {
+    cluster: Cluster,
+    runtime: Option<Runtime>,
 }
 
-/// Starts two nodes. The tests' quorum is two out of three, so both nodes must vote.
-async fn two_nodes() -> [Cluster; 2] {
-    crate::turns::wait_for_turn();
-    let builder =
-        |name| Cluster::builder(name).cookie(testing::cookie()).bind(([127, 0, 0, 1], 0).into());
-    let first = builder("a@h").start().await.expect("start the node");
-    let seed = first.local_addrs()[0].to_string();
-    [first, builder("b@h").seed(&seed).start().await.expect("start the node")]
+impl Server {
+    async fn start(builder: Builder) -> Self {
+        let mut runtime = tokio::runtime::Builder::new_multi_thread();
+        let runtime = runtime.worker_threads(1).enable_time().build().expect("a runtime");
+        let started = runtime.spawn(builder.service(Service::new("web", 80)).start());
+        let cluster = started.await.expect("no panic").expect("start the node");
+        Self { cluster, runtime: Some(runtime) }
+    }
+
+    async fn beside(peer: &Cluster) -> Self {
+        let server = Self::start(node("server@h", "127.0.0.1")).await;
+        join(&server.cluster, peer).await;
+        server
+    }
+
+    fn runtime(&self) -> &Runtime {
+        self.runtime.as_ref().expect("the runtime exists")
+    }
+
+    /// Blocks the runtime's only worker until the result is dropped.
+    fn deadlock(&self) -> mpsc::Sender<()> {
+        let (deadlock, released) = mpsc::channel();
+        self.runtime().spawn(async move { released.recv() });
+        deadlock
+    }
+
+    async fn is_frozen(&self) -> bool {
+        let diagnostics = self.cluster.diagnostics().await.expect("the node runs");
+        diagnostics.warnings.contains(&Warning::RuntimeStalled)
+    }
+
+    fn shut_down_runtime(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
 }
 
-async fn until(condition: impl Fn() -> bool) {
-    let wait = async {
-        while !condition() {
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.shut_down_runtime();
+    }
+}
+
+async fn in_time<T>(future: impl Future<Output = T>) -> T {
+    timeout(TIMEOUT, future).await.expect("the wait ends in time")
+}
+
+async fn until(condition: impl AsyncFn() -> bool) {
+    in_time(async {
+        while !condition().await {
             sleep(Duration::from_millis(20)).await;
         }
-    };
-    timeout(PATIENCE, wait).await.expect("the condition holds in time");
+    })
+    .await;
 }
 
-#[test]
-fn leadership_fails_over_when_the_runtime_hangs() {
-    let (healthy, hung) = (runtime(), runtime());
-    let [a, b] = healthy.block_on(two_nodes());
-    let successor = healthy.block_on(a.candidacy("job", QUORUM)).expect("the candidacy is valid");
-    let old = hung.block_on(b.lead("job", QUORUM)).expect("two are a majority");
+#[tokio::test]
+async fn deadlocked_service_is_down_despite_calls_from_other_threads_and_returns() {
+    let time = Duration::from_secs(1);
+    let caller = node("caller@h", "127.0.0.1").down_after(time).start().await.expect("start");
+    let server =
+        Server::start(node("server@h", "127.0.0.1").down_after(time).max_freeze(time)).await;
+    join(&server.cluster, &caller).await;
 
-    let new = healthy.block_on(async { timeout(PATIENCE, successor.elected()).await });
-    let new = new.expect("the job moves").expect("the node runs");
+    let deadlock = server.deadlock();
+    until(async || {
+        let now = format!("{:?}", Instant::now());
+        server.cluster.edit_tags(|tags| _ = tags.insert("now", &now)).await.expect("a local edit");
+        server.is_frozen().await && caller.running_instances("web").is_empty()
+    })
+    .await;
+
+    drop(deadlock);
+    let tags = server.cluster.snapshot().local().tags().clone();
+    until(async || caller.instances("web").iter().any(|one| *one.member.tags() == tags)).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: waits for max_freeze"]
+async fn deadlocked_service_gets_no_requests_long_before_it_is_down_as_frozen() {
+    let down_after = Duration::from_secs(4);
+    let caller = node("caller@h", "127.0.0.1").down_after(down_after);
+    let caller = caller.service(Service::new("web", 81)).start().await.expect("start the node");
+    let server = Server::start(node("server@h", "127.0.0.1").down_after(down_after)).await;
+    join(&server.cluster, &caller).await;
+
+    let since = Instant::now();
+    let _deadlock = server.deadlock();
+    until(async || caller.instances("web").len() == 1).await;
+    assert_eq!(caller.members().len(), 2);
+    until(async || caller.members().len() == 1).await;
+    assert!(since.elapsed() > Duration::from_secs(10));
+    let cause = caller.snapshot().departed()[0].down_cause.clone();
+    assert_eq!(cause.map(|cause| cause.reason), Some(DownReason::Frozen));
+}
+
+#[tokio::test]
+#[ignore = "slow: waits for calls to time out"]
+async fn calls_that_need_a_peer_fail_unless_the_runtime_resumes() {
+    let peer = started("peer@h").await;
+    let server = Server::beside(&peer).await;
+    let deadlock = server.deadlock();
+    until(async || server.is_frozen().await).await;
+    let cluster = &server.cluster;
+    let mut joining = TcpStream::connect(cluster.local_addrs()[0]).await.expect("the port is open");
+
+    let seed = peer.local_addrs()[0].to_string();
+    let (published, pinged, connected) = tokio::join!(
+        in_time(cluster.publish("topic", "lost")),
+        in_time(cluster.ping("peer@h")),
+        in_time(cluster.connect(&seed)),
+    );
+    assert_eq!(published, Err(PublishError::Stalled));
+    assert_eq!(pinged.map_err(|error| error.kind()), Err(ErrorKind::Stalled));
+    assert!(connected.is_err_and(|error| error.to_string().contains("watch_runtime(false)")));
+    joining.try_read(&mut [0]).expect_err("a frozen node sends no greeting");
+
+    let resume = async {
+        assert!(server.is_frozen().await);
+        drop(deadlock);
+    };
+    let (published, ()) = tokio::join!(biased; cluster.publish("topic", "deferred"), resume);
+    assert_eq!(published, Ok(()));
+    in_time(joining.read_u8()).await.expect("the greeting arrives");
+}
+
+#[tokio::test]
+#[ignore = "slow: waits for a suspicion"]
+async fn deadlocked_service_is_not_offered_again_when_it_leaves_or_stops() {
+    for leaves in [true, false] {
+        let caller = started("caller@h").await;
+        let server = Server::beside(&caller).await;
+        let _deadlock = server.deadlock();
+        until(async || server.is_frozen().await && caller.instances("web")[0].member.is_busy).await;
+
+        let mut events = caller.events();
+        if leaves {
+            server.cluster.leave().await;
+        } else {
+            server.cluster.stop().await;
+        }
+        loop {
+            match in_time(events.next()).await.expect("the node runs") {
+                Event::Left(_) => break assert!(leaves),
+                Event::Down(_) => break assert!(!leaves),
+                event => assert!(event.member().is_none_or(|one| one.is_in_doubt()), "{event:?}"),
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn leadership_fails_over_when_the_runtime_hangs() {
+    let successor = started("successor@h").await;
+    let witness = started("witness@h").await;
+    join(&witness, &successor).await;
+    let server = Server::beside(&successor).await;
+    let _witness = witness.candidacy("job", QUORUM).await.expect("a valid job");
+    let successor = successor.candidacy("job", QUORUM).await.expect("a valid job");
+    let cluster = server.cluster.clone();
+    let elected = server.runtime().spawn(async move { cluster.lead("job", QUORUM).await });
+    let old = in_time(elected).await.expect("no panic").expect("the node runs");
+
+    let _deadlock = server.deadlock();
+    until(async || server.is_frozen().await).await;
+    let new = in_time(successor.elected()).await.expect("the node runs");
     assert!(!old.is_held() && new.term() > old.term());
 }
 
-#[test]
-fn keys_fail_over_when_the_runtime_shuts_down() {
-    let (healthy, ending) = (runtime(), runtime());
-    let [a, b] = healthy.block_on(two_nodes());
-    let carts = Service::new("carts", 1);
-    let old = ending.block_on(b.own_keys(carts.clone(), QUORUM)).expect("the service is valid");
-    let new = healthy.block_on(a.own_keys(carts, QUORUM)).expect("the service is valid");
-    ending.block_on(until(|| (0..64).any(|key| old.owns([key]))));
+#[tokio::test]
+#[ignore = "slow: waits for leases"]
+async fn other_threads_learn_that_a_frozen_node_has_lost_its_keys() {
+    let server = Server::start(node("server@h", "127.0.0.1")).await;
+    let owners = server.cluster.own_keys(Service::new("carts", 80), Quorum::new(1).lease(LEASE));
+    let owners = owners.await.expect("a valid service");
+    until(async || owners.has_majority()).await;
 
-    drop(ending);
-    healthy.block_on(until(|| (0..64).all(|key| new.owns([key]))));
+    let deadlock = server.deadlock();
+    while owners.owns("key") {
+        in_time(owners.changed()).await.expect("the node runs");
+    }
+    drop(deadlock);
+    until(async || owners.owns("key")).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: waits for leases"]
+async fn candidacy_that_begins_during_a_freeze_waits_for_a_whole_lease() {
+    let server = Server::start(node("server@h", "127.0.0.1")).await;
+    let deadlock = server.deadlock();
+    until(async || server.is_frozen().await).await;
+    sleep(LEASE).await;
+
+    let begun = Instant::now();
+    let candidacy = server.cluster.candidacy("job", Quorum::new(1).lease(LEASE)).await;
+    drop(deadlock);
+    let _leader = in_time(candidacy.expect("a valid job").elected()).await;
+    assert!(begun.elapsed() >= LEASE);
+}
+
+#[tokio::test]
+async fn keys_fail_over_when_the_runtime_shuts_down() {
+    let survivor = started("survivor@h").await;
+    let mut server = Server::beside(&survivor).await;
+    let carts = Service::new("carts", 1);
+    let new = survivor.own_keys(carts.clone(), QUORUM).await.expect("a valid service");
+    let cluster = server.cluster.clone();
+    let old = server.runtime().spawn(async move { cluster.own_keys(carts, QUORUM).await });
+    let old = old.await.expect("no panic").expect("a valid service");
+    until(async || (0..64).any(|key| old.owns([key]))).await;
+
+    server.shut_down_runtime();
+    until(async || (0..64).all(|key| new.owns([key]))).await;
     assert!(!old.has_majority());
 }

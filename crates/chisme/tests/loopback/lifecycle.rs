@@ -116,11 +116,13 @@ async fn dropped_handle_closes_socket() {
 
 /// Guards against tokio#4941, where one CPU-bound task starved a whole runtime of I/O.
 #[tokio::test]
-async fn blocked_runtime_does_not_stop_the_node() {
-    let (a, b) = (started("a@h").await, started("b@h").await);
+async fn blocked_runtime_does_not_stop_a_node_that_does_not_watch_it() {
+    let a = node("a@h", "127.0.0.1").watch_runtime(false).start().await.expect("start the node");
+    let b = started("b@h").await;
     join(&b, &a).await;
     // The test blocks its runtime from here on, so the node can only detect the crash if it runs on
-    // another thread.
+    // another thread. A watched runtime would count as stalled after this sleep.
+    std::thread::sleep(Duration::from_secs(3));
     drop(b);
     let end = Instant::now() + TIMEOUT;
     while a.snapshot().members().len() > 1 {
