@@ -26,8 +26,8 @@ MAIN_SYSTEMS = [
 SYSTEMS = [*MAIN_SYSTEMS, "chisme agent"]
 
 DETECTION_HEADER = (
-    "| System | Process crash | Dead host | Hung process | False downs at 30% loss"
-    " | 6 s pause reported down | Partition healed | Idle traffic |"
+    "| System | Process crash | Dead host | Hung process (SIGSTOP)"
+    " | False downs at 30% loss | 6 s pause reported down | Partition healed | Idle traffic |"
 )
 DETECTION_CELLS = "{kill} | {stop:timeout} | {hang:timeout} | {loss} | {pause} | {heal} | {sent}"
 
@@ -50,6 +50,12 @@ def capacity(*sizes):
     ]
 
 
+def callers(cells):
+    deployments = ["rolling restart", "instance added"]
+    events = [*deployments, "crash", "dead host", "partition", "SIGSTOP", "deadlock"]
+    return [row(f"{event}, {size} instances", cells) for size in [5, 2] for event in events]
+
+
 def two_digits(number):
     return f"{float(f'{number:.2g}'):,g}"
 
@@ -64,6 +70,19 @@ ROUNDINGS = {"two_digits": two_digits, "timeout": timeout}
 # The lines of each table. `{NAME}` stands for the value of a figure, and `{NAME:ROUNDING}` rounds
 # it. Only the tables are rounded, so that targets are checked against the measured values.
 TABLES = {
+    "callers": [
+        "| Event | Last failed request | In the worst run | Failed requests |",
+        "|---|--:|--:|--:|",
+        *callers("{last_failure} | {last_failure.max} | {failed}"),
+    ],
+    "callers-keys": [
+        "| Event | Failed requests with a key | Last failed request"
+        " | Key without an owner: median, worst | Job without a leader |",
+        "|---|--:|--:|--:|--:|",
+        *callers(
+            "{failed_keyed} | {last_keyed_failure} | {key_gap}, {key_gap.max} | {leader_gap}"
+        ),
+    ],
     "comparison-summary": [
         DETECTION_HEADER,
         "|---|--:|--:|--:|--:|--:|--:|--:|",

@@ -36,7 +36,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
-const SERVICE: &str = "quota";
+pub(crate) const SERVICE: &str = "quota";
 
 /// The maximum number of instances that run at the same time.
 const MAX_INSTANCES: usize = 5;
@@ -55,9 +55,11 @@ pub(crate) struct Database {
     pub(crate) billed: Vec<Term>,
 }
 
-struct Quota {
+pub(crate) struct Quota {
     cluster: Cluster,
-    owners: Owners,
+    listener: TcpListener,
+    max_instances: usize,
+    pub(crate) owners: Owners,
     database: Arc<Mutex<Database>>,
     counts: Mutex<Counts>,
     cached_limits: Mutex<BTreeMap<String, u64>>,
@@ -84,29 +86,8 @@ async fn main() -> anyhow::Result<()> {
     for seed in args {
         builder = builder.seed(&seed);
     }
-    run(builder.start().await?, port, Arc::default(), asked_to_end).await
-}
-
-/// Runs an instance until `end` resolves, then hands over its counts and leaves the cluster.
-pub(crate) async fn run(
-    cluster: Cluster,
-    port: u16,
-    database: Arc<Mutex<Database>>,
-    end: impl Future<Output = ()>,
-) -> anyhow::Result<()> {
-    let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?;
-    let (counts, cached_limits) = Default::default();
-    let owners = cluster.own_keys(Service::new(SERVICE, port), MAX_INSTANCES).await?;
-    let quota = Arc::new(Quota { cluster, owners, database, counts, cached_limits });
-    tokio::select! {
-        biased;
-        () = quota.invalidate_limits() => {}
-        result = quota.hand_over_until(end) => result?,
-        result = quota.serve(listener) => result?,
-        result = quota.bill() => result?,
-    }
-    quota.cluster.leave().await;
-    Ok(())
+    let quota = Quota::start(builder.start().await?, port, MAX_INSTANCES, Arc::default()).await?;
+    quota.run(asked_to_end).await
 }
 
 /// Sends one line to an instance and returns its answer.
@@ -123,9 +104,43 @@ pub(crate) async fn call(addr: SocketAddr, request: &str) -> anyhow::Result<Stri
 }
 
 impl Quota {
-    async fn serve(self: &Arc<Self>, listener: TcpListener) -> anyhow::Result<()> {
+    /// Opens the port and registers the instance.
+    pub(crate) async fn start(
+        cluster: Cluster,
+        port: u16,
+        max_instances: usize,
+        database: Arc<Mutex<Database>>,
+    ) -> anyhow::Result<Arc<Self>> {
+        let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?;
+        let (counts, cached_limits) = Default::default();
+        let owners = cluster.own_keys(Service::new(SERVICE, port), max_instances).await?;
+        Ok(Arc::new(Self {
+            cluster,
+            listener,
+            max_instances,
+            owners,
+            database,
+            counts,
+            cached_limits,
+        }))
+    }
+
+    /// Runs the instance until `end` resolves, then hands over its counts and leaves the cluster.
+    pub(crate) async fn run(self: Arc<Self>, end: impl Future<Output = ()>) -> anyhow::Result<()> {
+        tokio::select! {
+            biased;
+            () = self.invalidate_limits() => {}
+            result = self.hand_over_until(end) => result?,
+            result = self.serve() => result?,
+            result = self.bill() => result?,
+        }
+        self.cluster.leave().await;
+        Ok(())
+    }
+
+    async fn serve(self: &Arc<Self>) -> anyhow::Result<()> {
         loop {
-            let (stream, _) = listener.accept().await?;
+            let (stream, _) = self.listener.accept().await?;
             let quota = Arc::clone(self);
             tokio::spawn(async move {
                 let mut stream = BufReader::new(stream);
@@ -255,7 +270,7 @@ impl Quota {
 
     async fn bill(&self) -> anyhow::Result<()> {
         loop {
-            let leader = self.cluster.lead("billing", MAX_INSTANCES).await?;
+            let leader = self.cluster.lead("billing", self.max_instances).await?;
             while leader.is_held() {
                 lock(&self.database).billed.push(leader.term());
                 sleep(BILLING_INTERVAL).await;

@@ -3,6 +3,7 @@
 //! The searches of correct services have `no_false_alarm` in their names. They run with a few
 //! random seeds, and with 1,000 in `.ci/nightly testkit`.
 
+mod callers;
 mod http;
 mod processes;
 mod quota;

@@ -2,7 +2,7 @@
 
 #[expect(dead_code, reason = "the tests do not call `main`")]
 #[path = "../../../examples/quota.rs"]
-mod service;
+pub(super) mod service;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -14,10 +14,10 @@ use chisme::testing::{self, Process, Search, Simulation};
 use chisme_sim::secs;
 use tokio::time::sleep;
 
-use self::service::Database;
+use self::service::{Database, Quota};
 use super::join;
 
-const PORT: u16 = 8080;
+pub(super) const PORT: u16 = 8080;
 const INSTANCES: u64 = 5;
 const KEYS: u64 = 10;
 
@@ -31,7 +31,8 @@ fn quota(sim: &mut Simulation) {
         let shutdown = chisme::shutdown_signal();
         holders.set(holders.get() + 1);
         let cluster = join(&process, "quota").await?;
-        match service::run(cluster, PORT, Arc::clone(&database), shutdown).await {
+        let quota = Quota::start(cluster, PORT, INSTANCES as usize, Arc::clone(&database)).await?;
+        match quota.run(shutdown).await {
             Ok(()) => holders.set(holders.get() - 1),
             Err(error) => assert!(error.to_string().contains("the last counts"), "{error}"),
         }
@@ -48,7 +49,7 @@ fn quota(sim: &mut Simulation) {
     });
 }
 
-async fn call(instance: u64, request: &str) -> testing::Result<String> {
+pub(super) async fn call(instance: u64, request: &str) -> testing::Result<String> {
     let addr =
         lookup_host((format!("quota-{instance}"), PORT)).await?.next().ok_or("no address")?;
     Ok(service::call(addr, request).await?)
