@@ -96,6 +96,7 @@ pub const BUILT_IN: &[(&str, &str)] = scenarios![
     "scale/bootstrap",
     "scale/faulty-1000",
     "scale/join-1000",
+    "scale/hung-among-300",
     "scale/known-to-all",
     "scale/mixed-groups",
     "scale/rest-load",
