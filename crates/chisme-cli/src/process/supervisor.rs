@@ -211,6 +211,10 @@ fn stop_after_term(term: &DeadlineReceiver, program: Pid, orphans: &Orphans) {
     term.report_stop();
     _ = kill_process(program, Signal::TERM);
     term.wait_for_stop_time();
+    if !HAS_ENDED.load(Ordering::Relaxed) {
+        // Listing processes is slow on macOS, and a killed parent would lose its children there.
+        _ = kill_process(program, Signal::STOP);
+    }
     _ = kill_until_gone(|| program_and_orphans(program, orphans), || false);
 }
 

@@ -82,9 +82,11 @@ pub(crate) fn set_program_group(program: &mut Command) {
     program.process_group(0);
 }
 
-/// Kills a leader's supervisor. The parent-death signal then kills the supervised program.
+/// Kills a leader's supervisor and its descendants.
 pub(crate) fn kill_supervisor(supervisor: Pid) {
-    _ = kill_process(supervisor, Signal::KILL);
+    for process in with_descendants(&[supervisor]) {
+        _ = kill_process(process, Signal::KILL);
+    }
 }
 
 /// Returns whether a signal came from the terminal, like Ctrl-C. Such signals have no sender PID.
