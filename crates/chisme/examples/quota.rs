@@ -166,7 +166,7 @@ impl Quota {
             // A forwarded request. Never forward it again, because instances may disagree on the
             // owner.
             ["HERE", verb, key] => Ok(self.count_here(verb, key)),
-            // The readiness probe. A rollout that does not wait for it runs out of voters.
+            // The startup probe. A rollout that does not wait for it runs out of voters.
             ["READY"] => {
                 ensure!(self.owners.has_majority(), "this instance has no majority yet");
                 Ok("OK".to_owned())

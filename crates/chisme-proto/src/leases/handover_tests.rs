@@ -26,6 +26,7 @@ const FAST: Link = Some(2);
 /// Covers broken, slow and lossy links, restarts, unequal leases and clock drift.
 #[test]
 fn owners_know_each_other_under_random_faults() {
+    let mut early_starts = 0;
     for seed in seeds() {
         let mut world = World::new(seed);
         world.loss = 0.1;
@@ -37,9 +38,11 @@ fn owners_know_each_other_under_random_faults() {
         while world.millis < 30_000 {
             let calm = world.rng.random_range(0..longest_calm);
             world.run_for(calm);
+            early_starts += usize::from(matches!(world.own_claim(0), Some(OwnClaim::Confirmed(_))));
             world.disturb();
         }
     }
+    assert!(early_starts > 0 || seeds().count() == 1, "no run has used a receipt");
 }
 
 #[test]

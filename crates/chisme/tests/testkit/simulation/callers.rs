@@ -3,6 +3,7 @@
 //! `tests/bench/callers.py` measures the same on real processes, and adds a deadlock.
 
 use std::cell::Cell;
+use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,20 +54,20 @@ fn new_instance_fails_no_request() {
 #[test]
 #[ignore = "slow: long simulations"]
 fn requests_fail_for_100_ms_after_a_crash() {
-    expect_median_at_most(millis(100), |_| Fault::kill(VICTIM));
+    expect_median(millis(0)..=millis(100), |_| Fault::kill(VICTIM));
 }
 
 #[test]
 #[ignore = "slow: long simulations"]
 fn requests_fail_for_3500_ms_after_a_dead_host_partition_or_freeze() {
-    expect_median_at_most(millis(3_500), |_| Fault::power_off(VICTIM));
-    expect_median_at_most(millis(3_500), |others| Fault::partition(&[VICTIM], others));
-    expect_median_at_most(millis(3_500), |_| Fault::freeze(VICTIM));
+    expect_median(millis(1)..=millis(3_500), |_| Fault::power_off(VICTIM));
+    expect_median(millis(1)..=millis(3_500), |others| Fault::partition(&[VICTIM], others));
+    expect_median(millis(1)..=millis(3_500), |_| Fault::freeze(VICTIM));
 }
 
 /// Checks the time of the last failed request. `fault` gets all hosts but the victim.
 #[track_caller]
-fn expect_median_at_most(limit: Duration, fault: fn(&[&str]) -> Fault) {
+fn expect_median(expected: RangeInclusive<Duration>, fault: fn(&[&str]) -> Fault) {
     for (instances, bound) in SIZES {
         let fault = fault(&["caller", "quota-0", "quota-2", "quota-3", "quota-4"][..instances]);
         let mut times = Vec::new();
@@ -80,7 +81,7 @@ fn expect_median_at_most(limit: Duration, fault: fn(&[&str]) -> Fault) {
         }
         times.sort();
         println!("{fault:?}, {instances} instances: {times:?}");
-        assert!(times[times.len() / 2] <= Some(limit));
+        assert!(expected.contains(&times[times.len() / 2].unwrap_or_default()));
     }
 }
 
@@ -140,7 +141,7 @@ async fn send_requests(cluster: Cluster, last_failure: Rc<Cell<Option<Duration>>
     }
 }
 
-/// Waits for one probe interval, and then runs an instance's readiness probe.
+/// Waits for one probe interval, and then runs an instance's startup probe.
 async fn is_ready(instance: u64) -> bool {
     sleep(millis(100)).await;
     call(instance, "READY").await.is_ok()
