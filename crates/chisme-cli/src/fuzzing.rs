@@ -141,6 +141,7 @@ async fn start_node(dir: &Path) -> Arc<AgentState> {
         .bind(loopback)
         .allow("127.0.0.0/8".parse().expect("a network"))
         .name_server(NO_NAME_SERVER)
+        .watch_runtime(false)
         .start()
         .await
         .expect("valid settings");

@@ -86,6 +86,7 @@ fn newcomer_waits_a_lease_for_an_owner_that_only_one_voter_lists() {
 }
 
 /// Returns the random seeds to run. `CHISME_SIM_SEED` selects one, or a range such as `0..999`.
+#[allow(clippy::disallowed_methods, reason = "the variable only selects which runs to make")]
 fn seeds() -> RangeInclusive<u64> {
     let Ok(text) = std::env::var("CHISME_SIM_SEED") else { return 0..=99 };
     let (first, last) = text.split_once("..").unwrap_or((&text, &text));

@@ -375,7 +375,8 @@ impl Builder {
     ///
     /// A runtime is stalled once a task has waited for it for over a second. Callers then drop the
     /// node's services within a few seconds, and peers report the node down after
-    /// [`max_freeze`](Self::max_freeze). It returns when the runtime resumes or is dropped.
+    /// [`max_freeze`](Self::max_freeze). It returns when the runtime resumes. A runtime that has
+    /// shut down is not stalled.
     ///
     /// A frozen node neither votes nor updates its view, so streams and waits see no updates from
     /// peers. Other threads can still change its tags and services, and leave. Calls that need a

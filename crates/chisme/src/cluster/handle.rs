@@ -3,14 +3,14 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chisme_proto::{
     ClusterName, Contact, ContactReport, ContactResult, IpNet, MemberState, NodeName, NodeState,
     NotReady, RecordError, StopReason,
 };
-use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::driver::{Release, Request};
 use crate::error::{Error, ErrorKind, Stopped};
@@ -98,8 +98,8 @@ pub(crate) struct Channels {
     pub(crate) subscriptions: Arc<Fanout<MessageQueue>>,
     /// Limits the number of in-flight publishes.
     pub(crate) publishing: Semaphore,
-    /// Serializes tag edits. Holds the edit in progress, which outlives a cancelled call.
-    pub(crate) tag_edit: Mutex<Option<PendingEdit>>,
+    /// Serializes tag edits. The channel closes once the node has applied the latest edit.
+    pub(crate) last_tag_turn: Mutex<Option<latest::Receiver<()>>>,
 }
 
 /// The result of an edit of this node's record, once the node has applied it.

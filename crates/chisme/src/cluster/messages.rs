@@ -53,8 +53,9 @@ impl Cluster {
     /// ```
     ///
     /// # Errors
-    /// [`PublishError`] if the message is too long, if the node has not joined, or if no peer
-    /// confirms the message within 5 s. Only in the last case [do any subscribers receive
+    /// [`PublishError`] if the message is too long, if the node has not joined, if its runtime has
+    /// [stalled](crate::Builder::watch_runtime), or if no peer confirms the message within 5 s.
+    /// Only in the last case [do any subscribers receive
     /// it](PublishError::may_have_been_delivered). While 64 messages are in flight, a further call
     /// waits for up to 5 s.
     pub async fn publish(&self, topic: &str, data: impl Into<Vec<u8>>) -> Result<(), PublishError> {

@@ -1,12 +1,15 @@
 //! Edits this node's record, which holds its tags and services.
 
+use std::sync::PoisonError;
+
 use chisme_proto::{RecordEdit, Tags};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
 use super::handle::{Channels, Cluster, PendingEdit};
-use crate::driver::Request;
 use crate::driver::service_guards::GuardId;
+use crate::driver::{Request, TagTurn};
 use crate::error::{Error, Stopped};
+use crate::view::latest;
 
 impl Cluster {
     /// Edits the tags of this node atomically: peers see all of the changes, or none.
@@ -33,26 +36,57 @@ impl Cluster {
     /// or contains `=` or whitespace, or if the tags and services would exceed
     /// [`MAX_RECORD_BYTES`](crate::MAX_RECORD_BYTES). The tags are left unchanged.
     pub async fn edit_tags(&self, edit: impl FnOnce(&mut Tags)) -> Result<(), Error> {
-        let mut in_progress = self.channels().tag_edit.lock().await;
-        // Wait for the edit of a cancelled call, which this edit would otherwise undo.
-        _ = finish(&mut in_progress).await;
+        let (room, turn) = self.channels().wait_for_tag_turn().await?;
         let mut tags = self.snapshot().local().tags().clone();
         edit(&mut tags);
-        let edit = RecordEdit::SetTags(tags.to_map());
-        *in_progress = Some(self.channels().begin_edit(None, edit).await?);
-        finish(&mut in_progress).await
+        let (answer, result) = oneshot::channel();
+        room.send(Request::SetTags { tags, answer, turn });
+        self.channels()
+            .unless_stopped(result)
+            .await?
+            .map_err(|_| Stopped)?
+            .map_err(Error::of_record)
     }
 }
 
-/// Waits for the edit in progress, if there is one. Cancel safe.
-async fn finish(in_progress: &mut Option<PendingEdit>) -> Result<(), Error> {
-    let Some(edit) = in_progress else { return Ok(()) };
-    let result = edit.await;
-    *in_progress = None;
-    result.map_err(|_| Stopped)?.map_err(Error::of_record)
-}
-
 impl Channels {
+    /// Waits until no tag edit is in progress and the request queue has room.
+    ///
+    /// The node ends the turn, so a caller that is cancelled or whose runtime stalls holds up no
+    /// other caller. An async mutex would stay with the stalled task.
+    async fn wait_for_tag_turn(&self) -> Result<(mpsc::Permit<'_, Request>, TagTurn), Stopped> {
+        loop {
+            let room = self.requests.reserve().await.map_err(|_| Stopped)?;
+            let in_progress = match self.try_take_tag_turn() {
+                Ok(turn) => return Ok((room, turn)),
+                Err(in_progress) => in_progress,
+            };
+            drop(room);
+            _ = self.unless_stopped(in_progress.changed()).await?;
+        }
+    }
+
+    /// Waits for the node. A request that is sent into a reserved slot after the node has stopped
+    /// is not dropped, so its channels stay open.
+    async fn unless_stopped<T>(&self, wait: impl Future<Output = T>) -> Result<T, Stopped> {
+        tokio::select! {
+            biased;
+            result = wait => Ok(result),
+            () = self.requests.closed() => Err(Stopped),
+        }
+    }
+
+    /// Takes the turn, or returns a channel that closes when the current turn ends.
+    fn try_take_tag_turn(&self) -> Result<TagTurn, latest::Receiver<()>> {
+        let mut last = self.last_tag_turn.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(in_progress) = last.as_ref().filter(|last| !last.is_closed()) {
+            return Err(in_progress.clone());
+        }
+        let (turn, ended) = latest::channel(());
+        *last = Some(ended);
+        Ok(turn)
+    }
+
     /// Passes an edit to the node, on behalf of a registration's `guard` if one is given.
     pub(crate) async fn begin_edit(
         &self,

@@ -2,13 +2,13 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use chisme_proto::{
     Command, DEFAULT_PORT, Identity, Input, Node, NodeName, PORT_SPAN, Session, is_allowed,
 };
 use tokio::runtime::Handle;
-use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tracing::Instrument;
 
 use super::builder::{Builder, StartError, check_bind};
@@ -202,7 +202,7 @@ fn connect(
         events: event_readers,
         subscriptions,
         publishing: Semaphore::new(MAX_IN_FLIGHT),
-        tag_edit: Mutex::default(),
+        last_tag_turn: Mutex::default(),
     };
     (channels, requests, publisher)
 }

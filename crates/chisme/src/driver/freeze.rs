@@ -8,6 +8,7 @@
 //! |---|---|
 //! | a local change or query | succeeds; peers learn of a change after the freeze |
 //! | a call that needs a peer's answer | is deferred, and fails after [`MAX_DEFERRAL`] |
+//! | a new candidacy | is deferred, and begins after [`MAX_DEFERRAL`] |
 //! | a campaign or a lease renewal | is dropped |
 //! | leave, stop | ends the freeze |
 
@@ -26,7 +27,7 @@ use crate::view::latest;
 /// the very task that has blocked the runtime until now.
 const MAX_DEFERRAL: Duration = Duration::from_secs(5);
 
-/// The maximum number of deferred requests. Further ones fail at once.
+/// The maximum number of deferred requests. Further ones are answered at once.
 const MAX_DEFERRED: usize = 256;
 
 /// How often a frozen node looks for calls that have waited too long.
@@ -42,6 +43,16 @@ pub(super) struct Freeze {
     /// The requests that wait for the end of the freeze, with their deadlines.
     deferred: VecDeque<(Instant, Request)>,
     next_warning: Instant,
+}
+
+impl Freeze {
+    fn pop_overdue(&mut self, now: Instant) -> Option<Request> {
+        let (deadline, _) = self.deferred.front()?;
+        if now < *deadline {
+            return None;
+        }
+        self.deferred.pop_front().map(|(_, request)| request)
+    }
 }
 
 impl Driver {
@@ -63,6 +74,7 @@ impl Driver {
         self.lifelines.withhold_greeting();
         let next = self.stay_frozen(wake, pong, stop).await;
         self.state.freeze.core_time = None;
+        self.lifelines.set_greeting(self.node.greeting());
 
         if matches!(next, Wake::Request(Request::Leave)) {
             // Leave before reading the socket. Otherwise the node would refute its suspicion, and
@@ -117,18 +129,14 @@ impl Driver {
             Request::Connect { .. }
             | Request::Ping { .. }
             | Request::Publish { .. }
-            | Request::ChangeKeys { .. } => {
+            | Request::ChangeKeys { .. }
+            | Request::BeginCandidacy { .. } => {
                 if self.state.freeze.deferred.len() >= MAX_DEFERRED {
-                    return refuse(request);
+                    return self.stop_deferring(request);
                 }
                 self.state.freeze.deferred.push_back((now + MAX_DEFERRAL, request));
             }
             Request::Candidacy(..) => {}
-            Request::BeginCandidacy { .. } => {
-                // The wait before the first vote is only safe if it counts from the true time.
-                self.state.freeze.core_time = Some(now);
-                self.handle_request(request);
-            }
             _ => self.handle_request(request),
         }
     }
@@ -141,17 +149,34 @@ impl Driver {
         if now - frozen_since >= MAX_DEFERRAL {
             self.fail_calls_in_flight();
         }
-        let freeze = &mut self.state.freeze;
-        let overdue = freeze.deferred.partition_point(|(deadline, _)| *deadline <= now);
-        for (_, request) in freeze.deferred.drain(..overdue) {
-            refuse(request);
+        while let Some(request) = self.state.freeze.pop_overdue(now) {
+            self.stop_deferring(request);
         }
+        let freeze = &mut self.state.freeze;
         if now >= freeze.next_warning {
             freeze.next_warning = now + WARNING_INTERVAL;
             tracing::warn!("{}", Warning::RuntimeStalled);
         }
         let next_check = now + CHECK_INTERVAL;
         self.state.grants.next_expiry().map_or(next_check, |expiry| expiry.min(next_check))
+    }
+
+    /// Answers a request that cannot wait for the end of the freeze any longer.
+    fn stop_deferring(&mut self, request: Request) {
+        match request {
+            Request::Connect { answer, .. } => _ = answer.send(Err(stalled())),
+            Request::Ping { answer, .. } => _ = answer.send(Err(stalled())),
+            Request::ChangeKeys { answer, .. } => _ = answer.send(Err(stalled())),
+            Request::Publish { answer, .. } => _ = answer.send(Err(PublishError::Stalled)),
+            // An error would end the usual loop around `lead`, and often the service with it.
+            Request::BeginCandidacy { ref answer, .. } if !answer.is_closed() => {
+                // The wait before the first vote is only safe if it counts from the true time. To
+                // the core, one freeze ends here and the next begins.
+                self.state.freeze.core_time = Some(self.clock.now());
+                self.handle_request(request);
+            }
+            _ => {}
+        }
     }
 
     /// Fails the calls that were already waiting for a peer when the node froze.
@@ -168,17 +193,6 @@ impl Driver {
         for answer in take(&mut self.state.published).into_values() {
             _ = answer.send(Err(PublishError::NotConfirmed));
         }
-    }
-}
-
-/// Fails a request of one of the kinds that are deferred.
-fn refuse(request: Request) {
-    match request {
-        Request::Connect { answer, .. } => _ = answer.send(Err(stalled())),
-        Request::Ping { answer, .. } => _ = answer.send(Err(stalled())),
-        Request::ChangeKeys { answer, .. } => _ = answer.send(Err(stalled())),
-        Request::Publish { answer, .. } => _ = answer.send(Err(PublishError::Stalled)),
-        _ => {}
     }
 }
 

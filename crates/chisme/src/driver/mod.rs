@@ -39,7 +39,7 @@ use self::grants::Grants;
 pub(crate) use self::grants::{Granted, LivenessCheck};
 use self::probe_waits::ProbeWaits;
 pub(crate) use self::publishing::Publisher;
-pub(crate) use self::requests::{Release, Request};
+pub(crate) use self::requests::{Release, Request, TagTurn};
 pub(crate) use self::runtime_watch::RuntimeWatch;
 use self::seed_warnings::SeedWarnings;
 use self::service_guards::ServiceGuards;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use chisme_proto::{
     CandidacyCommand, CandidacyError, CandidacyId, Command, Contact, ContactReport, Encryption,
     Input, KeyChange, KeyRing, MemberKeys, MemberState, NodeName, PublishError, RecordEdit,
-    RecordError, RequestId, StretchedCookie, Term, Warning,
+    RecordError, RequestId, StretchedCookie, Tags, Term, Warning,
 };
 use tokio::sync::oneshot;
 
@@ -74,7 +74,15 @@ pub(crate) enum Request {
         guard: Option<GuardId>,
         answer: oneshot::Sender<Result<(), RecordError>>,
     },
+    SetTags {
+        tags: Tags,
+        answer: oneshot::Sender<Result<(), RecordError>>,
+        turn: TagTurn,
+    },
 }
+
+/// The exclusive right to edit the tags. Dropping it lets the next edit begin.
+pub(crate) type TagTurn = latest::Sender<()>;
 
 /// Tells the driver that a guard was dropped. Releases have their own unbounded queue because
 /// `drop` cannot wait for capacity, and because a release must be handled before any later request.
@@ -112,6 +120,12 @@ impl Driver {
                     return;
                 }
                 Command::EditRecord { request: id, edit }
+            }
+            Request::SetTags { tags, answer, turn } => {
+                let edit = RecordEdit::SetTags(tags.to_map());
+                self.handle_request(Request::EditRecord { edit, guard: None, answer });
+                // The snapshot now has the tags from which the next edit starts.
+                return drop(turn);
             }
             Request::Publish { topic, data, answer } => {
                 self.state.published.insert(id, answer);

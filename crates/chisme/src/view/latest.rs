@@ -75,6 +75,10 @@ impl<T: Clone> Receiver<T> {
         self.shared.read().value.clone()
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        self.shared.read().is_closed
+    }
+
     /// Returns the current value and marks it as seen.
     pub(crate) fn get_and_mark(&mut self) -> T {
         let slot = self.shared.read();

@@ -3,7 +3,9 @@
 //! Each server starts on a runtime of its own. The test's runtime stands for the callers, and for
 //! the server's other threads.
 
+use std::pin::pin;
 use std::sync::mpsc;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use chisme::diagnostics::Warning;
@@ -91,7 +93,7 @@ async fn deadlocked_service_is_down_despite_calls_from_other_threads_and_returns
     let deadlock = server.deadlock();
     until(async || {
         let now = format!("{:?}", Instant::now());
-        server.cluster.edit_tags(|tags| _ = tags.insert("now", &now)).await.expect("a local edit");
+        server.cluster.edit_tags(|tags| tags.insert("now", &now)).await.expect("a local edit");
         server.is_frozen().await && caller.running_instances("web").is_empty()
     })
     .await;
@@ -103,7 +105,7 @@ async fn deadlocked_service_is_down_despite_calls_from_other_threads_and_returns
 
 #[tokio::test]
 #[ignore = "slow: waits for max_freeze"]
-async fn deadlocked_service_gets_no_requests_long_before_it_is_down_as_frozen() {
+async fn deadlocked_service_gets_no_requests_before_it_is_down_as_frozen() {
     let down_after = Duration::from_secs(4);
     let caller = node("caller@h", "127.0.0.1").down_after(down_after);
     let caller = caller.service(Service::new("web", 81)).start().await.expect("start the node");
@@ -176,6 +178,54 @@ async fn deadlocked_service_is_not_offered_again_when_it_leaves_or_stops() {
 }
 
 #[tokio::test]
+async fn stalled_task_does_not_hold_up_other_tag_edits() {
+    let cluster = started("a@h").await;
+    let mut first = pin!(cluster.edit_tags(|tags| tags.insert("first", "1")));
+    let mut second = pin!(cluster.edit_tags(|_| ()));
+    _ = first.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+    _ = second.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+    let third = cluster.edit_tags(|tags| assert_eq!(tags.get("first"), Some("1")));
+    in_time(third).await.expect("the node runs");
+}
+
+/// Otherwise the node would not extend its timeouts, and could suspect its peers when it resumes.
+#[tokio::test]
+#[ignore = "slow: waits for a probe period"]
+async fn node_knows_that_it_was_frozen_despite_calls_from_other_threads() {
+    let peer = started("peer@h").await;
+    let server = Server::beside(&peer).await;
+    let cluster = &server.cluster;
+    let deadlock = server.deadlock();
+    until(async || server.is_frozen().await).await;
+    for _ in 0..30 {
+        cluster.edit_tags(|_| ()).await.expect("a local edit");
+        _ = timeout(Duration::from_millis(100), cluster.lead("job", QUORUM)).await;
+    }
+    drop(deadlock);
+    until(async || cluster.diagnostics().await.expect("the node runs").counters["freezes"] > 0)
+        .await;
+}
+
+#[tokio::test]
+#[ignore = "slow: waits for max_freeze"]
+async fn saturated_runtime_that_lags_by_a_second_stays_up() {
+    let down_after = Duration::from_secs(4);
+    let peer = node("peer@h", "127.0.0.1").down_after(down_after).start().await.expect("start");
+    let server = Server::start(node("server@h", "127.0.0.1").down_after(down_after)).await;
+    join(&server.cluster, &peer).await;
+    for _ in 0..100 {
+        server.runtime().spawn(async {
+            loop {
+                std::thread::sleep(Duration::from_millis(10));
+                tokio::task::yield_now().await;
+            }
+        });
+    }
+    let goes_down = crate::until(&peer, |peer| peer.members().len() == 1);
+    timeout(Duration::from_secs(16), goes_down).await.expect_err("the server stays up");
+}
+
+#[tokio::test]
 async fn leadership_fails_over_when_the_runtime_hangs() {
     let successor = started("successor@h").await;
     let witness = started("witness@h").await;
@@ -188,7 +238,6 @@ async fn leadership_fails_over_when_the_runtime_hangs() {
     let old = in_time(elected).await.expect("no panic").expect("the node runs");
 
     let _deadlock = server.deadlock();
-    until(async || server.is_frozen().await).await;
     let new = in_time(successor.elected()).await.expect("the node runs");
     assert!(!old.is_held() && new.term() > old.term());
 }
@@ -215,9 +264,9 @@ async fn candidacy_that_begins_during_a_freeze_waits_for_a_whole_lease() {
     let server = Server::start(node("server@h", "127.0.0.1")).await;
     let deadlock = server.deadlock();
     until(async || server.is_frozen().await).await;
-    sleep(LEASE).await;
 
-    let begun = Instant::now();
+    // The call is deferred for 5 s.
+    let begun = Instant::now() + Duration::from_secs(5);
     let candidacy = server.cluster.candidacy("job", Quorum::new(1).lease(LEASE)).await;
     drop(deadlock);
     let _leader = in_time(candidacy.expect("a valid job").elected()).await;
