@@ -82,6 +82,9 @@ impl Orphans {
 /// Kills the processes that `find_roots` returns, with their descendants, until it returns none.
 /// Prints a warning if that takes over a second.
 ///
+/// Waiting for the children to become orphans would let them work on: a killed parent first frees
+/// its memory, and does not exit at all while it waits for a hung disk.
+///
 /// # Errors
 /// [`Survivors`] once [`REAP_TIMEOUT`] has passed and `may_give_up` returns true.
 pub(crate) fn kill_until_gone(
@@ -95,7 +98,7 @@ pub(crate) fn kill_until_gone(
         if roots.is_empty() {
             return Ok(());
         }
-        kill_trees(&roots);
+        os::kill_trees(&roots);
         let survivors = Survivors(roots.into_iter().map(Pid::as_raw_pid).collect());
         if start.elapsed() >= REAP_TIMEOUT && may_give_up() {
             return Err(survivors);
@@ -105,15 +108,5 @@ pub(crate) fn kill_until_gone(
             has_warned = true;
         }
         sleep(if has_warned { SURVIVOR_POLL_INTERVAL } else { REAP_INTERVAL });
-    }
-}
-
-/// Sends SIGKILL to `roots` and all of their descendants.
-///
-/// Waiting for the children to become orphans would let them work on: a killed parent first frees
-/// its memory, and does not exit at all while it waits for a hung disk.
-pub(crate) fn kill_trees(roots: &[Pid]) {
-    for process in os::with_descendants(roots) {
-        _ = kill_process(process, Signal::KILL);
     }
 }

@@ -32,7 +32,7 @@ use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithOrigin;
 
 use super::deadline::DeadlineReceiver;
-use super::orphans::{Orphans, kill_trees, kill_until_gone};
+use super::orphans::{Orphans, kill_until_gone};
 use super::os::{self, ignores_hangup, process_group};
 use super::pid1::wait_for;
 
@@ -212,8 +212,8 @@ fn stop_after_term(term: &DeadlineReceiver, program: Pid, orphans: &Orphans) {
     _ = kill_process(program, Signal::TERM);
     term.wait_for_stop_time();
     if !HAS_ENDED.load(Ordering::Relaxed) {
-        // Listing processes is slow on macOS, and a killed parent would lose its children there.
-        _ = kill_process(program, Signal::STOP);
+        // Do not wait for the list of orphans, which is slow on macOS.
+        os::kill_trees(&[program]);
     }
     _ = kill_until_gone(|| program_and_orphans(program, orphans), || false);
 }
@@ -254,7 +254,7 @@ fn forward(mut received: SignalsInfo<WithOrigin>, program: Pid, parent: Option<P
         if is_orphan {
             sleep(KILL_TIMEOUT);
             if !HAS_ENDED.load(Ordering::Relaxed) {
-                kill_trees(&[program]);
+                os::kill_trees(&[program]);
             }
             return;
         }

@@ -197,7 +197,7 @@ impl Runner<'_> {
                 Outcome { status, lost: expired.or(phase.borrow().handover_reason()) }
             }
             () = self.manage_program(supervisor, &phase, self.args.stop_timeout) => {
-                os::kill_supervisor(supervisor);
+                os::kill_trees(&[supervisor]);
                 Outcome { status: exit.await, lost: phase.borrow().handover_reason() }
             }
             why = candidacy.renew_until_lost(&mut term, &phase, |new| deadlines.extend(new)) => {
@@ -207,7 +207,7 @@ impl Runner<'_> {
                 let status = match timeout(term.deadline.time_to_stop(), &mut exit).await {
                     Ok(status) => status,
                     Err(_) => {
-                        os::kill_supervisor(supervisor);
+                        os::kill_trees(&[supervisor]);
                         exit.await
                     }
                 };

@@ -1,5 +1,6 @@
 //! Process control and notifications on Linux: `prctl`, `/proc`, inotify and pidfd.
 
+use std::collections::VecDeque;
 use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
@@ -9,8 +10,8 @@ use std::{fs, io};
 
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use rustix::process::{
-    DumpableBehavior, Pid, PidfdFlags, Signal, getpid, kill_process, pidfd_open,
-    set_child_subreaper, set_dumpable_behavior, set_parent_process_death_signal,
+    DumpableBehavior, Pid, PidfdFlags, Signal, getpid, kill_process, kill_process_group,
+    pidfd_open, set_child_subreaper, set_dumpable_behavior, set_parent_process_death_signal,
 };
 use signal_hook::low_level::siginfo::Origin;
 use socket2::SockRef;
@@ -82,10 +83,16 @@ pub(crate) fn set_program_group(program: &mut Command) {
     program.process_group(0);
 }
 
-/// Kills a leader's supervisor and its descendants.
-pub(crate) fn kill_supervisor(supervisor: Pid) {
-    for process in with_descendants(&[supervisor]) {
+/// Sends SIGKILL to `roots`, their descendants in any session, and the groups that these lead.
+///
+/// This misses the children of a process that exits at once. They become [`orphans`].
+pub(crate) fn kill_trees(roots: &[Pid]) {
+    let mut unvisited = VecDeque::from(roots.to_vec());
+    while let Some(process) = unvisited.pop_front() {
+        // Signal first, because `/proc` is slow for large trees, and `hidepid` hides parts of it.
+        _ = kill_process_group(process, Signal::KILL);
         _ = kill_process(process, Signal::KILL);
+        unvisited.extend(children(&process.as_raw_pid().to_string()));
     }
 }
 
@@ -107,17 +114,6 @@ pub(crate) fn adopt_orphans() -> io::Result<()> {
 /// Returns this process's children, including adopted orphans, regardless of process group.
 pub(crate) fn orphans(_groups: &[Pid]) -> Vec<Pid> {
     children("self")
-}
-
-/// Returns `roots` and their descendants in any session, each parent before its children.
-pub(crate) fn with_descendants(roots: &[Pid]) -> Vec<Pid> {
-    let mut found = Vec::new();
-    let mut unvisited = roots.to_vec();
-    while let Some(process) = unvisited.pop() {
-        found.push(process);
-        unvisited.extend(children(&process.as_raw_pid().to_string()));
-    }
-    found
 }
 
 /// Returns the children of all threads of the process that has this name in `/proc`.

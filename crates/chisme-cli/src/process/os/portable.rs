@@ -58,9 +58,13 @@ pub(crate) fn signal_on_parent_exit(signal: Signal) -> io::Result<()> {
 /// it if the supervisor is killed.
 pub(crate) fn set_program_group(_program: &mut Command) {}
 
-/// Kills a leader's supervisor and its descendants, along with the process groups that they lead.
-pub(crate) fn kill_supervisor(supervisor: Pid) {
-    for process in with_descendants(&[supervisor]) {
+/// Sends SIGKILL to `roots`, their descendants in any session, and the groups that these lead.
+pub(crate) fn kill_trees(roots: &[Pid]) {
+    // Listing processes is slow, so halt the work first. A killed parent would lose its children.
+    for root in roots {
+        _ = kill_process(*root, Signal::STOP);
+    }
+    for process in with_descendants(roots) {
         _ = kill_process_group(process, Signal::KILL);
         _ = kill_process(process, Signal::KILL);
     }
@@ -98,7 +102,7 @@ pub(crate) fn orphans(groups: &[Pid]) -> Vec<Pid> {
 }
 
 /// Returns `roots` and their descendants in any session, each parent before its children.
-pub(crate) fn with_descendants(roots: &[Pid]) -> Vec<Pid> {
+fn with_descendants(roots: &[Pid]) -> Vec<Pid> {
     let mut others = processes();
     let mut found = Vec::new();
     let mut unvisited = roots.to_vec();
