@@ -17,6 +17,7 @@ PODS = range(1000, 1330)
 WAVE_SIZE = 15
 LEAVES_PER_WAVE = 3
 POLL_SECONDS = 0.1
+START_PAUSE_SECONDS = 0.01
 
 
 async def age(cluster: Cluster, options: Options) -> None:
@@ -31,6 +32,8 @@ async def age(cluster: Cluster, options: Options) -> None:
             pod = Agent(options.programs.chisme, name, namespace(node), options.folder, variables)
             pod.start(f"--bind=0.0.0.0:{10_000 + number}", f"--connect={SEEDS[0]}")
             wave.append(pod)
+            # Starting a process blocks the event loop, on which the readers timestamp their events.
+            await asyncio.sleep(START_PAUSE_SECONDS)
         await _wait_until_joined(wave, len(cluster.nodes) + WAVE_SIZE)
         for index, pod in enumerate(wave):
             pod.process.send_signal(SIGTERM if index < LEAVES_PER_WAVE else SIGKILL)
