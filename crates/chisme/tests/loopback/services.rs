@@ -136,15 +136,18 @@ async fn concurrent_tag_edits_lose_no_update() {
 async fn tag_edit_builds_on_a_cancelled_one() {
     let a = node("a@h", "127.0.0.1").tag("count", "0").start().await.expect("start the node");
     for _ in 0..10 {
-        // Poll the call once, which sends the edit, and drop it.
+        // Drop the call as soon as it has sent its edit. It may have to wait for its turn first.
+        let (edited, has_edited) = tokio::sync::oneshot::channel();
+        let cancelled = a.edit_tags(|tags| {
+            increment(tags);
+            _ = edited.send(());
+        });
         tokio::select! {
             biased;
-            _ = a.edit_tags(increment) => {}
-            () = std::future::ready(()) => {}
+            _ = cancelled => {}
+            _ = has_edited => {}
         }
         a.edit_tags(increment).await.expect("a valid tag");
-        // Renew tokio's cooperative budget, without which a poll would send nothing.
-        tokio::task::yield_now().await;
     }
     assert_eq!(a.snapshot().local().tag("count"), Some("20"));
 }
