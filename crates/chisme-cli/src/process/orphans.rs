@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -25,6 +26,16 @@ const SURVIVOR_POLL_INTERVAL: Duration = Duration::from_millis(200);
     "the program has not stopped: the processes {0:?} still exist after SIGKILL; check whether they wait for a disk or belong to another user"
 )]
 pub(crate) struct Survivors(Vec<i32>);
+
+/// When [`kill_until_gone`] stops waiting for processes that survive SIGKILL.
+#[derive(Clone, Copy)]
+pub(crate) enum GiveUp<'a> {
+    Never,
+    /// After [`REAP_TIMEOUT`].
+    AfterTimeout,
+    /// After [`REAP_TIMEOUT`], once the flag is set.
+    AfterTimeoutIf(&'a AtomicBool),
+}
 
 /// Tracks the orphaned descendants of this process.
 ///
@@ -75,7 +86,7 @@ impl Orphans {
             }
             sleep(REAP_INTERVAL);
         }
-        kill_until_gone(|| self.running(groups), || true)
+        kill_until_gone(|| self.running(groups), GiveUp::AfterTimeout)
     }
 }
 
@@ -86,10 +97,10 @@ impl Orphans {
 /// its memory, and does not exit at all while it waits for a hung disk.
 ///
 /// # Errors
-/// [`Survivors`] once [`REAP_TIMEOUT`] has passed and `may_give_up` returns true.
+/// [`Survivors`] as soon as `give_up` allows.
 pub(crate) fn kill_until_gone(
     find_roots: impl Fn() -> Vec<Pid>,
-    may_give_up: impl Fn() -> bool,
+    give_up: GiveUp<'_>,
 ) -> Result<(), Survivors> {
     let start = Instant::now();
     let mut has_warned = false;
@@ -100,7 +111,12 @@ pub(crate) fn kill_until_gone(
         }
         os::kill_trees(&roots);
         let survivors = Survivors(roots.into_iter().map(Pid::as_raw_pid).collect());
-        if start.elapsed() >= REAP_TIMEOUT && may_give_up() {
+        let may_give_up = match give_up {
+            GiveUp::Never => false,
+            GiveUp::AfterTimeout => true,
+            GiveUp::AfterTimeoutIf(flag) => flag.load(Ordering::SeqCst),
+        };
+        if may_give_up && start.elapsed() >= REAP_TIMEOUT {
             return Err(survivors);
         }
         if !has_warned && start.elapsed() >= SURVIVOR_WARNING_DELAY {

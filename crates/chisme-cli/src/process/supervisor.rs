@@ -32,7 +32,7 @@ use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithOrigin;
 
 use super::deadline::DeadlineReceiver;
-use super::orphans::{Orphans, kill_until_gone};
+use super::orphans::{GiveUp, Orphans, kill_until_gone};
 use super::os::{self, ignores_hangup, process_group};
 use super::pid1::wait_for;
 
@@ -215,7 +215,7 @@ fn stop_after_term(term: &DeadlineReceiver, program: Pid, orphans: &Orphans) {
         // Do not wait for the list of orphans, which is slow on macOS.
         os::kill_trees(&[program]);
     }
-    _ = kill_until_gone(|| program_and_orphans(program, orphans), || false);
+    _ = kill_until_gone(|| program_and_orphans(program, orphans), GiveUp::Never);
 }
 
 /// Returns no processes once the program has been reaped, because the main thread then takes over.

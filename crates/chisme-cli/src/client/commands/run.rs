@@ -27,7 +27,7 @@ use crate::client::lease::{LEASE_TTL, Registration, validate};
 use crate::client::stdio::notice;
 use crate::config::flags::{RunArgs, Target, remove_secrets};
 use crate::process::deadline::DeadlineSender;
-use crate::process::orphans::{Orphans, Survivors, kill_until_gone};
+use crate::process::orphans::{GiveUp, Orphans, Survivors, kill_until_gone};
 use crate::process::os;
 use crate::process::pid1::wait_for;
 use crate::process::supervisor::{
@@ -229,7 +229,7 @@ impl Runner<'_> {
     ) -> Result<(), Survivors> {
         let orphans = self.orphans.clone();
         let mut killed = pin!(in_background(move || {
-            kill_until_gone(|| orphans.running(&groups), || must_exit.load(Ordering::SeqCst))
+            kill_until_gone(|| orphans.running(&groups), GiveUp::AfterTimeoutIf(&must_exit))
         }));
         tokio::select! {
             biased;
