@@ -1,6 +1,8 @@
 //! The one parser for the addresses in settings.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use chisme::internal::ends_with_own_port;
 
 /// Parses an IP address or `localhost`, with an optional port.
 pub(super) fn parse(text: &str, default_port: u16) -> Result<SocketAddr, String> {
@@ -9,8 +11,7 @@ pub(super) fn parse(text: &str, default_port: u16) -> Result<SocketAddr, String>
         return Ok(addr);
     }
     if let Some((host, port)) = text.rsplit_once(':')
-        && host.parse::<Ipv6Addr>().is_ok()
-        && port.parse::<u16>().is_ok()
+        && ends_with_own_port(text)
     {
         return Err(format!(
             "this may be [IPV6]:PORT or only an address: write [{host}]:{port} or [{text}]"
@@ -58,7 +59,7 @@ mod tests {
         }
         for wrong in [
             "",
-            "fd00::53:5353",
+            "fd00::53:4747",
             "4780",
             ":4780",
             "localhost:70000",
@@ -67,5 +68,20 @@ mod tests {
         ] {
             assert!(parse(wrong, 7).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn settings_and_seeds_doubt_only_our_own_ports() {
+        let mut doubted = Vec::new();
+        for last_group in 0..10_000 {
+            let text = format!("fd00::5054:ff:fe12:{last_group}");
+            let parsed = parse(&text, 7);
+            assert_eq!(parsed.is_ok(), text.parse::<chisme::internal::Seed>().is_ok(), "{text}");
+            match parsed {
+                Ok(addr) => assert_eq!(addr.to_string(), format!("[{text}]:7")),
+                Err(_) => doubted.push(last_group),
+            }
+        }
+        assert_eq!(doubted, Vec::from_iter((4747..=4762).chain([4780, 8600])));
     }
 }

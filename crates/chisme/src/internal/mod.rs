@@ -12,6 +12,7 @@ pub use crate::cluster::handle::ConnectReport;
 pub use crate::coordination::proxy::{ProxyCandidacy, ProxyTerm};
 pub use crate::net::address_watch::AddressWatch;
 pub use crate::seed::lookup::ResolverSettings;
+pub use crate::seed::ports::{DEFAULT_DNS_PORT, DEFAULT_HTTP_PORT, ends_with_own_port};
 pub use crate::seed::resolver::Resolver;
 pub use crate::seed::sources::{DnsSeeds, FileSeeds, SeedOutcome, SeedStatus, Seeds};
 pub use crate::seed::syntax::{ParseSeedError, Seed};

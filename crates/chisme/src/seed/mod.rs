@@ -19,6 +19,7 @@ mod isolated;
 pub(crate) mod lookup;
 #[cfg(feature = "dns")]
 mod name_servers;
+pub(crate) mod ports;
 mod queries;
 pub(crate) mod resolver;
 pub(crate) mod sources;

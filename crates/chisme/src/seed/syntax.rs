@@ -6,6 +6,8 @@ use std::str::FromStr;
 
 use chisme_proto::{DEFAULT_PORT, NodeName};
 
+use super::ports::ends_with_own_port;
+
 /// The maximum length of a seed in bytes. This is enough for a node name and a port.
 const MAX_LEN: usize = 270;
 
@@ -85,8 +87,8 @@ fn address(text: &str) -> Result<Option<SocketAddr>, &'static str> {
     let address = if let Ok(address) = text.parse::<SocketAddr>() {
         address
     } else if let Ok(ip) = text.parse::<IpAddr>() {
-        if seems_to_end_with_port(text) {
-            return Err("an IPv6 address that ends like a port needs brackets, as in \
+        if ends_with_own_port(text) {
+            return Err("an IPv6 address that ends with a port of chisme needs brackets, as in \
                  [fd00::7]:4747 or [fd00::7:4747]");
         }
         SocketAddr::new(ip, DEFAULT_PORT)
@@ -100,16 +102,6 @@ fn address(text: &str) -> Result<Option<SocketAddr>, &'static str> {
         return Err("port 0 cannot be contacted");
     }
     Ok(Some(address))
-}
-
-/// Returns whether the last group of an IPv6 address looks like a port number, as in
-/// `fd00::7:4747`.
-fn seems_to_end_with_port(address: &str) -> bool {
-    let Some((start, last_group)) = address.rsplit_once(':') else { return false };
-    if start.parse::<Ipv6Addr>().is_err() {
-        return false;
-    }
-    last_group.len() == 4 && last_group.bytes().all(|digit| digit.is_ascii_digit())
 }
 
 fn host_and_port(text: &str) -> Result<SeedKind, &'static str> {
@@ -200,7 +192,7 @@ mod tests {
         let error = "fd00::7:4747".parse::<Seed>().expect_err("ambiguous").to_string();
         assert!(error.contains("[fd00::7]:4747"), "{error}");
         assert_eq!(kind("[fd00::7:4747]"), kind("[fd00::7:4747]:4747"));
-        assert_eq!(kind("fd00::7:474"), kind("[fd00::7:474]:4747"));
+        assert_eq!(kind("fd00::7:3456"), kind("[fd00::7:3456]:4747"));
         assert_eq!(kind("fd00:1:2:3:4:5:6:4747"), kind("[fd00:1:2:3:4:5:6:4747]:4747"));
     }
 

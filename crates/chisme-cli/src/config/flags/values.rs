@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme::internal::{ParseSeedError, Seed};
+use chisme::internal::{DEFAULT_DNS_PORT, DEFAULT_HTTP_PORT, ParseSeedError, Seed};
 use chisme::{IpNet, Service};
 use chisme_proto::{Detector, Record, RecordError, VersionRange};
 use chisme_terminal::UsageError;
@@ -13,8 +13,6 @@ use chisme_terminal::parse_duration;
 use crate::config::dns_domain::Domain;
 use crate::config::socket_address;
 
-const DEFAULT_HTTP_PORT: u16 = 4780;
-const DEFAULT_DNS_PORT: u16 = 8600;
 const NAME_SERVER_PORT: u16 = 53;
 
 pub(super) fn switch(text: &str) -> Result<bool, String> {
