@@ -22,6 +22,7 @@ is_installed() {
         nftables) has nft ;;
         dnsmasq-base) has dnsmasq ;;
         dnsutils) has dig ;;
+        e2fsprogs) has mkfs.ext4 ;;
         procps) has ps ;;
         python3-pip) python3 -m pip --version >/dev/null 2>&1 ;;
         systemd) has systemd-analyze ;;

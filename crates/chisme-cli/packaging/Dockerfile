@@ -4,7 +4,9 @@ ARG BASE=scratch
 FROM ${BASE}
 COPY chisme /chisme
 COPY doc /usr/share/doc/chisme
-COPY --chown=65532:65532 run /run/chisme
+COPY --chown=65532:65532 empty /run/chisme
+# A new volume that is mounted here, for --data-dir, inherits this owner.
+COPY --chown=65532:65532 empty /var/lib/chisme
 USER 65532:65532
 # Use a subdirectory that the agent creates itself, so that a volume can be mounted at /run/chisme.
 ENV CHISME_RUNTIME_DIR=/run/chisme/agent

@@ -86,7 +86,7 @@ image() {
     local image=${CHISME_IMAGE:-chisme} size
     install -D "$binary" "$work/chisme"
     install_licences "$work/doc"
-    mkdir -m 700 "$work/run"
+    mkdir -m 700 "$work/empty"
     docker build --quiet --tag "$image" --build-arg "BASE=${BASE:-scratch}" --file "$here/Dockerfile" "$work"
     [ -z "${BASE:-}" ] || return 0
     # Verify that the binary is static by running it in the image, which has no shared libraries.
@@ -145,7 +145,14 @@ if [ "$1" = remove ] && [ -d /run/systemd/system ]; then
     systemctl disable --now chisme.service
 fi
 END
-    chmod 755 "$package/DEBIAN/postinst" "$package/DEBIAN/prerm"
+    cat >"$package/DEBIAN/postrm" <<'END'
+#!/bin/sh
+set -e
+if [ "$1" = purge ]; then
+    rm -rf /var/lib/chisme
+fi
+END
+    chmod 755 "$package"/DEBIAN/{postinst,prerm,postrm}
     dpkg-deb --root-owner-group --build "$package" "${1:-.}"
 }
 

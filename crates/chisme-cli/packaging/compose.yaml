@@ -14,6 +14,7 @@ services:
       # Set to true to let programs that share a container's network register services at 127.0.0.1.
       # Other containers and the host need a token: see the Docker guide.
       CHISME_HTTP_WRITE: ${CHISME_HTTP_WRITE:-false}
+      CHISME_DATA_DIR: /var/lib/chisme
       CHISME_EVENTS: json # `docker compose logs` shows each change
     # Publishes each container's status page and API on a host port: see `docker compose ps`.
     ports: ["127.0.0.1::4780"]
@@ -22,5 +23,7 @@ services:
       interval: 10s
     read_only: true
     tmpfs: ["/run/chisme:uid=65532,mode=0700"]
+    # An anonymous volume, so that each replica has its own.
+    volumes: [/var/lib/chisme]
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]

@@ -21,6 +21,7 @@ use crate::agent::event_log::EventLog;
 use crate::agent::message_log::MessageLog;
 use crate::agent::metrics::Metrics;
 use crate::agent::refusals::Refusals;
+use crate::agent::registry::files::StateFiles;
 use crate::agent::registry::handle::Registry;
 use crate::agent::state::AgentState;
 use crate::agent::watchers::Watchers;
@@ -152,9 +153,9 @@ async fn start_node(dir: &Path) -> Arc<AgentState> {
 pub(crate) fn agent_state(cluster: Cluster, dir: &Path, retention: Retention) -> Arc<AgentState> {
     let resolver = ResolverSettings::with_nameservers(vec![NO_NAME_SERVER]);
     let dialer = Dialer::new(Resolver::new(resolver));
-    let path = dir.join("state");
+    let files = StateFiles { in_runtime_dir: dir.join("state"), in_data_dir: None };
     let registry =
-        Registry::start(cluster.clone(), DesiredState::default(), path, dialer).expect("a thread");
+        Registry::start(cluster.clone(), DesiredState::default(), files, dialer).expect("a thread");
     let catalog = Catalog::follow(&cluster, retention);
     Arc::new(AgentState {
         dns_ttl: Duration::ZERO,

@@ -8,13 +8,15 @@ mod health_checks;
 mod outages;
 mod prometheus;
 mod published_address;
+mod reboot;
 mod registration;
 mod run_command;
 mod service_persistence;
 
-/// These tests need several loopback addresses.
+/// These tests need several loopback addresses, or loop devices.
 #[cfg(target_os = "linux")]
 #[path = "."]
 mod linux {
     mod instances;
+    mod power_loss;
 }

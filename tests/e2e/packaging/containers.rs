@@ -100,7 +100,7 @@ impl Project {
 
 impl Drop for Project {
     fn drop(&mut self) {
-        self.compose(&["down", "--timeout", "2"]);
+        self.compose(&["down", "--volumes", "--timeout", "2"]);
         docker(&["image", "rm", "--force", IMAGE, LIBRARIES]);
     }
 }
@@ -113,6 +113,10 @@ struct Node {
 impl Node {
     fn name(&self) -> String {
         format!("node@{}", self.id)
+    }
+
+    fn volume(&self) -> String {
+        docker(&["inspect", "--format", "{{range .Mounts}}{{.Name}}{{end}}", &self.id])
     }
 
     /// Starts the `sidecar.py` example in the container's network namespace.
@@ -219,6 +223,12 @@ fn containers_form_cluster_and_survive_faults() {
         nodes[1..].iter().map(|node| node.expect("updated", &host, since)).max().expect("others");
     until("all know one service", || nodes.iter().all(|node| node.services() == Some(1)));
 
+    docker(&["exec", &nodes[0].id, "chisme", "tags", "set", "rack=b7"]);
+    docker(&["restart", &nodes[0].id]);
+    expect_complete(&nodes);
+    assert_eq!(nodes[0].query("tags")["rack"], "b7", "a restart keeps the state");
+    assert_ne!(nodes[0].volume(), nodes[1].volume());
+
     let killed = nodes.pop().expect("five");
     let since = SystemTime::now();
     docker(&["kill", &killed.id]);
@@ -238,7 +248,10 @@ fn containers_form_cluster_and_survive_faults() {
     nodes.push(cut_off);
     expect_complete(&nodes);
 
+    let volumes: Vec<_> = nodes.iter().chain([&killed]).map(Node::volume).collect();
     project.scale(2);
+    // Scaling down may leave volumes behind. Those that are in use cannot be removed.
+    Run::of(Command::new("docker").args(["volume", "rm"]).args(volumes));
     let rest = project.nodes();
     assert_eq!(rest.len(), 2);
     expect_complete(&rest);

@@ -59,6 +59,7 @@ fn debian_package_runs_with_its_own_settings() {
             "/usr/bin/chisme" => path("root/usr/bin/chisme"),
             "/etc/chisme/agent.toml" => path("agent.toml"),
             "/run/chisme" => path("run"),
+            "/var/lib/chisme" => path("data"),
             other => other.to_owned(),
         })
         .collect();

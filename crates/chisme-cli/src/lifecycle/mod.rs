@@ -6,6 +6,7 @@
 mod address_changes;
 pub(crate) mod check_config;
 mod control_socket;
+mod data_dir;
 mod dir_watcher;
 mod event_output;
 mod node_builder;

@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::control_socket::ControlSocket;
+use super::data_dir::DataDir;
 use super::event_output::{record_events, report_ready};
 use super::node_builder::{resolve_advertised, resolver_settings, start};
 use super::peer_marker::PeerMarker;
@@ -33,6 +34,7 @@ use crate::agent::message_log::MessageLog;
 use crate::agent::metrics::Metrics;
 use crate::agent::notices::Notices;
 use crate::agent::refusals::Refusals;
+use crate::agent::registry::files::StateFiles;
 use crate::agent::registry::handle::Registry;
 use crate::agent::registry::restore::{configuration, restore};
 use crate::agent::reload;
@@ -53,6 +55,7 @@ use crate::logging::log_writer::LogWriter;
 use crate::process::os::disable_core_dumps;
 use crate::process::signals::{Signals, die_with_parent};
 use crate::process::systemd;
+use crate::runtime_dir::claim::Claim;
 use crate::runtime_dir::directory::RuntimeDir;
 use crate::runtime_dir::node_file::NodeFile;
 use crate::{dns, logging};
@@ -113,7 +116,9 @@ async fn run_node(
     let dir = RuntimeDir::open(runtime_dir.as_deref())?;
     let (claim, control_listener) = dir.claim(&settings.name)?;
     control_listener.set_nonblocking(true)?;
-    let restored = restore(&claim.store_path(), configuration)?;
+    let (files, data_dir) = state_files(&settings, &claim)?;
+    let mut restored = restore(&files, configuration)?;
+    restored.notices.extend(data_dir.as_ref().and_then(|dir| dir.notice.clone()));
 
     // Start the node with the tags and services restored from the previous run.
     let cluster_name = settings.args.cluster.to_string();
@@ -134,19 +139,11 @@ async fn run_node(
     tokio::spawn(peer_marker.follow(cluster.clone()));
     let events = cluster.events();
     let dialer = Dialer::new(Resolver::new(resolver_settings(&settings)));
-    let registry = Registry::start(cluster.clone(), restored.state, claim.store_path(), dialer)
+    let registry = Registry::start(cluster.clone(), restored.state, files, dialer)
         .context("cannot start a thread")?;
 
     // Publish the node file, which lets other processes discover this agent.
-    let node = NodeFile {
-        name: settings.name.to_string(),
-        pid: std::process::id(),
-        session: cluster.snapshot().local().session.to_string(),
-        cluster: cluster_name.clone(),
-        addrs: cluster.local_addrs().to_vec(),
-        socket: String::new(),
-        cookie_file: settings.cookie.used_file(),
-    };
+    let node = node_file(&settings, &cluster);
     claim.publish(node.clone())?;
     let origins = Origins::of(&settings, &cookie_state, &cluster, &BTreeMap::new()).await;
     let catalog = Catalog::follow(&cluster, retention(&settings));
@@ -203,15 +200,48 @@ async fn run_node(
     finish_node(&ended, &state.cluster, record_events).await;
     systemd.abort();
     if !matches!(ended, Err(Ended::Forced(_))) {
-        stop_servers(&state.registry, &stop, servers).await;
+        stop_servers(&state.registry, data_dir, &stop, servers).await;
     }
     exit_code(ended, state.cluster.name())
 }
 
-async fn stop_servers(registry: &Registry, stop: &watch::Sender<bool>, servers: JoinSet<()>) {
+/// Locates the state file, and claims it in the data directory if there is one.
+fn state_files(
+    settings: &Settings,
+    claim: &Claim,
+) -> anyhow::Result<(StateFiles, Option<DataDir>)> {
+    let mut files = StateFiles { in_runtime_dir: claim.store_path(), in_data_dir: None };
+    let Some(path) = &settings.args.data_dir else { return Ok((files, None)) };
+    let data_dir = DataDir::open(path, &settings.name)?;
+    if let Some(notice) = &data_dir.notice {
+        tracing::warn!("{notice}");
+    }
+    files.in_data_dir = Some(data_dir.state_file.clone());
+    Ok((files, Some(data_dir)))
+}
+
+fn node_file(settings: &Settings, cluster: &Cluster) -> NodeFile {
+    NodeFile {
+        name: settings.name.to_string(),
+        pid: std::process::id(),
+        session: cluster.snapshot().local().session.to_string(),
+        cluster: settings.args.cluster.to_string(),
+        addrs: cluster.local_addrs().to_vec(),
+        socket: String::new(),
+        cookie_file: settings.cookie.used_file(),
+    }
+}
+
+async fn stop_servers(
+    registry: &Registry,
+    data_dir: Option<DataDir>,
+    stop: &watch::Sender<bool>,
+    servers: JoinSet<()>,
+) {
     // Finish saving state first because a new agent with this name can start as soon as the control
     // socket is gone.
     registry.close().await;
+    drop(data_dir);
     stop.send_replace(true);
     // No timeout is needed here, since each server limits its own shutdown time.
     servers.join_all().await;

@@ -1,6 +1,7 @@
-//! Process management: signals, child processes, panics and service managers.
+//! Process management: signals, child processes, panics, disk syncs and service managers.
 
 pub(crate) mod deadline;
+pub(crate) mod disk;
 pub(crate) mod home_dir;
 pub(crate) mod orphans;
 pub(crate) mod os;

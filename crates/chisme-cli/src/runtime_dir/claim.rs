@@ -17,6 +17,8 @@ use super::node_file::{NodeFile, read_node, replace_file};
 /// The longest Unix socket path that all supported systems accept, in bytes.
 pub(super) const MAX_SOCKET_PATH: usize = 103;
 
+pub(crate) const STATE_FILE_EXTENSION: &str = "services.saved";
+
 /// An exclusive claim on a node name in a runtime directory. Dropping the claim removes the control
 /// socket and the node file.
 #[derive(Debug)]
@@ -66,7 +68,7 @@ impl RuntimeDir {
         if name.len() <= room {
             return Ok(name.to_owned());
         }
-        let hashed = format!("~{:016x}", fnv(name.as_bytes()));
+        let hashed = hashed_stem(name);
         if hashed.len() > room {
             bail!(
                 "the runtime directory {} is too long for a socket in it ({} bytes, at most {}); \
@@ -103,9 +105,9 @@ impl Claim {
         &self.socket
     }
 
-    /// Returns the path of the state file, which preserves tags and services across restarts.
+    /// Returns the path of the state file of an agent that has no data directory.
     pub(crate) fn store_path(&self) -> PathBuf {
-        self.json.with_extension("services.saved")
+        self.json.with_extension(STATE_FILE_EXTENSION)
     }
 
     /// Returns the path of the marker file that records whether this agent had peers.
@@ -130,9 +132,10 @@ pub(super) fn is_listening(socket: &Path) -> bool {
     UnixStream::connect(socket).is_ok()
 }
 
-/// Computes a 64-bit FNV-1a hash, which is stable across builds, unlike std's default hasher.
-fn fnv(bytes: &[u8]) -> u64 {
+/// Returns a short file stem for a node name. Unlike std's default hasher, FNV-1a is stable across
+/// builds.
+pub(crate) fn hashed_stem(name: &str) -> String {
     let mut hasher = FnvHasher::default();
-    hasher.write(bytes);
-    hasher.finish()
+    hasher.write(name.as_bytes());
+    format!("~{:016x}", hasher.finish())
 }

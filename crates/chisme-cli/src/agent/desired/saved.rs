@@ -14,7 +14,7 @@ use fnv::FnvHasher;
 use serde::{Deserialize, Serialize};
 
 use super::change::Scope;
-use super::check::{Check, CheckKind};
+use super::check::{Check, CheckKind, CheckResult, Health};
 use super::service::{LocalService, Source};
 use super::state::DesiredState;
 use super::step::Step;
@@ -106,6 +106,26 @@ impl DesiredState {
         for service in self.services.values_mut() {
             Arc::make_mut(service).all_checks_mut().for_each(Check::forget_result);
         }
+    }
+
+    /// Discards what a reboot has ended: check results, and leases, whose programs are gone.
+    /// Returns the IDs of the services that this deregisters.
+    pub(crate) fn reboot(&mut self) -> Vec<String> {
+        self.forget_results();
+        let mut ended = Vec::new();
+        for (id, service) in &mut self.services {
+            let service = Arc::make_mut(service);
+            if service.is_leased() {
+                service.deregister();
+                ended.push(id.clone());
+            }
+            // The service is starting rather than failing. Consul's checks have no such state.
+            for check in service.registrations.iter_mut().flat_map(|one| &mut one.checks) {
+                check.result = CheckResult::new(Health::Starting, "");
+            }
+        }
+        self.services.retain(|_, service| !service.is_empty());
+        ended
     }
 
     /// Returns messages that tell the operator about each [`CheckKind::Lost`] placeholder and how

@@ -90,6 +90,10 @@ impl LocalService {
         self.configured.is_none() && self.registrations.is_empty() && self.checks.is_empty()
     }
 
+    pub(super) fn is_leased(&self) -> bool {
+        self.active().is_some_and(|active| active.holder().is_some())
+    }
+
     /// Returns the service's own checks that decide its published status.
     pub(super) fn active_checks(&self) -> impl Iterator<Item = &Check> {
         let probes = self.active().into_iter().flat_map(|active| &active.checks);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use chisme::Cluster;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::files::StateFiles;
 use super::locations::Locations;
 use super::probes::Probes;
 use super::store::Store;
@@ -34,19 +35,19 @@ pub(crate) struct Registry {
 
 impl Registry {
     /// Spawns a task on the current runtime to manage `state`, and a thread to save the state to
-    /// `path`. The node must already have been started with `state.record()`.
+    /// `files`. The node must already have been started with `state.record()`.
     ///
     /// # Errors
     /// Fails if the thread cannot be spawned.
     pub(crate) fn start(
         cluster: Cluster,
         mut state: DesiredState,
-        path: PathBuf,
+        files: StateFiles,
         dialer: Dialer,
     ) -> io::Result<Self> {
         state.start();
         let state = Arc::new(state);
-        let store = Store::start(path, Arc::clone(&state))?;
+        let store = Store::start(files, Arc::clone(&state))?;
         let (sender, requests) = mpsc::channel(MAX_QUEUED_REQUESTS);
         let check_changes = watch::Sender::new(());
         let task = Task {
@@ -115,7 +116,7 @@ impl Registry {
         }
     }
 
-    /// Sets the state file's path and rewrites the file if it is missing.
+    /// Sets [`StateFiles::in_runtime_dir`], and rewrites any file that is missing.
     pub(crate) fn keep_saved_at(&self, path: PathBuf) {
         self.store.keep_at(path);
     }

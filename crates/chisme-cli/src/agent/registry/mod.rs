@@ -7,8 +7,10 @@
 //! | `task` | the task that owns the state, and is the only writer of its record |
 //! | `probes` | keeps one task running for each probe |
 //! | `store` | the thread that writes the state file |
+//! | `files` | where the state file is, and whether it predates a reboot |
 //! | `locations` | detects services that run on the container's host |
 
+pub(crate) mod files;
 pub(crate) mod handle;
 mod locations;
 mod probes;

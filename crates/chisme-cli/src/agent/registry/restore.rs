@@ -1,26 +1,16 @@
 //! Restores the desired state before the node starts. Loads the state file, then applies the
 //! configuration file on top, just like a reload.
-//!
-//! The state file lives in the runtime directory, which is normally cleared on reboot.
-
-use std::fs::File;
-use std::io::{self, ErrorKind, Read};
-use std::path::Path;
 
 use anyhow::bail;
 use chisme_terminal::{UsageError, io_message};
 
-use super::store::outdated_marker;
+use super::files::{Age, StateFiles};
 use crate::agent::desired::change::Change;
 use crate::agent::desired::saved::Loaded;
 use crate::agent::desired::state::DesiredState;
 use crate::agent::desired::step::RunTime;
 use crate::config::settings::Settings;
 use crate::process::home_dir::tilde;
-
-/// The maximum number of bytes to read. The limits on checks, leases and record size keep a valid
-/// state file below this size.
-const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;
 
 /// The agent's initial desired state.
 #[derive(Debug)]
@@ -46,14 +36,15 @@ pub(crate) fn configuration(settings: &Settings) -> Result<Change, UsageError> {
     }
 }
 
-/// Loads the state file at `path` and applies the [`configuration`].
+/// Loads the state file and applies the [`configuration`].
 ///
 /// # Errors
 /// Fails if the file exists but cannot be read, because starting anyway would overwrite it.
-pub(crate) fn restore(path: &Path, configuration: Change) -> anyhow::Result<Restored> {
-    let Loaded { mut state, lost } = match read(path) {
-        Ok(file) => DesiredState::from_file(&file),
-        Err(error) if error.kind() == ErrorKind::NotFound => Loaded::default(),
+pub(crate) fn restore(files: &StateFiles, configuration: Change) -> anyhow::Result<Restored> {
+    let path = files.path();
+    let (Loaded { mut state, lost }, age) = match files.read() {
+        Ok((Some(file), age)) => (DesiredState::from_file(&file), age),
+        Ok((None, age)) => (Loaded::default(), age),
         Err(error) => bail!(
             "cannot read the saved tags and services: {}: {}; repair the file, or delete it to start without them",
             path.display(),
@@ -64,12 +55,26 @@ pub(crate) fn restore(path: &Path, configuration: Change) -> anyhow::Result<Rest
     if !lost.is_empty() {
         notices.push(format!("{} is damaged: cannot restore {}", path.display(), lost.join(", ")));
     }
-    if outdated_marker(path).exists() {
-        notices.push(format!(
+    match age {
+        Age::Current => {}
+        Age::Outdated => {
+            notices.push(format!(
             "the last agent could not write {}: its latest changes are lost, and all checks must pass again",
             path.display()
         ));
-        state.forget_results();
+            state.forget_results();
+        }
+        Age::BeforeReboot => {
+            tracing::info!(
+                "restoring {} after a reboot: all checks must pass again",
+                path.display()
+            );
+            for id in state.reboot() {
+                tracing::info!(
+                    "the service {id} is deregistered: its lease has ended with the reboot"
+                );
+            }
+        }
     }
     match state.apply(configuration, RunTime::default()) {
         Ok(applied) => state = applied.state,
@@ -81,10 +86,4 @@ pub(crate) fn restore(path: &Path, configuration: Change) -> anyhow::Result<Rest
         tracing::error!("{problem}");
     }
     Ok(Restored { state, notices })
-}
-
-fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let mut content = Vec::new();
-    File::open(path)?.take(MAX_FILE_BYTES).read_to_end(&mut content)?;
-    Ok(content)
 }

@@ -3,21 +3,17 @@
 //!
 //! Each write replaces the whole file with the latest state. Changes that a client is waiting for
 //! are written promptly. Other changes, such as probe results, are batched.
-//!
-//! While writes are failing, a marker file flags the state file as outdated. The marker is empty,
-//! so that it can be created on a full disk.
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
 use chisme_terminal::io_message;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use super::files::StateFiles;
 use crate::agent::clock::within;
 use crate::agent::desired::state::DesiredState;
 use crate::agent::desired::step::Revision;
@@ -57,7 +53,7 @@ pub(crate) enum SaveError {
 #[derive(Clone, Debug)]
 struct Wanted {
     state: Arc<DesiredState>,
-    path: PathBuf,
+    files: StateFiles,
     /// The number of flushes requested so far. Incrementing it triggers a write.
     flushes: u64,
     /// Whether the next write is the last one.
@@ -75,9 +71,9 @@ struct Progress {
 
 impl Store {
     /// Spawns the writer thread, which begins by saving `state`.
-    pub(super) fn start(path: PathBuf, state: Arc<DesiredState>) -> io::Result<Self> {
+    pub(super) fn start(files: StateFiles, state: Arc<DesiredState>) -> io::Result<Self> {
         let (wanted, changes) =
-            watch::channel(Wanted { state, path, flushes: 0, is_closed: false });
+            watch::channel(Wanted { state, files, flushes: 0, is_closed: false });
         let (reporter, progress) = watch::channel(Progress::default());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
         let thread = std::thread::Builder::new().name("store".to_owned());
@@ -90,9 +86,9 @@ impl Store {
         self.wanted.send_modify(|wanted| wanted.state = state);
     }
 
-    /// Sets the state file's path and rewrites the file if it is missing or corrupt.
+    /// Sets [`StateFiles::in_runtime_dir`], and rewrites any file that is missing or corrupt.
     pub(super) fn keep_at(&self, path: PathBuf) {
-        self.wanted.send_modify(|wanted| wanted.path = path);
+        self.wanted.send_modify(|wanted| wanted.files.in_runtime_dir = path);
     }
 
     /// Waits until `revision` is on disk. The revision must have been passed to
@@ -146,7 +142,8 @@ impl Progress {
             }
             return;
         };
-        let error = SaveError::Write { path: written.path.clone(), reason: io_message(&error) };
+        let error =
+            SaveError::Write { path: written.files.path().into(), reason: io_message(&error) };
         if self.error.is_none() {
             tracing::error!("tags and services may not survive a restart, retrying: {error}");
         }
@@ -156,18 +153,17 @@ impl Progress {
 
 async fn keep_saved(mut wanted: watch::Receiver<Wanted>, progress: watch::Sender<Progress>) {
     let mut pause = MIN_PAUSE;
-    let mut last_path = wanted.borrow().path.clone();
+    let mut last_path = wanted.borrow().files.in_runtime_dir.clone();
     loop {
         let written = wanted.borrow_and_update().clone();
         let clients = written.flushes - progress.borrow().flushes;
-        let result = update_file(&written.path, written.state.to_file());
+        let result = written.files.write(written.state.to_file());
         let has_failed = result.is_err();
-        update_marker(&written.path, &result);
-        if !has_failed && written.path != last_path {
+        if !has_failed && written.files.path() != last_path {
             // Remove the old file so that an agent started in that directory cannot load stale
             // state.
             _ = fs::remove_file(&last_path);
-            last_path.clone_from(&written.path);
+            last_path = written.files.path().to_owned();
         }
         progress.send_modify(|progress| progress.add(&written, result));
         if written.is_closed {
@@ -197,52 +193,6 @@ async fn keep_saved(mut wanted: watch::Receiver<Wanted>, progress: watch::Sender
     }
 }
 
-/// Atomically replaces the file, or removes it if `content` is `None`. Skips the write if the file
-/// is already up to date.
-fn update_file(path: &Path, content: Option<Vec<u8>>) -> io::Result<()> {
-    let Some(content) = content else {
-        return match fs::remove_file(path) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        };
-    };
-    let has_same_length = fs::metadata(path).is_ok_and(|file| file.len() == content.len() as u64);
-    if has_same_length && fs::read(path).is_ok_and(|present| present == content) {
-        return Ok(());
-    }
-    let unfinished = path.with_extension("new");
-    let written = write_durably(&unfinished, &content).and_then(|()| fs::rename(&unfinished, path));
-    if written.is_err() {
-        // Remove the temporary file to free its space, in case the disk is full.
-        _ = fs::remove_file(&unfinished);
-    }
-    written
-}
-
-/// Returns the path of the file that marks a state file as outdated.
-pub(super) fn outdated_marker(path: &Path) -> PathBuf {
-    path.with_extension("outdated")
-}
-
-fn update_marker(path: &Path, written: &io::Result<()>) {
-    let marker = outdated_marker(path);
-    // Ignore errors: the marker may already be in the right state, or the disk may be read-only.
-    match written {
-        Ok(()) => _ = fs::remove_file(marker),
-        Err(_) => _ = File::create_new(marker),
-    }
-}
-
-/// Writes a file and syncs it to disk. Only the current user can read the file, because check
-/// definitions may contain passwords.
-fn write_durably(path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut file =
-        File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-    file.write_all(content)?;
-    // Sync before the rename. Otherwise a power loss could leave an empty state file.
-    file.sync_data()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -255,7 +205,8 @@ mod tests {
         let path = dir.path().join("state.saved");
         let change = Change::ReplaceTags([("zone".to_owned(), "a".to_owned())].into());
         let applied = DesiredState::default().apply(change, RunTime::default()).expect("valid");
-        let mut store = Store::start(path.clone(), Arc::new(applied.state)).expect("a thread");
+        let files = StateFiles { in_runtime_dir: path.clone(), in_data_dir: None };
+        let mut store = Store::start(files, Arc::new(applied.state)).expect("a thread");
         while matches!(store.close().await, Err(SaveError::Timeout)) {}
         assert!(path.exists());
 

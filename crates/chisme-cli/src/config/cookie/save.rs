@@ -13,6 +13,7 @@ use chisme_terminal::io_message;
 use super::read::read_text;
 use super::sources::CookieSources;
 use crate::config::flags::AgentArgs;
+use crate::process::disk::sync_parent;
 use crate::process::home_dir::tilde;
 use crate::runtime_dir::directory::RuntimeDir;
 
@@ -28,7 +29,8 @@ fn replace(path: &Path, cookie: &Cookie, known: Option<&Cookie>) -> std::io::Res
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
     let written = write_new(path, &mut file, cookie).and_then(|()| {
         expect_no_other_cookie(path, cookie, known)?;
-        std::fs::rename(&new, path)
+        std::fs::rename(&new, path)?;
+        sync_parent(path)
     });
     if written.is_err() {
         _ = std::fs::remove_file(&new);

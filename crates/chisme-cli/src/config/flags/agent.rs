@@ -231,6 +231,10 @@ pub(crate) struct AgentArgs {
     /// /run/user/UID/chisme, else /tmp/chisme-UID]
     #[arg(long, value_name = "DIR", help_heading = "Process")]
     pub(crate) runtime_dir: Option<PathBuf>,
+    /// Directory that keeps registered services, tags, drains and maintenance across reboots.
+    /// [default: none, so they only survive a restart of the agent]
+    #[arg(long, value_name = "DIR", help_heading = "Process")]
+    pub(crate) data_dir: Option<PathBuf>,
 
     // For tests
     /// The protocol versions that the agent speaks: 2 or 2-3.

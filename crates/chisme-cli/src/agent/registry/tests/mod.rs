@@ -1,5 +1,5 @@
 //! A property test that compares the desired state, backed by a real state file, with a model. It
-//! applies random changes, check results, timeouts, reloads, restarts and write failures.
+//! applies random changes, check results, timeouts, reloads, restarts, reboots and write failures.
 
 mod model;
 mod strategies;
@@ -13,12 +13,14 @@ use std::time::Duration;
 use chisme::{Service, ServiceStatus};
 use proptest::collection::vec;
 use proptest::proptest;
+use proptest::sample::select;
 use tempfile::TempDir;
 
 use self::model::Model;
 use self::strategies::an_action;
+use super::files::StateFiles;
 use super::restore::restore;
-use super::store::{SaveError, Store, outdated_marker};
+use super::store::{SaveError, Store};
 use crate::agent::desired::change::{Change, NewCheck, OtherChecks, Scope, StatusLifetime};
 use crate::agent::desired::check::{CheckDefinition, CheckKind, CheckResult, Health};
 use crate::agent::desired::state::DesiredState;
@@ -74,6 +76,8 @@ enum Action {
     Leave,
     /// Kills and restarts the agent, optionally with a new configuration file.
     Restart(Option<File>),
+    /// Like `Restart`, but also empties the runtime directory.
+    Reboot,
     FillDisk,
     RepairDisk,
 }
@@ -90,26 +94,24 @@ struct Agent {
 impl Agent {
     /// Starts an agent in a fresh directory because the previous agent's store may still be
     /// writing.
-    fn start(previous: Option<&Self>, file: &File, disk: Disk) -> Self {
+    fn start(kept_files: &[PathBuf], file: &File, disk: Disk, storage: Storage) -> Self {
         // Prefer tmpfs because the test performs thousands of writes.
         let dir = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).expect("a directory");
-        let path = dir.path().join("state.saved");
-        if let Some(previous) = previous {
-            // Ignore errors because either file may be missing.
-            _ = fs::copy(previous.path(), &path);
-            _ = fs::copy(outdated_marker(&previous.path()), outdated_marker(&path));
+        for kept in kept_files {
+            // Ignore errors because the file may be missing.
+            _ = fs::copy(kept, dir.path().join(kept.file_name().expect("a file")));
         }
         disk.simulate(&dir);
-        let restored = restore(&path, change(&Request::Reload(file.clone()))).expect("readable");
+        let files = StateFiles {
+            in_runtime_dir: dir.path().join("run.saved"),
+            in_data_dir: (storage == Storage::DataDir).then(|| dir.path().join("data.saved")),
+        };
+        let restored = restore(&files, change(&Request::Reload(file.clone()))).expect("readable");
         assert!(restored.notices.iter().all(|notice| notice.contains("could not write")));
         let mut state = restored.state;
         state.start();
-        let store = Store::start(path, Arc::new(state.clone())).expect("a thread");
+        let store = Store::start(files, Arc::new(state.clone())).expect("a thread");
         Self { state, now: RunTime::default(), store, dir }
-    }
-
-    fn path(&self) -> PathBuf {
-        self.dir.path().join("state.saved")
     }
 
     fn commit(&mut self, state: DesiredState) {
@@ -158,12 +160,20 @@ impl Disk {
     /// Simulates a full disk by creating a directory at the temporary file's path. Removing write
     /// permission instead would have no effect when the test runs as root.
     fn simulate(self, dir: &TempDir) {
-        let blocker = dir.path().join("state.new");
-        match self {
-            Self::Working => _ = fs::remove_dir(blocker),
-            Self::Full => _ = fs::create_dir(blocker),
+        for blocker in ["run.new", "data.new"].map(|name| dir.path().join(name)) {
+            match self {
+                Self::Working => _ = fs::remove_dir(blocker),
+                Self::Full => _ = fs::create_dir(blocker),
+            }
         }
     }
+}
+
+/// Where the agent keeps its state file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Storage {
+    RuntimeDir,
+    DataDir,
 }
 
 /// The agent and its model.
@@ -174,6 +184,7 @@ struct Run {
     saved: Model,
     file: File,
     disk: Disk,
+    storage: Storage,
     last_request: Option<Request>,
 }
 
@@ -203,9 +214,14 @@ impl Run {
                 if !self.agent.is_saved(self.agent.state.revision()).await {
                     self.saved.forget_results();
                 }
-                self.model = self.saved.clone();
-                self.model.restart(&self.file);
-                self.agent = Agent::start(Some(&self.agent), &self.file, self.disk);
+                self.restart(&["data.saved", "run.saved", "run.outdated", "run.boot"]);
+            }
+            Action::Reboot => {
+                match self.storage {
+                    Storage::RuntimeDir => self.saved = Model::default(),
+                    Storage::DataDir => self.saved.reboot(),
+                }
+                self.restart(&["data.saved"]);
             }
             Action::FillDisk => self.disk = Disk::Full,
             Action::RepairDisk => self.disk = Disk::Working,
@@ -215,6 +231,13 @@ impl Run {
         self.disk.simulate(&self.agent.dir);
         let is_saved = self.note_saved().await;
         assert!(is_saved || self.disk == Disk::Full);
+    }
+
+    fn restart(&mut self, kept_files: &[&str]) {
+        self.model = self.saved.clone();
+        self.model.restart(&self.file);
+        let kept: Vec<_> = kept_files.iter().map(|name| self.agent.dir.path().join(name)).collect();
+        self.agent = Agent::start(&kept, &self.file, self.disk, self.storage);
     }
 
     async fn note_saved(&mut self) -> bool {
@@ -342,14 +365,18 @@ fn ttl_check(id: Id) -> NewCheck {
 proptest! {
     #[test]
     #[ignore = "slow: many random cases"]
-    fn record_follows_the_model_after_each_step(actions in vec(an_action(), 1..80)) {
+    fn record_follows_the_model_after_each_step(
+        storage in select(&[Storage::RuntimeDir, Storage::DataDir][..]),
+        actions in vec(an_action(), 1..80),
+    ) {
         let file = File::default();
         let mut run = Run {
-            agent: Agent::start(None, &file, Disk::Working),
+            agent: Agent::start(&[], &file, Disk::Working, storage),
             model: Model::default(),
             saved: Model::default(),
             file,
             disk: Disk::Working,
+            storage,
             last_request: None,
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();

@@ -176,6 +176,18 @@ impl Model {
         }
     }
 
+    pub(super) fn reboot(&mut self) {
+        self.forget_results();
+        for (id, service) in self.services.clone() {
+            if matches!(service.source, Source::Lease(_)) {
+                self.deregister(id);
+            }
+        }
+        for service in self.services.values_mut() {
+            service.probe = service.probe.and(Some(Health::Starting));
+        }
+    }
+
     pub(super) fn restart(&mut self, file: &File) {
         self.is_leaving = false;
         self.reload(file);

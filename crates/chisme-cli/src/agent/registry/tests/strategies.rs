@@ -59,6 +59,7 @@ pub(super) fn an_action() -> impl Strategy<Value = Action> {
         4 => select(&[1, TTL - 1, TTL][..]).prop_map(Action::Wait),
         1 => Just(Action::Leave),
         5 => option::of(a_file()).prop_map(Action::Restart),
+        2 => Just(Action::Reboot),
         1 => Just(Action::FillDisk),
         2 => Just(Action::RepairDisk),
     ]

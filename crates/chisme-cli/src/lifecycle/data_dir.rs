@@ -1,0 +1,108 @@
+//! Opens `--data-dir`, which keeps the state file across reboots.
+//!
+//! Agents with different names can share the directory. Each has the state file
+//! `NAME.services.saved`, and holds a lock on `NAME.lock` while it runs.
+
+use std::fs::{self, DirBuilder, File, TryLockError};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+use anyhow::{anyhow, bail};
+use chisme::NodeName;
+use chisme_terminal::io_message;
+use rustix::process::getuid;
+
+use crate::process::disk::sync_parent;
+use crate::runtime_dir::claim::{STATE_FILE_EXTENSION, hashed_stem};
+
+/// Longer node names are hashed, because a file name has at most 255 bytes.
+const MAX_STEM_BYTES: usize = 200;
+
+/// One node's claim on a data directory, which lasts until this value is dropped.
+pub(super) struct DataDir {
+    pub(super) state_file: PathBuf,
+    /// Tells the operator if the node is new here, and finds state under another name.
+    pub(super) notice: Option<String>,
+    _lock: File,
+}
+
+impl DataDir {
+    /// Claims the state file of `name`. Creates the directory with mode 0700 if it is missing.
+    ///
+    /// # Errors
+    /// Fails if the directory is inaccessible, if other users can write to it, or if an agent with
+    /// the same name is using it.
+    pub(super) fn open(path: &Path, name: &NodeName) -> anyhow::Result<Self> {
+        let path = &std::path::absolute(path)?;
+        create(path).map_err(|error| inaccessible(path, &error))?;
+        check_private(path)?;
+
+        let name = name.as_str();
+        let stem = if name.len() <= MAX_STEM_BYTES { name.to_owned() } else { hashed_stem(name) };
+        let lock_file = path.join(format!("{stem}.lock"));
+        let state_file = lock_file.with_extension(STATE_FILE_EXTENSION);
+        let is_new = !lock_file.exists() && !state_file.exists();
+        let notice = if is_new { describe_other_state(path, &stem) } else { None };
+
+        // Fall back to reading, so that the agent also starts if the disk has become read-only.
+        let lock = File::create(&lock_file)
+            .or_else(|error| File::open(&lock_file).or(Err(error)))
+            .map_err(|error| inaccessible(path, &error))?;
+        // Other errors mean that the file system has no locks.
+        if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
+            bail!(
+                "another agent named {name} uses the data directory {}: choose another name, or another --data-dir",
+                path.display()
+            );
+        }
+        Ok(Self { state_file, notice, _lock: lock })
+    }
+}
+
+fn create(path: &Path) -> io::Result<()> {
+    let missing: Vec<&Path> = path.ancestors().take_while(|dir| !dir.exists()).collect();
+    if missing.is_empty() && !path.is_dir() {
+        return Err(ErrorKind::NotADirectory.into());
+    }
+    DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+    missing.into_iter().try_for_each(sync_parent)
+}
+
+/// Fails if another user can replace the state file, whose `exec:` checks the agent would run.
+fn check_private(path: &Path) -> anyhow::Result<()> {
+    let metadata = fs::metadata(path).map_err(|error| inaccessible(path, &error))?;
+    let shown = path.display();
+    let user = getuid().as_raw();
+    if metadata.uid() != user {
+        bail!(
+            "the data directory {shown} belongs to user {}, not to {user}: chown it, or give --data-dir a new subdirectory",
+            metadata.uid()
+        );
+    }
+    let mode = metadata.mode() & 0o7777;
+    if mode & 0o022 != 0 {
+        bail!(
+            "others can write to the data directory {shown} (mode {mode:04o}): chmod 700 it, or give --data-dir a new subdirectory"
+        );
+    }
+    Ok(())
+}
+
+/// Points out the state file of another name, because a new host name also renames the node.
+fn describe_other_state(dir: &Path, stem: &str) -> Option<String> {
+    let mut files = fs::read_dir(dir).ok()?.flatten().map(|entry| entry.path());
+    let other = files.find(|file| file.to_string_lossy().ends_with(STATE_FILE_EXTENSION))?;
+    Some(format!(
+        "{} belongs to another node name, and was not restored: if this node was renamed, stop it and rename that file to {stem}.{STATE_FILE_EXTENSION}",
+        other.display()
+    ))
+}
+
+fn inaccessible(path: &Path, error: &io::Error) -> anyhow::Error {
+    anyhow!(
+        "cannot use the data directory {}: {}; repair it, or choose another with --data-dir",
+        path.display(),
+        io_message(error)
+    )
+}

@@ -1,0 +1,99 @@
+//! With `--data-dir`, a reboot keeps what the operator has decided.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::fixtures::{AgentFixture, put};
+use crate::harness::{Agent, Spec, temp_dir, until};
+
+fn data_dir(path: &Path) -> [&str; 2] {
+    ["--data-dir", path.to_str().expect("valid UTF-8")]
+}
+
+/// Kills the agent, and starts it again with an empty runtime directory.
+fn reboot(mut agent: Agent) -> Agent {
+    agent.kill();
+    fs::remove_dir_all(agent.dir()).expect("remove the directory");
+    agent.spec().start_ready()
+}
+
+#[test]
+fn reboot_keeps_decisions_and_discards_results_and_leases() {
+    let fixture = AgentFixture::new();
+    let disk = temp_dir();
+    let works = disk.path().join("works");
+    fs::write(&works, "").expect("write the file");
+    let mut agent = fixture.start(&data_dir(&disk.path().join("lib/chisme")));
+    // With this `fall`, only the reboot can take the service out.
+    let check = json!({ "target": format!("exec:test -e {}", works.display()), "fall": 1000 });
+    put(&agent, "/v1/services/db", &json!({ "port": 1, "check": check }));
+    put(&agent, "/v1/services/leased", &json!({ "port": 2, "ttl": "1h" }));
+    put(&agent, "/v1/services/mail", &json!({ "port": 3 }));
+    let job = json!({ "Name": "job", "Port": 4, "Check": { "TTL": "1h", "Status": "passing" } });
+    put(&agent, "/v1/agent/service/register", &job);
+    agent.run(&["services", "drain", "mail"]).expect_success();
+    let before = ["db running", "job running", "leased running", "mail draining"];
+    until("the check passes", || fixture.has(&before));
+    agent.run(&["tags", "set", "rack=b7"]).expect_success();
+
+    fs::remove_file(&works).expect("remove the file");
+    agent.kill();
+    agent = agent.spec().start_ready();
+    assert_eq!(fixture.services(), before, "a restart is no reboot");
+
+    agent = reboot(agent);
+    assert_eq!(fixture.services(), ["db starting", "job failing", "mail draining"]);
+    assert_eq!(agent.run(&["tags"]).expect_success(), "rack=b7\n");
+    fs::write(&works, "").expect("write the file");
+    put(&agent, "/v1/agent/check/pass/service:job", &Value::Null);
+    until("the checks pass again", || fixture.has(&["db running", "job running", "mail draining"]));
+
+    put(&agent, "/v1/agent/maintenance?enable=true", &Value::Null);
+    let _agent = reboot(agent);
+    assert_eq!(fixture.services(), ["db paused", "job paused", "mail draining"]);
+}
+
+#[test]
+fn state_moves_into_a_new_data_directory() {
+    let fixture = AgentFixture::new();
+    let disk = temp_dir();
+    let mut agent = fixture.start(&[]);
+    put(&agent, "/v1/services/db", &json!({ "port": 1 }));
+    agent.leave();
+    agent = fixture.start(&data_dir(disk.path()));
+    assert_eq!(fixture.services(), ["db running"]);
+
+    agent.run(&["services", "deregister", "db"]).expect_success();
+    agent.leave();
+    let _agent = agent.spec().start_ready();
+    assert_eq!(fixture.services(), [""; 0], "the old file is gone");
+}
+
+#[test]
+fn state_belongs_to_one_name_and_one_agent() {
+    let fixture = AgentFixture::new();
+    let disk = temp_dir();
+    let mut first = fixture.start(&data_dir(disk.path()));
+    first.run(&["tags", "set", "rack=b7"]).expect_success();
+    let [twin, renamed] = ["n1", "n2"].map(|name| {
+        Spec::named(name).no_seeds().bind(&fixture.loopback.at(2)).args(&data_dir(disk.path()))
+    });
+    let refused = twin.run();
+    assert!(refused.stderr.contains("uses the data directory"), "{refused}");
+
+    first.leave();
+    let renamed = renamed.start_ready();
+    assert_eq!(renamed.run(&["tags"]).expect_success(), "");
+    assert!(renamed.status()["notices"].to_string().contains("n1@chisme.test.services.saved"));
+}
+
+#[test]
+fn data_directory_that_others_can_write_is_refused() {
+    let disk = temp_dir();
+    fs::set_permissions(disk.path(), Permissions::from_mode(0o777)).expect("set permissions");
+    let refused = Spec::named("n1").no_seeds().args(&data_dir(disk.path())).run();
+    assert!(refused.stderr.contains("chmod 700"), "{refused}");
+}
