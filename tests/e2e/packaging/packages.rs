@@ -57,7 +57,7 @@ fn debian_package_runs_with_its_own_settings() {
         .split(' ')
         .map(|word| match word {
             "/usr/bin/chisme" => path("root/usr/bin/chisme"),
-            "/etc/chisme/agent.toml" => path("agent.toml"),
+            "/etc/chisme" => path(""),
             "/run/chisme" => path("run"),
             "/var/lib/chisme" => path("data"),
             other => other.to_owned(),

@@ -54,10 +54,8 @@ impl Reloader {
 
     async fn try_reload(&mut self, state: &AgentState) -> anyhow::Result<()> {
         let settings = Settings::load(&self.settings.sources.argv)?;
-        if let Some(lost) = settings.sources.file.lost_since(&self.settings.sources.file) {
-            bail!(
-                "the configuration file no longer has {lost}: fix the file, or restart the agent if this is intended"
-            );
+        if let Some(lost) = settings.sources.config.lost_since(&self.settings.sources.config) {
+            bail!("{lost}: fix the file, or restart the agent if this is intended");
         }
         self.cookies.mark_new_files_explicit(&self.settings, &settings);
         // An explicit reload switches to a new cookie without waiting for all members to accept it.

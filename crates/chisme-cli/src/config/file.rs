@@ -1,4 +1,4 @@
-//! Reads the TOML configuration file. Errors avoid quoting the file's lines, which may contain a
+//! Reads one TOML configuration file. Errors avoid quoting the file's lines, which may contain a
 //! cookie.
 
 use std::any::TypeId;
@@ -20,17 +20,10 @@ use crate::api::services::{one, running};
 /// The maximum size of the file in bytes.
 const MAX_CONFIG_BYTES: u64 = 4 * chisme::MAX_RECORD_BYTES as u64;
 
-/// Keys that must not disappear on reload. Keys in the same group can replace each other.
-///
-/// If a key disappears, the file may be only partly written, and applying it would silently reset
-/// that setting to its default.
-const REQUIRED_ON_RELOAD: [&[&str]; 3] = [&["cookie", "cookie_file"], &["encrypt"], &["connect"]];
-
 /// The remedy for a setting that was appended to a file, and has so become part of its last table.
 pub(super) const MOVE_SETTING: &str = "move the setting above the first [table]";
 
 /// A parsed configuration file.
-#[derive(Default)]
 pub(crate) struct ConfigFile {
     pub(crate) path: PathBuf,
     /// Maps each setting's key to its values, written as they would be on the command line.
@@ -38,7 +31,7 @@ pub(crate) struct ConfigFile {
     pub(crate) tags: BTreeMap<String, String>,
     pub(crate) services: Vec<ServiceTable>,
     /// Whether the file ends with a newline. Used to detect truncation on reload.
-    ends_line: bool,
+    pub(super) ends_line: bool,
 }
 
 /// The `[tags]` and `[[service]]` tables, which have no corresponding flags.
@@ -74,6 +67,12 @@ pub(crate) struct ServiceTable {
     pub(crate) checks: Vec<CheckPlan>,
 }
 
+impl ServiceTable {
+    pub(super) fn id(&self) -> &String {
+        self.id.as_ref().unwrap_or(&self.name)
+    }
+}
+
 impl ConfigFile {
     /// Reads and parses the configuration file at `path`.
     pub(crate) fn read(path: &Path) -> Result<Self, UsageError> {
@@ -83,7 +82,7 @@ impl ConfigFile {
         })?;
         if !metadata.is_file() {
             // Reject pipes and other special files because the agent must be able to read the file
-            // again on SIGHUP.
+            // again on reload.
             return Err(UsageError::new(format!("config file {shown} is not a file")));
         }
         if metadata.len() > MAX_CONFIG_BYTES {
@@ -142,22 +141,6 @@ impl ConfigFile {
             services: tables.service,
             ends_line: text.ends_with('\n'),
         })
-    }
-
-    /// Returns a description of a required key or final newline that is present in `before` but
-    /// missing from this file. Used on reload to detect a file that may be truncated.
-    pub(crate) fn lost_since(&self, before: &Self) -> Option<String> {
-        for group in REQUIRED_ON_RELOAD {
-            let was_set = group.iter().any(|key| before.settings.contains_key(*key));
-            let is_set = group.iter().any(|key| self.settings.contains_key(*key));
-            if was_set && !is_set {
-                return Some(format!("`{}`", group.join("` or `")));
-            }
-        }
-        if before.ends_line && !self.ends_line {
-            return Some("its final newline".to_owned());
-        }
-        None
     }
 }
 

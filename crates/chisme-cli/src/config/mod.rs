@@ -1,12 +1,13 @@
 //! Configuration: the command line, the configuration file and the cookie.
 //!
-//! `flags` defines each setting once, `file` reads the same settings from TOML, and `settings`
-//! merges and validates them.
+//! `flags` defines each setting once, `file` and `file_set` read the same settings from TOML, and
+//! `settings` merges and validates them.
 
 pub(crate) mod advertised;
 pub(crate) mod cookie;
 pub(crate) mod dns_domain;
 mod file;
+mod file_set;
 pub(crate) mod flags;
 pub(crate) mod host_address;
 mod node_name;

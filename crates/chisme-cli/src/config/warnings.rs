@@ -1,6 +1,6 @@
 //! Finds settings that are valid, but do not have the effect that the user probably expects.
 
-use super::file::{MOVE_SETTING, is_setting};
+use super::file::{ConfigFile, MOVE_SETTING, is_setting};
 use super::flags;
 use super::host_address::{is_local, not_here};
 use super::settings::Settings;
@@ -13,7 +13,10 @@ const OTHER_VARIABLES: [&str; 8] =
 
 /// Returns a warning for each setting that is ignored or misplaced.
 pub(crate) fn warnings(settings: &Settings) -> Vec<String> {
-    let mut warnings = misplaced(settings);
+    let mut warnings = Vec::new();
+    for file in &settings.sources.config.files {
+        warnings.extend(misplaced(file, settings));
+    }
     warnings.extend(without_effect(settings));
     warnings.extend(unknown_variables());
     warnings.extend(about_tags(settings));
@@ -43,8 +46,7 @@ pub(crate) fn foreign_addresses(settings: &Settings) -> Vec<String> {
     warnings
 }
 
-fn misplaced(settings: &Settings) -> Vec<String> {
-    let file = &settings.sources.file;
+fn misplaced(file: &ConfigFile, settings: &Settings) -> Vec<String> {
     let metadata = file.services.iter().flat_map(|service| service.metadata.keys());
     let mut warnings = Vec::new();
     for key in file.tags.keys().chain(metadata) {

@@ -25,14 +25,12 @@ pub(crate) struct Restored {
 /// # Errors
 /// Fails if the change is refused even when applied to an empty state.
 pub(crate) fn configuration(settings: &Settings) -> Result<Change, UsageError> {
-    let file = &settings.sources.file;
+    let path = &settings.sources.config.path;
     let change =
         Change::Configure { tags: settings.tags.clone(), services: settings.services.clone() };
     match DesiredState::default().apply(change.clone(), RunTime::default()) {
         Ok(_) => Ok(change),
-        Err(refusal) => {
-            Err(UsageError::new(format!("`service` in {}: {refusal}", tilde(&file.path))))
-        }
+        Err(refusal) => Err(UsageError::new(format!("`service` in {}: {refusal}", tilde(path)))),
     }
 }
 

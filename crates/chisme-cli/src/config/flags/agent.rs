@@ -204,8 +204,9 @@ pub(crate) struct AgentArgs {
     pub(crate) dns_ttl: Duration,
 
     // Process
-    /// TOML configuration file with agent settings.
-    #[arg(long, value_name = "FILE", help_heading = "Process")]
+    /// TOML configuration file with agent settings, or a directory of *.toml files. Their tags and
+    /// services add up, and anything that two files set is an error.
+    #[arg(long, value_name = "FILE|DIR", help_heading = "Process")]
     pub(crate) config: Option<PathBuf>,
     /// Print cluster events to stdout in this format.
     #[arg(long, value_name = "FORMAT", help_heading = "Process")]

@@ -8,7 +8,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use super::agent::settings;
 
 /// The flags of Erlang, Serf and Consul, and other likely guesses, each with its equivalent.
-const SYNONYMS: [(&str, &str); 16] = [
+const SYNONYMS: [(&str, &str); 17] = [
     ("setcookie", "cookie"),
     ("secret", "cookie"),
     ("seeds", "connect"),
@@ -24,6 +24,7 @@ const SYNONYMS: [(&str, &str); 16] = [
     ("client", "http"),
     ("log-level", "log"),
     ("log-json", "log-format"),
+    ("config-dir", "config"),
     ("config-file", "config"),
 ];
 

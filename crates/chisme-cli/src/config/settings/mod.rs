@@ -22,12 +22,11 @@ use clap::{ArgMatches, FromArgMatches};
 use self::origin::{Origin, Sources};
 use super::advertised::without_host_names;
 use super::cookie::sources::CookieSources;
-use super::file::ConfigFile;
+use super::file_set::{self, FileSet};
 use super::flags::{self, AgentArgs, RELOADABLE_SETTINGS};
 use super::host_address::bound;
 use super::seed_setting::SeedSetting;
 use crate::api::services::ServiceSpec;
-use crate::process::home_dir::tilde;
 
 /// The maximum number of `--accept-cookie-file` entries. The key ring cannot hold more accepted
 /// keys than this.
@@ -67,7 +66,7 @@ impl Settings {
         let mut sources = Sources::new(argv);
         let (args, _) = parse(argv, &sources)?;
         if let Some(path) = &args.config {
-            sources.file = ConfigFile::read(path)?;
+            sources.config = FileSet::read(path)?;
         }
         let (args, matches) = parse(&sources.merged_argv(), &sources)?;
         if args.accept_cookie_file.len() > MAX_ACCEPTED_COOKIES {
@@ -96,7 +95,7 @@ impl Settings {
         let advertise = without_host_names(&args.advertise).map_err(|problem| {
             UsageError::new(format!("{}: {problem}", sources.origin("advertise")))
         })?;
-        let services = record::services(&sources.file)?;
+        let services = record::services(&sources.config)?;
         Ok(Self {
             name: node_name(&args, &sources)?,
             cookie: cookie_sources(&args, &sources)?,
@@ -120,10 +119,12 @@ impl Settings {
         Some(texts.join(" "))
     }
 
-    /// Returns the cookie and configuration files, which are reloaded on SIGHUP.
+    /// Returns the cookie and configuration files, which a reload reads.
     pub(crate) fn files(&self) -> Vec<PathBuf> {
         let mut files = self.cookie_files();
-        files.extend(self.args.config.clone());
+        if let Some(config) = &self.args.config {
+            files.extend(file_set::list(config).unwrap_or_default());
+        }
         files
     }
 
@@ -180,7 +181,7 @@ fn node_name(args: &AgentArgs, sources: &Sources) -> Result<NodeName, UsageError
 }
 
 fn tags(args: &AgentArgs, sources: &Sources) -> Result<BTreeMap<String, String>, UsageError> {
-    let mut tags = sources.file.tags.clone();
+    let mut tags = sources.config.tags();
     tags.extend(flags::values::unique(args.tag.clone())?);
     match Record::default().with_tags((&tags).into()).check() {
         Ok(()) => Ok(tags),
@@ -200,8 +201,7 @@ fn cookie_sources(args: &AgentArgs, sources: &Sources) -> Result<CookieSources, 
     let is_file_in_config = matches!(file_origin, Origin::File(..));
     if is_text_in_config && is_file_in_config {
         return Err(UsageError::new(format!(
-            "config file {}: `cookie` and `cookie_file` are both set; keep one",
-            tilde(&sources.file.path)
+            "{text_origin} and {file_origin} are both set; keep one"
         )));
     }
     if is_text_in_config {

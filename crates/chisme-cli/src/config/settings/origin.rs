@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use chisme_terminal::UsageError;
 use clap::error::{ContextKind, ContextValue};
 
-use crate::config::file::ConfigFile;
+use crate::config::file_set::FileSet;
 use crate::config::flags;
 use crate::process::home_dir::tilde;
 
@@ -21,8 +21,7 @@ const CLUSTER_DNS_NAME: &str = "CLUSTER_DNS_NAME";
 pub(crate) struct Sources {
     /// The command line.
     pub(crate) argv: Vec<OsString>,
-    /// The configuration file. Empty if there is none.
-    pub(crate) file: ConfigFile,
+    pub(crate) config: FileSet,
 }
 
 /// Where the value of a setting comes from.
@@ -41,7 +40,7 @@ pub(crate) enum Origin {
 impl Sources {
     /// Creates the sources from a command line, with no configuration file yet.
     pub(crate) fn new(argv: &[OsString]) -> Self {
-        Self { argv: argv.to_vec(), file: ConfigFile::default() }
+        Self { argv: argv.to_vec(), config: FileSet::default() }
     }
 
     /// Converts a clap error into a one-line message that starts with the origin of the invalid
@@ -71,7 +70,7 @@ impl Sources {
     /// settings that a flag or environment variable overrides.
     pub(super) fn merged_argv(&self) -> Vec<OsString> {
         let mut argv = self.argv.clone();
-        for (key, values) in &self.file.settings {
+        for (key, values) in self.config.files.iter().flat_map(|file| &file.settings) {
             if !matches!(self.origin(key), Origin::File(..)) {
                 continue;
             }
@@ -99,8 +98,8 @@ impl Sources {
         if flags::is_set(&variable) {
             return Origin::Variable(variable);
         }
-        if self.file.settings.contains_key(key) {
-            return Origin::File(key.to_owned(), self.file.path.clone());
+        if let Some(file) = self.config.file_with(key) {
+            return Origin::File(key.to_owned(), file.path.clone());
         }
         if key == "connect" && flags::is_set(CLUSTER_DNS_NAME) {
             return Origin::Variable(CLUSTER_DNS_NAME.to_owned());

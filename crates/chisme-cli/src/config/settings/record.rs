@@ -6,34 +6,39 @@ use chisme_proto::Record;
 use chisme_terminal::UsageError;
 
 use crate::api::services::ServiceSpec;
-use crate::config::file::{ConfigFile, ServiceTable};
+use crate::config::file::ServiceTable;
+use crate::config::file_set::FileSet;
 use crate::process::home_dir::tilde;
 
-/// Validates the tags and services in `file` and returns the services, keyed by ID.
-pub(super) fn services(file: &ConfigFile) -> Result<BTreeMap<String, ServiceSpec>, UsageError> {
-    let path = tilde(&file.path);
-    let mut record = Record::default().with_tags((&file.tags).into());
-    record.check().map_err(|problem| UsageError::new(format!("`tags` in {path}: {problem}")))?;
-
+/// Validates the configured tags and services, and returns the services, keyed by ID.
+pub(super) fn services(config: &FileSet) -> Result<BTreeMap<String, ServiceSpec>, UsageError> {
+    let mut record = Record::default();
     let mut services = BTreeMap::new();
-    for table in &file.services {
-        let id = table.id.as_ref().unwrap_or(&table.name);
-        if services.contains_key(id) {
-            return Err(UsageError::new(format!(
-                "`service` in {path}: {id:?} is defined twice: give each instance an `id`"
-            )));
-        }
-        let spec = spec(table);
-        record = record.with_service(spec.service(id));
+    for file in &config.files {
+        let path = tilde(&file.path);
+        record.tags.extend(file.tags.clone());
         record
             .check()
-            .map_err(|problem| UsageError::new(format!("`service` in {path}: {problem}")))?;
-        for plan in spec.plans() {
-            plan.validate().map_err(|problem| {
-                UsageError::new(format!("`service` {id:?} in {path}: {problem}"))
-            })?;
+            .map_err(|problem| UsageError::new(format!("`tags` in {path}: {problem}")))?;
+        for table in &file.services {
+            let id = table.id();
+            if services.contains_key(id) {
+                return Err(UsageError::new(format!(
+                    "`service` in {path}: {id:?} is defined twice: give each instance an `id`"
+                )));
+            }
+            let spec = spec(table);
+            record = record.with_service(spec.service(id));
+            record
+                .check()
+                .map_err(|problem| UsageError::new(format!("`service` in {path}: {problem}")))?;
+            for plan in spec.plans() {
+                plan.validate().map_err(|problem| {
+                    UsageError::new(format!("`service` {id:?} in {path}: {problem}"))
+                })?;
+            }
+            services.insert(id.clone(), spec);
         }
-        services.insert(id.clone(), spec);
     }
     Ok(services)
 }
@@ -67,7 +72,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("create a temporary directory");
         let path = dir.path().join("chisme.toml");
         std::fs::write(&path, text).expect("written");
-        let file = ConfigFile::read(&path).map_err(|error| error.to_string())?;
+        let file = FileSet::read(&path).map_err(|error| error.to_string())?;
         services(&file).map_err(|error| error.to_string())
     }
 

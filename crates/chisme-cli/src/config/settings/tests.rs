@@ -64,6 +64,43 @@ fn flag_overrides_config_file() {
     assert_eq!(settings.text("connect").as_deref(), Some("c.x"));
 }
 
+fn load_directory(files: &[(&str, &str)]) -> Result<Settings, String> {
+    let dir = tempfile::tempdir_in("/tmp").expect("create a temporary directory");
+    for (name, text) in files {
+        config(text).persist(dir.path().join(name)).expect("move the file");
+    }
+    load(&["--config", dir.path().to_str().expect("text")])
+}
+
+#[test]
+fn files_of_a_directory_add_up() {
+    let settings = load_directory(&[
+        ("agent.toml", "sname = 'n@a'\ntags.zone = 'a'\n[[service]]\nname = 'db'\nport = 1"),
+        ("web.toml", "max_members = 7\ntags.rack = 'b'\n[[service]]\nname = 'web'\nport = 2"),
+        ("web.toml.dpkg-old", "ignored"),
+        (".tmp.web.toml", "ignored"),
+    ]);
+    let settings = settings.expect("valid");
+    assert!(settings.tags.keys().eq(["rack", "zone"]));
+    assert!(settings.services.keys().eq(["db", "web"]));
+    assert!(settings.sources.origin("max_members").to_string().ends_with("web.toml"));
+}
+
+#[test]
+fn entry_that_is_set_twice_names_both_files() {
+    for (one, other) in [
+        ("encrypt = true", "encrypt = true"),
+        ("connect = 'a.x'", "seed = 'b.x'"),
+        ("sname = 'n@a'", "name = 'n@b'"),
+        ("sname = 'n@a'\ncookie = 'x'", "cookie_file = '/c'"),
+        ("tags.zone = 'a'", "tags.zone = 'b'"),
+        ("[[service]]\nname = 'db'\nport = 1", "[[service]]\nname = 'pg'\nid = 'db'\nport = 2"),
+    ] {
+        let error = load_directory(&[("a.toml", one), ("b.toml", other)]).err().expect(one);
+        assert!(error.contains("a.toml") && error.contains("b.toml"), "{error}");
+    }
+}
+
 #[test]
 fn none_turns_seeding_off() {
     let seeds = |more: &[&str]| load(&[&["--sname", "n@a", "--connect"], more].concat());

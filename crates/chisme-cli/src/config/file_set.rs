@@ -1,0 +1,116 @@
+//! Reads `--config`, which names one TOML file or a directory of them.
+//!
+//! No file overrides another: tags and services add up, and anything that two files set is an
+//! error.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use chisme_terminal::{UsageError, io_message};
+
+use super::file::ConfigFile;
+use crate::process::home_dir::tilde;
+
+/// The maximum number of files in a configuration directory.
+const MAX_FILES: usize = 1_024;
+
+/// Keys that must not disappear on reload. Keys in the same group can replace each other.
+///
+/// If a key disappears, the file may be only partly written, and applying it would silently reset
+/// that setting to its default.
+const REQUIRED_ON_RELOAD: [&[&str]; 3] = [&["cookie", "cookie_file"], &["encrypt"], &["connect"]];
+
+/// The parsed configuration files. Empty without `--config`.
+#[derive(Default)]
+pub(crate) struct FileSet {
+    /// The value of `--config`.
+    pub(crate) path: PathBuf,
+    pub(super) files: Vec<ConfigFile>,
+}
+
+impl FileSet {
+    /// Reads the file at `path`, or the TOML files in that directory.
+    pub(super) fn read(path: &Path) -> Result<Self, UsageError> {
+        let paths = list(path).map_err(|error| {
+            UsageError::new(format!("config directory {}: {}", path.display(), io_message(&error)))
+        })?;
+        let mut files = Vec::new();
+        for path in paths {
+            files.push(ConfigFile::read(&path)?);
+        }
+        check_no_overlap(&files)?;
+        Ok(Self { path: path.to_owned(), files })
+    }
+
+    /// Returns the file that has the setting `key`.
+    pub(super) fn file_with(&self, key: &str) -> Option<&ConfigFile> {
+        self.files.iter().find(|file| file.settings.contains_key(key))
+    }
+
+    pub(super) fn tags(&self) -> BTreeMap<String, String> {
+        self.files.iter().flat_map(|file| file.tags.clone()).collect()
+    }
+
+    /// Describes a required key or final newline that was present `before`, but is missing now.
+    /// Used on reload to detect a file that may be truncated.
+    pub(crate) fn lost_since(&self, before: &Self) -> Option<String> {
+        for group in REQUIRED_ON_RELOAD {
+            if let Some(old) = group.iter().find_map(|key| before.file_with(key))
+                && group.iter().all(|key| self.file_with(key).is_none())
+            {
+                let keys = group.join("` or `");
+                return Some(format!("{} no longer has `{keys}`", tilde(&old.path)));
+            }
+        }
+        for file in self.files.iter().filter(|file| !file.ends_line) {
+            if before.files.iter().any(|old| old.path == file.path && old.ends_line) {
+                return Some(format!("{} no longer has its final newline", tilde(&file.path)));
+            }
+        }
+        None
+    }
+}
+
+/// Returns `path` itself, or if that is a directory, its `*.toml` files in alphabetical order.
+pub(super) fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
+    if !path.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let mut files = Vec::new();
+    for entry in fs::read_dir(path)? {
+        let name = entry?.file_name();
+        let text = name.to_string_lossy();
+        // Editors and configuration tools give their temporary files hidden names.
+        if text.starts_with('.') || !text.ends_with(".toml") {
+            continue;
+        }
+        if files.len() == MAX_FILES {
+            return Err(io::Error::other(format!("at most {MAX_FILES} files are allowed")));
+        }
+        files.push(path.join(name));
+    }
+    files.sort();
+    Ok(files)
+}
+
+fn check_no_overlap(files: &[ConfigFile]) -> Result<(), UsageError> {
+    let mut seen = BTreeMap::new();
+    for file in files {
+        let settings = file.settings.keys().map(|key| format!("`{key}`"));
+        let tags = file.tags.keys().map(|key| format!("the tag `{key}`"));
+        let services = file.services.iter().map(|table| format!("the service ID `{}`", table.id()));
+        for entry in settings.chain(tags).chain(services) {
+            if let Some(other) = seen.insert(entry.clone(), &file.path)
+                && *other != file.path
+            {
+                return Err(UsageError::new(format!(
+                    "{entry} is set in both {} and {}: keep one",
+                    tilde(other),
+                    tilde(&file.path)
+                )));
+            }
+        }
+    }
+    Ok(())
+}
