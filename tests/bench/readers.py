@@ -113,7 +113,7 @@ def renew_lease():
 def count_failures(log):
     """Counts the failed health checks and expired leases in an agent's log."""
     text = log.read_text()
-    return text.count(" failed its health check: ") + text.count(" has expired")
+    return text.count(" is failing: ") + text.count(" has expired")
 
 
 def get(path, source, timeout):

@@ -165,7 +165,7 @@ fn instance_with_a_warning_stays_in_dns_and_is_not_passing() {
 
     server.set_status(429);
     put(&owner, "/v1/agent/check/warn/service:job?note=slow", &Value::Null);
-    for (id, reason) in [("web", "HTTP status 429"), ("job", "service:job: slow")] {
+    for (id, reason) in [("web", "HTTP status 429"), ("job", "service:job: warning")] {
         expect_status(&reader, id, "warning", reason);
         assert_eq!(resolve(loopback.dns(1), &format!("{id}.service"), "A").1.len(), 1);
         assert_eq!(reader.get(&format!("/v1/instances/{id}")).json()[0]["service"]["id"], id);

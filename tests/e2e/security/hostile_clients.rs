@@ -98,10 +98,10 @@ fn agent_freeze_does_not_time_out_a_health_check() {
     // before it sees the response.
     assert_eq!(status()[0]["service"]["status"], "starting");
     _ = request.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
-    target.agent.expect_log(&["the service web "]);
+    target.agent.expect_log(&["the service web is running"]);
     let log = target.agent.log();
-    let first = log.lines().find(|line| line.contains("the service web ")).expect("a result");
-    assert!(first.contains("the service web is healthy"), "{log}");
+    let (before, _) = log.split_once("the service web is running").expect("a result");
+    assert!(!before.contains("no response"), "{log}");
 }
 
 #[test]

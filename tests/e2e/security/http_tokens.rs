@@ -4,10 +4,11 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+use serde_json::json;
 use tempfile::TempDir;
 
 use crate::harness::http::{Api, agent};
-use crate::harness::{Agent, Loopback, Program, temp_dir, write_private as write};
+use crate::harness::{Agent, Loopback, Program, temp_dir, until, write_private as write};
 
 const TOKEN: &str = "0b5d7a52-first+token/8c1d-0123456789ab";
 const SECOND_TOKEN: &str = "7e1f3c90-second-token-9d2e-ba9876543210";
@@ -58,6 +59,40 @@ fn token_is_accepted_as_consul_header_bearer_or_query_parameter() {
     for shown in [agent.log(), agent.status().to_string(), api.get("/metrics").body] {
         assert!(!shown.contains("-token-9d2e") && !shown.contains("0b5d7a52"), "{shown}");
     }
+}
+
+#[test]
+fn check_output_reaches_only_the_log_and_clients_with_a_token() {
+    let loopback = Loopback::new();
+    let Protected { agent: owner, api, _dir, .. } = Protected::start(&loopback, "true");
+    let (peer, peer_api) = agent(&loopback, 2, &[]);
+    let token = format!("X-Consul-Token: {TOKEN}\r\n");
+    let script = "exec:printf 'from the\\nscript'; exit 2";
+    let register = ["services", "register", "db", "--port", "1", "--check-timeout", "1m"];
+    owner.run(&[&register[..], &["--check", script]].concat()).expect_success();
+    // The peer answers this path with status 501, and a body that mentions its key-value store.
+    let url = format!("http://{}/v1/kv/a", loopback.http(2));
+    let checks = json!([{ "TTL": "1h" }, { "HTTP": url, "Interval": "1s", "Timeout": "1m" }]);
+    for (name, check) in [("job", &checks[0]), ("web", &checks[1])] {
+        let service = json!({ "Name": name, "Port": 2, "Check": check }).to_string();
+        assert_eq!(api.send("PUT", "/v1/agent/service/register", &token, &service).status, 200);
+    }
+    api.send("PUT", "/v1/agent/check/warn/service:job?note=from-the-heartbeat", &token, "");
+
+    let outputs = [r"from the\nscript", "from-the-heartbeat", "key-value store"];
+    owner.expect_log(&outputs);
+    until("the peer has all results", || {
+        let services = peer.run(&["services"]).expect_success();
+        ["exit status: 2", "warning", "HTTP status 501"].iter().all(|part| services.contains(part))
+    });
+    let mut public = peer_api.get("/v1/services").body;
+    for path in ["services", "status", "agent/checks", "health/state/any", "health/service/job"] {
+        public += &api.get(&format!("/v1/{path}")).body;
+        public += &api.get(&format!("/v1/{path}?token={SECOND_TOKEN}")).body;
+    }
+    assert!(outputs.iter().all(|output| !public.contains(output)), "{public}");
+    let trusted = api.send("GET", "/v1/agent/checks", &token, "").body;
+    assert!(outputs[1..].iter().all(|output| trusted.contains(output)), "{trusted}");
 }
 
 #[test]

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::shell::{self, ProcessGroup};
-use crate::config::seed_setting::command_name;
+use crate::api::formats::command_name;
 
 /// The minimum delay between runs, to avoid being throttled by cloud APIs. The delay doubles on
 /// repeated failures, up to [`MAX_PAUSE`], and up to 25% jitter is added.

@@ -2,6 +2,13 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+/// Returns the label for a shell command in logs and status output. Omits arguments and variable
+/// assignments, which may contain secrets.
+pub(crate) fn command_name(command: &str) -> String {
+    let first_word = command.split_whitespace().next().unwrap_or_default();
+    format!("exec:{}", if first_word.contains('=') { "sh" } else { first_word })
+}
+
 /// Formats `time` as RFC 3339 in UTC, with milliseconds.
 pub(crate) fn rfc3339(time: SystemTime) -> String {
     humantime::format_rfc3339_millis(time).to_string()

@@ -9,6 +9,7 @@ use std::time::Duration;
 use hyper::Uri;
 use serde::{Deserialize, Serialize};
 
+use super::formats::command_name;
 use super::http_request::{Body, Headers, HttpMethod};
 
 /// The maximum length of a check target. Bounds the size of the state file, which holds all checks.
@@ -166,6 +167,18 @@ impl FromStr for CheckTarget {
 }
 
 impl CheckTarget {
+    /// Names the check in the log. Omits what may hold secrets: a URL's credentials and query, and
+    /// a command's arguments.
+    pub(crate) fn label(&self) -> String {
+        match self {
+            Self::Http(uri) => {
+                without_password(uri.to_string().split('?').next().unwrap_or_default())
+            }
+            Self::Command(command) => command_name(command),
+            _ => self.to_string(),
+        }
+    }
+
     fn parse(text: &str) -> Result<Self, ParseCheckError> {
         if text == "port" {
             return Ok(Self::Port);

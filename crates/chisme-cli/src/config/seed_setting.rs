@@ -7,6 +7,8 @@ use std::str::FromStr;
 
 use chisme::internal::{ParseSeedError, Seed};
 
+use crate::api::formats::command_name;
+
 /// The seed of an agent without `--connect`, as in Malla.
 pub(crate) const DEFAULT_SEED: &str = "malla.local";
 
@@ -82,13 +84,6 @@ pub(crate) fn names(seeds: &[SeedSetting]) -> Vec<String> {
         }
     }
     names
-}
-
-/// Returns the label for a seed command in logs and status output. Omits arguments and variable
-/// assignments, which may contain secrets.
-pub(crate) fn command_name(command: &str) -> String {
-    let first_word = command.split_whitespace().next().unwrap_or_default();
-    format!("exec:{}", if first_word.contains('=') { "sh" } else { first_word })
 }
 
 #[cfg(test)]

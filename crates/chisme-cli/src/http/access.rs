@@ -32,6 +32,9 @@ const SOCKET_ONLY_PATHS: [&str; 3] = ["/v1/keys", "/v1/block", "/v1/leaders/"];
 /// to the token check, because messages may be confidential.
 const MESSAGES_PATH: &str = "/v1/messages/";
 
+/// The path prefixes of the responses that depend on the [`Reader`].
+const CHECK_PATHS: [&str; 2] = ["/v1/agent/checks", "/v1/health/"];
+
 /// How often an open subscription checks that its token is still in the token file.
 const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -48,6 +51,15 @@ pub(crate) enum Access {
         /// Whether the listener is bound to a loopback address.
         is_local: bool,
     },
+}
+
+/// Whether a client may see the output of health checks, which can contain secrets. Handlers get
+/// this as a request extension.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reader {
+    /// The client uses the Unix socket, has a token, or may write without one.
+    Trusted,
+    Anonymous,
 }
 
 /// What a request does, as far as access control is concerned.
@@ -91,10 +103,11 @@ enum Denied {
 pub(super) async fn authorize(
     State((agent, access)): State<(Arc<AgentState>, Access)>,
     Extension(connection): Extension<Connection>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response {
     let Access::Network { may_write, is_local } = access else {
+        request.extensions_mut().insert(Reader::Trusted);
         return respond(request, next).await;
     };
     let operation = Operation::of(&request);
@@ -121,6 +134,15 @@ pub(super) async fn authorize(
     };
     if let Err(denied) = verdict {
         return denied.into_response();
+    }
+
+    if CHECK_PATHS.iter().any(|prefix| request.uri().path().starts_with(prefix)) {
+        let is_trusted = match &agent.token_file {
+            Some(file) => check_token(file, &credentials).await.is_ok(),
+            None => may_write && connection.is_loopback(),
+        };
+        let reader = if is_trusted { Reader::Trusted } else { Reader::Anonymous };
+        request.extensions_mut().insert(reader);
     }
 
     let response = respond(request, next).await;

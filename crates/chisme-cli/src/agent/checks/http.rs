@@ -15,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
 use url::{Position, Url};
 
+use super::excerpt::Excerpt;
 use super::tcp::{Dialer, Failure};
 use super::tls::{Verification, handshake};
 use crate::agent::desired::check::{CheckResult, Health};
@@ -34,10 +35,12 @@ pub(super) async fn check(
     dialer: &Dialer,
     uri: &Uri,
     plan: &CheckPlan,
+    output: &mut Excerpt,
 ) -> Result<CheckResult, Failure> {
     let mut request = first_request(uri, plan)?;
     for _ in 0..=MAX_REDIRECTS {
-        let response = exchange(dialer, uri, plan, request.clone()).await?;
+        *output = Excerpt::default();
+        let response = exchange(dialer, uri, plan, request.clone(), output).await?;
         let status = response.status;
         let location = response.headers.get(LOCATION).filter(|_| status.is_redirection());
         let Some(location) = location else { return Ok(result_of(status)) };
@@ -47,11 +50,11 @@ pub(super) async fn check(
             );
         }
         let Some(path) = path_on_same_server(uri, &request, location) else {
-            let output = format!(
+            let reason = format!(
                 "HTTP status {}: a redirect to another scheme, host or port is not followed",
                 status.as_u16()
             );
-            return Ok(CheckResult::new(Health::Warning, output));
+            return Ok(CheckResult::new(Health::Warning, reason));
         };
         redirect(&mut request, status, path);
     }
@@ -135,23 +138,29 @@ fn redirect(request: &mut Request<Full<Bytes>>, status: StatusCode, path: Uri) {
     request.headers_mut().remove(CONTENT_TYPE);
 }
 
-/// Sends a request on a new connection and returns the head of the response.
+/// Sends a request on a new connection. Returns the response head, and adds the body to `output`.
 async fn exchange(
     dialer: &Dialer,
     uri: &Uri,
     plan: &CheckPlan,
     request: Request<Full<Bytes>>,
+    output: &mut Excerpt,
 ) -> Result<Parts, Failure> {
     let stream = dialer.connect(&server(uri)).await?;
     if !is_tls(uri) {
-        return send(stream, request).await;
+        return send(stream, request, output).await;
     }
     let verification =
         if plan.tls_skip_verify { Verification::Skip } else { Verification::SystemRoots };
-    send(handshake(stream, uri.host().unwrap_or_default(), verification).await?, request).await
+    let stream = handshake(stream, uri.host().unwrap_or_default(), verification).await?;
+    send(stream, request, output).await
 }
 
-async fn send<S>(stream: S, mut request: Request<Full<Bytes>>) -> Result<Parts, Failure>
+async fn send<S>(
+    stream: S,
+    mut request: Request<Full<Bytes>>,
+    output: &mut Excerpt,
+) -> Result<Parts, Failure>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
@@ -169,6 +178,8 @@ where
     // Read the body, so that the service sees no broken pipe, and a stall runs into the timeout.
     // As in Consul, only the status counts if the body is cut short.
     let mut body = Limited::new(body, MAX_BODY_BYTES);
-    while let Some(Ok(_)) = body.frame().await {}
+    while let Some(Ok(frame)) = body.frame().await {
+        output.push(&frame.into_data().unwrap_or_default());
+    }
     Ok(head)
 }

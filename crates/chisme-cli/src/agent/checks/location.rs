@@ -12,6 +12,7 @@ use chisme::{Cluster, Member};
 use tokio::time::{sleep, timeout};
 
 use super::tcp::Dialer;
+use crate::api::health_check::CheckTarget;
 
 /// The initial delay between connection attempts. It grows exponentially up to
 /// [`MAX_TEST_INTERVAL`].
@@ -56,7 +57,7 @@ pub(crate) async fn locate(
         let local = cluster.snapshot().local().clone();
         let Some(advertised) = translated_address(&local) else { break };
         let Some(own) = local.service_ips().next() else { break };
-        let permit = dialer.permit().await;
+        let permit = dialer.permit(&CheckTarget::Port).await;
         if connect(&dialer, (own, port).into()).await.is_some() {
             break;
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use humantime::format_duration;
 use tokio::time::{Instant, MissedTickBehavior};
 
+use super::excerpt::Excerpt;
 use super::probe;
 use super::published::PublishedPort;
 use super::tcp::{Dialer, Failure, is_resource_exhaustion};
@@ -17,8 +18,8 @@ const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
-/// Check output is truncated to this many characters.
-const MAX_OUTPUT_CHARS: usize = 256;
+/// A failure reason is truncated to this many characters.
+const MAX_REASON_CHARS: usize = 256;
 
 /// How long a check keeps its last result while the agent is out of file descriptors or other
 /// resources. A brief overload should not fail healthy services, but a stale result cannot be
@@ -48,14 +49,19 @@ pub(crate) async fn repeat(
     let mut unchecked_since = None;
     loop {
         begin.tick().await;
-        let permit = dialer.permit().await;
-        let outcome = within(timeout, probe::run(&plan, &dialer, port.as_mut())).await;
+        let permit = dialer.permit(&plan.target).await;
+        let mut output = Excerpt::default();
+        let outcome = within(timeout, probe::run(&plan, &dialer, port.as_mut(), &mut output)).await;
         drop(permit);
         let outcome = outcome.unwrap_or_else(|| {
             Err(format!("no response within {}", format_duration(timeout)).into())
         });
-        let Some(result) = result_of(outcome, &mut unchecked_since) else { continue };
-        if streak.add(result.health, &plan) && reported.as_ref() != Some(&result) {
+        let Some(mut result) = result_of(outcome, &mut unchecked_since) else { continue };
+        if result.health != Health::Passing {
+            result.output = output.into_text();
+        }
+        let is_new = reported.as_ref().is_none_or(|last| !result.repeats(last));
+        if streak.add(result.health, &plan) && is_new {
             reported = Some(result.clone());
             changed(result).await;
         }
@@ -83,7 +89,7 @@ fn result_of(
 }
 
 fn critical(reason: &str) -> CheckResult {
-    CheckResult::new(Health::Critical, reason.chars().take(MAX_OUTPUT_CHARS).collect::<String>())
+    CheckResult::new(Health::Critical, reason.chars().take(MAX_REASON_CHARS).collect::<String>())
 }
 
 /// Counts consecutive successes or failures.

@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::agent::desired::change::MAX_CHECKS;
+use crate::api::health_check::CheckTarget;
 use crate::listener::descriptors;
 
 /// The maximum number of concurrent DNS lookups. The resolver runs a limited number of queries at
@@ -63,8 +64,10 @@ impl Dialer {
 
     /// Acquires a permit to run a check. This keeps hanging checks from using up the file
     /// descriptors needed for clients and the state file.
-    pub(super) async fn permit(&self) -> SemaphorePermit<'_> {
-        self.running_checks.acquire().await.expect("the semaphore is never closed")
+    pub(super) async fn permit(&self, target: &CheckTarget) -> SemaphorePermit<'_> {
+        // A script has one descriptor for its process, and one for its output.
+        let descriptors = if matches!(target, CheckTarget::Command(_)) { 2 } else { 1 };
+        self.running_checks.acquire_many(descriptors).await.expect("the semaphore is never closed")
     }
 
     /// Connects to `HOST:PORT`, trying each address of the host in turn.

@@ -15,6 +15,7 @@ use crate::api::health_check::CheckPlan;
 const MIN_DEREGISTER_AFTER: Duration = Duration::from_secs(60);
 
 const TTL_EXPIRED: &str = "TTL expired";
+const NO_RESULT: &str = "no result since the agent restarted";
 
 /// A client-supplied health check definition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,7 +64,12 @@ pub(crate) enum Health {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CheckResult {
     pub(crate) health: Health,
-    /// The reason the check is not passing.
+    /// Why the check is not passing, in the agent's words, such as `HTTP status 500`. This is
+    /// gossiped to all members.
+    #[serde(default)]
+    pub(crate) reason: String,
+    /// What the script, the response body or the heartbeat said when the check stopped passing.
+    /// This may contain secrets, so it is only logged, and shown to clients that may write.
     pub(crate) output: String,
     /// The address to publish if the service does not listen on all of its node's addresses.
     pub(crate) address: Option<IpAddr>,
@@ -119,8 +125,26 @@ impl Health {
 }
 
 impl CheckResult {
-    pub(crate) fn new(health: Health, output: impl Into<String>) -> Self {
-        Self { health, output: output.into(), address: None }
+    pub(crate) fn new(health: Health, reason: impl Into<String>) -> Self {
+        Self { health, reason: reason.into(), output: String::new(), address: None }
+    }
+
+    /// Returns whether this result says why a service is out. The placeholder before a check's
+    /// first result does not, and a service that is starting often gets further.
+    pub(super) fn is_conclusive(&self) -> bool {
+        if self.health == Health::Starting || self.reason == NO_RESULT {
+            return false;
+        }
+        !self.reason.is_empty() || !self.output.is_empty()
+    }
+
+    /// Returns whether this result adds nothing to `last`. Output often contains a timestamp, so
+    /// only the first output counts.
+    pub(crate) fn repeats(&self, last: &Self) -> bool {
+        if last.output.is_empty() && !self.output.is_empty() {
+            return false;
+        }
+        self.health == last.health && self.reason == last.reason && self.address == last.address
     }
 }
 
@@ -194,39 +218,34 @@ impl Check {
         if result.health != self.result.health {
             self.health_since = step.now;
         }
-        if result != self.result {
+        if !result.repeats(&self.result) {
             self.revision = step.revision;
+            self.result = result;
         }
         self.reported_at = step.now;
-        self.result = result;
     }
 
-    /// Records a TTL heartbeat. The first note after a health change is kept as the failure reason.
+    /// Records a TTL heartbeat. The first note after a health change is kept as the output.
     pub(super) fn heartbeat(&mut self, health: Health, note: String, step: Step) {
-        let has_reason = !self.result.output.is_empty() && !self.has_expired();
-        let reason = match health {
-            Health::Passing => "",
-            _ if health == self.result.health && has_reason => &self.result.output,
-            _ => &note,
-        };
-        self.report(CheckResult::new(health, reason), step);
+        let output = if health == Health::Passing { String::new() } else { note.clone() };
+        self.report(CheckResult { output, ..CheckResult::new(health, "") }, step);
         self.note = note;
     }
 
     /// Marks a non-failing check as critical until its next result.
     pub(super) fn forget_result(&mut self) {
         if !self.result.health.is_failing() {
-            self.result = CheckResult::new(Health::Critical, "no result since the agent restarted");
+            self.result = CheckResult::new(Health::Critical, NO_RESULT);
         }
     }
 
-    /// Returns the latest heartbeat note, falling back to the failure reason.
+    /// Returns the latest heartbeat note, or else the output of the result. May contain secrets.
     pub(crate) fn output(&self) -> &str {
         if self.note.is_empty() { &self.result.output } else { &self.note }
     }
 
     fn has_expired(&self) -> bool {
-        self.result.health == Health::Critical && self.result.output == TTL_EXPIRED
+        self.result.health == Health::Critical && self.result.reason == TTL_EXPIRED
     }
 
     /// Returns the time at which the TTL expires, or `None` if there is no TTL or it has already
@@ -242,7 +261,6 @@ impl Check {
     /// Makes the check critical if its TTL has expired.
     pub(super) fn expire_ttl(&mut self, step: Step) {
         if self.ttl_deadline().is_some_and(|deadline| deadline <= step.now) {
-            tracing::warn!("the TTL of the check {} has expired", self.id());
             self.report(CheckResult::new(Health::Critical, TTL_EXPIRED), step);
             self.note.clear();
         }

@@ -13,6 +13,7 @@
 //! | `check` | one health check and its last result |
 //! | `step` | the time and the revision of an input |
 //! | `record` | the status of each service, and the record to publish |
+//! | `transitions` | the status changes between two states, with their causes |
 //! | `saved` | the state file format, and recovery from corruption |
 
 pub(crate) mod change;
@@ -25,3 +26,4 @@ pub(crate) mod state;
 pub(crate) mod step;
 #[cfg(test)]
 mod tests;
+pub(crate) mod transitions;

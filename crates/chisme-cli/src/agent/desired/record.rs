@@ -62,7 +62,7 @@ impl DesiredState {
 
 /// Derives a service's published status from its requested status and its worst check. `worst`
 /// covers both service and node checks, including maintenance mode.
-fn status(wanted: ServiceStatus, worst: Option<&Check>) -> ServiceStatus {
+pub(super) fn status(wanted: ServiceStatus, worst: Option<&Check>) -> ServiceStatus {
     if !wanted.accepts_requests() {
         return wanted;
     }
@@ -78,20 +78,19 @@ fn status(wanted: ServiceStatus, worst: Option<&Check>) -> ServiceStatus {
     }
 }
 
-fn worst<'a>(checks: impl Iterator<Item = &'a Check>) -> Option<&'a Check> {
+pub(super) fn worst<'a>(checks: impl Iterator<Item = &'a Check>) -> Option<&'a Check> {
     checks.max_by_key(|check| (*check.kind() == CheckKind::Maintenance, check.result.health))
 }
 
 /// Returns the failure reason to publish for a check that is not passing.
 fn reason(check: &Check) -> Option<String> {
-    let output = &check.result.output;
-    let reason = match (check.id(), output.as_str()) {
+    let reason = match (check.id(), check.result.reason.as_str()) {
         _ if *check.kind() == CheckKind::Maintenance => return None,
         ("", "") => return None,
-        ("", _) => output.clone(),
+        ("", reason) => reason.to_owned(),
         (id, "") if check.result.health == Health::Warning => format!("{id}: warning"),
         (id, "") => format!("{id}: critical"),
-        (id, _) => format!("{id}: {output}"),
+        (id, reason) => format!("{id}: {reason}"),
     };
     Some(reason.chars().take(MAX_REASON_CHARS).collect())
 }

@@ -142,7 +142,7 @@ impl DesiredState {
         for (id, service) in &self.services {
             let lost = service.checks.values().find(|check| *check.kind() == CheckKind::Lost);
             let Some(lost) = lost else { continue };
-            let reason = lost.output();
+            let reason = &lost.result.reason;
             problems.push(match service.active() {
                 Some(_) => format!(
                     "the service {id} fails for lack of a check ({reason}): register it again with its checks, or run `chisme services status {id} running`"

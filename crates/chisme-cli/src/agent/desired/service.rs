@@ -226,15 +226,14 @@ impl LocalService {
         leases.chain(ttls).chain(self.deregistration_deadline()).min()
     }
 
-    fn deregistration_deadline(&self) -> Option<RunTime> {
+    pub(super) fn deregistration_deadline(&self) -> Option<RunTime> {
         self.checks.values().filter_map(Check::deregistration_deadline).min()
     }
 
     /// Expires overdue leases and TTLs, and deregisters the service if it has been critical for too
     /// long.
-    pub(super) fn expire(&mut self, id: &str, step: Step) {
+    pub(super) fn expire(&mut self, step: Step) {
         if self.deregistration_deadline().is_some_and(|deadline| deadline <= step.now) {
-            tracing::warn!("the service {id} has been critical for too long: deregistering it");
             return self.deregister();
         }
         for check in self.checks.values_mut() {
@@ -243,7 +242,6 @@ impl LocalService {
         let had_registrations = !self.registrations.is_empty();
         self.registrations.retain(|one| one.lease_deadline().is_none_or(|end| end > step.now));
         if had_registrations && self.registrations.is_empty() {
-            tracing::warn!("the lease of the service {id} has expired: deregistering it");
             self.deregister();
         }
     }
@@ -300,7 +298,7 @@ impl Registration {
         }
     }
 
-    fn lease_deadline(&self) -> Option<RunTime> {
+    pub(super) fn lease_deadline(&self) -> Option<RunTime> {
         match self.source {
             Source::Lease { ttl, renewed_at, .. } => Some(renewed_at + ttl),
             Source::File | Source::Request => None,

@@ -137,24 +137,11 @@ impl DesiredState {
     /// Records a probe result. The result is ignored if its check has been replaced.
     pub(crate) fn report(&mut self, probe: ProbeId, result: CheckResult, now: RunTime) {
         let step = self.step(now);
-        let Some((subject, check)) = self.probe_mut(probe) else { return };
-        let before = check.result.health;
+        let Some(check) = self.probe_mut(probe) else { return };
         check.report(result, step);
-        let has_changed = check.revision == step.revision;
-        if !has_changed {
-            return;
+        if check.revision == step.revision {
+            self.finish(step);
         }
-        let CheckResult { health, output, .. } = &check.result;
-        match health {
-            Health::Starting => {
-                tracing::info!("{subject} has not passed its health check yet: {output}");
-            }
-            _ if *health == before => {}
-            Health::Passing | Health::Presumed => tracing::info!("{subject} is healthy"),
-            Health::Warning => tracing::warn!("{subject} has a health check warning: {output}"),
-            Health::Critical => tracing::warn!("{subject} failed its health check: {output}"),
-        }
-        self.finish(step);
     }
 
     /// Expires overdue leases and TTLs, and deregisters services that have been critical for too
@@ -167,9 +154,9 @@ impl DesiredState {
         for check in self.node_checks.values_mut() {
             check.expire_ttl(step);
         }
-        for (id, service) in &mut self.services {
+        for service in self.services.values_mut() {
             if service.next_deadline().is_some_and(|deadline| deadline <= now) {
-                Arc::make_mut(service).expire(id, step);
+                Arc::make_mut(service).expire(step);
             }
         }
         self.finish(step);
@@ -185,19 +172,17 @@ impl DesiredState {
         self.revision = step.revision;
     }
 
-    /// Looks up a check by probe ID. Also returns a label for its service or node, for logging.
-    fn probe_mut(&mut self, probe: ProbeId) -> Option<(String, &mut Check)> {
+    fn probe_mut(&mut self, probe: ProbeId) -> Option<&mut Check> {
         for check in self.node_checks.values_mut() {
             if check.probe_id == probe {
-                return Some(("this node".to_owned(), check));
+                return Some(check);
             }
         }
-        for (id, service) in &mut self.services {
+        for service in self.services.values_mut() {
             let Some(index) = service.all_checks().position(|check| check.probe_id == probe) else {
                 continue;
             };
-            let check = Arc::make_mut(service).all_checks_mut().nth(index)?;
-            return Some((format!("the service {id}"), check));
+            return Arc::make_mut(service).all_checks_mut().nth(index);
         }
         None
     }

@@ -13,12 +13,14 @@ use super::change::{
 use super::check::{CheckDefinition, CheckKind, CheckResult, Health};
 use super::state::DesiredState;
 use super::step::RunTime;
+use super::transitions::Transition;
 use crate::api::services::ServiceSpec;
 
 #[derive(Clone, Default)]
 struct Host {
     state: DesiredState,
     now: RunTime,
+    log: String,
 }
 
 impl Host {
@@ -31,15 +33,23 @@ impl Host {
     /// Simulates a restart from the state file `saved`, with a configured service named `file`.
     fn restarted(saved: &[u8]) -> (Self, Vec<String>) {
         let loaded = DesiredState::from_file(saved);
-        let mut host = Self { state: loaded.state, now: RunTime::default() };
+        let mut host = Self { state: loaded.state, ..Self::default() };
         let services = [("file".to_owned(), spec(json!({ "port": 1 })))].into();
         host.apply(Change::Configure { tags: BTreeMap::new(), services });
         host.state.start();
         (host, loaded.lost)
     }
 
+    fn commit(&mut self, next: DesiredState) {
+        for transition in next.transitions(&self.state, self.now) {
+            let (Transition::Expected(line) | Transition::Fault(line)) = transition;
+            self.log += &format!("{line}\n");
+        }
+        self.state = next;
+    }
+
     fn try_apply(&mut self, change: Change) -> Result<(), Refusal> {
-        self.state = self.state.apply(change, self.now)?.state;
+        self.commit(self.state.apply(change, self.now)?.state);
         Ok(())
     }
 
@@ -59,16 +69,24 @@ impl Host {
 
     /// Reports `health` for every probe whose target is `target`.
     fn report(&mut self, target: &str, health: Health) {
-        for probe in self.state.clone().probes() {
+        self.report_result(target, &CheckResult::new(health, "x".repeat(200)));
+    }
+
+    fn report_result(&mut self, target: &str, result: &CheckResult) {
+        let mut next = self.state.clone();
+        for probe in self.state.probes() {
             if probe.plan.target.to_string() == target {
-                self.state.report(probe.id, CheckResult::new(health, "x".repeat(200)), self.now);
+                next.report(probe.id, result.clone(), self.now);
             }
         }
+        self.commit(next);
     }
 
     fn wait(&mut self, seconds: u64) {
         self.now = self.now + Duration::from_secs(seconds);
-        self.state.expire(self.now);
+        let mut next = self.state.clone();
+        next.expire(self.now);
+        self.commit(next);
     }
 
     fn services(&self) -> Vec<String> {
@@ -224,6 +242,51 @@ fn changed_consul_check_keeps_service_running_unless_the_port_changes() {
         assert_eq!(host.services(), [status]);
         host.report(&target, Health::Passing);
     }
+}
+
+#[test]
+fn each_status_change_is_logged_once_with_its_cause() {
+    let mut host = Host::new();
+    let maintenance = Change::StartMaintenance { scope: Scope::Node, reason: "kernel".to_owned() };
+    host.apply(maintenance.clone());
+    host.apply(Change::EndMaintenance(Scope::Node));
+    host.register("web", "old", version(1)).expect("accepted");
+    host.report("exec:v1", Health::Passing);
+    host.register("web", "new", version(2)).expect("accepted");
+    for (target, reason, output) in [
+        ("exec:v2", "exit status: 1", "no database"),
+        ("exec:v1", "exit status: 2", "lag 93 s"),
+        ("exec:v1", "exit status: 2", "lag 94 s"),
+        ("exec:v1", "no response", ""),
+    ] {
+        let result = CheckResult::new(Health::Critical, reason);
+        host.report_result(target, &CheckResult { output: output.to_owned(), ..result });
+    }
+    host.report("exec:v1", Health::Passing);
+    host.apply(maintenance.clone());
+    host.apply(maintenance);
+    host.apply(Change::EndMaintenance(Scope::Node));
+    host.set_status("web", ServiceStatus::Draining);
+    host.wait(10);
+    host.apply(with_check("job", 80, ttl_check("beat", Health::Passing)));
+    host.wait(3_600);
+    host.apply(Change::Deregister { id: "job".to_owned(), holder: None });
+    expect_test::expect![[r#"
+        this node is paused: the node is in maintenance: kernel
+        this node is running: maintenance has ended
+        the service web is starting: the check exec:v1 has not passed yet
+        the service web is running: no check fails
+        a new version of web is starting: the check exec:v2 has not passed yet (exit status: 1): no database
+        the service web is failing: the check exec:v1 is critical (exit status: 2): lag 93 s
+        the service web is running: no check fails
+        the service web is paused: the node is in maintenance: kernel
+        the service web is running: maintenance has ended
+        the service web is draining: a client or the configuration has set this status
+        the service web is deregistered: its lease has expired
+        the service job is running: it is registered with this status
+        the service job is failing: the check beat is critical (TTL expired)
+        the service job is deregistered: a client has requested it
+    "#]].assert_eq(&host.log);
 }
 
 #[test]

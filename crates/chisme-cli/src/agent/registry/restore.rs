@@ -5,6 +5,7 @@ use anyhow::bail;
 use chisme_terminal::{UsageError, io_message};
 
 use super::files::{Age, StateFiles};
+use super::task::log;
 use crate::agent::desired::change::Change;
 use crate::agent::desired::saved::Loaded;
 use crate::agent::desired::state::DesiredState;
@@ -75,7 +76,10 @@ pub(crate) fn restore(files: &StateFiles, configuration: Change) -> anyhow::Resu
         }
     }
     match state.apply(configuration, RunTime::default()) {
-        Ok(applied) => state = applied.state,
+        Ok(applied) => {
+            log(applied.state.deregistrations(&state, RunTime::default()));
+            state = applied.state;
+        }
         Err(refusal) => notices.push(format!(
             "the configuration file was not applied, because it does not fit beside the saved tags and services ({refusal}): make room, and send SIGHUP"
         )),

@@ -1,11 +1,13 @@
-//! The task that owns the desired state. After each change it publishes the record, starts and
-//! stops probes, and hands the state to the store. It never waits for the disk.
+//! The task that owns the desired state. After each change it publishes the record, logs new
+//! statuses, starts and stops probes, and hands the state to the store. It never waits for the
+//! disk.
 
 use std::sync::Arc;
 
 use chisme::internal::ClusterExt;
 use chisme::{Cluster, Stopped};
 use chisme_proto::RecordEdit;
+use chisme_terminal::escape_controls;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::locations::Locations;
@@ -15,6 +17,7 @@ use crate::agent::clock::RunClock;
 use crate::agent::desired::change::{Change, Refusal};
 use crate::agent::desired::state::{Applied, DesiredState};
 use crate::agent::desired::step::{Revision, RunTime};
+use crate::agent::desired::transitions::Transition;
 use crate::process::panics::{self, Panicked};
 
 /// An error from applying or saving a change.
@@ -54,6 +57,7 @@ impl Task {
     /// Runs until the last handle is dropped.
     pub(super) async fn run(mut self) {
         let state = self.current();
+        log(state.transitions(&DesiredState::default(), self.clock.now()));
         self.probes.run(state.probes());
         self.locations.follow(|| state.record());
         drop(state);
@@ -137,6 +141,7 @@ impl Task {
         let have_checks_changed =
             is_new_revision || state.check_results() != previous.check_results();
         if is_new_revision {
+            log(state.transitions(&previous, self.clock.now()));
             self.probes.run(state.probes());
             self.locations.follow(|| state.record());
             self.store.save(Arc::clone(&state));
@@ -146,6 +151,16 @@ impl Task {
         self.state.send_replace(state);
         if have_checks_changed {
             self.check_changes.send_replace(());
+        }
+    }
+}
+
+/// Logs each transition as one line, even if a check has printed several.
+pub(super) fn log(transitions: Vec<Transition>) {
+    for transition in transitions {
+        match transition {
+            Transition::Expected(text) => tracing::info!("{}", escape_controls(&text)),
+            Transition::Fault(text) => tracing::warn!("{}", escape_controls(&text)),
         }
     }
 }

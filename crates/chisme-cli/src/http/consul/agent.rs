@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use axum::Json;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Extension, Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use chisme::Instance;
@@ -17,6 +17,7 @@ use super::parameters::{ConsulQuery, parse_switch};
 use super::rows::{AgentConfig, AgentSelf, CheckRow, MemberRow, ServiceRow};
 use crate::agent::desired::change::{Change, OtherChecks, Scope};
 use crate::agent::state::AgentState;
+use crate::http::access::Reader;
 use crate::http::errors::problem;
 use crate::http::extract::{HandlerState, JsonBody};
 use crate::http::json_list::list;
@@ -128,8 +129,12 @@ fn own_services(agent: &AgentState) -> BTreeMap<String, ServiceRow> {
     rows
 }
 
-pub(crate) async fn checks(State(shared): State<HandlerState>, _: ConsulQuery) -> Response {
-    let rows = CheckRow::registered(&shared.agent);
+pub(crate) async fn checks(
+    State(shared): State<HandlerState>,
+    Extension(reader): Extension<Reader>,
+    _: ConsulQuery,
+) -> Response {
+    let rows = CheckRow::registered(&shared.agent, reader);
     let by_id: BTreeMap<_, _> = rows.iter().map(|row| (&row.check_id, row)).collect();
     Json(by_id).into_response()
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use axum::extract::{Path, State};
+use axum::extract::{Extension, Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use chisme::{Instance, Member, Snapshot};
@@ -18,6 +18,7 @@ use super::rows::{CheckRow, HealthRow, serf_health};
 use crate::agent::catalog;
 use crate::agent::state::AgentState;
 use crate::agent::watchers::Topic;
+use crate::http::access::Reader;
 use crate::http::errors::problem;
 use crate::http::extract::HandlerState;
 use crate::http::json_list::list;
@@ -54,6 +55,7 @@ enum CheckKey {
 ))]
 pub(crate) async fn service(
     State(shared): State<HandlerState>,
+    Extension(reader): Extension<Reader>,
     Path(name): Path<String>,
     query: ConsulQuery,
 ) -> Answer {
@@ -64,14 +66,14 @@ pub(crate) async fn service(
         Topic::Service(name.clone()),
         |snapshot| {
             let entries = query.select(snapshot, Some(&name));
-            service_index(&entries, &CheckRow::registered(&shared.agent))
+            service_index(&entries, &CheckRow::registered(&shared.agent, reader))
         },
     );
     let (index, snapshot) = changed.await?;
     let entries = query.select(&snapshot, Some(&name));
     let keys: Vec<_> =
         entries.iter().map(|entry| (entry.instance.clone(), entry.exclusion)).collect();
-    let registered = CheckRow::registered(&shared.agent);
+    let registered = CheckRow::registered(&shared.agent, reader);
     let cluster_name = shared.agent.cluster_name.clone();
     let rows = list(&shared.agent.cluster, snapshot, keys, move |_, (instance, exclusion)| {
         let checks = checks_of(&instance, exclusion, &registered);
@@ -97,12 +99,17 @@ fn service_index(entries: &[Entry<'_>], registered: &[CheckRow]) -> u64 {
     params(ConsulQuery),
     responses((status = 200, description = "The checks", body = Vec<CheckRow>), BadQuery, Unavailable),
 ))]
-pub(crate) async fn any_state(State(shared): State<HandlerState>, query: ConsulQuery) -> Answer {
-    answer(&shared, query, Selection::default()).await
+pub(crate) async fn any_state(
+    State(shared): State<HandlerState>,
+    Extension(reader): Extension<Reader>,
+    query: ConsulQuery,
+) -> Answer {
+    answer(&shared, reader, query, Selection::default()).await
 }
 
 pub(crate) async fn state(
     State(shared): State<HandlerState>,
+    Extension(reader): Extension<Reader>,
     Path(state): Path<String>,
     query: ConsulQuery,
 ) -> Answer {
@@ -110,32 +117,44 @@ pub(crate) async fn state(
         let error = format!("unknown state {state:?}: expected any, passing, warning or critical");
         return Ok(problem(StatusCode::BAD_REQUEST, error));
     };
-    answer(&shared, query, Selection { status: Some(status), ..Selection::default() }).await
+    answer(&shared, reader, query, Selection { status: Some(status), ..Selection::default() }).await
 }
 
 pub(crate) async fn checks(
     State(shared): State<HandlerState>,
+    Extension(reader): Extension<Reader>,
     Path(name): Path<String>,
     query: ConsulQuery,
 ) -> Answer {
-    answer(&shared, query, Selection { service: Some(name), ..Selection::default() }).await
+    answer(&shared, reader, query, Selection { service: Some(name), ..Selection::default() }).await
 }
 
 pub(crate) async fn node(
     State(shared): State<HandlerState>,
+    Extension(reader): Extension<Reader>,
     Path(name): Path<String>,
     query: ConsulQuery,
 ) -> Answer {
-    answer(&shared, query, Selection { node: Some(name), ..Selection::default() }).await
+    answer(&shared, reader, query, Selection { node: Some(name), ..Selection::default() }).await
 }
 
-async fn answer(shared: &HandlerState, query: ConsulQuery, selection: Selection) -> Answer {
+async fn answer(
+    shared: &HandlerState,
+    reader: Reader,
+    query: ConsulQuery,
+    selection: Selection,
+) -> Answer {
     let topic = selection.service.clone().map_or(Topic::Members, Topic::Service);
     let changed = wait_for_change(&shared.agent, Api::Health, &query, topic, |snapshot| {
-        checks_index(snapshot, &query, &selection, &selection.registered(&shared.agent, snapshot))
+        checks_index(
+            snapshot,
+            &query,
+            &selection,
+            &selection.registered(&shared.agent, reader, snapshot),
+        )
     });
     let (index, snapshot) = changed.await?;
-    let registered = selection.registered(&shared.agent, &snapshot);
+    let registered = selection.registered(&shared.agent, reader, &snapshot);
     let keys = check_keys(&snapshot, &query, &selection, &registered);
     let rows = list(&shared.agent.cluster, snapshot, keys, move |snapshot, key| {
         let row = match key {
@@ -229,13 +248,18 @@ fn has_own_checks(member: &Member, service_id: &str, registered: &[CheckRow]) ->
 
 impl Selection {
     /// Returns the checks that are registered on this agent, unless another node is selected.
-    fn registered(&self, agent: &AgentState, snapshot: &Snapshot) -> Arc<[CheckRow]> {
+    fn registered(
+        &self,
+        agent: &AgentState,
+        reader: Reader,
+        snapshot: &Snapshot,
+    ) -> Arc<[CheckRow]> {
         if let Some(node) = &self.node
             && !nodes_named(node, snapshot).iter().any(|member| member.is_local)
         {
             return Arc::default();
         }
-        CheckRow::registered(agent)
+        CheckRow::registered(agent, reader)
     }
 
     /// Returns the snapshot indexes of the members whose `serfHealth` check is selected.

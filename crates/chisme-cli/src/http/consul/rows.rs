@@ -19,10 +19,12 @@ use serde_json::Value;
 use super::blocking_query::index_of;
 use super::check_status::CheckStatus;
 use super::definition::{EXTRA_PREFIX, TAG_OVERRIDE_KEY, TAGGED_ADDRESSES_KEY};
+use crate::agent::desired::check::Check;
 use crate::agent::desired::record::FAILURE_KEY;
 use crate::agent::state::AgentState;
 use crate::api::service_tags::tags;
 use crate::dns::host_name;
+use crate::http::access::Reader;
 use crate::http::service_entries::{Entry, Exclusion};
 
 /// The response of `/v1/agent/self`.
@@ -312,7 +314,7 @@ impl CheckRow {
     }
 
     /// Returns the checks that Consul clients have registered on this agent, sorted by id.
-    pub(super) fn registered(agent: &AgentState) -> Arc<[Self]> {
+    pub(super) fn registered(agent: &AgentState, reader: Reader) -> Arc<[Self]> {
         let mut rows = Vec::new();
         for (service, check) in agent.registry.state().checks() {
             rows.push(Self {
@@ -321,7 +323,7 @@ impl CheckRow {
                 name: check.definition.name.clone(),
                 status: check.result.health.into(),
                 notes: check.definition.notes.clone(),
-                output: check.output().to_owned(),
+                output: check_output(check, reader),
                 service_id: service.map(|service| service.id.clone()).unwrap_or_default(),
                 service_name: service.map(|service| service.name.clone()).unwrap_or_default(),
                 service_tags: service.map(tags).unwrap_or_default(),
@@ -334,6 +336,15 @@ impl CheckRow {
     /// Returns whether this check belongs to the given service or to the whole node.
     pub(super) fn applies_to(&self, service_id: &str) -> bool {
         self.service_id.is_empty() || self.service_id == service_id
+    }
+}
+
+fn check_output(check: &Check, reader: Reader) -> String {
+    let reason = &check.result.reason;
+    match check.output() {
+        output if output.is_empty() || reader == Reader::Anonymous => reason.clone(),
+        output if reason.is_empty() => output.to_owned(),
+        output => format!("{reason}: {output}"),
     }
 }
 

@@ -7,9 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
+use axum::{Extension, Router};
 use chisme::internal::ClusterExt;
 use chisme::testing::{Network, cookie};
 use chisme::{Cluster, Service};
@@ -23,7 +23,7 @@ use tower::ServiceExt;
 use crate::agent::catalog::Retention;
 use crate::agent::watchers::DEBOUNCE_INTERVAL;
 use crate::fuzzing::{agent_state, paths};
-use crate::http::access::Access;
+use crate::http::access::{Access, Reader};
 use crate::http::extract::HandlerState;
 use crate::http::router::handlers;
 
@@ -56,7 +56,7 @@ impl Lab {
         let dir = TempDir::new().expect("a directory");
         let agent = agent_state(node(&network, "a", "a").await, dir.path(), RETENTION);
         let state = HandlerState { agent, reporting: Arc::default(), access: Access::Full };
-        let api = handlers().with_state(state);
+        let api = handlers().layer(Extension(Reader::Trusted)).with_state(state);
         let mut peers = Vec::new();
         for host in ["b", "c", "d"] {
             let peer = node(&network, host, host).await;

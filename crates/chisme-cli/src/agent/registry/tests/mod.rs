@@ -117,8 +117,25 @@ impl Agent {
     fn commit(&mut self, state: DesiredState) {
         if state.revision() != self.state.revision() {
             self.store.save(Arc::new(state.clone()));
+            self.check_log(&state);
         }
         self.state = state;
+    }
+
+    /// Each change of a status has exactly one line, and a service that keeps running has none.
+    fn check_log(&self, next: &DesiredState) {
+        let log = format!("{:?}", next.transitions(&self.state, self.now));
+        for id in ["db", "web"] {
+            let lines = log.matches(&format!("the service {id} ")).count();
+            match next.service_status(id) {
+                status if status != self.state.service_status(id) => assert_eq!(lines, 1, "{log}"),
+                None | Some(ServiceStatus::Running | ServiceStatus::Draining) => {
+                    assert_eq!(lines, 0, "{log}");
+                }
+                // The cause may have changed.
+                Some(_) => assert!(lines <= 1, "{log}"),
+            }
+        }
     }
 
     async fn is_saved(&self, revision: Revision) -> bool {
