@@ -12,11 +12,14 @@ use clap::FromArgMatches;
 use crate::api::messages::PublishRequest;
 use crate::api::services::StatusChange;
 use crate::client::commands::{
-    connect, events, keys, leaders, members, messages, run, services, status, tags, wait, watch,
+    connect, events, keys, leaders, members, messages, reload, run, services, status, tags, wait,
+    watch,
 };
 use crate::client::connection::{exit_status, find_agent};
 use crate::config::cookie::generate::{generate, random_line};
-use crate::config::flags::{self, Cli, Command, KeysCommand, ServicesCommand, TagsCommand, Target};
+use crate::config::flags::{
+    self, Cli, Command, KeysCommand, MaintenanceCommand, ServicesCommand, TagsCommand, Target,
+};
 use crate::config::settings::origin::Sources;
 use crate::demo;
 use crate::lifecycle::{check_config, start};
@@ -117,6 +120,13 @@ async fn run_client_command(command: Command, target: &Target) -> anyhow::Result
         }
         Command::Leave => exit_status(agent.leave().await),
         Command::Refresh => exit_status(agent.refresh().await),
+        Command::Reload { json } => reload::reload(&agent, json).await,
+        Command::Maintenance { command } => exit_status(match command {
+            MaintenanceCommand::On { reason } => {
+                agent.start_maintenance(&reason.unwrap_or_default()).await
+            }
+            MaintenanceCommand::Off => agent.end_maintenance().await,
+        }),
         Command::Status { json } => status::status(&agent, json).await,
         Command::Keys { command: None, json } => keys::list::list(&agent, json).await,
         Command::Keys { command: Some(command), .. } => match command {

@@ -23,6 +23,7 @@ use crate::agent::metrics::Metrics;
 use crate::agent::refusals::Refusals;
 use crate::agent::registry::files::StateFiles;
 use crate::agent::registry::handle::Registry;
+use crate::agent::reload_handle::ReloadHandle;
 use crate::agent::state::AgentState;
 use crate::agent::watchers::Watchers;
 pub use crate::dns::fuzzing::NameServer;
@@ -174,6 +175,7 @@ pub(crate) fn agent_state(cluster: Cluster, dir: &Path, retention: Retention) ->
         origins: Default::default(),
         cookie_file: Arc::default(),
         cookie_problems: Default::default(),
+        reload: ReloadHandle::new(None).0,
         token_file: None,
         refusals: Arc::new(Refusals::new()),
     })

@@ -85,7 +85,7 @@ fn sighup_rejects_a_truncated_file() {
     ] {
         write(&path, &cut);
         agent.signal(Signal::HUP);
-        agent.expect_log(&["SIGHUP: reload failed", &format!("no longer has {lost}")]);
+        agent.expect_log(&["reload failed", &format!("no longer has {lost}")]);
     }
     let status = agent.status();
     assert_eq!((&status["keys"][0]["encrypts"], &status["seeds"][0]), (&true.into(), &().into()));
@@ -208,6 +208,6 @@ fn sighup_applies_only_changed_entries() {
 
     write(&format!("[tags]\nzone = 'c'\nlong = '{}'\n", "x".repeat(70_000)));
     pair.agents[0].signal(Signal::HUP);
-    pair.agents[0].expect_log(&["SIGHUP: reload failed", "tags"]);
+    pair.agents[0].expect_log(&["reload failed", "tags"]);
     assert_eq!(pair.observed()["tags"]["zone"], "b");
 }

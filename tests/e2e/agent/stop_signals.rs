@@ -84,7 +84,7 @@ fn background_agent_outlives_its_shell_and_reloads() {
     let status = chisme_json(n1.dir(), &["status", "--json", "--node", "n2"]);
     let pid = Pid::from_raw(status["pid"].to_string().parse().expect("a number"));
     kill_process(pid.expect("not zero"), Signal::HUP).expect("send the signal");
-    until("the agent has reloaded", || has_logged("SIGHUP: no changes"));
+    until("the agent has reloaded", || has_logged("reload: no changes"));
     n1.run(&["leave", "--node", "n2"]).expect_success();
 }
 

@@ -51,9 +51,13 @@ fn reboot_keeps_decisions_and_discards_results_and_leases() {
     put(&agent, "/v1/agent/check/pass/service:job", &Value::Null);
     until("the checks pass again", || fixture.has(&["db running", "job running", "mail draining"]));
 
-    put(&agent, "/v1/agent/maintenance?enable=true", &Value::Null);
-    let _agent = reboot(agent);
+    agent.run(&["maintenance", "on", "--reason", "kernel & disk"]).expect_success();
+    agent = reboot(agent);
     assert_eq!(fixture.services(), ["db paused", "job paused", "mail draining"]);
+    assert_eq!(agent.status()["maintenance"], "kernel & disk");
+    agent.expect_log(&["the service db is paused: the node is in maintenance: kernel & disk"]);
+    agent.run(&["maintenance", "off"]).expect_success();
+    until("db is back", || fixture.has(&["db running", "job failing", "mail draining"]));
 }
 
 #[test]

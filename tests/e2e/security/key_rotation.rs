@@ -49,7 +49,7 @@ fn old_cookie_is_accepted_until_it_is_revoked() {
     // Remove `accept_cookie_file` because the new cookie is now primary. The old cookie must still
     // be accepted.
     configure(1, "new", "");
-    let reloads = || first.log().matches("SIGHUP: reloaded the cookies").count();
+    let reloads = || first.log().matches("reload: reloaded the cookies").count();
     first.signal(Signal::HUP);
     until("the configuration is read again", || reloads() == 2);
     let listed = first.run(&["keys"]).expect_success();

@@ -6,14 +6,14 @@
 //! | this node's tags, services and health checks, without I/O | `desired` |
 //! | publishing and saving that state, and running checks | `registry`, `checks` |
 //! | timeouts that exclude freezes | `clock` |
-//! | configuration reload | `reload` |
+//! | configuration reload | `reload`, `reload_handle` |
 //! | seeds from files and commands | `seed_sources`, `seed_command`, `shell` |
 //! | the service catalog for DNS and the API, and blocking queries | `catalog`, `watchers` |
 //! | leader election for client programs | `candidacies` |
 //! | key rotation through cookie files | `cookies`, `cookie_watcher` |
 //! | the tokens that allow writes | `token_file` |
 //! | event and message streams | `event_log`, `member_diff`, `message_log`, `replay_log` |
-//! | monitoring | `notices`, `refusals`, `metrics` |
+//! | monitoring | `notices`, `refusals`, `redaction`, `metrics` |
 
 pub(crate) mod candidacies;
 pub(crate) mod catalog;
@@ -27,9 +27,11 @@ mod member_diff;
 pub(crate) mod message_log;
 pub(crate) mod metrics;
 pub(crate) mod notices;
+pub(crate) mod redaction;
 pub(crate) mod refusals;
 pub(crate) mod registry;
 pub(crate) mod reload;
+pub(crate) mod reload_handle;
 mod replay_log;
 mod seed_command;
 pub(crate) mod seed_sources;

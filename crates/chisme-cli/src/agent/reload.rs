@@ -1,5 +1,5 @@
-//! Configuration reload: applies the reloadable settings on SIGHUP, and the cookies when their
-//! files change.
+//! Configuration reload: applies the reloadable settings on `chisme reload` or SIGHUP, and the
+//! cookies when their files change.
 
 use anyhow::bail;
 use chisme::internal::ClusterExt;
@@ -8,26 +8,25 @@ use chisme::{Cluster, Encryption};
 use super::cookie_watcher::{CookieEvent, CookieWatcher};
 use super::cookies::file_versions::until_written;
 use super::registry::restore::configuration;
+use super::reload_handle::Outcome;
 use super::seed_sources::SeedSources;
 use super::state::AgentState;
+use crate::api::reload::Reloaded;
 use crate::config::seed_setting;
-use crate::config::settings::Settings;
+use crate::config::settings::{Settings, StartupValues};
 use crate::config::warnings::warnings;
 
 /// Holds the current settings and applies the differences on reload.
 pub(crate) struct Reloader {
     settings: Settings,
+    at_startup: StartupValues,
     cookies: CookieWatcher,
     seeds: SeedSources,
 }
 
 impl Reloader {
-    pub(crate) const fn new(
-        settings: Settings,
-        cookies: CookieWatcher,
-        seeds: SeedSources,
-    ) -> Self {
-        Self { settings, cookies, seeds }
+    pub(crate) fn new(settings: Settings, cookies: CookieWatcher, seeds: SeedSources) -> Self {
+        Self { at_startup: settings.startup_values(), settings, cookies, seeds }
     }
 
     /// Waits for an event that may require changing the node's cookies. Cancel safe.
@@ -43,16 +42,24 @@ impl Reloader {
 
     /// Reloads the [`RELOADABLE_SETTINGS`](crate::config::flags::RELOADABLE_SETTINGS) and the
     /// configured tags and services. If anything is invalid, logs the error and changes nothing.
-    pub(crate) async fn reload(&mut self, state: &AgentState) {
+    pub(crate) async fn reload(&mut self, state: &AgentState) -> Outcome {
         for path in self.settings.files() {
             until_written(&path).await;
         }
-        if let Err(problem) = self.try_reload(state).await {
-            tracing::error!("SIGHUP: reload failed, keeping the current settings: {problem:#}");
+        let outcome = self.try_reload(state).await.map_err(|error| format!("{error:#}"));
+        match &outcome {
+            Ok(reloaded) => {
+                for warning in reloaded.describe_restarts().iter().chain(&reloaded.warnings) {
+                    tracing::warn!("reload: {warning}");
+                }
+            }
+            Err(error) => tracing::error!("reload failed, keeping the current settings: {error}"),
         }
+        state.reload.record(outcome.clone());
+        outcome
     }
 
-    async fn try_reload(&mut self, state: &AgentState) -> anyhow::Result<()> {
+    async fn try_reload(&mut self, state: &AgentState) -> anyhow::Result<Reloaded> {
         let settings = Settings::load(&self.settings.sources.argv)?;
         if let Some(lost) = settings.sources.config.lost_since(&self.settings.sources.config) {
             bail!("{lost}: fix the file, or restart the agent if this is intended");
@@ -72,9 +79,9 @@ impl Reloader {
         let has_new_record =
             settings.services != self.settings.services || settings.tags != self.settings.tags;
         if has_new_record {
-            tracing::info!("SIGHUP: reloaded the tags and services from the configuration file");
+            tracing::info!("reload: reloaded the tags and services from the configuration file");
         }
-        let has_new_cookies = self.cookies.apply(cookies, &settings, state, "SIGHUP").await?;
+        let has_new_cookies = self.cookies.apply(cookies, &settings, state, "reload").await?;
         let has_new_encryption = settings.args.encrypt != self.settings.args.encrypt;
         if has_new_encryption {
             cluster.keyring().set_encryption(settings.args.encrypt).await?;
@@ -83,7 +90,7 @@ impl Reloader {
                 Encryption::On => "datagrams are encrypted, and plain ones are accepted",
                 _ => "datagrams are encrypted, and plain ones are dropped",
             };
-            tracing::info!("SIGHUP: {now}");
+            tracing::info!("reload: {now}");
         }
         let has_new_seeds = settings.seeds != self.settings.seeds;
         if has_new_seeds {
@@ -91,22 +98,18 @@ impl Reloader {
             let sources = self.seeds.replace(&settings.seeds);
             cluster.set_seeds(&names, sources).await.map_err(anyhow::Error::from_boxed)?;
             let shown: Vec<String> = settings.seeds.iter().map(ToString::to_string).collect();
-            tracing::info!("SIGHUP: the seeds are now {shown:?}");
+            tracing::info!("reload: the seeds are now {shown:?}");
         }
         if !(has_new_record || has_new_cookies || has_new_encryption || has_new_seeds) {
-            tracing::info!("SIGHUP: no changes to the cookie, encryption, seeds, tags or services");
-        }
-        for key in self.settings.restart_needed(&settings) {
-            tracing::warn!(
-                "SIGHUP: `{key}` has changed, but cannot be reloaded: restart the agent to apply it"
-            );
-        }
-        for warning in warnings(&settings) {
-            tracing::warn!("SIGHUP: {warning}");
+            tracing::info!("reload: no changes to the cookie, encryption, seeds, tags or services");
         }
         cluster.refresh_seeds().await?;
 
+        let restart_needed = settings.restart_needed(&self.at_startup);
+        let mut warnings = warnings(&settings);
+        // Only now does the agent know whether the node has refused a cookie as revoked.
+        warnings.extend(state.cookie_problems.lock().clone());
         self.settings = settings;
-        Ok(())
+        Ok(Reloaded { restart_needed, warnings })
     }
 }

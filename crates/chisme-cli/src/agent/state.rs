@@ -19,6 +19,7 @@ use super::metrics::Metrics;
 use super::notices::{self, Notices};
 use super::refusals::Refusals;
 use super::registry::handle::Registry;
+use super::reload_handle::ReloadHandle;
 use super::token_file::TokenFile;
 use super::watchers::Watchers;
 use crate::api::health::Health;
@@ -55,6 +56,7 @@ pub(crate) struct AgentState {
     pub(crate) cookie_file: Arc<Mutex<CookieFile>>,
     /// Current problems with the cookie files, for the status report.
     pub(crate) cookie_problems: Mutex<Vec<String>>,
+    pub(crate) reload: ReloadHandle,
     /// The `--http-token-file`, if configured.
     pub(crate) token_file: Option<TokenFile>,
     /// Recently refused API requests and DNS queries.
@@ -183,6 +185,7 @@ impl AgentState {
             encrypt: status.node.encryption.to_string(),
             health: Health::of(&self.cluster),
             not_ready: self.cluster.readiness().err().map(|why| why.to_string()),
+            maintenance: self.registry.state().maintenance().map(str::to_owned),
             up: snapshot.members().len(),
             down,
             left,
@@ -197,6 +200,7 @@ impl AgentState {
         report.problems.extend(status.warnings.iter().map(ToString::to_string));
         report.problems.extend(notices::member_limit(&snapshot, &report, self.max_members));
         report.problems.extend(notices::unknown_records(&snapshot, &report));
+        report.problems.extend(self.reload.problems());
         report.problems.extend(self.registry.problems());
         report.problems.extend(self.candidacies.problems());
         report.problems.extend(self.cookie_problems.lock().clone());

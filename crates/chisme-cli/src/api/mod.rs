@@ -16,6 +16,7 @@ pub(crate) mod leaders;
 pub(crate) mod member_names;
 pub(crate) mod members;
 pub(crate) mod messages;
+pub(crate) mod reload;
 pub(crate) mod service_tags;
 pub(crate) mod services;
 pub(crate) mod status;

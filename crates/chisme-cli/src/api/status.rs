@@ -67,6 +67,10 @@ pub(crate) struct StatusReport {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) not_ready: Option<String>,
+    /// The reason, which may be empty, if the node is in maintenance. Absent otherwise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
+    pub(crate) maintenance: Option<String>,
     /// The number of members that are up, including the agent.
     pub(crate) up: usize,
     /// The number of members that are down.

@@ -111,6 +111,11 @@ impl Client {
         serde_json::from_slice(&bytes).map_err(|e| ClientError::BadResponse(e.to_string()))
     }
 
+    /// Sends a request to a Consul endpoint, for which neither request nor response has a body.
+    pub(super) async fn put(&self, path: &str) -> Result<(), ClientError> {
+        self.timed(self.fetch(Method::PUT, path, Vec::new())).await.map(drop)
+    }
+
     /// Posts `body`, and switches the connection from HTTP to `protocol`.
     pub(super) async fn upgrade(
         &self,

@@ -17,6 +17,7 @@ use crate::api::members::{
     BlockRequest, ConnectAnswer, ConnectRequest, ForgetRequest, PingAnswer, PingRequest,
 };
 use crate::api::messages::PublishRequest;
+use crate::api::reload::Reloaded;
 use crate::api::services::{ServiceSpec, StatusChange, TagChanges};
 use crate::api::status::StatusReport;
 
@@ -161,6 +162,21 @@ impl Client {
     /// Makes the agent leave the cluster and stop.
     pub(crate) async fn leave(&self) -> Result<(), ClientError> {
         self.call(Method::POST, "/v1/leave", &()).await
+    }
+
+    /// Makes the agent reload its configuration, and waits for the result.
+    pub(crate) async fn reload(&self) -> Result<Reloaded, ClientError> {
+        self.call(Method::POST, "/v1/reload", &()).await
+    }
+
+    /// Puts the agent's node into maintenance, or replaces the reason.
+    pub(crate) async fn start_maintenance(&self, reason: &str) -> Result<(), ClientError> {
+        self.put(&format!("/v1/agent/maintenance?enable=true&reason={}", escape(reason))).await
+    }
+
+    /// Ends the maintenance of the agent's node, if there is one.
+    pub(crate) async fn end_maintenance(&self) -> Result<(), ClientError> {
+        self.put("/v1/agent/maintenance?enable=false").await
     }
 
     /// Makes the agent re-resolve its seeds immediately.

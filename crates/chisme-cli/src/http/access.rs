@@ -26,7 +26,7 @@ use crate::config::tokens::Tokens;
 
 /// The path prefixes that are only allowed on the Unix socket. Candidacies are among them,
 /// because a TCP connection can outlive its client.
-const SOCKET_ONLY_PATHS: [&str; 3] = ["/v1/keys", "/v1/block", "/v1/leaders/"];
+const SOCKET_ONLY_PATHS: [&str; 4] = ["/v1/keys", "/v1/reload", "/v1/block", "/v1/leaders/"];
 
 /// The path prefix for message subscriptions. Unlike other read requests, subscriptions are subject
 /// to the token check, because messages may be confidential.
@@ -68,7 +68,7 @@ enum Operation {
     Read,
     Subscribe,
     Write,
-    /// Manages keys, injects faults or starts a candidacy.
+    /// Manages keys, reloads, injects faults or starts a candidacy.
     Administer,
 }
 

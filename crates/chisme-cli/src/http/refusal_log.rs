@@ -9,9 +9,9 @@ use axum::response::Response;
 use super::consul::unsupported;
 use super::extract::HandlerState;
 use super::server::Connection;
+use crate::agent::redaction::without_values;
 use crate::agent::refusals::Reason;
 use crate::api::status::Problem;
-use crate::config::tokens::MIN_TOKEN_CHARS;
 
 const UNKNOWN_ROUTE: &str = "to an unknown path";
 
@@ -71,30 +71,4 @@ fn route_of(request: &Request) -> String {
     // Keep only the known Consul prefix, such as `/v1/kv`, which is safe to log.
     let segments: Vec<&str> = path.split('/').take(3).collect();
     segments.join("/")
-}
-
-/// Redacts the quoted values in an error message, since they may contain secrets such as a password
-/// in a check URL.
-///
-/// Short words such as field names are kept, unless serde reports them as an unexpected string
-/// value.
-fn without_values(error: &str) -> String {
-    let unescaped = error.replace(r"\\", "?").replace(r#"\""#, "?");
-    let mut safe = String::new();
-    for (index, part) in unescaped.split('"').enumerate() {
-        let is_quoted = index % 2 == 1;
-        if !is_quoted {
-            safe += part;
-        } else if is_short_word(part) && !safe.ends_with("string ") {
-            safe += &format!("\"{part}\"");
-        } else {
-            safe += "(hidden)";
-        }
-    }
-    safe
-}
-
-fn is_short_word(text: &str) -> bool {
-    let is_word = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-    is_word && text.len() < MIN_TOKEN_CHARS
 }

@@ -11,7 +11,7 @@ use super::access::{Access, authorize};
 use super::consul::{agent, catalog, health, unsupported};
 use super::errors::problem;
 use super::extract::HandlerState;
-use super::handlers::{events, keys, leaders, members, messages, services, status, tags};
+use super::handlers::{events, keys, leaders, members, messages, reload, services, status, tags};
 use super::prometheus_sd;
 use super::refusal_log::record_refusal;
 use super::request_limits::limit_request;
@@ -82,6 +82,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<HandlerState>)> {
         ("/v1/ping", post(members::ping)),
         ("/v1/forget", post(members::forget)),
         ("/v1/refresh", post(members::refresh)),
+        ("/v1/reload", post(reload::reload)),
         ("/v1/leave", post(members::leave)),
         ("/v1/keys", get(keys::keys).post(keys::add_key)),
         ("/v1/keys/{key}", put(keys::use_key).delete(keys::revoke_key)),

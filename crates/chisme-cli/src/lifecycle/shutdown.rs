@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use chisme::{NodeName, StopReason};
 
 use crate::agent::reload;
+use crate::agent::reload_handle::ReloadRequests;
 use crate::agent::state::AgentState;
 use crate::process::signals::{SignalRequest, Signals};
 use crate::process::systemd;
@@ -41,11 +42,12 @@ pub(super) enum Ended {
     Unknown(StopReason),
 }
 
-/// Handles signals until the node stops.
+/// Handles signals and reloads until the node stops.
 pub(super) async fn until_stopped(
     state: &Arc<AgentState>,
     signals: &mut Signals,
     reloader: &mut reload::Reloader,
+    mut reload_requests: ReloadRequests,
 ) -> Result<(), Ended> {
     let stopped = state.cluster.stopped();
     tokio::pin!(stopped);
@@ -57,13 +59,17 @@ pub(super) async fn until_stopped(
                 reason => Err(Ended::Unknown(reason)),
             },
             request = signals.next() => request,
+            Some(answer) = reload_requests.recv() => {
+                _ = answer.send(reloader.reload(state).await);
+                continue;
+            }
             event = reloader.next_cookie_event(&state.cluster) => {
                 reloader.handle_cookie_event(event, state).await;
                 continue;
             }
         };
         match (request, leaving_since) {
-            (SignalRequest::Reload, _) => reloader.reload(state).await,
+            (SignalRequest::Reload, _) => _ = reloader.reload(state).await,
             (SignalRequest::TerminalClosed, None) => {
                 leaving_since = Some(Instant::now());
                 leave(state, "the terminal was closed");

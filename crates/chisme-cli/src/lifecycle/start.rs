@@ -38,6 +38,7 @@ use crate::agent::registry::files::StateFiles;
 use crate::agent::registry::handle::Registry;
 use crate::agent::registry::restore::{configuration, restore};
 use crate::agent::reload;
+use crate::agent::reload_handle::ReloadHandle;
 use crate::agent::seed_sources::SeedSources;
 use crate::agent::state::{AgentState, Origins};
 use crate::agent::token_file::TokenFile;
@@ -147,6 +148,7 @@ async fn run_node(
     claim.publish(node.clone())?;
     let origins = Origins::of(&settings, &cookie_state, &cluster, &BTreeMap::new()).await;
     let catalog = Catalog::follow(&cluster, retention(&settings));
+    let (reload, reload_requests) = ReloadHandle::new(restored.configuration_error);
     let state = Arc::new(AgentState {
         dns_ttl: settings.args.dns_ttl,
         max_members: settings.args.max_members.unwrap_or(chisme_proto::DEFAULT_MAX_MEMBERS),
@@ -164,6 +166,7 @@ async fn run_node(
         origins: Mutex::new(origins),
         cookie_file: Arc::clone(&cookies.file),
         cookie_problems: Mutex::default(),
+        reload,
         token_file: open_token_file(&settings).await,
         refusals: Arc::new(Refusals::new()),
     });
@@ -194,7 +197,7 @@ async fn run_node(
     let cookie_watcher = CookieWatcher::new(cookie_state, cookie_versions, dir_changes);
     let mut reloader = reload::Reloader::new(settings, cookie_watcher, seeds);
     let ended = tokio::select! {
-        ended = until_stopped(&state, &mut signals, &mut reloader) => ended,
+        ended = until_stopped(&state, &mut signals, &mut reloader, reload_requests) => ended,
         addr = address_changes::wait_for_other_bind(&configured, &bound) => Err(Ended::Moved(addr)),
     };
     finish_node(&ended, &state.cluster, record_events).await;

@@ -33,6 +33,13 @@ impl DesiredState {
         status(ServiceStatus::Running, worst(self.node_checks.values()))
     }
 
+    /// Returns the reason, which may be empty, if the node is in maintenance.
+    pub(crate) fn maintenance(&self) -> Option<&str> {
+        let mut checks = self.node_checks.values();
+        let check = checks.find(|check| *check.kind() == CheckKind::Maintenance)?;
+        Some(&check.definition.notes)
+    }
+
     /// Builds the record that the node publishes. Failure reasons and addresses detected by probes
     /// are included as space allows.
     pub(crate) fn record(&self) -> Record {

@@ -134,8 +134,13 @@ impl DesiredState {
         let mut problems = Vec::new();
         for (id, check) in &self.node_checks {
             if *check.kind() == CheckKind::Lost {
+                let advice = if *id == Scope::Node.maintenance_id() {
+                    "check the services, and run `chisme maintenance off`".to_owned()
+                } else {
+                    format!("register it again, or send PUT /v1/agent/check/deregister/{id}")
+                };
                 problems.push(format!(
-                    "all services fail, because the node's check {id} was {LOST_OUTPUT}: register it again, or send PUT /v1/agent/check/deregister/{id}"
+                    "all services fail, because the node's check {id} was {LOST_OUTPUT}: {advice}"
                 ));
             }
         }

@@ -19,6 +19,8 @@ pub(crate) struct Restored {
     pub(crate) state: DesiredState,
     /// Operator-facing descriptions of anything that could not be restored.
     pub(crate) notices: Vec<String>,
+    /// Why the configuration could not be applied on top of the saved state.
+    pub(crate) configuration_error: Option<String>,
 }
 
 /// Builds the change that applies the configuration file's tags and services.
@@ -75,17 +77,20 @@ pub(crate) fn restore(files: &StateFiles, configuration: Change) -> anyhow::Resu
             }
         }
     }
+    let mut configuration_error = None;
     match state.apply(configuration, RunTime::default()) {
         Ok(applied) => {
             log(applied.state.deregistrations(&state, RunTime::default()));
             state = applied.state;
         }
-        Err(refusal) => notices.push(format!(
-            "the configuration file was not applied, because it does not fit beside the saved tags and services ({refusal}): make room, and send SIGHUP"
-        )),
+        Err(refusal) => {
+            configuration_error = Some(format!(
+                "the configuration was not applied, because it does not fit beside the saved tags and services ({refusal})"
+            ));
+        }
     }
-    for problem in notices.iter().chain(&state.lost_checks()) {
+    for problem in notices.iter().chain(&configuration_error).chain(&state.lost_checks()) {
         tracing::error!("{problem}");
     }
-    Ok(Restored { state, notices })
+    Ok(Restored { state, notices, configuration_error })
 }

@@ -7,6 +7,7 @@ pub(crate) mod keys;
 pub(crate) mod leaders;
 pub(crate) mod members;
 pub(crate) mod messages;
+pub(crate) mod reload;
 pub(crate) mod run;
 pub(crate) mod services;
 pub(crate) mod status;

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use chisme_proto::KeyRole;
-use chisme_terminal::out;
+use chisme_terminal::{escape_controls, out};
 
 use crate::api::members::describe_contacts;
 use crate::api::status::{KeyRow, SeedRow, StatusReport, UNENCRYPTED_HINT, WRONG_KEY_HINT};
@@ -31,6 +31,10 @@ fn text(report: &StatusReport, socket: &Path) -> String {
     lines.push(("state", report.health.state.to_string()));
     if let Some(why) = &report.not_ready {
         lines.push(("not ready", why.clone()));
+    }
+    if let Some(reason) = &report.maintenance {
+        let reason = if reason.is_empty() { "no reason was given" } else { reason };
+        lines.push(("maintenance", format!("{reason} (until `chisme maintenance off`)")));
     }
     lines.push(("socket", socket.display().to_string()));
     lines.push(("cluster", report.cluster.clone()));
@@ -90,7 +94,7 @@ fn text(report: &StatusReport, socket: &Path) -> String {
 
     let mut text = String::new();
     for (topic, line) in lines {
-        text += &format!("{topic:<12} {line}\n");
+        text += &format!("{topic:<12} {}\n", escape_controls(&line));
     }
     text
 }
@@ -179,6 +183,7 @@ mod tests {
             ],
             health: crate::api::health::Health::default(),
             not_ready: None,
+            maintenance: None,
             up: 2,
             down: 1,
             left: 0,

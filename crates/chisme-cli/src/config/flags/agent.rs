@@ -243,7 +243,7 @@ pub(crate) struct AgentArgs {
     pub(crate) test_protocol: Option<VersionRange>,
 }
 
-/// The settings that SIGHUP reloads. Changing any other setting requires a restart.
+/// The settings that a reload applies. Changing any other setting requires a restart.
 pub(crate) const RELOADABLE_SETTINGS: [&str; 6] =
     ["cookie", "cookie_file", "accept_cookie_file", "encrypt", "connect", "tag"];
 
@@ -281,6 +281,7 @@ Configuration file (TOML):
 Signals:
   SIGTERM or Ctrl-C leaves the cluster gracefully; a second signal exits immediately.
   SIGHUP reloads the cookies, and `encrypt`, the seeds, tags and services in the configuration file.
+  `chisme reload` does the same, and reports the result.
   Cookie files are reloaded automatically when they change.
   The agent leaves when its terminal closes, unless it was started with `nohup` or `setsid`.
 

@@ -38,6 +38,8 @@ const TOP_HELP: &str = "\
   ping         Measure the round-trip time to a member over the cluster protocol
   status       Show the agent's state, seeds and rejected traffic
   keys         List, rotate or revoke the cluster's keys
+  maintenance  Take this node's services and leaders out of service, or put them back
+  reload       Reload the configuration, and list what needs a restart
   refresh      Re-resolve the seeds now
   forget       Remove a failed member from the cluster for good
   leave        Leave the cluster and stop the agent
@@ -294,6 +296,22 @@ pub(crate) enum Command {
         #[arg(long)]
         json: bool,
     },
+    /// Take this node's services and leaders out of service, or put them back.
+    #[command(after_help = "Examples:\n  chisme maintenance on --reason 'kernel update'\n  \
+        chisme maintenance off\n\n\
+        `chisme status` shows the maintenance. With --data-dir, it lasts across reboots.")]
+    Maintenance {
+        #[command(subcommand)]
+        command: MaintenanceCommand,
+    },
+    /// Reload the configuration, and list what needs a restart. Exits with status 1 if it is
+    /// invalid.
+    #[command(after_help = "Example:\n  chisme reload")]
+    Reload {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
     /// Re-resolve the seeds now instead of waiting for the next scheduled lookup.
     #[command(after_help = "Example:\n  chisme refresh")]
     Refresh,
@@ -329,6 +347,24 @@ pub(crate) enum Command {
     /// no configuration.
     #[command(after_help = "Example:\n  chisme demo")]
     Demo,
+}
+
+/// The subcommands of `chisme maintenance`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum MaintenanceCommand {
+    /// Pause all local services, and hand this node's jobs over.
+    #[command(
+        alias = "enable",
+        after_help = "Example:\n  chisme maintenance on --reason 'disk swap'"
+    )]
+    On {
+        /// Reason to show in this node's log and status.
+        #[arg(long, value_name = "TEXT")]
+        reason: Option<String>,
+    },
+    /// End the maintenance.
+    #[command(alias = "disable", after_help = "Example:\n  chisme maintenance off")]
+    Off,
 }
 
 /// The subcommands of `chisme tags`.

@@ -59,7 +59,6 @@ fn for_command(command: &str) -> Option<&'static str> {
         "version" => Some("`chisme --version` prints the version"),
         "keygen" => Some("`chisme cookie --print` prints a new secret"),
         "force-leave" => Some("`chisme forget NAME` removes a failed member"),
-        "reload" => Some("send SIGHUP to the agent to reload its configuration"),
         _ if command.contains('=') => Some("`chisme tags set KEY=VALUE` sets a tag"),
         _ => None,
     }

@@ -16,7 +16,9 @@ mod services;
 pub(crate) mod values;
 
 pub(crate) use self::agent::{AgentArgs, EventFormat, RELOADABLE_SETTINGS, settings};
-pub(crate) use self::commands::{Cli, Command, MembersArgs, SubscribeArgs, TagsCommand, Target};
+pub(crate) use self::commands::{
+    Cli, Command, MaintenanceCommand, MembersArgs, SubscribeArgs, TagsCommand, Target,
+};
 pub(crate) use self::hints::similar_setting;
 pub(crate) use self::keys::KeysCommand;
 pub(crate) use self::parser::{

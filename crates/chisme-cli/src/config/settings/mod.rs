@@ -57,6 +57,9 @@ pub(crate) struct Settings {
     pub(crate) services: BTreeMap<String, ServiceSpec>,
 }
 
+/// The keys and raw values of the settings that the agent reads only at startup.
+pub(crate) struct StartupValues(Vec<(String, Option<String>)>);
+
 impl Settings {
     /// Loads and validates the settings for a `chisme agent` or `chisme check` command line.
     ///
@@ -135,17 +138,21 @@ impl Settings {
         files
     }
 
-    /// Returns the keys of the settings that have changed in `newer` but only take effect after a
-    /// restart.
-    pub(crate) fn restart_needed(&self, newer: &Self) -> Vec<String> {
-        let mut changed = Vec::new();
+    pub(crate) fn startup_values(&self) -> StartupValues {
+        let mut values = Vec::new();
         for setting in flags::settings() {
             let key = setting.get_id().as_str();
-            if !RELOADABLE_SETTINGS.contains(&key) && self.text(key) != newer.text(key) {
-                changed.push(key.to_owned());
+            if !RELOADABLE_SETTINGS.contains(&key) {
+                values.push((key.to_owned(), self.text(key)));
             }
         }
-        changed
+        StartupValues(values)
+    }
+
+    /// Returns the keys of the settings that differ from the values with which the agent runs.
+    pub(crate) fn restart_needed(&self, running: &StartupValues) -> Vec<String> {
+        let changed = running.0.iter().filter(|(key, value)| self.text(key) != *value);
+        changed.map(|(key, _)| key.clone()).collect()
     }
 }
 

@@ -180,5 +180,5 @@ fn cookie_flag_overrides_cookie_files() {
 fn settings_that_need_a_restart_are_reported() {
     let before = valid(&["--sname", "n@a", "--connect", "a.x"]);
     let after = valid(&["--sname", "n@a", "--connect", "b.x", "--max-members", "7"]);
-    assert_eq!(before.restart_needed(&after), ["max_members"]);
+    assert_eq!(after.restart_needed(&before.startup_values()), ["max_members"]);
 }

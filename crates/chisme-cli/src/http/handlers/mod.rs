@@ -5,6 +5,7 @@ pub(super) mod keys;
 pub(super) mod leaders;
 pub(super) mod members;
 pub(super) mod messages;
+pub(super) mod reload;
 pub(super) mod services;
 pub(super) mod status;
 pub(super) mod tags;

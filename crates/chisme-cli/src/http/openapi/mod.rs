@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use utoipa::OpenApi;
 
 use super::consul::{agent, catalog, health};
-use super::handlers::{events, keys, leaders, members, messages, services, status, tags};
+use super::handlers::{events, keys, leaders, members, messages, reload, services, status, tags};
 use super::{prometheus_sd, router};
 use crate::api::leaders::{Action, Role};
 use crate::api::status::Problem;
@@ -42,6 +42,7 @@ use crate::api::status::Problem;
         members::ping,
         members::forget,
         members::refresh,
+        reload::reload,
         members::leave,
         events::events,
         messages::messages,
