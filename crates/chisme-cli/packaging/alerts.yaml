@@ -1,8 +1,41 @@
-# Prometheus alerting rules for leader elections. If one Prometheus scrapes several clusters, add
-# the label that tells them apart to each `by` and `on`.
+# Prometheus alerting rules for agents, services and leader elections. If one Prometheus scrapes
+# several clusters, add the label that tells them apart to each `by` and `on`.
 groups:
   - name: chisme
     rules:
+      - alert: ChismeProblem
+        expr: chisme_problems > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The agent {{ $labels.instance }} has a problem: see `chisme status`"
+      - alert: ChismeNotReady
+        expr: chisme_ready == 0
+        # Longer than the 90 s for which a restarted agent may wait for its peers.
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The agent {{ $labels.instance }} is not ready: see `chisme status`"
+      # A service that does not come up after a reboot stays `starting`.
+      - alert: ChismeInstanceFailing
+        expr: sum without (status) (chisme_local_services{status=~"failing|starting"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.service_name }} does not pass its checks on {{ $labels.instance }}: see the agent's log"
+      # The range keeps the alert firing for an hour after the last instance has disappeared.
+      - alert: ChismeServiceDown
+        expr: >
+          max by (service_name) (max_over_time(chisme_local_services[1h]))
+          unless on (service_name) chisme_local_services{status=~"running|warning"}
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.service_name }} has no running instance: see `chisme services`"
       # The range keeps the alert firing for an hour after the last candidate has disappeared.
       - alert: ChismeNoLeader
         expr: >

@@ -24,3 +24,37 @@ tests:
       # All candidates are gone.
       - { eval_time: 15m, alertname: ChismeNoLeader, exp_alerts: *no-leader }
       - { eval_time: 80m, alertname: ChismeNoLeader }
+  - interval: 1m
+    input_series:
+      - { series: 'chisme_problems{instance="a"}', values: 1 0 2+0x5 0 }
+      - { series: 'chisme_ready{instance="a"}', values: 0 0 1 0+0x3 1 }
+      # One instance fails and does not come up again. Later, the other one's host dies.
+      - { series: 'chisme_local_services{service_name="db",status="failing",instance="a"}', values: 1 1 stale }
+      - { series: 'chisme_local_services{service_name="db",status="starting",instance="a"}', values: _ _ 1+0x4 stale }
+      - { series: 'chisme_local_services{service_name="db",status="running",instance="b"}', values: 1+0x8 stale }
+      - { series: 'chisme_local_services{service_name="db",status="paused",instance="c"}', values: 1+0x8 stale }
+    alert_rule_test:
+      - { eval_time: 6m, alertname: ChismeProblem }
+      - eval_time: 7m
+        alertname: ChismeProblem
+        exp_alerts:
+          - exp_labels: { instance: a, severity: warning }
+            exp_annotations: { summary: "The agent a has a problem: see `chisme status`" }
+      - { eval_time: 1m, alertname: ChismeNotReady }
+      - eval_time: 6m
+        alertname: ChismeNotReady
+        exp_alerts:
+          - exp_labels: { instance: a, severity: critical }
+            exp_annotations: { summary: "The agent a is not ready: see `chisme status`" }
+      - eval_time: 5m
+        alertname: ChismeInstanceFailing
+        exp_alerts:
+          - exp_labels: { service_name: db, instance: a, severity: warning }
+            exp_annotations: { summary: "db does not pass its checks on a: see the agent's log" }
+      - { eval_time: 8m, alertname: ChismeServiceDown }
+      - eval_time: 10m
+        alertname: ChismeServiceDown
+        exp_alerts:
+          - exp_labels: { service_name: db, severity: critical }
+            exp_annotations: { summary: "db has no running instance: see `chisme services`" }
+      - { eval_time: 80m, alertname: ChismeServiceDown }

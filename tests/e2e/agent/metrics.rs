@@ -10,7 +10,7 @@ use tempfile::NamedTempFile;
 use crate::harness::files::read;
 use crate::harness::http::Api;
 use crate::harness::pair::Pair;
-use crate::harness::{Run, system, until};
+use crate::harness::{Loopback, Run, Spec, system, temp_dir, until, write_private};
 
 /// Waits until an agent exports every metric that the dashboard queries, and returns its API.
 fn wait_for_dashboard_metrics(pair: &Pair) -> Api {
@@ -53,6 +53,33 @@ fn metrics_cover_the_dashboard() {
 }
 
 #[test]
+fn gauges_follow_readiness_and_local_services() {
+    let loopback = Loopback::new();
+    let dir = temp_dir();
+    let seeds = dir.path().join("seeds");
+    let spec = Spec::named("n1").bind(&loopback.at(1));
+    let agent = spec.seeds(&[&format!("file:{}", seeds.display())]).start_ready();
+    let api = Api::of(agent.dir());
+    assert!(api.get("/metrics").body.contains("\nchisme_ready 0\n"));
+    write_private(&seeds, &loopback.at(1));
+    agent.run(&["refresh"]).expect_success();
+    until("the agent is ready", || api.get("/metrics").body.contains("\nchisme_ready 1\n"));
+
+    for (command, expected) in [
+        ("register db --port 1", &[r#""running"} 1"#][..]),
+        ("register db --port 2 --id db-2", &[r#""running"} 2"#]),
+        ("drain db", &[r#""draining"} 1"#, r#""running"} 1"#]),
+        ("deregister db", &[r#""running"} 1"#]),
+    ] {
+        agent.run(&Vec::from_iter(format!("services {command}").split(' '))).expect_success();
+        let text = api.get("/metrics").body;
+        let prefix = r#"chisme_local_services{service_name="db",status="#;
+        let series: Vec<_> = text.lines().filter_map(|line| line.strip_prefix(prefix)).collect();
+        assert_eq!(series, expected);
+    }
+}
+
+#[test]
 #[ignore = "needs promtool"]
 fn metrics_pass_promtool() {
     let pair = Pair::new(&[]);
@@ -67,7 +94,7 @@ fn metrics_pass_promtool() {
 
 #[test]
 #[ignore = "needs promtool"]
-fn alerts_fire_without_a_leader_and_with_two() {
+fn alerts_fire_only_for_lasting_faults() {
     let cases = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/e2e/agent/alerts.test.yaml");
     let promtool = system::find_program(&["promtool"]);
     Run::of(Command::new(promtool).args(["test", "rules", cases])).expect_success();

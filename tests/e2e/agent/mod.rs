@@ -6,6 +6,7 @@ mod control_socket;
 mod http_api;
 mod metrics;
 mod port_in_use;
+mod problems;
 mod refusals;
 mod reload_on_sighup;
 mod stop_signals;

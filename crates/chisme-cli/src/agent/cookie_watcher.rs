@@ -10,7 +10,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::cookies::file_versions::{FileVersions, until_written};
 use super::cookies::state::{CookieState, NodeKey, Reading};
-use super::state::{AgentState, Origins};
+use super::origins::Origins;
+use super::state::AgentState;
 use crate::config::cookie::generate::weakness;
 use crate::config::cookie::read::from_file;
 use crate::config::settings::Settings;

@@ -2,7 +2,8 @@
 //!
 //! | subject | modules |
 //! |---|---|
-//! | shared state, and the status report | `state` |
+//! | shared state | `state` |
+//! | the status report, with the list of problems | `report`, `problems`, `origins` |
 //! | this node's tags, services and health checks, without I/O | `desired` |
 //! | publishing and saving that state, and running checks | `registry`, `checks` |
 //! | timeouts that exclude freezes | `clock` |
@@ -13,7 +14,7 @@
 //! | key rotation through cookie files | `cookies`, `cookie_watcher` |
 //! | the tokens that allow writes | `token_file` |
 //! | event and message streams | `event_log`, `member_diff`, `message_log`, `replay_log` |
-//! | monitoring | `notices`, `refusals`, `redaction`, `metrics` |
+//! | monitoring | `notices`, `refusals`, `redaction`, `metrics`, `gauges` |
 
 pub(crate) mod candidacies;
 pub(crate) mod catalog;
@@ -23,16 +24,20 @@ pub(crate) mod cookie_watcher;
 pub(crate) mod cookies;
 pub(crate) mod desired;
 pub(crate) mod event_log;
+pub(crate) mod gauges;
 mod member_diff;
 pub(crate) mod message_log;
 pub(crate) mod metrics;
 pub(crate) mod notices;
+pub(crate) mod origins;
+mod problems;
 pub(crate) mod redaction;
 pub(crate) mod refusals;
 pub(crate) mod registry;
 pub(crate) mod reload;
 pub(crate) mod reload_handle;
 mod replay_log;
+mod report;
 mod seed_command;
 pub(crate) mod seed_sources;
 mod shell;

@@ -4,12 +4,11 @@ use std::collections::VecDeque;
 use std::time::{Duration, SystemTime};
 
 use chisme::diagnostics::Rejection;
-use chisme::{Event, NodeState, Snapshot};
+use chisme::{Event, NodeState};
 
 use crate::api::events::EventKind;
 use crate::api::formats::rfc3339;
-use crate::api::members::describe_contacts;
-use crate::api::status::{Notice, StatusReport, UNENCRYPTED_HINT, WRONG_KEY_HINT};
+use crate::api::status::{Notice, UNENCRYPTED_HINT, WRONG_KEY_HINT};
 
 /// The maximum number of notices per kind. The oldest notice is evicted first.
 const MAX_NOTICES_PER_KIND: usize = 8;
@@ -18,63 +17,8 @@ const MAX_NOTICES_PER_KIND: usize = 8;
 const MISMATCH_WINDOW: Duration = Duration::from_secs(60);
 
 /// The message shown when this node appears to be isolated.
-const CUT_OFF_TEXT: &str =
+pub(super) const CUT_OFF_TEXT: &str =
     "members are missing, and no member answers this node: it may be cut off";
-
-const MEMBER_LIMIT_TEXT: &str =
-    "the cluster has reached --max-members: raise it to the same value on all nodes";
-
-/// Returns operator-facing descriptions of the agent's current problems.
-pub(super) fn problems(report: &StatusReport) -> Vec<String> {
-    let mut problems = Vec::new();
-    if report.health.state == NodeState::CutOff {
-        problems.push(CUT_OFF_TEXT.to_owned());
-    }
-    if report.health.is_refused {
-        problems
-            .push("the cluster refuses this node: see the latest notice for the reason".to_owned());
-    }
-    if report.up == 1 || report.not_ready.is_some() {
-        for line in describe_contacts(report.findings().filter(|one| one.is_unanswered())) {
-            problems.push(format!("no seed answers at {line}"));
-        }
-    }
-    problems
-}
-
-/// Returns a problem description if the cluster has outgrown `max_members` and is still full.
-pub(super) fn member_limit(
-    snapshot: &Snapshot,
-    report: &StatusReport,
-    max_members: usize,
-) -> Option<String> {
-    let was_exceeded =
-        has_counted(report, "members_turned_away") || has_counted(report, "members_over_limit");
-    if !was_exceeded || snapshot.others().count() < max_members {
-        return None;
-    }
-    Some(MEMBER_LIMIT_TEXT.to_owned())
-}
-
-/// Returns a problem description if the tags and services of any live member are unknown.
-pub(crate) fn unknown_records(snapshot: &Snapshot, report: &StatusReport) -> Option<String> {
-    let mut unknown = snapshot.others().filter(|member| !member.is_record_known);
-    let mut members = unknown.next()?.name.to_string();
-    let further = unknown.count();
-    if further > 0 {
-        members += &format!(" and {further} more");
-    }
-    let advice = if has_counted(report, "records_over_limit") {
-        "the records of the members have reached --max-record-memory: raise it"
-    } else {
-        "no member has sent them in time: check for packet loss"
-    };
-    Some(format!("the tags and services of {members} are unknown, because {advice}"))
-}
-
-fn has_counted(report: &StatusReport, counter: &str) -> bool {
-    report.counters.get(counter).is_some_and(|count| *count > 0)
-}
 
 /// The notices, oldest first.
 #[derive(Debug, Default)]

@@ -50,6 +50,11 @@ impl ReloadHandle {
         });
     }
 
+    /// Returns a receiver that is notified after each reload.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<LastReload> {
+        self.last.subscribe()
+    }
+
     /// Describes how the running agent differs from its configuration.
     pub(super) fn problems(&self) -> Vec<String> {
         let last = self.last.borrow();

@@ -14,3 +14,4 @@ mod peer_marker;
 mod shutdown;
 mod siblings;
 pub(crate) mod start;
+mod status_line;

@@ -22,7 +22,7 @@ use super::node_builder::{resolve_advertised, resolver_settings, start};
 use super::peer_marker::PeerMarker;
 use super::shutdown::{Ended, exit_code, leave_when_stdin_closes, until_stopped};
 use super::siblings::Siblings;
-use super::{address_changes, dir_watcher};
+use super::{address_changes, dir_watcher, status_line};
 use crate::agent::candidacies::Candidacies;
 use crate::agent::catalog::{Catalog, Retention};
 use crate::agent::checks::tcp::Dialer;
@@ -33,6 +33,7 @@ use crate::agent::event_log::EventLog;
 use crate::agent::message_log::MessageLog;
 use crate::agent::metrics::Metrics;
 use crate::agent::notices::Notices;
+use crate::agent::origins::Origins;
 use crate::agent::refusals::Refusals;
 use crate::agent::registry::files::StateFiles;
 use crate::agent::registry::handle::Registry;
@@ -40,7 +41,7 @@ use crate::agent::registry::restore::{configuration, restore};
 use crate::agent::reload;
 use crate::agent::reload_handle::ReloadHandle;
 use crate::agent::seed_sources::SeedSources;
-use crate::agent::state::{AgentState, Origins};
+use crate::agent::state::AgentState;
 use crate::agent::token_file::TokenFile;
 use crate::agent::watchers::Watchers;
 use crate::config::advertised::Advertised;
@@ -55,7 +56,6 @@ use crate::listener::descriptors;
 use crate::logging::log_writer::LogWriter;
 use crate::process::os::disable_core_dumps;
 use crate::process::signals::{Signals, die_with_parent};
-use crate::process::systemd;
 use crate::runtime_dir::claim::Claim;
 use crate::runtime_dir::directory::RuntimeDir;
 use crate::runtime_dir::node_file::NodeFile;
@@ -188,7 +188,7 @@ async fn run_node(
     if let Some(dns) = dns {
         dns.start(Arc::clone(&state.catalog), Arc::clone(&state.refusals), resolver)?;
     }
-    let systemd = tokio::spawn(systemd::notify(state.cluster.clone()));
+    let systemd = tokio::spawn(status_line::report_to_systemd(Arc::clone(&state)));
 
     let (configured, bound) = (settings.args.bind.clone(), settings.bind.clone());
     if settings.args.exit_on_stdin_close {

@@ -2,34 +2,30 @@
 
 use std::time::Duration;
 
-use chisme::internal::ClusterExt;
-use chisme::{Cluster, MemberState, NodeState};
+use chisme_terminal::escape_controls;
 use sd_notify::NotifyState;
 
 /// How often to update the status line when the systemd watchdog is disabled.
 const STATUS_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Tells systemd that the agent is ready, then periodically reports the member count.
-///
-/// Each report doubles as a watchdog keep-alive. It is only sent after the node responds, so
-/// systemd restarts an agent whose node hangs.
-pub(crate) async fn notify(cluster: Cluster) {
-    if std::env::var_os("NOTIFY_SOCKET").is_none() {
-        return;
-    }
-    let period = sd_notify::watchdog_enabled().map_or(STATUS_INTERVAL, |limit| limit / 3);
+/// systemd drops a message of over 4,096 bytes, together with its keep-alive.
+const MAX_STATUS_CHARS: usize = 1_000;
+
+/// Returns how often to call [`report_alive`], or `None` if systemd expects no reports.
+pub(crate) fn report_interval() -> Option<Duration> {
+    std::env::var_os("NOTIFY_SOCKET")?;
+    Some(sd_notify::watchdog_enabled().map_or(STATUS_INTERVAL, |limit| limit / 3))
+}
+
+pub(crate) fn report_ready() {
     report(&[NotifyState::Ready]);
-    while cluster.status().await.is_ok() {
-        let snapshot = cluster.snapshot();
-        let members = snapshot.members();
-        let alive = members.iter().filter(|member| member.state == MemberState::Alive).count();
-        let mut line = format!("{alive} members alive, {} suspected", members.len() - alive);
-        if cluster.state() == NodeState::CutOff {
-            line += ", cut off";
-        }
-        report(&[NotifyState::Watchdog, NotifyState::Status(&line)]);
-        tokio::time::sleep(period).await;
-    }
+}
+
+/// Sends a watchdog keep-alive, and sets the line that `systemctl status` shows.
+pub(crate) fn report_alive(status: &str) {
+    // A newline would start another assignment in the message.
+    let line: String = escape_controls(status).chars().take(MAX_STATUS_CHARS).collect();
+    report(&[NotifyState::Watchdog, NotifyState::Status(&line)]);
 }
 
 /// Reports that the agent is leaving the cluster.

@@ -8,8 +8,8 @@ use std::time::Duration;
 use super::Refusal;
 use crate::types::numbered;
 use crate::{
-    Change, Counters, DownCause, Encryption, Endpoints, Instant, KeyStatus, MemberState, NodeName,
-    NodeState, NotReady, Reachability, Record, Rejection, Session,
+    Change, Counters, DownCause, Encryption, Endpoints, Instant, KeyId, KeyStatus, MemberState,
+    NodeName, NodeState, NotReady, Reachability, Record, Rejection, Session,
 };
 
 /// The maximum number of source addresses for which rejected datagrams are reported separately.
@@ -270,6 +270,8 @@ pub struct NodeStatus {
     pub windows: usize,
     /// The accepted keys, starting with the sealing key.
     pub keys: Vec<KeyStatus>,
+    /// The key whose cookie the driver has last reported as saved.
+    pub saved_key: Option<KeyId>,
     /// The encryption setting.
     pub encryption: Encryption,
 }

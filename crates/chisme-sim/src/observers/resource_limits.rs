@@ -237,6 +237,7 @@ mod tests {
 
     fn status(live: usize, tombstones: usize, windows: usize) -> NodeStatus {
         NodeStatus {
+            saved_key: None,
             counters: Counters::default(),
             live,
             tombstones,

@@ -5,12 +5,13 @@ use axum::extract::{Query, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use chisme::internal::MemberExt;
-use chisme::{Cluster, NodeState};
+use chisme::{Cluster, NodeState, Stopped};
 use chisme_proto::Subject;
 use tokio::task::JoinSet;
 
+use crate::agent::gauges;
 use crate::api::health::Health;
-use crate::api::status::{Readiness, ReadinessQuery};
+use crate::api::status::{Readiness, ReadinessQuery, StatusReport};
 use crate::http::access::Access;
 use crate::http::errors::or_stopped;
 use crate::http::extract::HandlerState;
@@ -79,9 +80,13 @@ pub(crate) async fn page() -> Response {
     get, path = "/metrics",
     responses((status = 200, description = "Metrics in the Prometheus text format", body = String)),
 ))]
-pub(crate) async fn metrics(State(shared): State<HandlerState>) -> Response {
-    let text = shared.agent.metrics.render();
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
+pub(crate) async fn metrics(State(shared): State<HandlerState>) -> Result<Response, Panicked> {
+    let report = report(shared.clone()).await?;
+    let mut text = shared.agent.metrics.render();
+    if let Ok(report) = report {
+        text += &gauges::render(&report, &shared.agent.registry.state());
+    }
+    Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response())
 }
 
 /// Liveness probe, with the node's connectivity.
@@ -98,10 +103,22 @@ pub(crate) async fn health(State(shared): State<HandlerState>) -> Json<Health> {
 /// The status report: seeds, keys, notices, rejected datagrams and counters.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/status",
-    responses((status = 200, description = "The status report", body = crate::api::status::StatusReport), Unavailable),
+    responses((status = 200, description = "The status report", body = StatusReport), Unavailable),
 ))]
 pub(crate) async fn status(State(shared): State<HandlerState>) -> Result<Response, Panicked> {
     let access = shared.access;
+    let mut report = report(shared).await?;
+    if let Ok(report) = &mut report
+        && access != Access::Full
+    {
+        // Hide key IDs from network clients, since they allow brute-forcing a weak cookie offline.
+        report.keys.clear();
+    }
+    Ok(or_stopped(report))
+}
+
+/// Builds the status report, for one request at a time.
+async fn report(shared: HandlerState) -> Result<Result<StatusReport, Stopped>, Panicked> {
     // Take the lock in a separate task so that it is not held while this request waits for its turn
     // on the worker. The `JoinSet` aborts the task if the request is dropped.
     let mut task = JoinSet::new();
@@ -110,12 +127,5 @@ pub(crate) async fn status(State(shared): State<HandlerState>) -> Result<Respons
         shared.agent.report().await
     }));
     let Some(Ok(report)) = task.join_next().await else { return Err(Panicked) };
-    let mut report = report?;
-    if let Ok(report) = &mut report
-        && access != Access::Full
-    {
-        // Hide key IDs from network clients, since they allow brute-forcing a weak cookie offline.
-        report.keys.clear();
-    }
-    Ok(or_stopped(report))
+    report
 }

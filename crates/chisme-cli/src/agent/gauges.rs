@@ -1,0 +1,29 @@
+//! The agent's gauges for readiness, problems and local services. Each scrape computes them from
+//! the current state, so they cannot go stale, and cost an idle agent nothing.
+
+use metrics::{describe_gauge, gauge, with_local_recorder};
+
+use super::desired::state::DesiredState;
+use super::metrics::Metrics;
+use crate::api::status::StatusReport;
+
+/// Renders the gauges in the Prometheus text format.
+pub(crate) fn render(report: &StatusReport, state: &DesiredState) -> String {
+    let gauges = Metrics::default();
+    with_local_recorder(&gauges, || {
+        describe_gauge!("chisme_ready", "1 if the agent is ready");
+        gauge!("chisme_ready").set(u8::from(report.not_ready.is_none()));
+
+        describe_gauge!("chisme_problems", "Problems that `chisme status` lists");
+        gauge!("chisme_problems").set(u32::try_from(report.problems.len()).unwrap_or(u32::MAX));
+
+        describe_gauge!("chisme_local_services", "Instances on this node, by service and status");
+        for service in state.record().services.values() {
+            // Prometheus Operator would rename a label called `service`.
+            let labels =
+                [("service_name", service.name.clone()), ("status", service.status.to_string())];
+            gauge!("chisme_local_services", &labels).increment(1);
+        }
+    });
+    gauges.render()
+}

@@ -1,0 +1,106 @@
+//! Where the agent's cookies and seeds came from, and which of its keys are a problem.
+
+use std::collections::BTreeMap;
+
+use chisme::Cluster;
+use chisme::internal::{ClusterExt, KeyUse, Status};
+use chisme::keyring::KeyId;
+use chisme_proto::KeyRole;
+
+use super::cookies::state::CookieState;
+use crate::config::settings::Settings;
+
+/// Describes where the cookie and seed settings came from, for the status report.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Origins {
+    /// A description of where the cookie came from. It never contains the cookie itself.
+    pub(crate) cookie: String,
+    /// The key of that cookie.
+    configured_key: Option<KeyId>,
+    /// The origin of each key's cookie.
+    pub(crate) keys: BTreeMap<KeyId, KeyOrigin>,
+    pub(crate) seeds: String,
+}
+
+/// Describes the cookie that a key is derived from.
+#[derive(Clone, Debug)]
+pub(crate) struct KeyOrigin {
+    /// A description of where the cookie came from. It never contains the cookie itself.
+    cookie: String,
+    /// Whether the source has since stopped providing this cookie.
+    is_replaced: bool,
+    is_weak: bool,
+}
+
+impl Origins {
+    /// Collects the origins of the current settings and cookies. `before` supplies the origins of
+    /// older keys that the node still accepts.
+    pub(crate) async fn of(
+        settings: &Settings,
+        cookies: &CookieState,
+        cluster: &Cluster,
+        before: &BTreeMap<KeyId, KeyOrigin>,
+    ) -> Self {
+        let mut keys = BTreeMap::new();
+        let in_use = cluster.status().await.map(|status| status.keys).unwrap_or_default();
+        for key in in_use {
+            if let Some(origin) = before.get(&key.id) {
+                keys.insert(key.id, KeyOrigin { is_replaced: true, ..origin.clone() });
+            }
+        }
+        let mut configured_key = None;
+        for found in cookies.others().chain([&cookies.primary]) {
+            let key = cluster.keyring().id_of(found.cookie.clone()).await;
+            if *found == cookies.primary {
+                configured_key = Some(key);
+            }
+            let is_weak = found.cookie.is_weak();
+            keys.insert(
+                key,
+                KeyOrigin { cookie: found.origin.clone(), is_replaced: false, is_weak },
+            );
+        }
+        Self {
+            cookie: cookies.primary.origin.clone(),
+            configured_key,
+            keys,
+            seeds: settings.sources.origin("connect").to_string(),
+        }
+    }
+
+    /// Returns a problem description if a rotation has left the current cookie only in memory.
+    pub(super) fn unsaved_cookie(&self, status: &Status) -> Option<String> {
+        let current = status.keys.iter().find(|key| key.seals)?.id;
+        if self.configured_key? == current || status.node.saved_key == Some(current) {
+            return None;
+        }
+        Some(format!(
+            "the rotated cookie is not saved, so a restart would lock this agent out: put the cluster's new cookie into {}",
+            self.cookie
+        ))
+    }
+
+    /// Returns a problem description if a retired weak cookie is still accepted. This can happen if
+    /// the cookie file held a placeholder when the agent started.
+    pub(super) fn weak_retired_key(&self, keys: &[KeyUse]) -> Option<String> {
+        for key in keys {
+            let Some(origin) = self.keys.get(&key.id) else { continue };
+            if key.role == KeyRole::Retired && origin.is_weak {
+                return Some(format!(
+                    "an earlier weak cookie ({}) still lets strangers join: run `chisme keys revoke --others --cookie-file FILE` with the current cookie, or restart this agent",
+                    origin.cookie
+                ));
+            }
+        }
+        None
+    }
+
+    /// Describes where a key's cookie came from.
+    pub(super) fn of_key(&self, key: &KeyId) -> String {
+        match self.keys.get(key) {
+            None => "a cookie received from a member".to_owned(),
+            Some(KeyOrigin { cookie, is_replaced: true, .. }) => format!("an earlier {cookie}"),
+            Some(KeyOrigin { cookie, is_replaced: false, .. }) => cookie.clone(),
+        }
+    }
+}

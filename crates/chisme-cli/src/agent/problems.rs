@@ -1,0 +1,89 @@
+//! The one list of what is wrong with this agent.
+//!
+//! `chisme status`, the status page, systemd's status line and the gauge `chisme_problems` all show
+//! this list. It is computed from the current state, so a problem ends with its cause. Past events
+//! belong in `notices` instead. Any client can read the list, so it must not contain secrets.
+
+use std::time::SystemTime;
+
+use chisme::internal::Status;
+use chisme::{NodeState, Snapshot};
+
+use super::notices::CUT_OFF_TEXT;
+use super::state::AgentState;
+use crate::api::members::describe_contacts;
+use crate::api::status::StatusReport;
+
+const MEMBER_LIMIT_TEXT: &str =
+    "the cluster has reached --max-members: raise it to the same value on all nodes";
+
+/// Returns operator-facing descriptions of the agent's current problems.
+pub(super) async fn list(
+    agent: &AgentState,
+    status: &Status,
+    report: &StatusReport,
+) -> Vec<String> {
+    let snapshot = agent.cluster.snapshot();
+    let mut problems = connectivity(report);
+    problems.extend(agent.reload.problems());
+    problems.extend(agent.registry.problems());
+    problems.extend(agent.origins.lock().unsaved_cookie(status));
+    problems.extend(agent.origins.lock().weak_retired_key(&status.keys));
+    problems.extend(agent.cookie_problems.lock().clone());
+    if let Some(file) = &agent.token_file {
+        problems.extend(file.read().await.problems.clone());
+    }
+    problems.extend(status.warnings.iter().map(ToString::to_string));
+    problems.extend(member_limit(&snapshot, report, agent.max_members));
+    problems.extend(unknown_records(&snapshot, report));
+    problems.extend(agent.candidacies.problems());
+    problems.extend(agent.notices.lock().mismatches(report.health.state, SystemTime::now()));
+    problems
+}
+
+fn connectivity(report: &StatusReport) -> Vec<String> {
+    let mut problems = Vec::new();
+    if report.health.state == NodeState::CutOff {
+        problems.push(CUT_OFF_TEXT.to_owned());
+    }
+    if report.health.is_refused {
+        problems
+            .push("the cluster refuses this node: see the latest notice for the reason".to_owned());
+    }
+    if report.up == 1 || report.not_ready.is_some() {
+        for line in describe_contacts(report.findings().filter(|one| one.is_unanswered())) {
+            problems.push(format!("no seed answers at {line}"));
+        }
+    }
+    problems
+}
+
+/// Returns a problem description if the cluster has outgrown `max_members` and is still full.
+fn member_limit(snapshot: &Snapshot, report: &StatusReport, max_members: usize) -> Option<String> {
+    let was_exceeded =
+        has_counted(report, "members_turned_away") || has_counted(report, "members_over_limit");
+    if !was_exceeded || snapshot.others().count() < max_members {
+        return None;
+    }
+    Some(MEMBER_LIMIT_TEXT.to_owned())
+}
+
+/// Returns a problem description if the tags and services of any live member are unknown.
+fn unknown_records(snapshot: &Snapshot, report: &StatusReport) -> Option<String> {
+    let mut unknown = snapshot.others().filter(|member| !member.is_record_known);
+    let mut members = unknown.next()?.name.to_string();
+    let further = unknown.count();
+    if further > 0 {
+        members += &format!(" and {further} more");
+    }
+    let advice = if has_counted(report, "records_over_limit") {
+        "the records of the members have reached --max-record-memory: raise it"
+    } else {
+        "no member has sent them in time: check for packet loss"
+    };
+    Some(format!("the tags and services of {members} are unknown, because {advice}"))
+}
+
+fn has_counted(report: &StatusReport, counter: &str) -> bool {
+    report.counters.get(counter).is_some_and(|count| *count > 0)
+}

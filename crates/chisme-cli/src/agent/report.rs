@@ -1,0 +1,70 @@
+//! Builds the agent's status report.
+
+use std::collections::BTreeMap;
+
+use chisme::internal::ClusterExt;
+use chisme::{MemberState, Stopped};
+
+use super::problems;
+use super::state::AgentState;
+use crate::api::health::Health;
+use crate::api::status::{KeyRow, SeedRow, StatusReport};
+
+impl AgentState {
+    /// Builds the agent's status report.
+    ///
+    /// # Errors
+    /// Returns [`Stopped`] if the node has stopped.
+    pub(crate) async fn report(&self) -> Result<StatusReport, Stopped> {
+        let status = self.cluster.status().await?;
+        let snapshot = self.cluster.snapshot();
+        let origins = self.origins.lock().clone();
+
+        let mut down = 0;
+        let mut left = 0;
+        for member in snapshot.departed() {
+            match member.state {
+                MemberState::Left => left += 1,
+                _ => down += 1,
+            }
+        }
+        let mut rejections = BTreeMap::new();
+        for (reason, count) in status.node.counters.rejections() {
+            if count > 0 {
+                rejections.insert(reason.to_string(), count);
+            }
+        }
+
+        let mut report = StatusReport {
+            name: self.cluster.name().to_string(),
+            cluster: self.cluster_name.clone(),
+            pid: std::process::id(),
+            session: snapshot.local().session.to_string(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            uptime_s: self.started.elapsed().as_secs(),
+            dns_ttl_s: self.dns_ttl.as_secs(),
+            bound: self.cluster.local_addrs().to_vec(),
+            advertised: snapshot.local().addrs().collect(),
+            keys: status.keys.iter().map(|key| KeyRow::of(key, &origins.of_key(&key.id))).collect(),
+            cookie: origins.cookie.clone(),
+            encrypt: status.node.encryption.to_string(),
+            health: Health::of(&self.cluster),
+            not_ready: self.cluster.readiness().err().map(|why| why.to_string()),
+            maintenance: self.registry.state().maintenance().map(str::to_owned),
+            up: snapshot.members().len(),
+            down,
+            left,
+            seeds_from: origins.seeds.clone(),
+            seeds: status.seeds.iter().map(SeedRow::of).collect(),
+            rejections,
+            problems: Vec::new(),
+            notices: Vec::new(),
+            counters: status.counters(),
+        };
+        report.problems = problems::list(self, &status, &report).await;
+        report.notices = self.notices.lock().list();
+        report.notices.extend(self.refusals.notices());
+        report.notices.sort_by(|one, other| one.at.cmp(&other.at));
+        Ok(report)
+    }
+}

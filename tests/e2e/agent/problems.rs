@@ -1,0 +1,90 @@
+//! The status, the gauge and systemd's status line show the same problems, while they last.
+
+use std::fs;
+use std::os::unix::net::UnixDatagram;
+
+use crate::harness::http::Api;
+use crate::harness::wait::DEADLINE;
+use crate::harness::{Agent, Loopback, Spec, temp_dir, until, write_private as write};
+
+#[track_caller]
+fn expect_problems(agent: &Agent, systemd: &UnixDatagram, parts: &[&str]) {
+    let problems = agent.status()["problems"].to_string();
+    assert!(parts.iter().all(|part| problems.contains(part)), "{problems}");
+    assert!(!problems.contains("hunter2"), "{problems}");
+    let metrics = Api::of(agent.dir()).get("/metrics").body;
+    assert!(metrics.contains(&format!("\nchisme_problems {}\n", parts.len())), "{problems}");
+    until(&format!("systemd shows {parts:?}"), || {
+        let mut message = [0; 4096];
+        let len = systemd.recv(&mut message).expect("the agent reports");
+        let line = String::from_utf8_lossy(&message[..len]);
+        parts.iter().all(|part| line.contains(part)) && line.contains("problem") != parts.is_empty()
+    });
+}
+
+#[test]
+fn failed_reload_and_pending_restart_are_problems() {
+    let loopback = Loopback::new();
+    let dir = temp_dir();
+    let path = dir.path().to_str().expect("valid UTF-8");
+    let socket = format!("{path}/notify");
+    let systemd = UnixDatagram::bind(&socket).expect("bind the socket");
+    systemd.set_read_timeout(Some(DEADLINE)).expect("set the timeout");
+    let spec = Spec::named("n1").no_seeds().bind(&loopback.at(1)).env("NOTIFY_SOCKET", &socket);
+    let agent = spec.args(&["--config", path]).start_ready();
+
+    write(&dir.path().join("limits.toml"), "max_members = 7\n");
+    for _ in 0..2 {
+        assert!(agent.run(&["reload"]).expect_success().contains("`max_members` has changed"));
+        expect_problems(&agent, &systemd, &["max_members"]);
+    }
+
+    let web = "[[service]]\nname = 'web'\nport = 80\n";
+    write(&dir.path().join("web.toml"), &format!("{web}check = 'exec:mysql -phunter2'\n"));
+    let failed = agent.run(&["reload"]);
+    assert!(failed.status == Some(1) && failed.stderr.contains("web.toml, line 4"), "{failed}");
+    expect_problems(&agent, &systemd, &["max_members", "web.toml, line 4"]);
+
+    write(&dir.path().join("web.toml"), web);
+    fs::remove_file(dir.path().join("limits.toml")).expect("remove the file");
+    assert_eq!(agent.run(&["reload"]).expect_success(), "reloaded the configuration\n");
+    expect_problems(&agent, &systemd, &[]);
+    agent.run(&["instances", "web"]).expect_success();
+}
+
+#[test]
+fn rotated_cookie_is_a_problem_until_it_is_saved() {
+    let loopback = Loopback::new();
+    let dir = temp_dir();
+    let [config, file, next] = ["agent.toml", "cookie", "next"].map(|name| dir.path().join(name));
+    let [old, new] = ["a1", "b2"].map(|digits| digits.repeat(32));
+    write(&config, &format!("cookie = '{old}'\n"));
+    write(&file, &old);
+    write(&next, &new);
+    let [saving, not_saving] =
+        [(1, "--cookie-file", &file), (2, "--config", &config)].map(|(host, flag, path)| {
+            let name = format!("n{host}@chisme.test");
+            let spec = Spec::plain(&name).args(&[
+                "--name",
+                &name,
+                flag,
+                path.to_str().expect("valid UTF-8"),
+            ]);
+            spec.bind(&loopback.at(host)).seeds(&[&loopback.at(1)]).start_ready()
+        });
+    saving.run(&["wait", "--members", "2"]).expect_success();
+    assert!(!has_unsaved_cookie(&not_saving));
+
+    let rotate = ["keys", "rotate", "--cookie-file", next.to_str().expect("valid UTF-8")];
+    saving.run(&rotate).expect_success();
+    assert!(has_unsaved_cookie(&not_saving));
+    until("the first agent has saved the cookie", || !has_unsaved_cookie(&saving));
+
+    write(&config, &format!("cookie = '{new}'\n"));
+    not_saving.run(&["reload"]).expect_success();
+    assert!(!has_unsaved_cookie(&not_saving));
+}
+
+fn has_unsaved_cookie(agent: &Agent) -> bool {
+    agent.status()["problems"].to_string().contains("cookie is not saved")
+}
