@@ -24,6 +24,11 @@ pub(super) fn no_agent_message(path: &Path) -> String {
     if dir != SYSTEM_DIR && fs::symlink_metadata(dir).is_ok_and(|found| found.uid() != user) {
         return plain;
     }
+    if dir == SYSTEM_DIR && !getuid().is_root() {
+        return format!(
+            "{nobody}, and only root can use the system's agent: use sudo, as in `sudo chisme members`. For `chisme run`, see the guide \"Run under systemd\""
+        );
+    }
     let (whose, sudo) = match user {
         _ if user == getuid().as_raw() => ("this user".to_owned(), String::new()),
         0 => ("root".to_owned(), "sudo ".to_owned()),
