@@ -20,6 +20,12 @@ eventually() {
     done
 }
 
+start_agent() {
+    "$CHISME" agent --config agent.toml --sname agent@host --bind 127.0.0.1:4747 --runtime-dir run 2>>chisme.log &
+    agent=$!
+    eventually quietly "$CHISME" status --runtime-dir run
+}
+
 ip link set lo up
 dir=$(mktemp -d)
 trap 'kill $(jobs -pr); wait; rm -rf "$dir"' EXIT
@@ -36,14 +42,19 @@ consul agent -dev -node host -config-file billing.json >consul.log 2>&1 &
 consul=$!
 eventually quietly consul catalog services
 
-recipe 'cluster = ' >agent.toml
-"$CHISME" agent --config agent.toml --sname agent@host --bind 127.0.0.1:4747 --runtime-dir run 2>chisme.log &
-eventually quietly "$CHISME" status --runtime-dir run
+recipe 'cluster = ' | sed "s#/var/lib#$dir#" >agent.toml
+start_agent
 recipe 'consul services register' | sh -e
+eventually both_list_billing
+# A reboot empties the runtime directory.
+kill "$agent"
+wait "$agent"
+rm -r run
+start_agent
 eventually both_list_billing
 kill "$billing"
 eventually resolves billing ""
-echo "chisme runs next to Consul, and has the copied service with its check"
+echo "chisme runs next to Consul, and has the copied service with its check after a reboot"
 kill "$consul"
 
 cat >disk.json <<'END'

@@ -137,7 +137,7 @@ install_file one /etc/systemd/system/billing.service
 on one systemctl enable --now billing
 eventually billing_answers
 expect prints 'only root can use' on one sudo -u billing chisme status
-expect not on one sudo -u billing ls /run/chisme
+expect prints 'Permission denied' on one sudo -u billing ls /run/chisme
 on one systemctl stop billing
 expect prints 'the service billing is draining' on one journalctl --unit chisme
 expect not on one systemctl is-failed billing

@@ -61,12 +61,16 @@ fn reboot_keeps_decisions_and_discards_results_and_leases() {
 }
 
 #[test]
-fn state_moves_into_a_new_data_directory() {
+fn latest_state_moves_into_the_data_directory() {
     let fixture = AgentFixture::new();
     let disk = temp_dir();
-    let mut agent = fixture.start(&[]);
+    let mut agent = fixture.start(&data_dir(disk.path()));
+    put(&agent, "/v1/services/older", &json!({ "port": 2 }));
+    agent.leave();
+    agent = fixture.start(&[]);
     put(&agent, "/v1/services/db", &json!({ "port": 1 }));
     agent.leave();
+    agent.expect_log(&["the service db is withdrawn"]);
     agent = fixture.start(&data_dir(disk.path()));
     assert_eq!(fixture.services(), ["db running"]);
 
@@ -91,7 +95,7 @@ fn state_belongs_to_one_name_and_one_agent() {
     first.leave();
     let renamed = renamed.start_ready();
     assert_eq!(renamed.run(&["tags"]).expect_success(), "");
-    assert!(renamed.status()["notices"].to_string().contains("n1@chisme.test.services.saved"));
+    assert!(renamed.status()["notices"].to_string().contains("n1@chisme.test.state.saved"));
 }
 
 #[test]

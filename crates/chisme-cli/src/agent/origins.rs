@@ -71,6 +71,7 @@ impl Origins {
     /// Returns a problem description if a rotation has left the current cookie only in memory.
     pub(super) fn unsaved_cookie(&self, status: &Status) -> Option<String> {
         let current = status.keys.iter().find(|key| key.seals)?.id;
+        // The node knows of a save at once, whereas `configured_key` follows when the file is read.
         if self.configured_key? == current || status.node.saved_key == Some(current) {
             return None;
         }

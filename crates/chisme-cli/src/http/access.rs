@@ -136,14 +136,13 @@ pub(super) async fn authorize(
         return denied.into_response();
     }
 
-    if CHECK_PATHS.iter().any(|prefix| request.uri().path().starts_with(prefix)) {
-        let is_trusted = match &agent.token_file {
-            Some(file) => check_token(file, &credentials).await.is_ok(),
-            None => may_write && connection.is_loopback(),
-        };
-        let reader = if is_trusted { Reader::Trusted } else { Reader::Anonymous };
-        request.extensions_mut().insert(reader);
-    }
+    let shows_checks = CHECK_PATHS.iter().any(|prefix| request.uri().path().starts_with(prefix));
+    let is_trusted = match &agent.token_file {
+        // Spare other reads the access to the token file.
+        Some(file) => shows_checks && check_token(file, &credentials).await.is_ok(),
+        None => may_write && connection.is_loopback(),
+    };
+    request.extensions_mut().insert(if is_trusted { Reader::Trusted } else { Reader::Anonymous });
 
     let response = respond(request, next).await;
     if operation == Operation::Subscribe && response.status().is_success() {

@@ -1,7 +1,7 @@
 //! Opens `--data-dir`, which keeps the state file across reboots.
 //!
 //! Agents with different names can share the directory. Each has the state file
-//! `NAME.services.saved`, and holds a lock on `NAME.lock` while it runs.
+//! `NAME.state.saved`, and holds a lock on `NAME.lock` while it runs.
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, ErrorKind};
@@ -14,7 +14,10 @@ use chisme_terminal::io_message;
 use rustix::process::getuid;
 
 use crate::process::disk::sync_parent;
-use crate::runtime_dir::claim::{STATE_FILE_EXTENSION, hashed_stem};
+use crate::runtime_dir::claim::hashed_stem;
+
+/// Differs from the extension in the runtime directory, in case both directories are the same.
+const STATE_FILE_EXTENSION: &str = "state.saved";
 
 /// Longer node names are hashed, because a file name has at most 255 bytes.
 const MAX_STEM_BYTES: usize = 200;

@@ -17,8 +17,6 @@ use super::node_file::{NodeFile, read_node, replace_file};
 /// The longest Unix socket path that all supported systems accept, in bytes.
 pub(super) const MAX_SOCKET_PATH: usize = 103;
 
-pub(crate) const STATE_FILE_EXTENSION: &str = "services.saved";
-
 /// An exclusive claim on a node name in a runtime directory. Dropping the claim removes the control
 /// socket and the node file.
 #[derive(Debug)]
@@ -107,7 +105,7 @@ impl Claim {
 
     /// Returns the path of the state file of an agent that has no data directory.
     pub(crate) fn store_path(&self) -> PathBuf {
-        self.json.with_extension(STATE_FILE_EXTENSION)
+        self.json.with_extension("services.saved")
     }
 
     /// Returns the path of the marker file that records whether this agent had peers.

@@ -3,7 +3,7 @@
 //!
 //! Each agent has a control socket, `NAME.sock`, and a node file, `NAME.json`. If the socket
 //! refuses connections, the agent is dead and both files are removed. The state file,
-//! `NAME.services.saved`, is kept across restarts. With `--data-dir`, it is in that directory.
+//! `NAME.services.saved`, is kept across restarts, unless the agent uses a data directory instead.
 
 pub(crate) mod claim;
 pub(crate) mod directory;

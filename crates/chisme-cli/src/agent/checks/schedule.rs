@@ -60,8 +60,7 @@ pub(crate) async fn repeat(
         if result.health != Health::Passing {
             result.output = output.into_text();
         }
-        let is_new = reported.as_ref().is_none_or(|last| !result.repeats(last));
-        if streak.add(result.health, &plan) && is_new {
+        if streak.add(result.health, &plan) && reported.as_ref() != Some(&result) {
             reported = Some(result.clone());
             changed(result).await;
         }

@@ -85,10 +85,10 @@ pub(crate) struct Check {
     pub(crate) definition: Arc<CheckDefinition>,
     #[serde(serialize_with = "serialize_result")]
     pub(crate) result: CheckResult,
-    /// The note from the latest heartbeat. Notes often contain a timestamp, so a changed note alone
+    /// The output of the latest run or heartbeat. It often contains a timestamp, so a change alone
     /// does not trigger a save or a broadcast.
     #[serde(skip)]
-    note: String,
+    latest_output: String,
     #[serde(skip, default = "ProbeId::new")]
     pub(super) probe_id: ProbeId,
     /// The revision at which the check's persisted fields last changed.
@@ -140,7 +140,7 @@ impl CheckResult {
 
     /// Returns whether this result adds nothing to `last`. Output often contains a timestamp, so
     /// only the first output counts.
-    pub(crate) fn repeats(&self, last: &Self) -> bool {
+    pub(super) fn repeats(&self, last: &Self) -> bool {
         if last.output.is_empty() && !self.output.is_empty() {
             return false;
         }
@@ -168,7 +168,7 @@ impl Check {
         Self {
             definition: Arc::new(definition),
             result,
-            note: String::new(),
+            latest_output: String::new(),
             probe_id: ProbeId::new(),
             revision: step.revision,
             reported_at: step.now,
@@ -218,6 +218,7 @@ impl Check {
         if result.health != self.result.health {
             self.health_since = step.now;
         }
+        self.latest_output.clone_from(&result.output);
         if !result.repeats(&self.result) {
             self.revision = step.revision;
             self.result = result;
@@ -225,11 +226,11 @@ impl Check {
         self.reported_at = step.now;
     }
 
-    /// Records a TTL heartbeat. The first note after a health change is kept as the output.
+    /// Records a TTL heartbeat. Its note is its output.
     pub(super) fn heartbeat(&mut self, health: Health, note: String, step: Step) {
         let output = if health == Health::Passing { String::new() } else { note.clone() };
         self.report(CheckResult { output, ..CheckResult::new(health, "") }, step);
-        self.note = note;
+        self.latest_output = note;
     }
 
     /// Marks a non-failing check as critical until its next result.
@@ -239,9 +240,9 @@ impl Check {
         }
     }
 
-    /// Returns the latest heartbeat note, or else the output of the result. May contain secrets.
+    /// Returns the latest output, or after a restart the saved one. May contain secrets.
     pub(crate) fn output(&self) -> &str {
-        if self.note.is_empty() { &self.result.output } else { &self.note }
+        if self.latest_output.is_empty() { &self.result.output } else { &self.latest_output }
     }
 
     fn has_expired(&self) -> bool {
@@ -262,7 +263,6 @@ impl Check {
     pub(super) fn expire_ttl(&mut self, step: Step) {
         if self.ttl_deadline().is_some_and(|deadline| deadline <= step.now) {
             self.report(CheckResult::new(Health::Critical, TTL_EXPIRED), step);
-            self.note.clear();
         }
     }
 

@@ -19,7 +19,7 @@ use super::service::{LocalService, Source};
 use super::state::DesiredState;
 use super::step::Step;
 
-const LOST_OUTPUT: &str = "lost with a damaged entry of the agent's state file";
+const LOST_REASON: &str = "lost with a damaged entry of the agent's state file";
 
 /// The result of loading a state file.
 #[derive(Debug, Default)]
@@ -140,7 +140,7 @@ impl DesiredState {
                     format!("register it again, or send PUT /v1/agent/check/deregister/{id}")
                 };
                 problems.push(format!(
-                    "all services fail, because the node's check {id} was {LOST_OUTPUT}: {advice}"
+                    "all services fail, because the node's check {id} was {LOST_REASON}: {advice}"
                 ));
             }
         }
@@ -153,7 +153,7 @@ impl DesiredState {
                     "the service {id} fails for lack of a check ({reason}): register it again with its checks, or run `chisme services status {id} running`"
                 ),
                 None => format!(
-                    "the service {id} was {LOST_OUTPUT}: register it again, or run `chisme services deregister {id}`"
+                    "the service {id} was {LOST_REASON}: register it again, or run `chisme services deregister {id}`"
                 ),
             });
         }
@@ -203,7 +203,7 @@ impl DesiredState {
     }
 
     fn add_lost_check(&mut self, scope: &Scope, id: String) {
-        let lost = Check::lost(id.clone(), LOST_OUTPUT, Step::default());
+        let lost = Check::lost(id.clone(), LOST_REASON, Step::default());
         self.checks_mut(scope).entry(id).or_insert(lost);
     }
 }

@@ -283,10 +283,29 @@ fn each_status_change_is_logged_once_with_its_cause() {
         the service web is running: maintenance has ended
         the service web is draining: a client or the configuration has set this status
         the service web is deregistered: its lease has expired
-        the service job is running: it is registered with this status
+        the service job is running: it was registered or restored with this status
         the service job is failing: the check beat is critical (TTL expired)
         the service job is deregistered: a client has requested it
     "#]].assert_eq(&host.log);
+}
+
+#[test]
+fn service_that_stays_out_is_logged_once_and_later_with_its_latest_output() {
+    let mut host = Host::new();
+    let checks = json!([{ "target": "exec:a" }, { "target": "exec:b" }]);
+    host.register("web", "", json!({ "port": 80, "checks": checks })).expect("accepted");
+    host.report("exec:a", Health::Passing);
+    host.report("exec:b", Health::Passing);
+    for output in ["first", "latest"] {
+        let result = CheckResult::new(Health::Critical, "exit status: 2");
+        host.report_result("exec:a", &CheckResult { output: output.to_owned(), ..result });
+        host.report("exec:b", Health::Critical);
+        host.report("exec:b", Health::Passing);
+    }
+    assert_eq!(host.log.matches("is failing").count(), 1, "{}", host.log);
+    host.apply(Change::StartMaintenance { scope: Scope::Node, reason: String::new() });
+    host.apply(Change::EndMaintenance(Scope::Node));
+    assert!(host.log.ends_with("but the check exec:a is critical (exit status: 2): latest\n"));
 }
 
 #[test]

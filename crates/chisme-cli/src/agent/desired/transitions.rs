@@ -9,8 +9,8 @@ use super::change::Scope;
 use super::check::{Check, CheckKind, Health};
 use super::record::{status, worst};
 use super::service::{LocalService, Source};
-use super::state::DesiredState;
-use super::step::RunTime;
+use super::state::{DesiredState, Phase};
+use super::step::{Revision, RunTime};
 
 /// One line for the log.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl DesiredState {
         for (id, service) in &self.services {
             let Some(new) = Condition::of(service, node_check) else { continue };
             let old = before.services.get(id).and_then(|old| Condition::of(old, old_node_check));
-            if !old.as_ref().is_some_and(|old| new.repeats(old)) {
+            if old.as_ref().is_none_or(|old| new.needs_line(old, before.revision())) {
                 lines.push(new.describe(&format!("the service {id}"), old.as_ref()));
             }
             for check in checks_of_new_versions(service) {
@@ -59,8 +59,20 @@ impl DesiredState {
         // Maintenance and node checks also move leaders, so report them even if no service does.
         let node = Condition::new(ServiceStatus::Running, node_check);
         let old_node = Condition::new(ServiceStatus::Running, old_node_check);
-        if lines.is_empty() && !node.repeats(&old_node) {
+        if lines.is_empty() && node.needs_line(&old_node, before.revision()) {
             lines.push(node.describe("this node", Some(&old_node)));
+        }
+        lines
+    }
+
+    /// Describes what [`leave`](Self::leave) would do to the services.
+    pub(crate) fn withdrawals(&self) -> Vec<Transition> {
+        let mut lines = Vec::new();
+        for (id, service) in &self.services {
+            if self.phase != Phase::Leaving && service.active().is_some() {
+                let line = format!("the service {id} is withdrawn: the agent is stopping");
+                lines.push(Transition::Expected(line));
+            }
         }
         lines
     }
@@ -112,26 +124,31 @@ impl<'a> Condition<'a> {
         Self { status, cause }
     }
 
-    /// Returns whether the line that was logged for `old` still explains this condition.
-    fn repeats(&self, old: &Self) -> bool {
+    /// Returns whether the line for `old`, the condition at revision `since`, no longer suffices.
+    fn needs_line(&self, old: &Self, since: Revision) -> bool {
         if self.status != old.status {
-            return false;
+            return true;
         }
         match (self.cause, old.cause) {
-            (Cause::Healthy, Cause::Healthy) | (Cause::Requested, Cause::Requested) => true,
-            (Cause::Maintenance(new), Cause::Maintenance(old)) => new.definition == old.definition,
-            (Cause::Check(new), Cause::Check(old)) if new.definition == old.definition => {
-                old.result.is_conclusive() || new.result.repeats(&old.result)
+            (Cause::Healthy, Cause::Healthy) | (Cause::Requested, Cause::Requested) => false,
+            (Cause::Maintenance(new), Cause::Maintenance(old)) => new.definition != old.definition,
+            // Once the log says why the service is out, further results add no line.
+            (Cause::Check(_), Cause::Check(old)) if old.result.is_conclusive() => false,
+            (Cause::Check(new), Cause::Check(old)) => {
+                new.revision > since && !new.result.repeats(&old.result)
             }
-            _ => false,
+            _ => true,
         }
     }
 
     fn describe(&self, subject: &str, old: Option<&Self>) -> Transition {
         let cause = match (self.cause, old.map(|old| old.cause)) {
             (Cause::Maintenance(check), _) => describe_maintenance(check),
+            (Cause::Check(check), Some(Cause::Maintenance(_))) => {
+                format!("maintenance has ended, but {}", describe_check(check))
+            }
             (Cause::Check(check), _) => describe_check(check),
-            (_, None) => "it is registered with this status".to_owned(),
+            (_, None) => "it was registered or restored with this status".to_owned(),
             (Cause::Healthy, Some(Cause::Maintenance(_))) => "maintenance has ended".to_owned(),
             (Cause::Healthy, Some(Cause::Check(_))) => "no check fails".to_owned(),
             _ => "a client or the configuration has set this status".to_owned(),
@@ -179,8 +196,8 @@ fn describe_check(check: &Check) -> String {
     if !check.result.reason.is_empty() {
         text += &format!(" ({})", check.result.reason);
     }
-    if !check.result.output.is_empty() {
-        text += &format!(": {}", check.result.output);
+    if !check.output().is_empty() {
+        text += &format!(": {}", check.output());
     }
     text
 }

@@ -43,14 +43,13 @@ impl StateFiles {
     /// Returns the content of the state file, unless there is none, and its age.
     pub(super) fn read(&self) -> io::Result<(Option<Vec<u8>>, Age)> {
         let age = if self.outdated_marker().exists() { Age::Outdated } else { Age::Current };
-        if let Some(path) = &self.in_data_dir
-            && let Some(content) = read_if_exists(path)?
-        {
-            let age = if self.has_boot_marker() { age } else { Age::BeforeReboot };
-            return Ok((Some(content), age));
+        // A file in the runtime directory comes first: the last agent then had no data directory.
+        let content = read_if_exists(&self.in_runtime_dir)?;
+        let (None, Some(path)) = (&content, &self.in_data_dir) else { return Ok((content, age)) };
+        match read_if_exists(path)? {
+            Some(content) if !self.has_boot_marker() => Ok((Some(content), Age::BeforeReboot)),
+            content => Ok((content, age)),
         }
-        // An agent that has just been given a data directory finds its state here, too.
-        Ok((read_if_exists(&self.in_runtime_dir)?, age))
     }
 
     /// Replaces the state file, or removes it if `content` is `None`. In a data directory, the
@@ -70,6 +69,10 @@ impl StateFiles {
         let Some(path) = &self.in_data_dir else { return Ok(()) };
         // Sync even if the file was up to date, because the previous sync may have failed.
         sync_parent(path)?;
+        if self.in_runtime_dir.exists() {
+            // The state has moved into the data directory.
+            fs::remove_file(&self.in_runtime_dir)?;
+        }
         if !self.has_boot_marker() {
             // Ignore errors: without the marker, a restart counts as a reboot, which fails closed.
             _ = fs::write(self.boot_marker(), boot_id());

@@ -60,9 +60,9 @@ pub(crate) fn restore(files: &StateFiles, configuration: Change) -> anyhow::Resu
         Age::Current => {}
         Age::Outdated => {
             notices.push(format!(
-            "the last agent could not write {}: its latest changes are lost, and all checks must pass again",
-            path.display()
-        ));
+                "the last agent could not write {}: its latest changes are lost, and all checks must pass again",
+                path.display()
+            ));
             state.forget_results();
         }
         Age::BeforeReboot => {

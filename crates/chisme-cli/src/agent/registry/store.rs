@@ -159,11 +159,11 @@ async fn keep_saved(mut wanted: watch::Receiver<Wanted>, progress: watch::Sender
         let clients = written.flushes - progress.borrow().flushes;
         let result = written.files.write(written.state.to_file());
         let has_failed = result.is_err();
-        if !has_failed && written.files.path() != last_path {
+        if !has_failed && written.files.in_runtime_dir != last_path {
             // Remove the old file so that an agent started in that directory cannot load stale
             // state.
             _ = fs::remove_file(&last_path);
-            last_path = written.files.path().to_owned();
+            last_path.clone_from(&written.files.in_runtime_dir);
         }
         progress.send_modify(|progress| progress.add(&written, result));
         if written.is_closed {

@@ -93,6 +93,7 @@ impl Task {
         match request {
             Request::Apply(change, answer) => _ = answer.send(self.apply(*change).await),
             Request::Leave(answer) => {
+                log(self.current().withdrawals());
                 self.update(|state, _| state.leave()).await;
                 _ = answer.send(());
             }
