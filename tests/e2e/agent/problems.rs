@@ -50,6 +50,8 @@ fn failed_reload_and_pending_restart_are_problems() {
     assert_eq!(agent.run(&["reload"]).expect_success(), "reloaded the configuration\n");
     expect_problems(&agent, &systemd, &[]);
     agent.run(&["instances", "web"]).expect_success();
+    agent.run(&["services", "deregister", "web"]).expect_success();
+    assert!(agent.run(&["reload"]).stderr.contains("web stays deregistered"));
 }
 
 #[test]

@@ -81,6 +81,27 @@ fn latest_state_moves_into_the_data_directory() {
 }
 
 #[test]
+fn maintenance_survives_a_restart_while_the_data_directory_fails() {
+    let fixture = AgentFixture::new();
+    let disk = temp_dir();
+    let mut agent = fixture.start(&data_dir(disk.path()));
+    put(&agent, "/v1/services/db", &json!({ "port": 1 }));
+    // A directory in place of the temporary file stops even root from writing.
+    let blocker = disk.path().join("n1@chisme.test.state.new");
+    fs::create_dir(&blocker).expect("create the directory");
+    assert!(agent.run(&["maintenance", "on"]).stderr.contains("has taken effect"));
+
+    agent.kill();
+    agent = agent.spec().start_ready();
+    assert_eq!(fixture.services(), ["db paused"]);
+    until("the disk is a problem", || agent.status()["problems"] != json!([]));
+    fs::remove_dir(&blocker).expect("remove the directory");
+    until("the state is saved", || agent.status()["problems"] == json!([]));
+    let _agent = reboot(agent);
+    assert_eq!(fixture.services(), ["db paused"]);
+}
+
+#[test]
 fn state_belongs_to_one_name_and_one_agent() {
     let fixture = AgentFixture::new();
     let disk = temp_dir();

@@ -62,7 +62,9 @@ impl Reloader {
     async fn try_reload(&mut self, state: &AgentState) -> anyhow::Result<Reloaded> {
         let settings = Settings::load(&self.settings.sources.argv)?;
         if let Some(lost) = settings.sources.config.lost_since(&self.settings.sources.config) {
-            bail!("{lost}: fix the file, or restart the agent if this is intended");
+            bail!(
+                "{lost}, so it may be incomplete: fix the file, or restart the agent if this is intended"
+            );
         }
         self.cookies.mark_new_files_explicit(&self.settings, &settings);
         // An explicit reload switches to a new cookie without waiting for all members to accept it.
@@ -107,6 +109,12 @@ impl Reloader {
 
         let restart_needed = settings.restart_needed(&self.at_startup);
         let mut warnings = warnings(&settings);
+        let desired = state.registry.state();
+        for id in settings.services.keys().filter(|id| desired.service_status(id).is_none()) {
+            warnings.push(format!(
+                "the service {id} stays deregistered: change its entry in the configuration, or register it again"
+            ));
+        }
         // Only now does the agent know whether the node has refused a cookie as revoked.
         warnings.extend(state.cookie_problems.lock().clone());
         self.settings = settings;

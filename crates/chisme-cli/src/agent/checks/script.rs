@@ -20,7 +20,12 @@ static OPEN_PIPES: Semaphore = Semaphore::const_new(MAX_OPEN_PIPES);
 pub(super) async fn check(command: &str, output: &mut Excerpt) -> Result<(), Failure> {
     let (reader, writer) = std::io::pipe()?;
     let mut pipe = pipe::Receiver::from_owned_fd(reader.into())?;
-    let mut shell = shell::command(command).stdout(writer.try_clone()?).stderr(writer).spawn()?;
+    // Keep the command out of the shell's arguments, where `pgrep -f NAME` would find itself.
+    let mut shell = shell::command(r#"eval "$CHECK_COMMAND""#)
+        .env("CHECK_COMMAND", command)
+        .stdout(writer.try_clone()?)
+        .stderr(writer)
+        .spawn()?;
     let read = async {
         let mut chunk = vec![0; 4096];
         while let Ok(len @ 1..) = pipe.read(&mut chunk).await {
@@ -77,6 +82,14 @@ mod tests {
         };
         let closed = timeout(Duration::from_secs(60), pipe.read(&mut [0; 1])).await;
         assert!(matches!(closed, Ok(Ok(0))), "the child runs on");
+    }
+
+    #[tokio::test]
+    #[ignore = "needs pgrep"]
+    async fn process_check_does_not_find_its_own_shell() {
+        let script = "pgrep -f no-such-daemon-4747 && echo found";
+        let error = check(script, &mut Excerpt::default()).await.expect_err("no such process");
+        assert_eq!(error.to_string(), "exit status: 1");
     }
 
     #[tokio::test]

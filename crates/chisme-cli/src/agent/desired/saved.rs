@@ -208,11 +208,14 @@ impl DesiredState {
     }
 }
 
-/// Returns whether the service was changed at runtime, for example by a drain. If such a service's
-/// entry were lost, the configuration file or a lease renewal would undo the change.
+/// Returns whether the service was registered or changed at runtime, for example by a drain. If
+/// its entry were lost, neither the configuration file nor a lease renewal would restore it.
 fn has_runtime_override(service: &LocalService) -> bool {
     let is_from_file = service.active().is_some_and(|active| active.source == Source::File);
     if service.configured.is_some() && !is_from_file {
+        return true;
+    }
+    if service.active().is_some_and(|active| active.source == Source::Request) {
         return true;
     }
     service.registrations.iter().any(|one| one.status != one.definition.status)

@@ -440,3 +440,11 @@ fn damaged_drain_is_not_undone_by_the_configuration_file() {
     assert_eq!(host.services()[0], "file running");
     assert_eq!(host.state.lost_checks(), [""; 0]);
 }
+
+#[test]
+fn damaged_registration_is_a_problem_until_it_is_repeated() {
+    let (mut host, lost) = Host::restarted(&damage(&Host::with_everything().file(), "request"));
+    assert_eq!((lost, host.state.lost_checks().len()), (vec!["the service plain".to_owned()], 1));
+    host.register("plain", "", json!({ "port": 2 })).expect("accepted");
+    assert_eq!(host.state.lost_checks(), [""; 0]);
+}

@@ -1,6 +1,6 @@
 //! Reads and writes the state file and its two markers.
 //!
-//! The state file is in the data directory if there is one, and otherwise in the runtime directory.
+//! The state file is in the data directory if that works, and otherwise in the runtime directory.
 //! The markers are in the runtime directory, so a reboot removes them:
 //!
 //! - The *outdated* marker says that the last write failed. It is empty, so that it can be created
@@ -43,7 +43,7 @@ impl StateFiles {
     /// Returns the content of the state file, unless there is none, and its age.
     pub(super) fn read(&self) -> io::Result<(Option<Vec<u8>>, Age)> {
         let age = if self.outdated_marker().exists() { Age::Outdated } else { Age::Current };
-        // A file in the runtime directory comes first: the last agent then had no data directory.
+        // A file in the runtime directory is newer: its agent had no working data directory.
         let content = read_if_exists(&self.in_runtime_dir)?;
         let (None, Some(path)) = (&content, &self.in_data_dir) else { return Ok((content, age)) };
         match read_if_exists(path)? {
@@ -54,17 +54,27 @@ impl StateFiles {
 
     /// Replaces the state file, or removes it if `content` is `None`. In a data directory, the
     /// change survives a power loss once this has succeeded.
-    pub(super) fn write(&self, content: Option<Vec<u8>>) -> io::Result<()> {
+    pub(super) fn write(&self, content: Option<&[u8]>) -> io::Result<()> {
         let written = self.try_write(content);
         // Ignore errors: the marker may already be in the right state, or its disk be read-only.
-        match written {
-            Ok(()) => _ = fs::remove_file(self.outdated_marker()),
-            Err(_) => _ = File::create_new(self.outdated_marker()),
+        if written.is_ok() || self.write_fallback(content) {
+            _ = fs::remove_file(self.outdated_marker());
+        } else {
+            _ = File::create_new(self.outdated_marker());
         }
         written
     }
 
-    fn try_write(&self, content: Option<Vec<u8>>) -> io::Result<()> {
+    /// Uses the runtime directory while the data directory fails, so that at least a restart keeps
+    /// the state. A full disk is a common reason for maintenance. Returns whether that has worked.
+    fn write_fallback(&self, content: Option<&[u8]>) -> bool {
+        if self.in_data_dir.is_none() || content.is_none() {
+            return false;
+        }
+        update_file(&self.in_runtime_dir, content).is_ok()
+    }
+
+    fn try_write(&self, content: Option<&[u8]>) -> io::Result<()> {
         update_file(self.path(), content)?;
         let Some(path) = &self.in_data_dir else { return Ok(()) };
         // Sync even if the file was up to date, because the previous sync may have failed.
@@ -111,7 +121,7 @@ fn read_if_exists(path: &Path) -> io::Result<Option<Vec<u8>>> {
 
 /// Atomically replaces the file, or removes it if `content` is `None`. Skips the write if the file
 /// is already up to date.
-fn update_file(path: &Path, content: Option<Vec<u8>>) -> io::Result<()> {
+fn update_file(path: &Path, content: Option<&[u8]>) -> io::Result<()> {
     let Some(content) = content else {
         return match fs::remove_file(path) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
@@ -123,7 +133,7 @@ fn update_file(path: &Path, content: Option<Vec<u8>>) -> io::Result<()> {
         return Ok(());
     }
     let unfinished = path.with_extension("new");
-    let written = write_durably(&unfinished, &content).and_then(|()| fs::rename(&unfinished, path));
+    let written = write_durably(&unfinished, content).and_then(|()| fs::rename(&unfinished, path));
     if written.is_err() {
         // Remove the temporary file to free its space, in case the disk is full.
         _ = fs::remove_file(&unfinished);

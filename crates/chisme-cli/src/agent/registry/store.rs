@@ -157,7 +157,7 @@ async fn keep_saved(mut wanted: watch::Receiver<Wanted>, progress: watch::Sender
     loop {
         let written = wanted.borrow_and_update().clone();
         let clients = written.flushes - progress.borrow().flushes;
-        let result = written.files.write(written.state.to_file());
+        let result = written.files.write(written.state.to_file().as_deref());
         let has_failed = result.is_err();
         if !has_failed && written.files.in_runtime_dir != last_path {
             // Remove the old file so that an agent started in that directory cannot load stale

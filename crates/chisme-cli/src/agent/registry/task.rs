@@ -30,7 +30,7 @@ pub(crate) enum RegistryError {
     #[error(transparent)]
     Panicked(#[from] Panicked),
     #[error(
-        "the change has taken effect, but would not survive a restart of the agent yet: {0}; the agent keeps trying to save it"
+        "the change has taken effect, but may not survive a restart or reboot yet: {0}; the agent keeps trying to save it"
     )]
     NotSaved(#[from] SaveError),
 }
