@@ -42,7 +42,11 @@ fn placeholder_never_replaces_a_generated_cookie() {
         assert!(!authenticates(&cluster, placeholder), "{placeholder}");
 
         write(&cluster.file(1), &"0d".repeat(32));
-        until("the problem is gone", || !has_problem(first, "cookie file"));
+        until("only the failed reload remains", || {
+            first.status()["problems"].to_string().matches("cookie file").count() == 1
+        });
+        first.run(&["reload"]).expect_success();
+        assert!(!has_problem(first, "cookie file"));
     }
     assert_eq!(roles(first), ["primary"]);
 }
@@ -146,7 +150,7 @@ fn revocation_fails_if_an_attacker_rotated_the_key_first() {
     assert!(failed.status == Some(1) && failed.stderr.contains("a different key"), "{failed}");
     until("the agent reports the revocation", || has_problem(first, "revoked the new cookie"));
     first.signal(Signal::HUP);
-    first.expect_log(&["SIGHUP"]);
+    first.expect_log(&["reload failed"]);
     thief.run(&["keys", "rotate"]).expect_success();
     // The files must still hold the operator's cookie so that a restart locks the attacker out.
     for host in [1, 2] {
