@@ -4,6 +4,9 @@
 //! Each server gets its own hickory pool, because a pool with several servers stops at SERVFAIL and
 //! REFUSED, and lets a dead server use up the whole timeout. hickory's `Resolver` is not used,
 //! because it loses SRV records behind a CNAME.
+//!
+//! The kernel chooses each query's source port. hickory would take any port from 1024 up, even one
+//! on which a program of this host is about to listen.
 
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -132,6 +135,7 @@ impl Server {
         let server = NameServerConfig::new(self.addr.ip(), true, connections);
         let mut options = ResolverOpts::default();
         options.timeout = self.timeout;
+        options.os_port_selection = true;
         let context = Arc::new(PoolContext::new(options, TlsConfig::new()?));
         let pool = NameServerPool::from_config([server], context, TokioRuntimeProvider::default());
         let response = pool.lookup(query, DnsRequestOptions::default()).first_answer().await?;
@@ -145,7 +149,8 @@ impl Server {
 async fn plain_query(server: SocketAddr, query: &Query) -> Option<Records> {
     let mut options = DnsRequestOptions::default();
     options.use_edns = false;
-    let mut client = UdpClientStream::builder(server, TokioRuntimeProvider::default()).build();
+    let client = UdpClientStream::builder(server, TokioRuntimeProvider::default());
+    let mut client = client.with_os_port_selection(true).build();
     let request = DnsRequest::from_query(query.clone(), options);
     let response = client.send_message(request).first_answer().await.ok()?;
     if let Some(found) = matching(&response.answers, query) {

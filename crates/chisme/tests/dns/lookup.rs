@@ -409,3 +409,28 @@ mod unix {
         assert_eq!(missing, Err(SeedError::NoSuchName));
     }
 }
+
+/// Linux only, because the test reads the range of ephemeral ports from `/proc`.
+#[cfg(target_os = "linux")]
+mod linux {
+    use super::{UdpSocket, asking};
+
+    #[tokio::test]
+    async fn queries_take_no_port_that_a_server_may_need() {
+        let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range");
+        let range = range.expect("read the file");
+        let lowest = range.split_whitespace().next().and_then(|port| port.parse().ok());
+        let lowest: u16 = lowest.expect("a port");
+        let silent = UdpSocket::bind("127.0.0.1:0").await.expect("bind the socket");
+        let resolver = asking(silent.local_addr().expect("a local address"));
+        for number in 0..4 {
+            let resolver = resolver.clone();
+            tokio::spawn(async move { resolver.addresses(&format!("x{number}.test")).await });
+        }
+        // Eight first attempts, and at least as many retransmissions.
+        for _ in 0..16 {
+            let (_, from) = silent.recv_from(&mut [0; 512]).await.expect("a query");
+            assert!(from.port() >= lowest, "{from}");
+        }
+    }
+}
