@@ -21,14 +21,14 @@ signal.signal(signal.SIGTERM, signal.SIG_IGN)
 os.chdir(sys.argv[1])
 PR_SET_PTRACER, ANY = 0x59616d61, ctypes.c_long(-1)
 ctypes.CDLL(None).prctl(PR_SET_PTRACER, ANY, 0, 0, 0)
-main = os.getpid()
+pids = {'program': os.getpid(), 'supervisor': os.getppid()}
 if os.fork() == 0:
     os.setsid()
     if os.fork() == 0:
         lock = open('lock', 'w')
         fcntl.flock(lock, fcntl.LOCK_EX)
         with open('pid', 'w') as file:
-            file.write(str(main))
+            file.write(str(pids[sys.argv[2]]))
 time.sleep(600)
 ";
 
@@ -55,7 +55,8 @@ time.sleep(600)
     }
 
     impl Leader {
-        fn start() -> Self {
+        /// Starts a leader whose `program` or `supervisor` will survive SIGKILL.
+        fn start(survivor: &str) -> Self {
             let python = find_program(&["python3"]);
             let loopback = Loopback::new();
             let (agent, _) = agent(&loopback, 1, &[]);
@@ -63,7 +64,7 @@ time.sleep(600)
             let run =
                 "run --leader job --max-candidates 1 --lease 4s --stop-timeout 1s -- python3 -c";
             let mut arguments: Vec<&str> = run.split(' ').collect();
-            arguments.extend([PROGRAM, dir.path().to_str().expect("valid UTF-8")]);
+            arguments.extend([PROGRAM, dir.path().to_str().expect("valid UTF-8"), survivor]);
             let command = cli::start(agent.dir(), &arguments);
             let pid = until_some("the worker runs", || {
                 fs::read_to_string(dir.path().join("pid")).ok().filter(|pid| !pid.is_empty())
@@ -86,7 +87,7 @@ time.sleep(600)
     #[test]
     #[ignore = "needs python3"]
     fn workers_are_killed_and_a_surviving_parent_is_reported() {
-        let mut leader = Leader::start();
+        let mut leader = Leader::start("program");
         leader.agent.kill();
         leader.expect_only_the_parent_to_survive();
         leader.tracer.signal(Signal::KILL);
@@ -96,15 +97,25 @@ time.sleep(600)
     #[test]
     #[ignore = "needs python3"]
     fn supervisor_kills_the_workers_while_the_command_is_frozen() {
-        let leader = Leader::start();
+        let leader = Leader::start("program");
         leader.command.signal(Signal::STOP);
         leader.expect_only_the_parent_to_survive();
     }
 
     #[test]
+    #[ignore = "needs root and python3"]
+    fn surviving_supervisor_is_reported_and_does_not_block_termination() {
+        let mut leader = Leader::start("supervisor");
+        leader.agent.kill();
+        leader.expect_only_the_parent_to_survive();
+        leader.command.signal(Signal::TERM);
+        assert_eq!(leader.command.expect_end(), Some(1));
+    }
+
+    #[test]
     #[ignore = "needs python3"]
     fn command_fails_if_a_process_survives_its_termination() {
-        let mut leader = Leader::start();
+        let mut leader = Leader::start("program");
         leader.command.signal(Signal::TERM);
         leader.expect_only_the_parent_to_survive();
         assert_eq!(leader.command.expect_end(), Some(1));

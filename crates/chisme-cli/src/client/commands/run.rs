@@ -164,11 +164,13 @@ impl Runner<'_> {
                 "this node is the leader in term {}: starting the program",
                 term.number
             ));
-            let (Outcome { status, lost }, groups) = self.run_term(candidacy, term).await?;
+            let (Outcome { status, lost }, groups) =
+                self.run_term(candidacy, term, &must_exit).await?;
             if lost.is_none() {
                 must_exit.store(true, Ordering::SeqCst);
             }
-            self.clean_up(groups, Arc::clone(&must_exit)).await?;
+            let orphans = self.orphans.clone();
+            self.kill_all(move || orphans.running(&groups), &must_exit).await?;
             let Some(why) = lost else { return Ok(status) };
             notice(&format!("this node lost leadership and stopped the program: {why}"));
             if must_exit.load(Ordering::SeqCst) {
@@ -184,6 +186,7 @@ impl Runner<'_> {
         &mut self,
         candidacy: &mut Candidacy<'_>,
         mut term: Term,
+        must_exit: &Arc<AtomicBool>,
     ) -> anyhow::Result<(Outcome, Vec<Pid>)> {
         let (deadlines, input) = DeadlineSender::open(term.deadline)?;
         let mut command = this_program()?;
@@ -197,7 +200,7 @@ impl Runner<'_> {
                 Outcome { status, lost: expired.or(phase.borrow().handover_reason()) }
             }
             () = self.manage_program(supervisor, &phase, self.args.stop_timeout) => {
-                os::kill_trees(&[supervisor]);
+                self.kill_supervisor(supervisor, must_exit).await?;
                 Outcome { status: exit.await, lost: phase.borrow().handover_reason() }
             }
             why = candidacy.renew_until_lost(&mut term, &phase, |new| deadlines.extend(new)) => {
@@ -207,7 +210,7 @@ impl Runner<'_> {
                 let status = match timeout(term.deadline.time_to_stop(), &mut exit).await {
                     Ok(status) => status,
                     Err(_) => {
-                        os::kill_trees(&[supervisor]);
+                        self.kill_supervisor(supervisor, must_exit).await?;
                         exit.await
                     }
                 };
@@ -220,16 +223,33 @@ impl Runner<'_> {
         Ok((outcome, groups))
     }
 
-    /// Kills the program's remaining processes after a term, and waits until they are gone.
-    /// Meanwhile, the candidate votes without campaigning. Gives up only if `must_exit` is set.
-    async fn clean_up(
+    /// Kills the supervisor and the program's processes, until the supervisor is gone. It may wait
+    /// for the same hung disk as the program, and adopts the program's workers meanwhile.
+    async fn kill_supervisor(
         &self,
-        groups: Vec<Pid>,
-        must_exit: Arc<AtomicBool>,
+        supervisor: Pid,
+        must_exit: &Arc<AtomicBool>,
     ) -> Result<(), Survivors> {
+        // Do not wait for the list of orphans, which is slow on macOS.
+        os::kill_trees(&[supervisor]);
         let orphans = self.orphans.clone();
+        let find_roots = move || {
+            let roots = orphans.list(&[supervisor]);
+            if roots.contains(&supervisor) { roots } else { Vec::new() }
+        };
+        self.kill_all(find_roots, must_exit).await
+    }
+
+    /// Kills the processes that `find_roots` returns, and waits until they are gone. Meanwhile, the
+    /// candidate votes without campaigning. Gives up only if `must_exit` is set.
+    async fn kill_all(
+        &self,
+        find_roots: impl Fn() -> Vec<Pid> + Send + 'static,
+        must_exit: &Arc<AtomicBool>,
+    ) -> Result<(), Survivors> {
+        let must_exit = Arc::clone(must_exit);
         let mut killed = pin!(in_background(move || {
-            kill_until_gone(|| orphans.running(&groups), GiveUp::AfterTimeoutIf(&must_exit))
+            kill_until_gone(find_roots, GiveUp::AfterTimeoutIf(&must_exit))
         }));
         tokio::select! {
             biased;
