@@ -167,8 +167,8 @@ async fn requests_to_a_frozen_server_end_when_it_is_down() {
     frozen.await.expect("the server freezes");
     let error = call(&mut hasty).await.expect_err("the server is frozen");
     assert_eq!(error.code(), Code::Cancelled, "{error}");
-    // Blocking the server's thread does not freeze its chisme node, which has its own thread. Block
-    // the node's traffic too so that it is declared down.
+    // The server's chisme node watches the test's runtime, so it does not freeze with the server.
+    // Block the node's traffic too so that it is declared down.
     let silence = async { server.block(vec![seed]).await.expect("block the peer") };
     let ended = async { tokio::join!(call(&mut health), stream.message(), silence) };
     let (called, streamed, ()) = tokio::time::timeout(TIMEOUT, ended).await.expect("they end");

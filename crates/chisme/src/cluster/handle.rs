@@ -12,6 +12,7 @@ use chisme_proto::{
 };
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
+use crate::driver::request_queue::RequestSender;
 use crate::driver::{Release, Request};
 use crate::error::{Error, ErrorKind, Stopped};
 use crate::platform::Platform;
@@ -90,7 +91,7 @@ pub(super) struct NodeTask {
 /// The channels between the handles and the driver task.
 #[derive(Debug)]
 pub(crate) struct Channels {
-    pub(crate) requests: mpsc::Sender<Request>,
+    pub(crate) requests: RequestSender,
     pub(crate) releases: mpsc::UnboundedSender<Release>,
     pub(crate) snapshots: latest::Receiver<Published>,
     pub(crate) clock: Clock,
@@ -382,6 +383,6 @@ impl Cluster {
     }
 
     pub(crate) async fn request(&self, request: Request) -> Result<(), Stopped> {
-        self.0.channels.requests.send(request).await.map_err(|_| Stopped)
+        self.0.channels.requests.send(request).await
     }
 }

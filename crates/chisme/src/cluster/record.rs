@@ -56,7 +56,7 @@ impl Channels {
     /// other caller. An async mutex would stay with the stalled task.
     async fn wait_for_tag_turn(&self) -> Result<(mpsc::Permit<'_, Request>, TagTurn), Stopped> {
         loop {
-            let room = self.requests.reserve().await.map_err(|_| Stopped)?;
+            let room = self.requests.reserve().await?;
             let in_progress = match self.try_take_tag_turn() {
                 Ok(turn) => return Ok((room, turn)),
                 Err(in_progress) => in_progress,
@@ -95,7 +95,7 @@ impl Channels {
     ) -> Result<PendingEdit, Stopped> {
         let (answer, result) = oneshot::channel();
         let request = Request::EditRecord { edit, guard, answer };
-        self.requests.send(request).await.map_err(|_| Stopped)?;
+        self.requests.send(request).await?;
         Ok(result)
     }
 }

@@ -14,7 +14,8 @@ use tracing::Instrument;
 use super::builder::{Builder, StartError, check_bind};
 use super::handle::{Channels, Cluster, FixedSettings, NodeTask};
 use super::messages::MAX_IN_FLIGHT;
-use crate::driver::{Driver, Publisher, Release, Request, RuntimeWatch, State};
+use crate::driver::request_queue::{self, RequestReceiver};
+use crate::driver::{Driver, Publisher, Release, RuntimeWatch, State};
 use crate::net::lifelines::Lifelines;
 use crate::net::transport::{Addresses, Transport};
 use crate::platform::Platform;
@@ -23,9 +24,6 @@ use crate::view::clock::Clock;
 use crate::view::context::NodeContext;
 use crate::view::published::Published;
 use crate::view::{fanout, latest};
-
-/// The capacity of the driver's request queue.
-const REQUEST_CAPACITY: usize = 64;
 
 /// How far a new session may be ahead of the clock: five years, half of what peers accept.
 const MAX_SESSION_LEAD_MILLIS: u64 = 5 * 365 * 24 * 60 * 60 * 1_000;
@@ -187,8 +185,8 @@ fn connect(
     clock: &Clock,
     prefer: &[String],
     releases: mpsc::UnboundedSender<Release>,
-) -> (Channels, mpsc::Receiver<Request>, Publisher) {
-    let (request_sender, requests) = mpsc::channel(REQUEST_CAPACITY);
+) -> (Channels, RequestReceiver, Publisher) {
+    let (request_sender, requests) = request_queue::channel();
     let (snapshots, snapshot_receiver) = latest::channel(Published::of(node, clock, 0, prefer));
     let (events, event_readers) = fanout::channel();
     let (messages, subscriptions) = fanout::channel();

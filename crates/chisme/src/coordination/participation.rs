@@ -39,7 +39,7 @@ impl Participation {
         let id = CandidacyId(NEXT_ID.fetch_add(1, Ordering::Relaxed));
         // Reserve a queue slot before creating `Self`. Otherwise, cancelling this call while it
         // waits would drop `Self` and withdraw a candidacy that never began.
-        let room = cluster.channels().requests.reserve().await.map_err(|_| Stopped)?;
+        let room = cluster.channels().requests.reserve().await?;
         let (sender, grants) = latest::channel(Granted::default());
         let on_drop = match liveness {
             Some(_) => Release::Abandon(id),
@@ -122,7 +122,7 @@ impl Participation {
     /// Sends a command, or drops it if the request queue is full. Use this only for commands that
     /// are repeated.
     pub(super) fn try_send(&self, command: CandidacyCommand) {
-        _ = self.cluster.channels().requests.try_send(Request::Candidacy(self.id, command));
+        self.cluster.channels().requests.try_send(Request::Candidacy(self.id, command));
     }
 }
 

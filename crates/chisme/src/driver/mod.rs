@@ -11,6 +11,7 @@ mod freeze;
 mod grants;
 mod probe_waits;
 mod publishing;
+pub(crate) mod request_queue;
 mod requests;
 mod runtime_watch;
 mod seed_warnings;
@@ -39,6 +40,7 @@ use self::grants::Grants;
 pub(crate) use self::grants::{Granted, LivenessCheck};
 use self::probe_waits::ProbeWaits;
 pub(crate) use self::publishing::Publisher;
+use self::request_queue::RequestReceiver;
 pub(crate) use self::requests::{Release, Request, TagTurn};
 pub(crate) use self::runtime_watch::RuntimeWatch;
 use self::seed_warnings::SeedWarnings;
@@ -88,7 +90,7 @@ pub(crate) struct Driver {
     pub(crate) alarm: Alarm,
     pub(crate) transport: Box<dyn Transport>,
     pub(crate) lifelines: Lifelines,
-    pub(crate) requests: mpsc::Receiver<Request>,
+    pub(crate) requests: RequestReceiver,
     pub(crate) releases: mpsc::UnboundedReceiver<Release>,
     pub(crate) siblings: Option<watch::Receiver<Vec<Sibling>>>,
     pub(crate) seeds: Arc<Seeds>,
@@ -234,7 +236,7 @@ impl Driver {
             }
             self.handle_deferred();
             if self.publisher.stop_reason.is_none()
-                && let Ok(request) = self.requests.try_recv()
+                && let Some(request) = self.requests.try_recv()
             {
                 self.publish();
                 self.handle_request(request);

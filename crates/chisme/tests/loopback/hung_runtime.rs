@@ -13,6 +13,7 @@ use chisme::{Builder, Cluster, DownReason, ErrorKind, Event, PublishError, Quoru
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
+use tokio::task::unconstrained;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{TIMEOUT, join, node, started};
@@ -186,6 +187,20 @@ async fn stalled_task_does_not_hold_up_other_tag_edits() {
     _ = second.as_mut().poll(&mut Context::from_waker(Waker::noop()));
     let third = cluster.edit_tags(|tags| assert_eq!(tags.get("first"), Some("1")));
     in_time(third).await.expect("the node runs");
+}
+
+#[tokio::test]
+async fn stalled_burst_of_calls_does_not_hold_up_other_threads() {
+    let server = Server::start(node("server@h", "127.0.0.1")).await;
+    let _deadlock = server.deadlock();
+    // Callers outrun the node, so most of these stall while they wait for room in its queue.
+    let mut burst = Vec::new();
+    for _ in 0..10_000 {
+        let mut call = Box::pin(unconstrained(server.cluster.diagnostics()));
+        _ = call.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        burst.push(call);
+    }
+    until(async || server.is_frozen().await).await;
 }
 
 /// Otherwise the node would not extend its timeouts, and could suspect its peers when it resumes.
