@@ -73,6 +73,7 @@ fn latest_state_moves_into_the_data_directory() {
     agent.expect_log(&["the service db is withdrawn"]);
     agent = fixture.start(&data_dir(disk.path()));
     assert_eq!(fixture.services(), ["db running"]);
+    assert!(agent.status()["notices"].to_string().contains("did not save to the data directory"));
 
     agent.run(&["services", "deregister", "db"]).expect_success();
     agent.leave();
@@ -114,9 +115,48 @@ fn state_belongs_to_one_name_and_one_agent() {
     assert!(refused.stderr.contains("uses the data directory"), "{refused}");
 
     first.leave();
+    // The notice must outlast a start that is cut short.
+    drop(renamed.start_ready());
     let renamed = renamed.start_ready();
     assert_eq!(renamed.run(&["tags"]).expect_success(), "");
     assert!(renamed.status()["notices"].to_string().contains("n1@chisme.test.state.saved"));
+}
+
+#[test]
+fn restored_file_from_before_a_reboot_discards_results_and_leases() {
+    let fixture = AgentFixture::new();
+    let disk = temp_dir();
+    let mut agent = fixture.start(&data_dir(disk.path()));
+    put(&agent, "/v1/services/leased", &json!({ "port": 2, "ttl": "1h" }));
+    let job = json!({ "Name": "job", "Port": 4, "Check": { "TTL": "1h", "Status": "passing" } });
+    put(&agent, "/v1/agent/service/register", &job);
+    let file = disk.path().join("n1@chisme.test.state.saved");
+    let backup = fs::read(&file).expect("read the file");
+
+    agent = reboot(agent);
+    agent.leave();
+    fs::write(&file, backup).expect("write the file");
+    let _agent = agent.spec().start_ready();
+    assert_eq!(fixture.services(), ["job failing"]);
+}
+
+#[test]
+fn maintenance_that_ends_while_the_data_directory_fails_stays_off() {
+    let fixture = AgentFixture::new();
+    let disk = temp_dir();
+    let mut agent = fixture.start(&data_dir(disk.path()));
+    // A directory in place of the state file can be neither replaced nor removed.
+    agent.run(&["tags", "set", "rack=b7"]).expect_success();
+    let file = disk.path().join("n1@chisme.test.state.saved");
+    fs::remove_file(&file).and_then(|()| fs::create_dir(&file)).expect("replace the file");
+    for change in [&["maintenance", "on"][..], &["tags", "unset", "rack"], &["maintenance", "off"]]
+    {
+        assert!(agent.run(change).stderr.contains("has taken effect"), "{change:?}");
+    }
+
+    agent.kill();
+    fs::remove_dir(&file).expect("remove the directory");
+    assert_eq!(agent.spec().start_ready().status()["maintenance"], Value::Null);
 }
 
 #[test]

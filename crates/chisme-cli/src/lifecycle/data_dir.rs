@@ -25,7 +25,7 @@ const MAX_STEM_BYTES: usize = 200;
 /// One node's claim on a data directory, which lasts until this value is dropped.
 pub(super) struct DataDir {
     pub(super) state_file: PathBuf,
-    /// Tells the operator if the node is new here, and finds state under another name.
+    /// Tells the operator if the node has no state here, but finds state under another name.
     pub(super) notice: Option<String>,
     _lock: File,
 }
@@ -45,8 +45,7 @@ impl DataDir {
         let stem = if name.len() <= MAX_STEM_BYTES { name.to_owned() } else { hashed_stem(name) };
         let lock_file = path.join(format!("{stem}.lock"));
         let state_file = lock_file.with_extension(STATE_FILE_EXTENSION);
-        let is_new = !lock_file.exists() && !state_file.exists();
-        let notice = if is_new { describe_other_state(path, &stem) } else { None };
+        let notice = if state_file.exists() { None } else { describe_other_state(path, &stem) };
 
         // Fall back to reading, so that the agent also starts if the disk has become read-only.
         let lock = File::create(&lock_file)

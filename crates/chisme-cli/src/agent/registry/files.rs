@@ -5,12 +5,14 @@
 //!
 //! - The *outdated* marker says that the last write failed. It is empty, so that it can be created
 //!   on a full disk.
-//! - The *boot* marker says that the file in the data directory was written since the host booted.
+//! - The *boot* marker holds a stamp for this boot. A file in the data directory begins with that
+//!   stamp if it was written since the host booted, unlike one that was renamed or restored.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use crate::process::disk::sync_parent;
 
@@ -40,16 +42,25 @@ impl StateFiles {
         self.in_data_dir.as_ref().unwrap_or(&self.in_runtime_dir)
     }
 
-    /// Returns the content of the state file, unless there is none, and its age.
+    /// Returns the path from which the state is restored. A file in the runtime directory is the
+    /// newer one: its agent had no working data directory.
+    pub(super) fn newest(&self) -> &Path {
+        if self.in_runtime_dir.exists() { &self.in_runtime_dir } else { self.path() }
+    }
+
+    /// Returns the content of the [newest](Self::newest) state file, unless there is none, and its
+    /// age.
     pub(super) fn read(&self) -> io::Result<(Option<Vec<u8>>, Age)> {
-        let age = if self.outdated_marker().exists() { Age::Outdated } else { Age::Current };
-        // A file in the runtime directory is newer: its agent had no working data directory.
-        let content = read_if_exists(&self.in_runtime_dir)?;
-        let (None, Some(path)) = (&content, &self.in_data_dir) else { return Ok((content, age)) };
-        match read_if_exists(path)? {
-            Some(content) if !self.has_boot_marker() => Ok((Some(content), Age::BeforeReboot)),
-            content => Ok((content, age)),
+        let path = self.newest();
+        let content = read_if_exists(path)?;
+        if let Some(bytes) = &content
+            && path != self.in_runtime_dir
+            && !self.boot_stamp().is_some_and(|stamp| bytes.starts_with(&stamp))
+        {
+            return Ok((content, Age::BeforeReboot));
         }
+        let age = if self.outdated_marker().exists() { Age::Outdated } else { Age::Current };
+        Ok((content, age))
     }
 
     /// Replaces the state file, or removes it if `content` is `None`. In a data directory, the
@@ -68,30 +79,43 @@ impl StateFiles {
     /// Uses the runtime directory while the data directory fails, so that at least a restart keeps
     /// the state. A full disk is a common reason for maintenance. Returns whether that has worked.
     fn write_fallback(&self, content: Option<&[u8]>) -> bool {
-        if self.in_data_dir.is_none() || content.is_none() {
+        if self.in_data_dir.is_none() {
             return false;
         }
-        update_file(&self.in_runtime_dir, content).is_ok()
+        let updated = update_file(&self.in_runtime_dir, content);
+        // Without a file here, the next start reads the outdated one in the data directory.
+        updated.is_ok() && content.is_some()
     }
 
     fn try_write(&self, content: Option<&[u8]>) -> io::Result<()> {
-        update_file(self.path(), content)?;
-        let Some(path) = &self.in_data_dir else { return Ok(()) };
+        let Some(path) = &self.in_data_dir else {
+            return update_file(&self.in_runtime_dir, content);
+        };
+        let stamp = self.boot_stamp().unwrap_or_else(|| self.create_boot_stamp());
+        let stamped = content.map(|content| [&stamp, content].concat());
+        update_file(path, stamped.as_deref())?;
         // Sync even if the file was up to date, because the previous sync may have failed.
         sync_parent(path)?;
         if self.in_runtime_dir.exists() {
             // The state has moved into the data directory.
             fs::remove_file(&self.in_runtime_dir)?;
         }
-        if !self.has_boot_marker() {
-            // Ignore errors: without the marker, a restart counts as a reboot, which fails closed.
-            _ = fs::write(self.boot_marker(), boot_id());
-        }
         Ok(())
     }
 
-    fn has_boot_marker(&self) -> bool {
-        fs::read(self.boot_marker()).is_ok_and(|id| id == boot_id())
+    /// Returns the line in the boot marker, unless the host has rebooted since it was written.
+    fn boot_stamp(&self) -> Option<Vec<u8>> {
+        let stamp = fs::read(self.boot_marker()).ok()?;
+        let is_valid = stamp.starts_with(boot_id().as_bytes()) && stamp.ends_with(b"\n");
+        is_valid.then_some(stamp)
+    }
+
+    fn create_boot_stamp(&self) -> Vec<u8> {
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+        let stamp = format!("{} {}\n\n", boot_id(), now.as_nanos());
+        // Ignore errors: without the marker, a restart counts as a reboot, which fails closed.
+        _ = fs::write(self.boot_marker(), &stamp);
+        stamp.into_bytes()
     }
 
     fn boot_marker(&self) -> PathBuf {
@@ -105,8 +129,9 @@ impl StateFiles {
 
 /// Returns Linux's boot ID, or nothing on other systems. It reveals a reboot that has kept the
 /// runtime directory, as some systems do with `/tmp`.
-fn boot_id() -> Vec<u8> {
-    fs::read("/proc/sys/kernel/random/boot_id").unwrap_or_default()
+fn boot_id() -> String {
+    let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    id.trim_end().to_owned()
 }
 
 fn read_if_exists(path: &Path) -> io::Result<Option<Vec<u8>>> {

@@ -42,7 +42,7 @@ pub(crate) fn configuration(settings: &Settings) -> Result<Change, UsageError> {
 /// # Errors
 /// Fails if the file exists but cannot be read, because starting anyway would overwrite it.
 pub(crate) fn restore(files: &StateFiles, configuration: Change) -> anyhow::Result<Restored> {
-    let path = files.path();
+    let path = files.newest();
     let (Loaded { mut state, lost }, age) = match files.read() {
         Ok((Some(file), age)) => (DesiredState::from_file(&file), age),
         Ok((None, age)) => (Loaded::default(), age),
@@ -55,6 +55,13 @@ pub(crate) fn restore(files: &StateFiles, configuration: Change) -> anyhow::Resu
     let mut notices = Vec::new();
     if !lost.is_empty() {
         notices.push(format!("{} is damaged: cannot restore {}", path.display(), lost.join(", ")));
+    }
+    if path != files.path() && files.path().exists() {
+        notices.push(format!(
+            "the last agent did not save to the data directory: its state in {} replaces {}",
+            path.display(),
+            files.path().display()
+        ));
     }
     match age {
         Age::Current => {}
