@@ -1,6 +1,8 @@
 //! Write access over `--http` requires a token or, without a token file, a loopback connection.
 
 use std::fs;
+use std::io::Write;
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -8,7 +10,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::harness::http::{Api, agent};
-use crate::harness::{Agent, Loopback, Program, temp_dir, until, write_private as write};
+use crate::harness::{Agent, Loopback, Program, Spec, temp_dir, until, write_private as write};
 
 const TOKEN: &str = "0b5d7a52-first+token/8c1d-0123456789ab";
 const SECOND_TOKEN: &str = "7e1f3c90-second-token-9d2e-ba9876543210";
@@ -59,6 +61,24 @@ fn token_is_accepted_as_consul_header_bearer_or_query_parameter() {
     for shown in [agent.log(), agent.status().to_string(), api.get("/metrics").body] {
         assert!(!shown.contains("-token-9d2e") && !shown.contains("0b5d7a52"), "{shown}");
     }
+}
+
+#[test]
+fn check_output_is_hidden_from_a_web_page_that_rebinds_its_name() {
+    let loopback = Loopback::new();
+    let addr = loopback.http(1);
+    let everywhere = format!("0.0.0.0:{}", addr.port());
+    let spec = Spec::named("n1").no_seeds().bind(&loopback.at(1));
+    let _agent = spec.args(&["--http", &everywhere, "--http-write", "true"]).start_ready();
+    let api = Api::Tcp(addr.to_string());
+    api.send("PUT", "/v1/agent/check/register", "", r#"{"Name": "disk", "TTL": "1h"}"#);
+    api.send("PUT", "/v1/agent/check/pass/disk?note=secret", "", "");
+    assert!(api.get("/v1/agent/checks").body.contains("secret"));
+
+    let mut page = TcpStream::connect(addr).expect("connect");
+    page.write_all(b"GET /v1/agent/checks HTTP/1.0\r\nHost: evil.test\r\n\r\n").expect("send");
+    let response = std::io::read_to_string(page).expect("a response");
+    assert!(response.contains("disk") && !response.contains("secret"), "{response}");
 }
 
 #[test]

@@ -140,7 +140,8 @@ pub(super) async fn authorize(
     let is_trusted = match &agent.token_file {
         // Spare other reads the access to the token file.
         Some(file) => shows_checks && check_token(file, &credentials).await.is_ok(),
-        None => may_write && connection.is_loopback(),
+        // A web page can reach a loopback address through DNS rebinding.
+        None => may_write && connection.is_loopback() && is_allowed_host(request.headers()),
     };
     request.extensions_mut().insert(if is_trusted { Reader::Trusted } else { Reader::Anonymous });
 
