@@ -13,6 +13,7 @@ use toml::de::{DeTable, DeValue};
 
 use super::cookie::read::check_private;
 use super::flags;
+use super::flags::values::listed_pair;
 use crate::api::formats::as_text;
 use crate::api::health_check::CheckPlan;
 use crate::api::services::{one, running};
@@ -131,13 +132,22 @@ impl ConfigFile {
                 .map_err(|expected| format!("line {line}, `{key}`: {expected}"))?;
             settings.entry(key).or_default().extend(texts);
         }
-        if tables.tags.contains_key("cookie") {
+        let mut tags = tables.tags;
+        // The setting `tag` is another way to write the table.
+        let lists = settings.remove("tag").unwrap_or_default();
+        for text in lists.iter().flat_map(|list| list.split(',')) {
+            let (key, value) = listed_pair(text).map_err(|why| format!("`tag`: {why}"))?;
+            if tags.insert(key.clone(), value).is_some() {
+                return Err(format!("the tag `{key}` is set twice: keep one"));
+            }
+        }
+        if tags.contains_key("cookie") {
             return Err(format!("`cookie` would be published to all clients: {MOVE_SETTING}"));
         }
         Ok(Self {
             path: PathBuf::new(),
             settings,
-            tags: tables.tags,
+            tags,
             services: tables.service,
             ends_line: text.ends_with('\n'),
         })

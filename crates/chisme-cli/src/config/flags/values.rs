@@ -148,7 +148,7 @@ pub(super) fn pair(text: &str) -> Result<(String, String), String> {
 }
 
 /// Parses one entry of the agent's `--tag`.
-pub(super) fn listed_pair(text: &str) -> Result<(String, String), String> {
+pub(crate) fn listed_pair(text: &str) -> Result<(String, String), String> {
     pair(text).map_err(|problem| {
         format!(
             "{problem}. Commas separate tags, so set a value with a comma under [tags] in --config"

@@ -77,11 +77,13 @@ fn files_of_a_directory_add_up() {
     let settings = load_directory(&[
         ("agent.toml", "sname = 'n@a'\ntags.zone = 'a'\n[[service]]\nname = 'db'\nport = 1"),
         ("web.toml", "max_members = 7\ntags.rack = 'b'\n[[service]]\nname = 'web'\nport = 2"),
+        ("x.toml", "tag = ['x=1']"),
+        ("y.toml", "tag = 'y=1,z=1'"),
         ("web.toml.dpkg-old", "ignored"),
         (".tmp.web.toml", "ignored"),
     ]);
     let settings = settings.expect("valid");
-    assert!(settings.tags.keys().eq(["rack", "zone"]));
+    assert!(settings.tags.keys().eq(["rack", "x", "y", "z", "zone"]));
     assert!(settings.services.keys().eq(["db", "web"]));
     assert!(settings.sources.origin("max_members").to_string().ends_with("web.toml"));
 }
@@ -94,6 +96,7 @@ fn entry_that_is_set_twice_names_both_files() {
         ("sname = 'n@a'", "name = 'n@b'"),
         ("sname = 'n@a'\ncookie = 'x'", "cookie_file = '/c'"),
         ("tags.zone = 'a'", "tags.zone = 'b'"),
+        ("tag = ['zone=a']", "tags.zone = 'b'"),
         ("[[service]]\nname = 'db'\nport = 1", "[[service]]\nname = 'pg'\nid = 'db'\nport = 2"),
     ] {
         let error = load_directory(&[("a.toml", one), ("b.toml", other)]).err().expect(one);
