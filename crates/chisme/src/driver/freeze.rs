@@ -146,7 +146,6 @@ impl Driver {
     fn check_deadlines(&mut self, frozen_since: Instant) -> Instant {
         let now = self.clock.now();
         self.state.grants.end_expired(now);
-        self.requests.skip_line();
         if now - frozen_since >= MAX_DEFERRAL {
             self.fail_calls_in_flight();
         }

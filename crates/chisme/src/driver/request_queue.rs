@@ -2,8 +2,9 @@
 //!
 //! tokio's channel sets each free slot aside for the task that has waited longest. Tasks of a
 //! stalled runtime never use their slots, so enough of them would block all other threads. Callers
-//! therefore wait in a line of their own, which they may skip while the node is frozen.
+//! therefore wait in a line of their own, which they may skip whenever the queue has run empty.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use tokio::sync::mpsc::{self, Permit};
@@ -31,7 +32,7 @@ pub(crate) struct RequestReceiver {
 struct Line {
     /// Held by the one caller that waits in the channel itself.
     front: Mutex<()>,
-    skip: Notify,
+    emptied: Notify,
 }
 
 pub(crate) fn channel() -> (RequestSender, RequestReceiver) {
@@ -46,16 +47,22 @@ impl RequestSender {
     pub(crate) async fn reserve(&self) -> Result<Permit<'_, Request>, Stopped> {
         // A loop of calls that never find the queue full must still yield to other tasks.
         tokio::task::coop::consume_budget().await;
-        if let Ok(room) = self.queue.try_reserve() {
-            return Ok(room);
+        let mut in_line = pin!(async {
+            let _front = self.line.front.lock().await;
+            self.queue.reserve().await
+        });
+        loop {
+            let emptied = self.line.emptied.notified();
+            if let Ok(room) = self.queue.try_reserve() {
+                return Ok(room);
+            }
+            tokio::select! {
+                biased;
+                room = &mut in_line => return room.map_err(|_| Stopped),
+                () = self.queue.closed() => return Err(Stopped),
+                () = emptied => {}
+            }
         }
-        let _front = tokio::select! {
-            biased;
-            front = self.line.front.lock() => Some(front),
-            () = self.line.skip.notified() => None,
-            () = self.queue.closed() => None,
-        };
-        self.queue.reserve().await.map_err(|_| Stopped)
     }
 
     /// Waits for room in the queue, and sends the request. Cancel safe.
@@ -78,15 +85,42 @@ impl RequestSender {
 
 impl RequestReceiver {
     pub(super) async fn recv(&mut self) -> Option<Request> {
+        if self.queue.is_empty() {
+            self.line.emptied.notify_waiters();
+        }
         self.queue.recv().await
     }
 
     pub(super) fn try_recv(&mut self) -> Option<Request> {
         self.queue.try_recv().ok()
     }
+}
 
-    /// Lets the waiting callers pass those ahead of them, which may have stalled.
-    pub(super) fn skip_line(&self) {
-        self.line.skip.notify_waiters();
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Poll, Waker};
+    use std::time::Duration;
+
+    use tokio::task::unconstrained;
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_callers_do_not_block_the_one_behind_them() {
+        let (sender, mut receiver) = channel();
+        let mut stalled = Vec::new();
+        for _ in 0..4 * CAPACITY {
+            let mut call = Box::pin(unconstrained(sender.send(Request::RefreshSeeds)));
+            if call.as_mut().poll(&mut Context::from_waker(Waker::noop())) == Poll::Pending {
+                stalled.push(call);
+            }
+        }
+        let sender = sender.clone();
+        let caller = tokio::spawn(async move { sender.send(Request::Leave).await });
+        tokio::task::yield_now().await;
+        tokio::spawn(async move { while receiver.recv().await.is_some() {} });
+        let sent = timeout(Duration::from_secs(1), caller).await.expect("the call returns");
+        assert_eq!(sent.expect("no panic"), Ok(()));
     }
 }
