@@ -22,6 +22,10 @@ impl SeedSources {
         Self { resolver, node: watch::Sender::new(None), commands: BTreeMap::new() }
     }
 
+    pub(crate) fn resolver(&self) -> Resolver {
+        self.resolver.clone()
+    }
+
     /// Hands the started node to the seed commands, which cannot run until they know its address.
     pub(crate) fn set_node(&self, cluster: Cluster) {
         self.node.send_replace(Some(cluster));

@@ -38,7 +38,7 @@ pub(super) async fn start(
         builder = builder.seed_source(source);
     }
     // The host's services have their own checks, and must not drop out because the agent is busy.
-    let builder = builder.watch_runtime(false);
+    let builder = builder.watch_runtime(false).resolver(seed_sources.resolver());
     let cluster = builder.start().await.map_err(|error| start_error(settings, &error))?;
     seed_sources.set_node(cluster.clone());
     Ok(cluster)
@@ -80,9 +80,6 @@ pub(super) fn builder(settings: &Settings, record: &Record, cookies: &Cookies) -
         .lifelines(args.lifelines)
         .record_retention(args.down_retention.max(args.stale_timeout))
         .encryption(args.encrypt);
-    for &server in &args.dns_server {
-        builder = builder.name_server(server);
-    }
     if let Some(time) = args.max_freeze {
         builder = builder.max_freeze(time);
     }

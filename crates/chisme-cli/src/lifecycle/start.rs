@@ -139,7 +139,7 @@ async fn run_node(
         start(&settings, &record, &cookies, &peer_marker, siblings_receiver, &mut seeds).await?;
     tokio::spawn(peer_marker.follow(cluster.clone()));
     let events = cluster.events();
-    let dialer = Dialer::new(Resolver::new(resolver_settings(&settings)));
+    let dialer = Dialer::new(resolver.clone());
     let registry = Registry::start(cluster.clone(), restored.state, files, dialer)
         .context("cannot start a thread")?;
 

@@ -16,7 +16,7 @@ use super::cookie_cache::key_ring;
 use super::handle::Cluster;
 use crate::driver::SaveCookie;
 use crate::platform::{OperatingSystem, Platform};
-use crate::seed::{ResolverSettings, Seed, SeedSource};
+use crate::seed::{Resolver, ResolverSettings, Seed, SeedSource};
 use crate::testing::Host;
 
 /// An error from starting a node. No socket or task is left behind.
@@ -70,6 +70,8 @@ pub struct Builder {
     pub(super) seed_files: Vec<PathBuf>,
     pub(super) sources: Vec<Box<dyn SeedSource>>,
     pub(super) resolver: ResolverSettings,
+    /// Replaces the resolver that the node would create from its settings.
+    pub(crate) shared_resolver: Option<Resolver>,
     pub(super) down_after: Duration,
     max_freeze: Option<Duration>,
     pub(crate) cadence: SeedCadence,
@@ -119,6 +121,7 @@ impl Builder {
             seed_files: Vec::new(),
             sources: Vec::new(),
             resolver: ResolverSettings::default(),
+            shared_resolver: None,
             down_after: Detector::DEFAULT_DOWN_AFTER,
             max_freeze: None,
             cadence: SeedCadence::default(),

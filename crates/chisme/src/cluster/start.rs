@@ -97,7 +97,7 @@ impl Builder {
             process.note_timeout(self.down_after);
         }
         let Self { platform, allowed, siblings, save_cookie, sources: mut custom, .. } = self;
-        let resolver = platform.resolver(self.resolver);
+        let resolver = self.shared_resolver.unwrap_or_else(|| platform.resolver(self.resolver));
         for path in self.seed_files {
             custom.push(Box::new(FileSeeds::new(path, resolver.clone())));
         }

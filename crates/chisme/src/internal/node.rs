@@ -13,7 +13,7 @@ use crate::cluster::handle::ConnectReport;
 use crate::cluster::keyring::{AbsentMembers, Keyring};
 use crate::cluster::waiting::wait_for;
 use crate::driver::Request;
-use crate::seed::{SeedSource, Seeds, dns_sources};
+use crate::seed::{Resolver, SeedSource, Seeds, dns_sources};
 use crate::view::status::Status;
 use crate::{Builder, Cluster, Error, NodeState, ServiceWatch, Session, Snapshot, Stopped};
 
@@ -33,6 +33,9 @@ pub trait BuilderExt {
 
     /// Sets how often the node re-resolves its seeds.
     fn seed_cadence(self, cadence: SeedCadence) -> Self;
+
+    /// Resolves seeds with `resolver`, whose limit on open queries its other users then share.
+    fn resolver(self, resolver: Resolver) -> Self;
 }
 
 impl BuilderExt for Builder {
@@ -53,6 +56,11 @@ impl BuilderExt for Builder {
 
     fn seed_cadence(mut self, cadence: SeedCadence) -> Self {
         self.cadence = cadence;
+        self
+    }
+
+    fn resolver(mut self, resolver: Resolver) -> Self {
+        self.shared_resolver = Some(resolver);
         self
     }
 }

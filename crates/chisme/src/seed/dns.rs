@@ -10,18 +10,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use chisme_proto::MAX_SEEDS;
-use hickory_resolver::Hosts;
-use hickory_resolver::proto::op::{Query, ResponseCode};
+use hickory_resolver::proto::op::ResponseCode;
 pub(super) use hickory_resolver::proto::rr::RecordType;
 use hickory_resolver::proto::rr::domain::usage::{INVALID, ONION};
 use hickory_resolver::proto::rr::{Name, RData};
-use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::SeedError;
-use super::lookup::{LOOPBACK, Target, is_localhost, is_own};
-use super::name_servers::{self, Records, Server, Wanted, has_code};
+use super::lookup::{Target, is_own};
+use super::name_servers::{self, Records, Server, has_code};
+use super::query_limit::{QueryLimit, Wanted};
 use crate::system::os;
 
 /// The maximum number of targets to resolve per SRV name.
@@ -37,10 +36,6 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for one name of the search list before also asking for the next. A dead server
 /// then costs its timeout once, not once for each name.
 const SEARCH_STAGGER: Duration = Duration::from_millis(500);
-
-/// The maximum number of fully qualified host names that are queried at once. A name that gets no
-/// answer holds twelve sockets: three attempts for A and AAAA, each with and without EDNS.
-const MAX_HOST_QUERIES: usize = 24;
 
 /// The name servers that a query goes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,8 +53,7 @@ pub(super) struct Dns {
     /// Maps each name to its fully qualified form, as of the last successful lookup. Holds at most
     /// [`MAX_SEEDS`] entries.
     resolved_names: Arc<Mutex<BTreeMap<String, Name>>>,
-    /// Permits for [`MAX_HOST_QUERIES`]. Seeds need none, so health checks cannot hold up a join.
-    host_queries: Arc<Semaphore>,
+    limit: Arc<QueryLimit>,
 }
 
 /// The name servers and search rules from `/etc/resolv.conf`.
@@ -75,7 +69,7 @@ impl Dns {
         Self {
             chosen_servers: chosen_servers.into(),
             resolved_names: Arc::default(),
-            host_queries: Arc::new(Semaphore::new(MAX_HOST_QUERIES)),
+            limit: Arc::new(QueryLimit::new()),
         }
     }
 
@@ -91,15 +85,15 @@ impl Dns {
         Ok(found.iter().filter_map(RData::ip_addr).collect())
     }
 
-    /// Resolves a seed for one address family. Also checks the hosts file, because the system
-    /// resolver is not always used.
+    /// Resolves a seed for one address family. `listed` has its addresses in the hosts file.
     pub(super) async fn seed_addresses(
         self,
         host: String,
+        mut listed: Vec<IpAddr>,
         family: RecordType,
         servers: Servers,
     ) -> Result<Vec<IpAddr>, SeedError> {
-        let listed = hosts_file(&host, &[family]);
+        listed.retain(|ip| ip.is_ipv4() == (family == RecordType::A));
         // If the hosts file lists only this host's own addresses, query DNS too. Several containers
         // may use the same service name as their host name, but each container's hosts file has
         // only its own address.
@@ -196,9 +190,11 @@ impl Dns {
         if self.chosen_servers.is_empty() {
             return Settings::parse(&os::resolv_conf());
         }
-        let servers =
-            self.chosen_servers.iter().map(|&addr| Server { addr, timeout: DEFAULT_TIMEOUT });
-        Settings { servers: servers.collect(), search: Vec::new(), ndots: 1 }
+        let mut servers = Vec::new();
+        for (position, &addr) in self.chosen_servers.iter().enumerate() {
+            servers.push(Server { addr, position, timeout: DEFAULT_TIMEOUT });
+        }
+        Settings { servers, search: Vec::new(), ndots: 1 }
     }
 
     fn remember_full_name(&self, name: &str, full_name: Name) {
@@ -268,13 +264,9 @@ impl<'a> Search<'a> {
         let servers = Arc::clone(&self.servers);
         let wanted = self.wanted;
         self.answers.push(None);
-        let host_queries = Arc::clone(&self.dns.host_queries);
+        let limit = Arc::clone(&self.dns.limit);
         self.tasks.spawn(async move {
-            let _permit = match wanted {
-                Wanted::Host => host_queries.acquire().await.ok(),
-                Wanted::Seed(_) => None,
-            };
-            (index, name_servers::query(&servers, &name, wanted).await)
+            (index, name_servers::query(&servers, &name, wanted, &limit).await)
         });
     }
 }
@@ -286,11 +278,13 @@ impl Settings {
         let (config, _errors) = resolv_conf::Config::parse_with_errors(text.as_bytes());
         let mut servers = Vec::new();
         let timeout = Duration::from_secs(config.timeout.clamp(1, MAX_TIMEOUT_SECONDS).into());
-        for server in config.nameservers.iter().take(MAX_SYSTEM_SERVERS) {
-            servers.push(Server { addr: SocketAddr::new(server.into(), DNS_PORT), timeout });
+        for (position, server) in config.nameservers.iter().take(MAX_SYSTEM_SERVERS).enumerate() {
+            let addr = SocketAddr::new(server.into(), DNS_PORT);
+            servers.push(Server { addr, position, timeout });
         }
         if servers.is_empty() {
-            servers.push(Server { addr: (Ipv4Addr::LOCALHOST, DNS_PORT).into(), timeout });
+            let addr = (Ipv4Addr::LOCALHOST, DNS_PORT).into();
+            servers.push(Server { addr, position: 0, timeout });
         }
         let domains = config.get_last_search_or_domain();
         let search = domains.filter_map(|domain| Name::from_ascii(domain).ok()).collect();
@@ -324,27 +318,6 @@ impl Settings {
     }
 }
 
-/// Resolves `localhost` and hosts file entries without a DNS query. IPv4 addresses come first.
-pub(super) fn local_addresses(host: &str) -> Vec<IpAddr> {
-    if is_localhost(host) {
-        return LOOPBACK.to_vec();
-    }
-    hosts_file(host, &[RecordType::A, RecordType::AAAA])
-}
-
 fn lists_only_this_host(records: &[RData]) -> bool {
     records.iter().filter_map(RData::ip_addr).all(is_own)
-}
-
-fn hosts_file(host: &str, families: &[RecordType]) -> Vec<IpAddr> {
-    let (Ok(name), Ok(hosts)) = (host.parse::<Name>(), Hosts::from_system()) else {
-        return Vec::new();
-    };
-    let mut found = Vec::new();
-    for &family in families {
-        if let Some(lookup) = hosts.lookup_static_host(&Query::query(name.clone(), family)) {
-            found.extend(lookup.answers().iter().filter_map(|record| record.data.ip_addr()));
-        }
-    }
-    found
 }

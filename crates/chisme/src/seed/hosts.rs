@@ -8,7 +8,9 @@ use std::net::{IpAddr, ToSocketAddrs};
 use tokio::sync::{Semaphore, oneshot};
 
 #[cfg(feature = "dns")]
-use super::dns::{Dns, RecordType, local_addresses};
+use super::dns::{Dns, RecordType};
+#[cfg(feature = "dns")]
+use super::hosts_file::HostsFile;
 #[cfg(feature = "dns")]
 use super::lookup::{GATHER_TIMEOUT, GRACE};
 use super::lookup::{LOOPBACK, NameService, Target, is_localhost};
@@ -16,17 +18,20 @@ use super::queries::{Answer, SeedQueries, Source};
 use super::{ResolverSettings, SeedError};
 use crate::system::{BoxFuture, os};
 
-/// The maximum number of threads blocked in the system resolver. The limit is needed because a
-/// resolver call cannot be cancelled and may take 30 s.
-const MAX_SYSTEM_THREADS: usize = 16;
+/// The maximum number of threads that are blocked in the system resolver for seeds, and again for
+/// other hosts. The limit is needed because a resolver call cannot be cancelled and may take 30 s.
+const MAX_SYSTEM_THREADS: usize = 8;
 
-static SYSTEM_THREADS: Semaphore = Semaphore::const_new(MAX_SYSTEM_THREADS);
+static SEED_THREADS: Semaphore = Semaphore::const_new(MAX_SYSTEM_THREADS);
+static HOST_THREADS: Semaphore = Semaphore::const_new(MAX_SYSTEM_THREADS);
 
 /// The name service of a real host, backed by DNS and the system resolver.
 #[derive(Debug)]
 pub(super) struct HostNames {
     #[cfg(feature = "dns")]
     dns: Dns,
+    #[cfg(feature = "dns")]
+    hosts_file: HostsFile,
     /// Whether to query the system resolver. False if the user has configured name servers.
     uses_system: bool,
     address_queries: SeedQueries<IpAddr>,
@@ -41,6 +46,8 @@ impl HostNames {
             uses_system: settings.uses_system(),
             #[cfg(feature = "dns")]
             dns: Dns::new(settings.nameservers),
+            #[cfg(feature = "dns")]
+            hosts_file: HostsFile::default(),
             address_queries: SeedQueries::new(),
             #[cfg(feature = "dns")]
             target_queries: SeedQueries::new(),
@@ -49,7 +56,7 @@ impl HostNames {
 
     #[cfg(feature = "dns")]
     async fn look_up_host(&self, host: &str) -> Answer<IpAddr> {
-        let mut listed = local_addresses(host);
+        let mut listed = self.hosts_file.addresses(host).await;
         if !listed.is_empty() {
             // Debian lists the machine's own name as 127.0.1.1, which is useless to other hosts.
             let first_label = host.split('.').next().unwrap_or_default();
@@ -62,7 +69,7 @@ impl HostNames {
             return self.dns.host_addresses(host).await;
         }
         let mut dns = std::pin::pin!(self.dns.host_addresses(host));
-        let mut system = std::pin::pin!(query_system_resolver(host.to_owned()));
+        let mut system = std::pin::pin!(query_system_resolver(host.to_owned(), &HOST_THREADS));
         // The system resolver knows further name services, so its addresses take precedence.
         let from_dns = tokio::select! {
             found = &mut system => return if found.is_ok() { found } else { dns.await },
@@ -77,25 +84,50 @@ impl HostNames {
 
     #[cfg(not(feature = "dns"))]
     async fn look_up_host(&self, host: &str) -> Answer<IpAddr> {
-        query_system_resolver(host.to_owned()).await
+        query_system_resolver(host.to_owned(), &HOST_THREADS).await
     }
 
     async fn look_up_seed(&self, host: &str) -> Answer<IpAddr> {
         let mut sources = Vec::new();
         #[cfg(feature = "dns")]
-        for servers in self.dns.seed_servers() {
-            sources
-                .extend([RecordType::A, RecordType::AAAA].map(|kind| Source::Dns(servers, kind)));
-        }
+        sources.extend(self.name_servers());
         if self.uses_system {
             sources.push(Source::System);
         }
-        let lookup = self.address_queries.look_up(host, &sources, |source| match source {
+        self.ask_for_seed(host, &sources).await
+    }
+
+    /// Asks the system resolver last, because it would read the hosts file for each target.
+    #[cfg(feature = "dns")]
+    async fn look_up_target(&self, host: &str) -> Answer<IpAddr> {
+        let answer = self.ask_for_seed(host, &self.name_servers()).await;
+        if self.uses_system && answer.is_err() {
+            return query_system_resolver(host.to_owned(), &SEED_THREADS).await.or(answer);
+        }
+        answer
+    }
+
+    /// Returns a source for each name server and address family.
+    #[cfg(feature = "dns")]
+    fn name_servers(&self) -> Vec<Source> {
+        let mut sources = Vec::new();
+        for servers in self.dns.seed_servers() {
+            sources.push(Source::Dns(servers, RecordType::A));
+            sources.push(Source::Dns(servers, RecordType::AAAA));
+        }
+        sources
+    }
+
+    async fn ask_for_seed(&self, host: &str, sources: &[Source]) -> Answer<IpAddr> {
+        #[cfg(feature = "dns")]
+        let listed = self.hosts_file.addresses(host).await;
+        let lookup = self.address_queries.look_up(host, sources, |source| match source {
             #[cfg(feature = "dns")]
             Source::Dns(servers, family) => {
-                Box::pin(self.dns.clone().seed_addresses(host.to_owned(), family, servers))
+                let dns = self.dns.clone();
+                Box::pin(dns.seed_addresses(host.to_owned(), listed.clone(), family, servers))
             }
-            Source::System => Box::pin(query_system_resolver(host.to_owned())),
+            Source::System => Box::pin(query_system_resolver(host.to_owned(), &SEED_THREADS)),
         });
         lookup.await
     }
@@ -119,6 +151,16 @@ impl NameService for HostNames {
 
     fn seed_addresses<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Answer<IpAddr>> {
         Box::pin(with_own_names(host, self.look_up_seed(host)))
+    }
+
+    #[cfg(feature = "dns")]
+    fn target_addresses<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Answer<IpAddr>> {
+        Box::pin(with_own_names(host, self.look_up_target(host)))
+    }
+
+    #[cfg(feature = "dns")]
+    fn listed_addresses<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Vec<IpAddr>> {
+        Box::pin(self.hosts_file.addresses(host))
     }
 
     #[cfg(feature = "dns")]
@@ -157,13 +199,13 @@ async fn with_own_names(
 
 /// Resolves `host` with the system resolver, which supports the hosts file, mDNS and other name
 /// services, but not SRV records.
-async fn query_system_resolver(host: String) -> Result<Vec<IpAddr>, SeedError> {
+async fn query_system_resolver(host: String, threads: &'static Semaphore) -> Answer<IpAddr> {
     if !os::can_call_system_resolver() {
         return Err(SeedError::Other(
             "a static binary cannot load name service modules".to_owned(),
         ));
     }
-    let thread = SYSTEM_THREADS.acquire().await.expect("the semaphore is never closed");
+    let thread = threads.acquire().await.expect("the semaphore is never closed");
     let (sender, found) = oneshot::channel();
     // If no thread can be spawned, fail the lookup. Resolving inline could block the node for 30 s.
     let spawned = std::thread::Builder::new().spawn(move || {

@@ -67,6 +67,19 @@ pub(crate) trait NameService: Debug + Send + Sync {
         self.addresses(host)
     }
 
+    /// Like `seed_addresses`, for one of the many targets that an SRV name may have.
+    fn target_addresses<'a>(
+        &'a self,
+        host: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<IpAddr>, SeedError>> {
+        self.seed_addresses(host)
+    }
+
+    /// Returns the addresses that a name has in the hosts file.
+    fn listed_addresses<'a>(&'a self, _host: &'a str) -> BoxFuture<'a, Vec<IpAddr>> {
+        Box::pin(async { Vec::new() })
+    }
+
     /// Returns the targets of an SRV name.
     fn targets<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<Target>, SeedError>>;
 

@@ -15,12 +15,16 @@
 #[cfg(feature = "dns")]
 mod dns;
 mod hosts;
+#[cfg(feature = "dns")]
+mod hosts_file;
 mod isolated;
 pub(crate) mod lookup;
 #[cfg(feature = "dns")]
 mod name_servers;
 pub(crate) mod ports;
 mod queries;
+#[cfg(feature = "dns")]
+mod query_limit;
 pub(crate) mod resolver;
 pub(crate) mod sources;
 pub(crate) mod syntax;

@@ -86,6 +86,10 @@ impl<T: Clone + PartialEq + Send + 'static> SeedQueries<T> {
         }
         let mut deadline = Instant::now() + GATHER_TIMEOUT;
         loop {
+            if queries.is_decided() {
+                // Cancel the queries to the spare servers, whose answers would be ignored.
+                return std::mem::replace(queries, Queries::new()).merge(sources);
+            }
             if queries.may_end() {
                 deadline = deadline.min(Instant::now() + GRACE);
             }
@@ -142,6 +146,13 @@ impl<T: Clone + PartialEq + Send + 'static> Queries<T> {
         self.running.remove(&source);
         self.answers.insert(source, answer);
         Some(source)
+    }
+
+    /// Returns whether all sources but the spares have answered, and have found records.
+    fn is_decided(&self) -> bool {
+        let has_records =
+            self.answers.iter().any(|(one, answer)| !one.is_spare() && answer.is_ok());
+        has_records && self.running.iter().all(|one| one.is_spare())
     }
 
     /// Returns whether there are records, or an earlier answer for each query that must answer.

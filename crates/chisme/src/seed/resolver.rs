@@ -9,14 +9,14 @@ use tokio::time::Instant;
 
 use super::hosts::HostNames;
 use super::lookup::{
-    GATHER_TIMEOUT, LOOKUP_TIMEOUT, NameService, ResolverSettings, gather, gather_with_error,
-    interleave,
+    GATHER_TIMEOUT, LOOKUP_TIMEOUT, LOOPBACK, NameService, ResolverSettings, gather,
+    gather_with_error, interleave, is_localhost,
 };
 use super::syntax::SeedKind;
 use super::{Seed, SeedError};
 
-/// Resolves seeds to addresses. Clones share one resolver. Nothing is cached, so the next lookup
-/// sees a changed record.
+/// Resolves seeds to addresses. Clones share one limit on open DNS queries. Nothing is cached,
+/// so the next lookup sees a changed record.
 #[derive(Clone, Debug)]
 pub struct Resolver(Arc<dyn NameService>);
 
@@ -126,17 +126,26 @@ impl Resolver {
             let resolver = self.clone();
             let port = if target.port == 0 { DEFAULT_PORT } else { target.port };
             lookups.spawn(async move {
-                let ips = resolver.seed_addresses(&target.host).await?;
+                let ips = resolver.target_addresses(&target.host).await?;
                 Ok((n, contacts_at(&ips, port)))
             });
         }
         Ok(gather(lookups, until).await?.concat())
     }
 
-    /// Resolves `localhost` and hosts file entries without a DNS query.
-    #[cfg(feature = "dns")]
-    pub fn local_addresses(host: &str) -> Vec<IpAddr> {
-        super::dns::local_addresses(host)
+    /// Resolves `localhost` and hosts file entries without a DNS query. IPv4 addresses come first.
+    pub async fn local_addresses(&self, host: &str) -> Vec<IpAddr> {
+        if is_localhost(host) {
+            return LOOPBACK.to_vec();
+        }
+        self.0.listed_addresses(host).await
+    }
+
+    async fn target_addresses(&self, host: &str) -> Result<Vec<IpAddr>, SeedError> {
+        match host.parse() {
+            Ok(ip) => Ok(vec![ip]),
+            Err(_) => self.0.target_addresses(host).await,
+        }
     }
 
     async fn seed_addresses(&self, host: &str) -> Result<Vec<IpAddr>, SeedError> {

@@ -4,7 +4,7 @@
 //! Each test re-executes itself in new network and mount namespaces, which requires root.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, TcpListener, TcpStream, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs, UdpSocket};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -14,6 +14,8 @@ use hickory_server::proto::op::ResponseCode;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
+
+use crate::name_server::{NameServer, srv};
 
 /// The environment variable that tells the test it has been re-executed inside the namespace. Its
 /// value is the outer PID, which serves as a unique run id. The inner PID is the same on every run.
@@ -108,24 +110,67 @@ fn names_mean_the_same_as_to_glibc_with_random_servers() {
 
 #[test]
 #[ignore = "needs root, unshare, ip and dnsmasq"]
-fn outage_with_a_search_list_holds_few_sockets() {
-    in_namespaces("outage_with_a_search_list_holds_few_sockets", count_sockets_in_an_outage);
+fn outage_holds_few_sockets() {
+    in_namespaces("outage_holds_few_sockets", count_sockets_in_an_outage);
+}
+
+#[test]
+#[ignore = "needs root, unshare, ip and dnsmasq"]
+fn srv_targets_share_scans_of_a_large_hosts_file() {
+    in_namespaces("srv_targets_share_scans_of_a_large_hosts_file", count_reads_of_the_hosts_file);
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn count_sockets_in_an_outage(dir: &Path) {
-    let text = "nameserver 127.0.0.5\nsearch a.test b.test c.test\n";
+    let text = "nameserver 127.0.0.5\n".repeat(3) + "search a.test b.test\noptions timeout:2\n";
     std::fs::write(dir.join("resolv.conf"), text).expect("write the file");
     let resolver = Resolver::new(ResolverSettings::default());
-    for number in 0..32 {
+    let before = descriptors();
+    for number in 0..40 {
         let resolver = resolver.clone();
-        tokio::spawn(async move { resolver.addresses(&format!("web{number}")).await });
+        let seed = format!("seed{number}").parse().expect("a seed");
+        let host = format!("web{number}");
+        tokio::spawn(
+            async move { tokio::join!(resolver.contacts(&seed), resolver.addresses(&host)) },
+        );
     }
-    for _ in 0..40 {
+    let mut most = 0;
+    for _ in 0..60 {
         tokio::time::sleep(Duration::from_millis(100)).await;
-        let open = std::fs::read_dir("/proc/self/fd").expect("list the descriptors").count();
-        assert!(open < 400, "{open} descriptors are open");
+        most = most.max(descriptors() - before);
     }
+    // This leaves room for an agent's other descriptors within the guarantee's 250.
+    assert!((40..=220).contains(&most), "the lookups hold {most} descriptors");
+}
+
+fn descriptors() -> usize {
+    std::fs::read_dir("/proc/self/fd").expect("list the descriptors").count()
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn count_reads_of_the_hosts_file(dir: &Path) {
+    let server = NameServer::start().await;
+    let targets = (0..100).map(|number| srv(0, 0, 7000, &format!("h{number}.test.")));
+    server.set("_x._udp.test.", targets).await;
+    let mut hosts = "0.0.0.0 ads.example.test\n".repeat(80_000);
+    hosts += "10.0.0.7 h77.test\n";
+    std::fs::write(dir.join("hosts"), &hosts).expect("write the file");
+
+    let resolver = Resolver::new(ResolverSettings::with_nameservers(vec![server.addr()]));
+    let seed = "_x._udp.test".parse().expect("a seed");
+    let before = ["self", "thread-self"].map(bytes_read);
+    let found = resolver.contacts(&seed).await.expect("one target resolves");
+    assert_eq!(found, [SocketAddr::from(([10, 0, 0, 7], 7000)).into()]);
+    let scans = (bytes_read("self") - before[0]) / hosts.len();
+    assert!((1..=3).contains(&scans), "{scans} scans");
+    assert!(bytes_read("thread-self") - before[1] < hosts.len(), "this thread has read the file");
+}
+
+/// Returns how much the process or thread with this name in `/proc` has read.
+fn bytes_read(task: &str) -> usize {
+    let counters = std::fs::read_to_string(format!("/proc/{task}/io")).expect("read the file");
+    let bytes = counters.lines().find_map(|line| line.strip_prefix("rchar: "));
+    bytes.and_then(|bytes| bytes.parse().ok()).expect("a number")
 }
 
 /// Runs `compare` with the directory whose files replace those in `/etc`.

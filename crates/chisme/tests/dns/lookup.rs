@@ -289,6 +289,59 @@ async fn dead_server_changes_no_result() {
     }
 }
 
+/// Returns the targets of `_x._udp.test`, which each have the address 10.0.0.1 and their own port.
+async fn publish_targets(server: &NameServer, count: u16) -> Vec<String> {
+    let names: Vec<String> = (1..=count).map(|number| format!("h{number}.test.")).collect();
+    for name in &names {
+        server.set(name, [ip("10.0.0.1")]).await;
+    }
+    server.set("_x._udp.test.", (1..).zip(&names).map(|(port, name)| srv(0, 0, port, name))).await;
+    names
+}
+
+/// No time passes in this test, so a query that waits for an unanswered one never starts.
+#[tokio::test(start_paused = true)]
+async fn unanswered_queries_delay_no_query_of_another_kind() {
+    let _clock = stop_clock();
+    let first = NameServer::start().await;
+    let silent = UdpSocket::bind("127.0.0.1:0").await.expect("bind the socket");
+    let resolver = asking_in_order([first.addr(), silent.local_addr().expect("a local address")]);
+    let names = publish_targets(&first, 40).await;
+    for name in &names {
+        first.fail(name, RecordType::AAAA, Some(Fault::Silence));
+    }
+    first.set("check.test.", [ip("10.0.0.2")]).await;
+    let start = Instant::now();
+
+    let seed = resolver.clone();
+    tokio::spawn(async move { look_up(&seed, "_x._udp.test").await });
+    wait_for_queries(&first, RecordType::A, names.len()).await;
+    assert_eq!(resolver.addresses("check.test").await, Ok(vec![[10, 0, 0, 2].into()]));
+    assert_eq!(start.elapsed(), Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_query_for_a_large_response_is_repeated() {
+    let _clock = stop_clock();
+    let server = NameServer::start().await;
+    publish_targets(&server, 60).await;
+    server.fail("_x._udp.test.", RecordType::SRV, Some(Fault::SilenceOnce));
+    let resolver = asking(server.addr());
+    let lookup = tokio::spawn(async move { look_up(&resolver, "_x._udp.test").await });
+    wait_for_queries(&server, RecordType::SRV, 1).await;
+    tokio::time::advance(Duration::from_millis(500)).await;
+    assert_eq!(lookup.await.expect("no panic").map(|found| found.len()), Ok(60));
+}
+
+/// Waits without a timer, so that it works while the clock is stopped.
+async fn wait_for_queries(server: &NameServer, kind: RecordType, count: usize) {
+    let deadline = std::time::Instant::now() + DEADLINE;
+    while server.queries(kind) < count {
+        assert!(std::time::Instant::now() < deadline, "the {kind} queries are stuck");
+        tokio::task::yield_now().await;
+    }
+}
+
 #[tokio::test]
 async fn first_server_decides_and_a_spare_adds_only_seeds() {
     let inside = NameServer::start().await;

@@ -38,6 +38,9 @@ pub(crate) enum Fault {
     WithoutEdns,
 }
 
+/// The type of each query that the server has received.
+type Queries = Arc<Mutex<Vec<RecordType>>>;
+
 type Faults = Arc<Mutex<BTreeMap<(Name, RecordType), Fault>>>;
 
 /// A running server. It stops on drop.
@@ -46,6 +49,7 @@ pub(crate) struct NameServer {
     zone: Arc<InMemoryZoneHandler<TokioRuntimeProvider>>,
     faults: Faults,
     over_tcp: Arc<AtomicUsize>,
+    queries: Queries,
     server: Option<Server<Answers>>,
 }
 
@@ -53,6 +57,7 @@ struct Answers {
     catalog: Catalog,
     faults: Faults,
     over_tcp: Arc<AtomicUsize>,
+    queries: Queries,
 }
 
 impl NameServer {
@@ -72,6 +77,7 @@ impl NameServer {
             zone: Arc::new(zone),
             faults: Faults::default(),
             over_tcp: Arc::default(),
+            queries: Queries::default(),
             server: None,
         };
         this.serve().await;
@@ -87,6 +93,11 @@ impl NameServer {
         self.over_tcp.load(Ordering::Relaxed)
     }
 
+    /// Returns the number of queries received for records of this type.
+    pub(crate) fn queries(&self, kind: RecordType) -> usize {
+        self.queries.lock().expect("not poisoned").iter().filter(|one| **one == kind).count()
+    }
+
     /// Starts serving. After a `stop`, reuses the previous port.
     pub(crate) async fn serve(&mut self) {
         let (udp, tcp) = bind(self.addr).await;
@@ -100,6 +111,7 @@ impl NameServer {
             catalog,
             faults: Arc::clone(&self.faults),
             over_tcp: Arc::clone(&self.over_tcp),
+            queries: Arc::clone(&self.queries),
         });
         server.register_socket(udp);
         server.register_listener(tcp, Duration::from_secs(5), 64);
@@ -187,6 +199,7 @@ impl RequestHandler for Answers {
         }
         let fault = request.request_info().ok().and_then(|info| {
             let key = (Name::from(info.query.name()).to_lowercase(), info.query.query_type());
+            self.queries.lock().expect("not poisoned").push(key.1);
             let mut faults = self.faults.lock().expect("not poisoned");
             let fault = faults.get(&key).copied();
             if fault == Some(Fault::SilenceOnce) {

@@ -21,9 +21,9 @@ use crate::agent::desired::change::MAX_CHECKS;
 use crate::api::health_check::CheckTarget;
 use crate::listener::descriptors;
 
-/// The maximum number of concurrent DNS lookups. The resolver runs a limited number of queries at
-/// once, and the DNS interface must not wait behind those of all checks.
-const MAX_LOOKUPS: usize = 32;
+/// The maximum number of concurrent DNS lookups. This is below the resolver's limit of 16 host
+/// names, which leaves room for the DNS interface.
+const MAX_LOOKUPS: usize = 12;
 
 /// How long a check waits for a lookup before it uses the previous addresses (RFC 8767). A dead
 /// name server delays each lookup for longer than a check may take.
@@ -102,7 +102,7 @@ impl Dialer {
     async fn addresses(&self, host: &str) -> io::Result<Vec<IpAddr>> {
         // Resolve local names without a permit, so that they keep working while other lookups hang
         // during a DNS outage.
-        let local = Resolver::local_addresses(host);
+        let local = self.resolver.local_addresses(host).await;
         if !local.is_empty() {
             return Ok(local);
         }

@@ -34,6 +34,8 @@ pub(crate) use family::{
     PORT_UNREACHABLE, allow_rebinding, concerns_one_datagram, host_name, lacks_ancillary_data,
     shutdown_signal,
 };
+#[cfg(feature = "dns")]
+pub(crate) use family::{hosts_path, resolv_conf};
 pub(crate) use kernel::{
     AddressNotifications, KernelTimer, allow_fragments, can_call_system_resolver, delay_acks,
     temporary_addresses,

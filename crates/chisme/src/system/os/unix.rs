@@ -53,6 +53,11 @@ pub(crate) fn resolv_conf() -> Vec<u8> {
     std::fs::read("/etc/resolv.conf").unwrap_or_default()
 }
 
+#[cfg(feature = "dns")]
+pub(crate) fn hosts_path() -> std::path::PathBuf {
+    "/etc/hosts".into()
+}
+
 /// Installs handlers for SIGTERM and SIGINT. The future completes when either signal arrives.
 pub(crate) fn shutdown_signal() -> impl Future<Output = ()> + Send + 'static {
     let terminate = signal(SignalKind::terminate());

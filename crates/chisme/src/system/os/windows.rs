@@ -75,6 +75,12 @@ pub(crate) fn resolv_conf() -> Vec<u8> {
     text.into_bytes()
 }
 
+#[cfg(feature = "dns")]
+pub(crate) fn hosts_path() -> std::path::PathBuf {
+    let root = std::env::var_os("SystemRoot").unwrap_or_else(|| r"C:\Windows".into());
+    std::path::Path::new(&root).join(r"System32\drivers\etc\hosts")
+}
+
 /// Returns whether `server` is one of the placeholders `fec0:0:0:ffff::1` to `::3`, which Windows
 /// lists for an adapter without an IPv6 name server. These site-local addresses are deprecated (RFC
 /// 3879).
