@@ -1,6 +1,7 @@
 //! The status, the gauge and systemd's status line show the same problems, while they last.
 
 use std::fs;
+use std::net::TcpStream;
 use std::os::unix::net::UnixDatagram;
 
 use crate::harness::http::Api;
@@ -89,4 +90,70 @@ fn rotated_cookie_is_a_problem_until_it_is_saved() {
 
 fn has_unsaved_cookie(agent: &Agent) -> bool {
     agent.status()["problems"].to_string().contains("cookie is not saved")
+}
+
+#[test]
+#[ignore = "slow: waits for a failure to last"]
+fn full_tcp_port_is_a_problem() {
+    let loopback = Loopback::new();
+    let agent = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
+    let mut connections = Vec::new();
+    until("the status names the limit", || {
+        connections = (0..20).map(|_| TcpStream::connect(loopback.at(1))).collect();
+        agent.status()["problems"].to_string().contains("connection limit and refuses 127.0.0.1")
+    });
+}
+
+/// Linux only, because the tests change the limits of another process.
+#[cfg(target_os = "linux")]
+mod linux {
+    use std::process::Command;
+
+    use rustix::process::{Resource, Rlimit, getrlimit, prlimit};
+    use serde_json::json;
+
+    use crate::harness::cli::CHISME;
+    use crate::harness::wait::until_some;
+    use crate::harness::{Loopback, Program, Spec, temp_dir, until};
+
+    #[test]
+    #[ignore = "slow: waits for retries, and for a warning to end"]
+    fn lack_of_descriptors_is_not_blamed_on_a_firewall() {
+        let loopback = Loopback::new();
+        let agent = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
+        let none = Rlimit { current: Some(3), ..getrlimit(Resource::Nofile) };
+        let usual = prlimit(Some(agent.pid()), Resource::Nofile, none).expect("set the limit");
+        let _peer = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start();
+        agent.expect_log(&["has run out of file descriptors: Too many open files"]);
+        // After this time, the agent has failed to open three lifelines.
+        std::thread::sleep(std::time::Duration::from_secs(10));
+
+        prlimit(Some(agent.pid()), Resource::Nofile, usual).expect("set the limit");
+        until("the problem has ended", || agent.status()["problems"] == json!([]));
+        assert!(!agent.log().contains("is blocked"), "{}", agent.log());
+    }
+
+    #[test]
+    #[ignore = "slow: starts an agent with each limit"]
+    fn start_without_descriptors_names_the_cause() {
+        let loopback = Loopback::new();
+        let script = r#"ulimit -n $0 && exec "$@" 2>&1"#;
+        for limit in 12.. {
+            let dir = temp_dir();
+            let mut command = Command::new("sh");
+            command.args(["-c", script, &limit.to_string(), CHISME, "agent", "--name", "n@a.test"]);
+            command.args(["--connect", "none", "--events", "json", "--bind", &loopback.at(1)]);
+            command.env("CHISME_COOKIE", "c0".repeat(32)).env("CHISME_RUNTIME_DIR", dir.path());
+            let agent = Program::start(&mut command);
+            let line = until_some("the agent is ready or has failed", || {
+                let mut lines = agent.lines().into_iter();
+                lines.find(|line| line.starts_with("error") || line.contains(r#""ready""#))
+            });
+            if !line.starts_with("error") {
+                assert!(!agent.lines().concat().contains("cannot listen"), "{:?}", agent.lines());
+                return;
+            }
+            assert!(line.to_lowercase().contains("too many open files"), "{limit}: {line}");
+        }
+    }
 }

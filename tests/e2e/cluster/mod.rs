@@ -2,6 +2,7 @@
 
 mod connect;
 mod down_reasons;
+mod lifelines;
 mod member_limit;
 mod name_conflict;
 mod pubsub;

@@ -253,7 +253,7 @@ impl Member {
     /// Delivers a datagram as the first bytes of an incoming TCP connection.
     fn accept(&mut self, from: u8, kind: Kind, body: &[u8]) {
         let bytes = self.seal(from, kind as u8, &sections(from, kind as u8, body));
-        let is_kept = self.node.accept_lifeline(addr(from), &bytes, self.now);
+        let is_kept = self.node.accept_lifeline(addr(from), &bytes, self.now).is_some();
         self.check_outputs();
         if is_kept && let Some(coverage) = &mut self.coverage {
             coverage.kinds.insert(kind);

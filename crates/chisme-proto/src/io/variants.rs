@@ -2,7 +2,7 @@
 //!
 //! They are free functions because methods would become part of the `chisme` crate's API.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use super::{Event, Warning};
 use crate::counters::Rejection;
@@ -11,6 +11,16 @@ use crate::types::NodeName;
 /// Creates a [`Warning::SendFails`].
 pub const fn send_fails(to: SocketAddr, error: String) -> Warning {
     Warning::SendFails { to, error }
+}
+
+/// Creates a [`Warning::OutOfDescriptors`].
+pub const fn out_of_descriptors(error: String) -> Warning {
+    Warning::OutOfDescriptors { error }
+}
+
+/// Creates a [`Warning::LifelinesFull`].
+pub const fn lifelines_full(from: IpAddr) -> Warning {
+    Warning::LifelinesFull { from }
 }
 
 /// Creates a [`Warning::FaultInjected`].

@@ -31,6 +31,18 @@ pub enum Warning {
         /// The kernel's error message.
         error: String,
     },
+    /// The process has recently run out of file descriptors.
+    #[non_exhaustive]
+    OutOfDescriptors {
+        /// The kernel's error message.
+        error: String,
+    },
+    /// The node keeps refusing TCP connections, because it has reached its limit.
+    #[non_exhaustive]
+    LifelinesFull {
+        /// The source of the latest refused connection.
+        from: IpAddr,
+    },
     /// The application's runtime runs no tasks, so the node acts as frozen and its view is stale.
     RuntimeStalled,
     /// A test or the demo has told this node to drop traffic.
@@ -58,6 +70,14 @@ impl fmt::Display for Warning {
             Self::ProxyIntercepts { from } => write!(
                 f,
                 "a proxy intercepts this node's TCP port (members connect from {from}), so a dead host looks frozen and is detected late: exclude the port from the service mesh, inbound and outbound"
+            ),
+            Self::OutOfDescriptors { error } => write!(
+                f,
+                "this process has run out of file descriptors: {error}. Pauses and crashes of members look like dead hosts: raise the open file limit (ulimit -n), or look for a leak"
+            ),
+            Self::LifelinesFull { from } => write!(
+                f,
+                "this node's TCP port has reached its connection limit and refuses {from}, so a crash of this process may take seconds to detect: check who connects to the port"
             ),
             Self::RuntimeStalled => f.write_str(
                 "the tokio runtime that started this node has stalled, so the node acts as frozen until the runtime runs tasks again: look for a deadlock or a blocking call, or set Builder::watch_runtime(false) if the runtime is idle on purpose",

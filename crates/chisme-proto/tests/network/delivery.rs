@@ -202,7 +202,7 @@ impl Network {
         let source = self.process(from).addr;
         let now = self.now;
         let is_open = !self.is_killed(to) && !self.firewalls.contains_key(&(from, to));
-        if is_open && self.node_mut(to).accept_lifeline(source, bytes, now) {
+        if is_open && self.node_mut(to).accept_lifeline(source, bytes, now).is_some() {
             self.lifelines.insert((from, lifeline), to);
         } else {
             self.notify(from, Input::LifelineEnded { lifeline, was_open: is_open });

@@ -34,7 +34,9 @@ impl Member {
 
     pub(crate) fn accept_lifeline(&mut self, from: SocketAddr, bytes: &[u8], now: Instant) -> bool {
         match self {
-            Member::Chisme(node) => panics::node(|| node.accept_lifeline(from, bytes, now)),
+            Member::Chisme(node) => {
+                panics::node(|| node.accept_lifeline(from, bytes, now)).is_some()
+            }
             #[cfg(test)]
             Member::Faulty(_) => false,
         }

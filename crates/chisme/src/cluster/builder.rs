@@ -46,7 +46,7 @@ pub enum StartError {
         /// The operating system error.
         error: io::Error,
     },
-    /// The operating system failed to spawn the node's thread or to provide random numbers.
+    /// The operating system failed to provide a thread, a file descriptor or random numbers.
     #[error("cannot run the node: {0}")]
     System(io::Error),
 }

@@ -20,6 +20,7 @@ use crate::net::lifelines::Lifelines;
 use crate::net::transport::{Addresses, Transport};
 use crate::platform::Platform;
 use crate::seed::{FileSeeds, Seeds, dns_sources};
+use crate::system::os;
 use crate::view::clock::Clock;
 use crate::view::context::NodeContext;
 use crate::view::published::Published;
@@ -118,7 +119,7 @@ impl Builder {
             );
         }
         let lifelines = if self.lifelines {
-            Lifelines::listen(&mut *transport, &allowed)
+            Lifelines::listen(&mut *transport, &allowed).map_err(StartError::System)?
         } else {
             Lifelines::none()
         };
@@ -226,6 +227,9 @@ async fn bind(
                 Ok(transport) => {
                     warn_unless_default(port);
                     return Ok(transport);
+                }
+                Err((_, refused)) if os::is_out_of_descriptors(&refused) => {
+                    return Err(StartError::System(refused));
                 }
                 Err((_, refused)) => error = refused,
             }

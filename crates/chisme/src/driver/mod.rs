@@ -4,8 +4,8 @@
 //! out a probe whose Ack is already in its socket buffer, and suspect a healthy peer.
 //!
 //! `requests` handles calls from `Cluster` handles, and `publishing` sends snapshots and events
-//! back. `runtime_watch` detects that the application has stalled, and `freeze` then pauses the
-//! node.
+//! back. `tcp` handles lifelines and TCP probes. `runtime_watch` detects that the application has
+//! stalled, and `freeze` then pauses the node.
 
 mod freeze;
 mod grants;
@@ -18,17 +18,18 @@ mod seed_warnings;
 pub(crate) mod service_guards;
 mod stale;
 mod strangers;
+mod tcp;
 mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chisme_proto::{
     CandidacyCommand, Command, ContactReport, Cookie, Input, Instant, KeyId, MemberKeys, Node,
-    NodeState, NotReady, Output, ProbeId, PublishError, RecordError, RequestId, SeedPort, Sibling,
+    NodeState, NotReady, Output, ProbeId, PublishError, RecordError, RequestId, Sibling,
     StopReason,
 };
 use tokio::sync::{mpsc, oneshot, watch};
@@ -49,7 +50,7 @@ use self::stale::StaleFilter;
 use self::strangers::Strangers;
 use self::warnings::Warnings;
 use crate::error::Error;
-use crate::net::lifelines::{FirstBytes, LifelineEvent, Lifelines, probe};
+use crate::net::lifelines::{LifelineEvent, Lifelines};
 use crate::net::transport::{Addresses, MAX_RECEIVE_BYTES, Received, Transport};
 use crate::platform::Platform;
 use crate::seed::Seeds;
@@ -72,10 +73,6 @@ const MAX_PROBE_SOCKETS: usize = 64;
 /// The maximum number of probes awaiting a kernel's answer. Applies separately to process probes
 /// and host probes.
 const MAX_PROBE_WAITS: usize = 48;
-
-/// How long to wait for a seed's TCP greeting. Short enough that the probe of a seed finishes
-/// before the next probe starts and before the dial times out.
-const SEED_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The backoff after a socket receive error.
 const RECEIVE_ERROR_PAUSE: Duration = Duration::from_millis(10);
@@ -105,9 +102,9 @@ pub(crate) struct Driver {
 pub(crate) struct State {
     /// Process probes awaiting an ICMP "port unreachable". Each has its own socket, because only
     /// connected sockets receive ICMP errors.
-    awaiting_refusal: ProbeWaits<MAX_PROBE_WAITS>,
+    awaiting_refusal: ProbeWaits<Input<'static>, MAX_PROBE_WAITS>,
     /// Pending host probes. Kept separate, so that process probes cannot evict them.
-    host_probes: ProbeWaits<MAX_PROBE_WAITS>,
+    host_probes: ProbeWaits<(ProbeId, io::Result<()>), MAX_PROBE_WAITS>,
     /// Tasks awaiting a reply on a temporary socket. See [`Output::TransmitFromNewSocket`].
     awaiting_reply: JoinSet<Option<(SocketAddr, Vec<u8>)>>,
     /// Pending TCP probes, at most two per address being dialled.
@@ -163,6 +160,8 @@ enum Wake {
     Stop,
     /// A probe has finished. Holds the resulting input for the node, if any.
     Probed(Option<Input<'static>>),
+    /// A host probe has finished. Holds the result of its TCP handshake.
+    HostProbed(ProbeId, io::Result<()>),
     /// A task in `awaiting_reply` has finished. Holds the sender's address and the reply, or `None`
     /// if no reply arrived.
     ReplyAtNewSocket(Option<(SocketAddr, Vec<u8>)>),
@@ -204,13 +203,8 @@ impl Driver {
                     self.input(Input::Datagram { from, bytes: &bytes });
                 }
                 Wake::Probed(Some(answer)) => self.input(answer),
-                Wake::Lifeline(LifelineEvent::Ended { lifeline, was_open }) => {
-                    self.input(Input::LifelineEnded { lifeline, was_open });
-                }
-                Wake::Lifeline(LifelineEvent::Accepted(FirstBytes { from, bytes, answer })) => {
-                    let _ = answer.send(self.node.accept_lifeline(from, &bytes, self.clock.now()));
-                    self.drain_outputs();
-                }
+                Wake::HostProbed(probe, result) => self.handle_host_probe(probe, result),
+                Wake::Lifeline(event) => self.handle_lifeline(event),
                 Wake::Request(request) => self.handle_request(request),
                 Wake::Release(release) => self.handle_release(release),
                 Wake::Stop => {
@@ -277,7 +271,7 @@ impl Driver {
             biased;
             _ = stop.changed() => Wake::Stop,
             Some(answer) = self.state.awaiting_refusal.next() => Wake::Probed(Some(answer)),
-            Some(answer) = self.state.host_probes.next() => Wake::Probed(Some(answer)),
+            Some((probe, result)) = self.state.host_probes.next() => Wake::HostProbed(probe, result),
             Some(result) = self.state.seed_probes.join_next() => Wake::Probed(result.ok()),
             Some(reply) = self.state.awaiting_reply.join_next() => {
                 Wake::ReplyAtNewSocket(reply.ok().flatten())
@@ -509,31 +503,6 @@ impl Driver {
             // Simulated transports have no temporary sockets, so fall back to the main socket.
             None => self.transmit(to, bytes, None),
         }
-    }
-
-    fn probe_host(&mut self, member: SocketAddr, probe: ProbeId) {
-        // Skip blocked members so that they look like dead hosts.
-        if self.state.blocked.contains(&member) || !self.state.host_probes.has_room() {
-            return;
-        }
-        let responds = self.transport.probe_host(member);
-        self.state.host_probes.spawn(member, async move {
-            match responds.await.map_err(|error| error.kind()) {
-                Ok(()) => Some(Input::HostAnswered(probe)),
-                Err(ErrorKind::ConnectionRefused) => Some(Input::HostReset(probe)),
-                Err(_) => None,
-            }
-        });
-    }
-
-    /// Probes an unresponsive seed over TCP, to find out whether a node is running there.
-    fn probe_seed(&mut self, addr: SocketAddr) {
-        let connecting = self.transport.connect(addr);
-        self.state.seed_probes.spawn(async move {
-            let port = tokio::time::timeout(SEED_PROBE_TIMEOUT, probe(connecting)).await;
-            let port = port.unwrap_or(SeedPort::Silent);
-            Input::SeedProbed { addr, port }
-        });
     }
 
     /// Starts a seed lookup if the node has requested one and none is running.

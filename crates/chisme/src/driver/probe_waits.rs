@@ -3,21 +3,25 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use chisme_proto::Input;
 use tokio::task::{AbortHandle, JoinSet};
 
 /// A set of up to `LIMIT` tasks, each waiting for an ICMP error or a TCP handshake.
 ///
 /// When the set is full, a new probe evicts an older one. Otherwise, probes to dead hosts could use
 /// up all the sockets, and a process that is merely frozen would be reported down.
-#[derive(Default)]
-pub(super) struct ProbeWaits<const LIMIT: usize> {
-    tasks: JoinSet<Option<Input<'static>>>,
+pub(super) struct ProbeWaits<T, const LIMIT: usize> {
+    tasks: JoinSet<Option<T>>,
     /// The destination and abort handle of each pending probe, oldest first.
     pending: Vec<(SocketAddr, AbortHandle)>,
 }
 
-impl<const LIMIT: usize> ProbeWaits<LIMIT> {
+impl<T, const LIMIT: usize> Default for ProbeWaits<T, LIMIT> {
+    fn default() -> Self {
+        Self { tasks: JoinSet::new(), pending: Vec::new() }
+    }
+}
+
+impl<T: Send + 'static, const LIMIT: usize> ProbeWaits<T, LIMIT> {
     /// Returns whether another probe may open a socket. Allows up to `2 * LIMIT` tasks because the
     /// count includes aborted tasks, which keep their sockets until the runtime drops them.
     pub(super) fn has_room(&self) -> bool {
@@ -28,7 +32,7 @@ impl<const LIMIT: usize> ProbeWaits<LIMIT> {
     pub(super) fn spawn(
         &mut self,
         to: SocketAddr,
-        answer: impl Future<Output = Option<Input<'static>>> + Send + 'static,
+        answer: impl Future<Output = Option<T>> + Send + 'static,
     ) {
         self.pending.retain(|(_, task)| !task.is_finished());
         if self.pending.len() == LIMIT {
@@ -47,10 +51,10 @@ impl<const LIMIT: usize> ProbeWaits<LIMIT> {
     }
 
     /// Waits for the next answer. Returns `None` if no probe is pending. Cancel safe.
-    pub(super) async fn next(&mut self) -> Option<Input<'static>> {
+    pub(super) async fn next(&mut self) -> Option<T> {
         while let Some(result) = self.tasks.join_next().await {
-            if let Ok(Some(input)) = result {
-                return Some(input);
+            if let Ok(Some(answer)) = result {
+                return Some(answer);
             }
         }
         self.pending.clear();
@@ -70,7 +74,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn probes_of_a_dead_host_do_not_crowd_out_a_distant_answer() {
         let [dead, distant] = [1, 2].map(|n| SocketAddr::from(([192, 0, 2, n], 4747)));
-        let mut waits = ProbeWaits::<4>::default();
+        let mut waits = ProbeWaits::<(), 4>::default();
         let mut answers = 0;
         for round in 0..100 {
             assert!(waits.has_room());
@@ -78,7 +82,7 @@ mod tests {
             if round == 20 {
                 let answer = async {
                     sleep(Duration::from_millis(500)).await;
-                    Some(Input::Timeout)
+                    Some(())
                 };
                 waits.spawn(distant, answer);
             }

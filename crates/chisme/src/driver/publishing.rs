@@ -85,6 +85,9 @@ impl Driver {
         if events.iter().any(|queued| affects_gauges(&queued.event)) {
             self.report_gauges();
         }
+        if events.iter().any(|queued| is_departure(&queued.event)) {
+            self.close_stale_lifelines();
+        }
         for queued in events {
             if !self.state.strangers.is_repeat(&queued.event) || connectivity.not_ready.is_some() {
                 crate::telemetry::log::event(&queued.event);
@@ -144,4 +147,8 @@ fn affects_gauges(event: &crate::Event) -> bool {
         crate::Event::Updated(_, changes) => changes.contains(&Change::Candidacies),
         _ => true,
     }
+}
+
+const fn is_departure(event: &crate::Event) -> bool {
+    matches!(event, crate::Event::Down(_) | crate::Event::Left(_))
 }

@@ -4,27 +4,35 @@
 //! [`chisme_proto::Node`] decides which members get a lifeline, and whether to keep an incoming
 //! one. An incoming connection gets the node's [`Greeting`]. It is closed if its first bytes do not
 //! arrive within a second, or if the node rejects them.
+//!
+//! A host that vanishes closes no connection. Its lifelines are closed here once there are enough
+//! of them to take the places of living members.
 
-use std::collections::BTreeMap;
-use std::io::ErrorKind;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use chisme_proto::{Greeting, IpNet, LifelineId, MAX_DATAGRAM, SeedPort, is_allowed};
+use chisme_proto::{Greeting, IpNet, LifelineId, MAX_DATAGRAM, SeedPort, Session, is_allowed};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
 use super::transport::{Connecting, Connection, Listener, Transport};
+use crate::system::os;
 
 /// The maximum number of incoming connections per listener. At most [`MAX_ACCEPTED_PER_IP`] of them
 /// may come from one IP address. A node typically has three incoming lifelines.
 const MAX_ACCEPTED: usize = 64;
 const MAX_ACCEPTED_PER_IP: usize = 16;
 
-/// The capacity of the queue that passes [`FirstBytes`] to the driver.
-const MAX_PENDING_FIRST_BYTES: usize = 16;
+/// How many incoming lifelines may stay open although their member is not up, or has opened a newer
+/// one. Closing them all would make a partitioned member suspect a crash of this process.
+const MAX_STALE: usize = MAX_ACCEPTED_PER_IP / 2;
+
+/// The capacity of the queue that passes the listeners' events to the driver.
+const MAX_PENDING_EVENTS: usize = 16;
 
 /// How long to wait for the first message on an incoming connection.
 const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(1);
@@ -41,16 +49,21 @@ const ACCEPT_ERROR_PAUSE: Duration = Duration::from_millis(100);
 pub(crate) struct FirstBytes {
     pub(crate) from: SocketAddr,
     pub(crate) bytes: Vec<u8>,
-    /// The channel for the node's decision. Sending `true` keeps the connection open.
-    pub(crate) answer: oneshot::Sender<bool>,
+    pub(crate) connection: Incoming,
 }
+
+/// A handle to an incoming connection. Dropping it closes the connection.
+#[derive(Debug)]
+pub(crate) struct Incoming(oneshot::Sender<()>);
 
 /// A node's incoming and outgoing lifelines. Dropping this closes them all.
 #[derive(Debug)]
 pub(crate) struct Lifelines {
-    opened: JoinSet<(LifelineId, bool)>,
+    opened: JoinSet<(LifelineId, io::Result<()>)>,
     handles: BTreeMap<LifelineId, AbortHandle>,
-    accepted: mpsc::Receiver<FirstBytes>,
+    accepted: mpsc::Receiver<LifelineEvent>,
+    /// The incoming lifelines and the sessions that have opened them, oldest first.
+    incoming: Vec<(Session, Incoming)>,
     _listeners: JoinSet<()>,
     is_listening: bool,
     /// `None` while the node is frozen.
@@ -60,18 +73,27 @@ pub(crate) struct Lifelines {
 /// A lifeline event for the driver to handle.
 #[derive(Debug)]
 pub(crate) enum LifelineEvent {
-    /// An outgoing lifeline has closed. `was_open` is false if it never connected.
-    Ended { lifeline: LifelineId, was_open: bool },
+    /// An outgoing lifeline has closed. `connected` has the error if it never connected.
+    Ended {
+        lifeline: LifelineId,
+        connected: io::Result<()>,
+    },
     /// A peer has opened a lifeline and sent its first message.
     Accepted(FirstBytes),
+    /// A connection from this address was closed at a connection limit.
+    Refused(IpAddr),
+    AcceptFailed(io::Error),
 }
 
 impl Lifelines {
     /// Listens on the transport's addresses. An address that cannot be bound is skipped with a
     /// warning. Accepts connections from loopback and the `allowed` networks, or from anywhere if
     /// `allowed` is empty.
-    pub(crate) fn listen(transport: &mut dyn Transport, allowed: &[IpNet]) -> Self {
-        let (sender, accepted) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
+    ///
+    /// # Errors
+    /// Fails if the process has no file descriptor left.
+    pub(crate) fn listen(transport: &mut dyn Transport, allowed: &[IpNet]) -> io::Result<Self> {
+        let (sender, accepted) = mpsc::channel(MAX_PENDING_EVENTS);
         let mut listeners = JoinSet::new();
         let mut is_listening = true;
         let greeting = watch::Sender::new(Some(Greeting::Starting));
@@ -81,29 +103,32 @@ impl Lifelines {
                     let greeting = greeting.subscribe();
                     listeners.spawn(accept(listener, allowed.to_vec(), greeting, sender.clone()));
                 }
+                Err(error) if os::is_out_of_descriptors(&error) => return Err(error),
                 Err(error) => {
                     is_listening = false;
                     tracing::warn!(%addr, %error, "cannot listen for TCP; peers will take a crash or a pause of this process for a dead host");
                 }
             }
         }
-        Self {
+        Ok(Self {
             opened: JoinSet::new(),
             handles: BTreeMap::new(),
             accepted,
+            incoming: Vec::new(),
             _listeners: listeners,
             is_listening,
             greeting,
-        }
+        })
     }
 
     /// Creates an instance without listeners, for a node that has lifelines disabled.
     pub(crate) fn none() -> Self {
-        let (_, accepted) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
+        let (_, accepted) = mpsc::channel(MAX_PENDING_EVENTS);
         Self {
             opened: JoinSet::new(),
             handles: BTreeMap::new(),
             accepted,
+            incoming: Vec::new(),
             _listeners: JoinSet::new(),
             is_listening: false,
             greeting: watch::Sender::new(Some(Greeting::Starting)),
@@ -139,35 +164,59 @@ impl Lifelines {
         }
     }
 
+    /// Keeps an incoming connection open as the lifeline of `session`.
+    pub(crate) fn keep(&mut self, session: Session, connection: Incoming) {
+        self.incoming.push((session, connection));
+    }
+
+    /// Closes the oldest of the stale incoming lifelines, until [`MAX_STALE`] are left.
+    pub(crate) fn close_stale(&mut self, is_up: impl Fn(Session) -> bool) {
+        self.incoming.retain(|(_, Incoming(connection))| !connection.is_closed());
+        if self.incoming.len() <= MAX_STALE {
+            return;
+        }
+        let mut seen = BTreeSet::new();
+        let mut stale = 0;
+        for index in (0..self.incoming.len()).rev() {
+            let (session, _) = self.incoming[index];
+            if seen.insert(session) && is_up(session) {
+                continue;
+            }
+            stale += 1;
+            if stale > MAX_STALE {
+                self.incoming.remove(index);
+            }
+        }
+    }
+
     pub(crate) async fn next_event(&mut self) -> LifelineEvent {
         loop {
             tokio::select! {
                 biased;
                 Some(ended) = self.opened.join_next() => {
                     // Ignore aborted tasks, because the node closed those lifelines itself.
-                    if let Ok((lifeline, was_open)) = ended {
+                    if let Ok((lifeline, connected)) = ended {
                         self.handles.remove(&lifeline);
-                        return LifelineEvent::Ended { lifeline, was_open };
+                        return LifelineEvent::Ended { lifeline, connected };
                     }
                 }
-                Some(first) = self.accepted.recv() => return LifelineEvent::Accepted(first),
+                Some(event) = self.accepted.recv() => return event,
                 else => std::future::pending().await,
             }
         }
     }
 }
 
-/// Opens a lifeline and waits until it closes. Returns false if it never connected.
-async fn hold(connecting: Connecting, bytes: &[u8]) -> bool {
-    let connected = timeout(CONNECT_TIMEOUT, connecting).await;
-    let Ok(Ok(mut stream)) = connected else { return false };
+/// Opens a lifeline and waits until it closes. Fails if it never connected.
+async fn hold(connecting: Connecting, bytes: &[u8]) -> io::Result<()> {
+    let mut stream = timeout(CONNECT_TIMEOUT, connecting).await??;
     let len = u16::try_from(bytes.len()).expect("a datagram is far below 64 KiB");
     // Ignore a write error, because the read below also detects a broken connection.
     let _ = stream.write_all(&[&len.to_be_bytes(), bytes].concat()).await;
     if read_greeting(&mut stream).await.is_some() {
         wait_for_end(&mut stream).await;
     }
-    true
+    Ok(())
 }
 
 /// Checks whether a chisme node is listening at the other end, by waiting for its greeting.
@@ -201,7 +250,7 @@ async fn accept(
     mut listener: Box<dyn Listener>,
     allowed: Vec<IpNet>,
     mut greetings: watch::Receiver<Option<Greeting>>,
-    node: mpsc::Sender<FirstBytes>,
+    node: mpsc::Sender<LifelineEvent>,
 ) {
     let mut kept = JoinSet::new();
     let mut sources = BTreeMap::<IpAddr, usize>::new();
@@ -215,9 +264,13 @@ async fn accept(
                 }
             }
             accepted = listener.next() => {
-                let Ok((stream, from)) = accepted else {
-                    sleep(ACCEPT_ERROR_PAUSE).await;
-                    continue;
+                let (stream, from) = match accepted {
+                    Ok(accepted) => accepted,
+                    Err(error) => {
+                        _ = node.try_send(LifelineEvent::AcceptFailed(error));
+                        sleep(ACCEPT_ERROR_PAUSE).await;
+                        continue;
+                    }
                 };
                 let source = from.ip().to_canonical();
                 // Always allow loopback, because a service mesh sidecar forwards connections from
@@ -226,15 +279,17 @@ async fn accept(
                     continue;
                 }
                 let from_one = sources.get(&source).copied().unwrap_or(0);
-                if kept.len() < MAX_ACCEPTED && from_one < MAX_ACCEPTED_PER_IP {
-                    sources.insert(source, from_one + 1);
-                    let Some(greeting) = wait_for_greeting(&mut greetings).await else { return };
-                    let node = node.clone();
-                    kept.spawn(async move {
-                        keep(stream, SocketAddr::new(source, from.port()), greeting, node).await;
-                        source
-                    });
+                if kept.len() >= MAX_ACCEPTED || from_one >= MAX_ACCEPTED_PER_IP {
+                    _ = node.try_send(LifelineEvent::Refused(source));
+                    continue;
                 }
+                sources.insert(source, from_one + 1);
+                let Some(greeting) = wait_for_greeting(&mut greetings).await else { return };
+                let node = node.clone();
+                kept.spawn(async move {
+                    keep(stream, SocketAddr::new(source, from.port()), greeting, node).await;
+                    source
+                });
             }
         }
     }
@@ -245,24 +300,28 @@ async fn wait_for_greeting(greetings: &mut watch::Receiver<Option<Greeting>>) ->
     *greetings.wait_for(Option::is_some).await.ok()?
 }
 
-/// Sends the greeting, then holds the connection open if the node accepts the peer's first message.
+/// Sends the greeting, then holds the connection open for as long as the node keeps its handle.
 async fn keep(
     mut stream: Connection,
     from: SocketAddr,
     greeting: Greeting,
-    node: mpsc::Sender<FirstBytes>,
+    node: mpsc::Sender<LifelineEvent>,
 ) {
     let exchange = async {
         stream.write_all(greeting.to_bytes()).await.ok()?;
         read_first_bytes(&mut stream).await
     };
     let Ok(Some(bytes)) = timeout(FIRST_BYTES_TIMEOUT, exchange).await else { return };
-    let (answer, is_accepted) = oneshot::channel();
-    let is_sent = node.send(FirstBytes { from, bytes, answer }).await.is_ok();
+    let (handle, dropped) = oneshot::channel();
+    let first = FirstBytes { from, bytes, connection: Incoming(handle) };
+    // If the node has stopped, this drops the handle.
+    _ = node.send(LifelineEvent::Accepted(first)).await;
     // Drop the sender now rather than holding it for the lifetime of the connection.
     drop(node);
-    if is_sent && is_accepted.await == Ok(true) {
-        wait_for_end(&mut stream).await;
+    tokio::select! {
+        biased;
+        _ = dropped => {}
+        () = wait_for_end(&mut stream) => {}
     }
 }
 
@@ -282,6 +341,7 @@ mod tests {
 
     use socket2::{Domain, Socket, Type};
     use tokio::net::TcpListener;
+    use tokio::sync::oneshot::error::TryRecvError;
     use tokio::time::Instant;
 
     use super::*;
@@ -300,7 +360,7 @@ mod tests {
     async fn expect_only_last_refused(hosts: Vec<u8>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let addr = listener.local_addr().expect("a local address");
-        let (node, _first_bytes) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
+        let (node, _first_bytes) = mpsc::channel(MAX_PENDING_EVENTS);
         let (_sender, greeting) = watch::channel(Some(Greeting::Ready));
         tokio::spawn(accept(Box::new(listener), Vec::new(), greeting, node));
         // tokio does not auto-advance a paused clock while a blocking task runs, so no connection
@@ -335,12 +395,31 @@ mod tests {
         }
     }
 
+    #[test]
+    fn only_the_oldest_stale_lifelines_are_closed() {
+        let [up, reconnecting] = [100, 200].map(|millis| Session::new(millis, 0));
+        let down = (0..MAX_STALE as u64).map(|millis| Session::new(millis, 0));
+        let mut lifelines = Lifelines::none();
+        let mut connections = Vec::new();
+        for session in [up, reconnecting].into_iter().chain(down).chain([reconnecting; 2]) {
+            let (handle, dropped) = oneshot::channel();
+            lifelines.keep(session, Incoming(handle));
+            connections.push(dropped);
+        }
+        lifelines.close_stale(|session| session == up || session == reconnecting);
+        let mut picture = String::new();
+        for dropped in &mut connections {
+            picture.push(if dropped.try_recv() == Err(TryRecvError::Empty) { 'o' } else { 'x' });
+        }
+        assert_eq!(picture, "oxxooooooooo");
+    }
+
     #[tokio::test(start_paused = true)]
     async fn silent_client_is_disconnected_after_a_second() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let _stranger = connect_from(1, listener.local_addr().expect("a local address"));
         let (stream, from) = listener.accept().await.expect("a connection");
-        let (node, _first_bytes) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
+        let (node, _first_bytes) = mpsc::channel(MAX_PENDING_EVENTS);
         let accepted = Instant::now();
         keep(Box::new(stream), from, Greeting::Ready, node).await;
         assert_eq!(accepted.elapsed(), Duration::from_secs(1));

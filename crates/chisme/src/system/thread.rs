@@ -43,6 +43,7 @@ pub(crate) fn spawn_runtime(
     on_end: Box<dyn Send>,
 ) -> io::Result<ThreadId> {
     let log = tracing::dispatcher::get_default(Clone::clone);
+    let (report, built) = mpsc::channel();
     let thread = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
         // Declared first so that it is dropped last, even on panic.
         let _on_end = on_end;
@@ -54,10 +55,16 @@ pub(crate) fn spawn_runtime(
         } else {
             Some(tracing::dispatcher::set_default(&log))
         };
-        if let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() {
-            runtime.block_on(task);
+        match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => {
+                _ = report.send(Ok(()));
+                runtime.block_on(task);
+            }
+            Err(error) => _ = report.send(Err(error)),
         }
     })?;
+    // The runtime is built on its own thread, because an async caller must not drop one.
+    built.recv().unwrap_or_else(|_| Err(io::Error::other("cannot create a tokio runtime")))?;
     Ok(thread.thread().id())
 }
 

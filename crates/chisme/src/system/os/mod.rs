@@ -27,12 +27,10 @@ use unix as family;
 #[cfg(windows)]
 use windows as family;
 
-#[cfg(feature = "dns")]
-pub(crate) use family::resolv_conf;
 pub use family::uptime;
 pub(crate) use family::{
-    PORT_UNREACHABLE, allow_rebinding, concerns_one_datagram, host_name, lacks_ancillary_data,
-    shutdown_signal,
+    PORT_UNREACHABLE, allow_rebinding, concerns_one_datagram, host_name, is_out_of_descriptors,
+    lacks_ancillary_data, shutdown_signal,
 };
 #[cfg(feature = "dns")]
 pub(crate) use family::{hosts_path, resolv_conf};

@@ -4,6 +4,7 @@ use std::future::pending;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
+use rustix::io::Errno;
 use rustix::time::{ClockId, clock_gettime};
 use socket2::Socket;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -18,6 +19,11 @@ pub(crate) fn concerns_one_datagram(error: &io::Error) -> bool {
         error.kind(),
         ConnectionRefused | ConnectionReset | HostUnreachable | NetworkUnreachable
     )
+}
+
+/// Returns whether the process or the system has reached its limit on open files.
+pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
 /// Returns whether a quinn-udp setup error only means that ancillary data is unavailable. This is

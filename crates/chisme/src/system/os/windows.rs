@@ -9,6 +9,8 @@ use tokio::signal::windows::{ctrl_break, ctrl_c, ctrl_close, ctrl_shutdown};
 /// The error that a connected UDP socket returns after an ICMP "port unreachable".
 pub(crate) const PORT_UNREACHABLE: ErrorKind = ErrorKind::ConnectionReset;
 
+const WSAEMFILE: i32 = 10_024;
+
 /// The received datagram was too large for the buffer.
 const WSAEMSGSIZE: i32 = 10_040;
 
@@ -27,6 +29,11 @@ pub(crate) fn concerns_one_datagram(error: &io::Error) -> bool {
         error.kind(),
         ConnectionRefused | ConnectionReset | HostUnreachable | NetworkUnreachable
     )
+}
+
+/// Returns whether the process has reached its limit on open sockets.
+pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(WSAEMFILE)
 }
 
 /// Returns whether a quinn-udp setup error only means that ancillary data is unavailable. This
