@@ -217,6 +217,33 @@ mod linux {
 
     #[test]
     #[ignore = "needs 4,096 open files"]
+    fn only_the_newest_blocking_queries_are_refused() {
+        cpu_lock::acquire();
+        let target = Target::start(Loopback::with_own_addresses());
+        let path = target.blocking_query();
+        let mut waiting = Vec::new();
+        for _ in 0..FLOOD / 100 {
+            waiting.extend((0..100).map(|_| target.send(2, &path)));
+            // Once this request returns, the queries above are waiting or have been refused.
+            body(&target.get(2, "/v1/members"));
+        }
+        body(&target.get(2, "/v1/health"));
+        target.agent.expect_log(&["no room for this blocking query"]);
+        let problems = target.agent.status()["problems"].to_string();
+        assert!(problems.contains("refuses blocking queries from 127.47."), "{problems}");
+
+        target.put("/v1/services/web", &json!({ "port": 80 }));
+        let responses: Vec<String> = waiting.into_iter().map(read).collect();
+        let refused = responses.iter().filter(|one| one.starts_with("HTTP/1.0 429")).count();
+        let served = responses.iter().filter(|one| one.starts_with("HTTP/1.0 200")).count();
+        assert!(refused >= 120 && refused + served == FLOOD, "{refused} and {served}");
+        for oldest in &responses[..1100] {
+            body(oldest);
+        }
+    }
+
+    #[test]
+    #[ignore = "needs 4,096 open files"]
     fn connection_flood_evicts_only_the_flooding_address() {
         cpu_lock::acquire();
         let target = Target::start(Loopback::with_own_addresses());

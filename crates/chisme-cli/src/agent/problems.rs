@@ -4,7 +4,7 @@
 //! this list. It is computed from the current state, so a problem ends with its cause. Past events
 //! belong in `notices` instead. Any client can read the list, so it must not contain secrets.
 
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 
 use chisme::internal::Status;
 use chisme::{NodeState, Snapshot};
@@ -37,6 +37,7 @@ pub(super) async fn list(
     problems.extend(member_limit(&snapshot, report, agent.max_members));
     problems.extend(unknown_records(&snapshot, report));
     problems.extend(agent.candidacies.problems());
+    problems.extend(agent.refusals.problem(Instant::now()));
     problems.extend(agent.notices.lock().mismatches(report.health.state, SystemTime::now()));
     problems
 }

@@ -22,6 +22,9 @@ const METRIC: &str = "chisme_requests_refused_total";
 const MAX_LINES_PER_WINDOW: usize = 5;
 const LOG_WINDOW: Duration = Duration::from_secs(60);
 
+/// How long a refused blocking query counts as a problem. Clients retry sooner than this.
+const PROBLEM_DURATION: Duration = Duration::from_secs(30);
+
 /// Request descriptions and explanations are truncated to this length, because both may contain
 /// client input.
 const MAX_TEXT_CHARS: usize = 240;
@@ -44,12 +47,14 @@ pub(crate) enum Reason {
     Invalid,
     /// The agent does not implement this part of the Consul API.
     Unsupported,
+    /// The request is a blocking query, and the listener has reached its connection limit.
+    TooManyQueries,
     /// A DNS query for a name outside `--dns-domain`.
     ForeignDomain,
 }
 
 impl Reason {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::ReadOnly,
         Self::NotLoopback,
         Self::Token,
@@ -57,6 +62,7 @@ impl Reason {
         Self::SocketOnly,
         Self::Invalid,
         Self::Unsupported,
+        Self::TooManyQueries,
         Self::ForeignDomain,
     ];
 
@@ -70,6 +76,7 @@ impl Reason {
             Self::SocketOnly => "socket_only",
             Self::Invalid => "invalid",
             Self::Unsupported => "unsupported",
+            Self::TooManyQueries => "too_many_queries",
             Self::ForeignDomain => "foreign_domain",
         }
     }
@@ -86,6 +93,7 @@ struct History {
     counter: Counter,
     notices: Notices,
     log_limit: LogLimit,
+    latest: Option<(Source, Instant)>,
 }
 
 /// Deduplicates and rate-limits log lines within a fixed window.
@@ -105,6 +113,7 @@ impl Refusals {
                 counter: counter!(METRIC, "reason" => reason.label()),
                 notices: Notices::default(),
                 log_limit: LogLimit::default(),
+                latest: None,
             };
             by_reason.insert(reason, Mutex::new(history));
         }
@@ -119,6 +128,7 @@ impl Refusals {
         let text = format!("refused {} from {client}: {}", printable(request), printable(why));
         let mut history = self.by_reason[&reason].lock();
         history.counter.increment(1);
+        history.latest = Some((client, Instant::now()));
         if history.log_limit.allows(&text, Instant::now()) {
             tracing::warn!("{text}");
         }
@@ -138,6 +148,17 @@ impl Refusals {
             let kind = EventKind::Other("token_ignored".to_owned());
             Notice { at: rfc3339(SystemTime::now()), kind, text, count: 1 }
         });
+    }
+
+    /// Describes a full listener, while it keeps refusing blocking queries.
+    pub(crate) fn problem(&self, now: Instant) -> Option<String> {
+        let (client, at) = self.by_reason[&Reason::TooManyQueries].lock().latest?;
+        if now >= at + PROBLEM_DURATION {
+            return None;
+        }
+        Some(format!(
+            "the API has reached its connection limit, and refuses blocking queries from {client}: use fewer, or spread them over several agents"
+        ))
     }
 
     /// Returns the notices for the status report.
@@ -187,6 +208,17 @@ mod tests {
         let logged = (0..100).filter(|number| limit.allows(&number.to_string(), start)).count();
         assert_eq!(logged, MAX_LINES_PER_WINDOW - 1);
         assert!(limit.allows("one", start + LOG_WINDOW));
+    }
+
+    #[test]
+    fn refused_blocking_query_is_a_problem_for_a_while() {
+        let refusals = Refusals::new();
+        let start = Instant::now();
+        refusals.add(Reason::ReadOnly, Source::Local, "PUT /v1/tags", "read-only");
+        assert_eq!(refusals.problem(start), None);
+        refusals.add(Reason::TooManyQueries, Source::Local, "GET /", "no room");
+        assert!(refusals.problem(start).is_some());
+        assert_eq!(refusals.problem(Instant::now() + PROBLEM_DURATION), None);
     }
 
     #[test]

@@ -49,6 +49,7 @@ fn reason_of(response: &Response) -> Option<Reason> {
     }
     match response.status() {
         StatusCode::FORBIDDEN => Some(Reason::SocketOnly),
+        StatusCode::TOO_MANY_REQUESTS => Some(Reason::TooManyQueries),
         StatusCode::NOT_IMPLEMENTED => Some(Reason::Unsupported),
         StatusCode::BAD_REQUEST
         | StatusCode::METHOD_NOT_ALLOWED

@@ -1,17 +1,19 @@
-//! Enforces request and response timeouts and limits the size of request bodies.
+//! Enforces request and response timeouts, limits the size of request bodies, and refuses the
+//! blocking queries for which a listener has no room.
 
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
-use axum::extract::Request;
-use axum::http::StatusCode;
+use axum::extract::{Extension, Request};
+use axum::http::{StatusCode, Uri, header};
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use tokio::time::timeout;
 
 use super::errors::problem;
 use super::server::REQUEST_TIMEOUT;
 use crate::agent::clock::within;
+use crate::listener::clients::Client;
 
 /// The handler timeout. Long enough for `/v1/connect` to resolve a name and try 16 unresponsive
 /// ports.
@@ -25,7 +27,11 @@ const BLOCKING_PATHS: [&str; 2] = ["/v1/health/", "/v1/catalog/"];
 const MAX_BODY_BYTES: usize = 4 * chisme::MAX_RECORD_BYTES;
 
 /// Middleware that enforces the body size limit, the body timeout and the handler timeout.
-pub(crate) async fn limit_request(request: Request, next: Next) -> Response {
+pub(crate) async fn limit_request(
+    Extension(client): Extension<Client>,
+    request: Request,
+    next: Next,
+) -> Response {
     let (parts, mut body) = request.into_parts();
     if parts.method.is_safe() {
         // Discard the body of a read request so that unauthenticated clients cannot use it to
@@ -41,7 +47,11 @@ pub(crate) async fn limit_request(request: Request, next: Next) -> Response {
         Err(_) => return problem(StatusCode::REQUEST_TIMEOUT, "the body timed out"),
     };
     let may_block = BLOCKING_PATHS.iter().any(|prefix| parts.uri.path().starts_with(prefix));
+    let is_blocking_query = may_block && has_index(&parts.uri);
     let answer = next.run(Request::from_parts(parts, Body::from(body)));
+    if is_blocking_query {
+        return client.unless_refused(answer).await.unwrap_or_else(too_many_queries);
+    }
     if may_block {
         return answer.await;
     }
@@ -54,6 +64,16 @@ pub(crate) async fn limit_request(request: Request, next: Next) -> Response {
             problem(StatusCode::GATEWAY_TIMEOUT, error)
         }
     }
+}
+
+fn has_index(uri: &Uri) -> bool {
+    let mut parameters = url::form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
+    parameters.any(|(key, _)| key == "index")
+}
+
+fn too_many_queries() -> Response {
+    let error = "the agent has no room for this blocking query: use fewer, or spread them over several agents";
+    ([(header::RETRY_AFTER, "1")], problem(StatusCode::TOO_MANY_REQUESTS, error)).into_response()
 }
 
 #[cfg(test)]

@@ -74,7 +74,7 @@ impl Clients {
                 tasks.spawn(async move {
                     tokio::select! {
                         biased;
-                        _ = evicted => {}
+                        Err(_) = evicted => {}
                         _ = panics::isolate_async(served) => {}
                     }
                 });
@@ -110,7 +110,7 @@ impl Clients {
         burst
     }
 
-    /// Registers a connection. The returned receiver completes if the connection is evicted.
+    /// Registers a connection. The returned receiver fails if the connection is evicted.
     pub(crate) fn admit(&self, source: Source) -> (Client, oneshot::Receiver<()>) {
         let (evict, evicted) = oneshot::channel();
         let (id, turn) = self.connections.lock().add(source, evict);
@@ -139,6 +139,21 @@ impl Client {
         work: impl Future<Output = T> + Send + 'static,
     ) -> Result<T, Panicked> {
         self.0.clients.worker.drive(&self.0.turn, work).await
+    }
+
+    /// Awaits the response to a blocking query. Returns `None` if the listener needs the query's
+    /// place first. The connection then stays open only to say so.
+    pub(crate) async fn unless_refused<T>(&self, response: impl Future<Output = T>) -> Option<T> {
+        let connections = &self.0.clients.connections;
+        let (refuse, refused) = oneshot::channel();
+        connections.lock().begin_blocking(self.0.id, refuse);
+        let response = tokio::select! {
+            biased;
+            _ = refused => None,
+            response = response => Some(response),
+        };
+        connections.lock().end_blocking(self.0.id);
+        response
     }
 
     /// Records how much memory this client's response holds. May evict connections, including this

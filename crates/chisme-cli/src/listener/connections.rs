@@ -2,8 +2,11 @@
 //!
 //! A full listener does not refuse new clients, because early clients could then lock everyone else
 //! out. Instead, it evicts a connection from the address that uses the most of the exhausted
-//! resource. At the connection limit, it evicts that address's oldest connection. At the memory
-//! limit, it evicts the connection that holds the most memory.
+//! resource. At the memory limit, it evicts the connection that holds the most memory.
+//!
+//! At the connection limit, it refuses that address's newest blocking query, or else evicts its
+//! oldest connection. Clients repeat a blocking query at once, so evicting the oldest would cut all
+//! of them in turn.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -41,21 +44,26 @@ pub(super) struct Connections {
 struct Group {
     turn: Turn,
     memory: usize,
+    /// How many of the connections are blocking queries.
+    blocking: usize,
     /// Keyed by sequence number, so the oldest connection comes first.
     connections: BTreeMap<u64, Connection>,
 }
 
 struct Connection {
     memory: usize,
-    /// Dropping this sender closes the connection.
-    _evict: oneshot::Sender<()>,
+    /// Dropping this sender closes the connection. Sending lets it finish outside of the table.
+    evict: oneshot::Sender<()>,
+    /// Set during a blocking query. Dropping this sender refuses the query.
+    refuse: Option<oneshot::Sender<()>>,
 }
 
-/// The resource that a listener has run out of.
-#[derive(Clone, Copy)]
-enum Resource {
-    Connections,
-    Memory,
+/// The number of the connection that a group would lose. Among equally heavy groups, the greatest
+/// value loses.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Victim {
+    Oldest(Reverse<u64>),
+    NewestBlocking(u64),
 }
 
 impl Connections {
@@ -80,11 +88,11 @@ impl Connections {
         self.last_number += 1;
         let id = Id { source, number: self.last_number };
         let group = self.by_source.entry(source).or_default();
-        group.connections.insert(id.number, Connection { memory: 0, _evict: evict });
+        group.connections.insert(id.number, Connection { memory: 0, evict, refuse: None });
         let turn = group.turn.clone();
         self.count += 1;
         if self.count > self.max_connections {
-            self.evict(Resource::Connections);
+            self.free_a_connection();
         }
         (id, turn)
     }
@@ -117,44 +125,89 @@ impl Connections {
         group.memory = group.memory - connection.memory + bytes;
         connection.memory = bytes;
         while self.memory > MAX_MEMORY_BYTES {
-            self.evict(Resource::Memory);
+            self.free_memory();
+        }
+    }
+
+    /// Marks a connection as a blocking query, which is refused by dropping `refuse`.
+    pub(super) fn begin_blocking(&mut self, id: Id, refuse: oneshot::Sender<()>) {
+        let Some(group) = self.by_source.get_mut(&id.source) else { return };
+        let Some(connection) = group.connections.get_mut(&id.number) else { return };
+        if connection.refuse.replace(refuse).is_none() {
+            group.blocking += 1;
+        }
+    }
+
+    pub(super) fn end_blocking(&mut self, id: Id) {
+        let Some(group) = self.by_source.get_mut(&id.source) else { return };
+        let Some(connection) = group.connections.get_mut(&id.number) else { return };
+        if connection.refuse.take().is_some() {
+            group.blocking -= 1;
         }
     }
 
     /// Removes a connection. Does nothing if it was already evicted.
     pub(super) fn remove(&mut self, id: Id) {
-        let Some(group) = self.by_source.get_mut(&id.source) else { return };
-        let Some(connection) = group.connections.remove(&id.number) else { return };
+        self.take(id);
+    }
+
+    fn take(&mut self, id: Id) -> Option<Connection> {
+        let group = self.by_source.get_mut(&id.source)?;
+        let connection = group.connections.remove(&id.number)?;
         self.count -= 1;
         self.memory -= connection.memory;
         group.memory -= connection.memory;
+        group.blocking -= usize::from(connection.refuse.is_some());
         if group.connections.is_empty() {
             self.by_source.remove(&id.source);
         }
+        Some(connection)
     }
 
-    /// Closes one connection from the source that uses the most of `resource`.
-    fn evict(&mut self, resource: Resource) {
-        let heaviest = self.by_source.iter().max_by_key(|(_, group)| group.rank(resource));
-        let (&source, group) = heaviest.expect("a limit is exceeded, so there is a connection");
-        let number = match resource {
-            Resource::Connections => group.oldest(),
-            Resource::Memory => group.largest(),
-        };
-        tracing::debug!(?source, "evicted a client connection at a listener limit");
+    /// Takes one connection from the source that has the most.
+    fn free_a_connection(&mut self) {
+        let max_burst = self.max_burst();
+        let groups = self.by_source.iter();
+        let ranks =
+            groups.map(|(source, one)| (one.connections.len(), one.victim(max_burst), *source));
+        let (_, victim, source) = ranks.max().expect("the limit is exceeded");
+        match victim {
+            Victim::Oldest(Reverse(number)) => self.evict(Id { source, number }),
+            Victim::NewestBlocking(number) => {
+                let connection = self.take(Id { source, number }).expect("it is in the table");
+                self.evicted.increment(1);
+                // Leave the connection open for the response that explains the refusal.
+                _ = connection.evict.send(());
+            }
+        }
+    }
+
+    /// Closes the largest response of the source that holds the most memory.
+    fn free_memory(&mut self) {
+        let groups = self.by_source.iter();
+        let heaviest = groups.max_by_key(|(_, group)| (group.memory, Reverse(group.oldest())));
+        let (&source, group) = heaviest.expect("the limit is exceeded");
+        self.evict(Id { source, number: group.largest() });
+    }
+
+    fn evict(&mut self, id: Id) {
+        tracing::debug!(source = ?id.source, "evicted a client connection at a listener limit");
         self.evicted.increment(1);
-        self.remove(Id { source, number });
+        self.remove(id);
     }
 }
 
 impl Group {
-    /// Returns the eviction priority. The group with the highest rank loses a connection first.
-    fn rank(&self, resource: Resource) -> (usize, Reverse<u64>) {
-        let usage = match resource {
-            Resource::Connections => self.connections.len(),
-            Resource::Memory => self.memory,
-        };
-        (usage, Reverse(self.oldest()))
+    /// Chooses a blocking query unless the other connections exceed one batch of accepts. Below
+    /// that, the oldest of them may be a health probe that has not been read yet.
+    fn victim(&self, max_burst: usize) -> Victim {
+        let mut connections = self.connections.iter();
+        if self.blocking > 0 && self.connections.len() - self.blocking <= max_burst {
+            let newest = connections.rfind(|(_, one)| one.refuse.is_some());
+            return Victim::NewestBlocking(*newest.expect("one is counted").0);
+        }
+        let oldest = connections.find(|(_, one)| one.refuse.is_none());
+        Victim::Oldest(Reverse(*oldest.expect("empty groups are removed").0))
     }
 
     fn oldest(&self) -> u64 {
@@ -182,11 +235,22 @@ mod tests {
         Opened(id, evicted)
     }
 
-    /// Renders each connection as `o` (open) or `x` (evicted).
+    /// Opens a connection whose request is a blocking query.
+    fn block(connections: &mut Connections, host: u8) -> Opened {
+        let opened = open(connections, host);
+        connections.begin_blocking(opened.0, oneshot::channel().0);
+        opened
+    }
+
+    /// Renders each connection as `o` (open), `r` (refused) or `x` (evicted).
     fn picture(opened: &mut [Opened]) -> String {
         let mut picture = String::new();
         for Opened(_, evicted) in opened {
-            picture.push(if evicted.try_recv() == Err(TryRecvError::Empty) { 'o' } else { 'x' });
+            picture.push(match evicted.try_recv() {
+                Err(TryRecvError::Empty) => 'o',
+                Ok(()) => 'r',
+                Err(TryRecvError::Closed) => 'x',
+            });
         }
         picture
     }
@@ -203,6 +267,30 @@ mod tests {
         let mut connections = Connections::new("test", 3);
         let mut opened = [2, 3, 1, 9, 0].map(|host| open(&mut connections, host));
         assert_eq!(picture(&mut opened), "xxooo");
+    }
+
+    #[test]
+    fn address_with_most_connections_loses_its_newest_blocking_query() {
+        let mut connections = Connections::new("test", 5);
+        let mut opened = [2, 2, 2, 2, 1, 2, 2].map(|host| block(&mut connections, host));
+        assert_eq!(picture(&mut opened), "ooororo");
+    }
+
+    #[test]
+    fn newest_blocking_query_is_refused_when_addresses_tie() {
+        let mut connections = Connections::new("test", 3);
+        let mut opened = [3, 1, 2, 9, 0].map(|host| block(&mut connections, host));
+        assert_eq!(picture(&mut opened), "oorro");
+    }
+
+    #[test]
+    fn other_connections_take_at_most_a_batch_from_blocking_queries() {
+        let mut connections = Connections::new("test", 10);
+        let mut queries = [1; 10].map(|host| block(&mut connections, host));
+        connections.end_blocking(queries[0].0);
+        let mut others = [1; 10].map(|host| open(&mut connections, host));
+        assert_eq!(picture(&mut queries), "xoorrrrrrr");
+        assert_eq!(picture(&mut others), "xxoooooooo");
     }
 
     #[test]
