@@ -12,6 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
+use crate::agent::answers::Answers;
 use crate::agent::candidacies::Candidacies;
 use crate::agent::catalog::{Catalog, Retention};
 use crate::agent::checks::tcp::Dialer;
@@ -25,7 +26,7 @@ use crate::agent::registry::files::StateFiles;
 use crate::agent::registry::handle::Registry;
 use crate::agent::reload_handle::ReloadHandle;
 use crate::agent::state::AgentState;
-use crate::agent::watchers::Watchers;
+use crate::agent::topics::Topics;
 pub use crate::dns::fuzzing::NameServer;
 use crate::http::access::Access;
 use crate::http::router::{self, router};
@@ -161,7 +162,8 @@ pub(crate) fn agent_state(cluster: Cluster, dir: &Path, retention: Retention) ->
     Arc::new(AgentState {
         dns_ttl: Duration::ZERO,
         max_members: chisme_proto::DEFAULT_MAX_MEMBERS,
-        watchers: Watchers::start(cluster.clone(), Arc::clone(&catalog)),
+        topics: Topics::start(cluster.clone(), Arc::clone(&catalog), registry.clone()),
+        answers: Answers::default(),
         catalog,
         metrics: Metrics::default(),
         registry: registry.clone(),

@@ -9,13 +9,15 @@
 //! | timeouts that exclude freezes | `clock` |
 //! | configuration reload | `reload`, `reload_handle` |
 //! | seeds from files and commands | `seed_sources`, `seed_command`, `shell` |
-//! | the service catalog for DNS and the API, and blocking queries | `catalog`, `watchers` |
+//! | the service catalog for DNS and the API | `catalog` |
+//! | its changes, and the answers that queries share | `topics`, `answers` |
 //! | leader election for client programs | `candidacies` |
 //! | key rotation through cookie files | `cookies`, `cookie_watcher` |
 //! | the tokens that allow writes | `token_file` |
 //! | event and message streams | `event_log`, `member_diff`, `message_log`, `replay_log` |
 //! | monitoring | `notices`, `refusals`, `redaction`, `metrics`, `gauges` |
 
+pub(crate) mod answers;
 pub(crate) mod candidacies;
 pub(crate) mod catalog;
 pub(crate) mod checks;
@@ -43,4 +45,4 @@ pub(crate) mod seed_sources;
 mod shell;
 pub(crate) mod state;
 pub(crate) mod token_file;
-pub(crate) mod watchers;
+pub(crate) mod topics;

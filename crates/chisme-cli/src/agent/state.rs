@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use chisme::Cluster;
 use parking_lot::Mutex;
 
+use super::answers::Answers;
 use super::candidacies::Candidacies;
 use super::catalog::Catalog;
 use super::event_log::EventLog;
@@ -17,7 +18,7 @@ use super::refusals::Refusals;
 use super::registry::handle::Registry;
 use super::reload_handle::ReloadHandle;
 use super::token_file::TokenFile;
-use super::watchers::Watchers;
+use super::topics::Topics;
 use crate::config::cookie::save::CookieFile;
 
 /// State shared between the components of a running agent.
@@ -31,8 +32,10 @@ pub(crate) struct AgentState {
     pub(crate) max_members: usize,
     /// The cluster's services, as served by DNS and the API.
     pub(crate) catalog: Arc<Catalog>,
-    /// The blocking queries that wait for a change of the catalog.
-    pub(crate) watchers: Watchers,
+    /// The parts of the catalog that queries depend on.
+    pub(crate) topics: Topics,
+    /// The answers that equal queries share.
+    pub(crate) answers: Answers,
     pub(crate) metrics: Metrics,
     /// The local node's tags, services and health checks.
     pub(crate) registry: Registry,

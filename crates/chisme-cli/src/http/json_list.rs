@@ -11,28 +11,64 @@ use chisme::{Cluster, Snapshot};
 use serde::Serialize;
 
 use super::response_memory::ResponseMemory;
+use crate::agent::answers::Parts;
 
-/// Streams a JSON array from a snapshot of `cluster`. `row` is called lazily for each key as the
-/// client reads, and may return `None` to skip the key.
-///
-/// Keys must not own heap memory outside the snapshot, because the listener's memory limit would
-/// not account for it.
+/// A JSON body that is rendered on demand.
+pub(super) struct LazyJson {
+    pub(super) parts: Parts,
+    /// The memory that `parts` holds outside of its snapshot, in bytes.
+    own_bytes: usize,
+}
+
+/// Streams a JSON array from a snapshot of `cluster`. See [`LazyJson::list`].
 pub(crate) fn list<K, R>(
     cluster: &Cluster,
     snapshot: Arc<Snapshot>,
-    mut keys: Vec<K>,
+    keys: Vec<K>,
     row: impl Fn(&Snapshot, K) -> Option<R> + Send + 'static,
 ) -> Response
 where
     K: Send + 'static,
-    R: Serialize,
+    R: Serialize + 'static,
 {
-    keys.shrink_to_fit();
-    let retained = ResponseMemory::new(cluster, &snapshot, size_of_val(keys.as_slice()));
-    let rows = keys.into_iter().filter_map(move |key| row(&snapshot, key));
-    let parts = json_array(rows).map(Ok::<_, Infallible>);
-    let body = Body::from_stream(futures_util::stream::iter(parts));
-    (Extension(retained), [(header::CONTENT_TYPE, "application/json")], body).into_response()
+    LazyJson::list(&snapshot, keys, row).stream(cluster, &snapshot)
+}
+
+impl LazyJson {
+    /// Returns a JSON array. `row` is called lazily for each key, and may return `None` to skip the
+    /// key.
+    ///
+    /// Keys must not own heap memory outside the snapshot, because the listener's memory limit
+    /// would not account for it.
+    pub(super) fn list<K, R>(
+        snapshot: &Arc<Snapshot>,
+        mut keys: Vec<K>,
+        row: impl Fn(&Snapshot, K) -> Option<R> + Send + 'static,
+    ) -> Self
+    where
+        K: Send + 'static,
+        R: Serialize + 'static,
+    {
+        keys.shrink_to_fit();
+        let own_bytes = size_of_val(keys.as_slice());
+        let snapshot = Arc::clone(snapshot);
+        let rows = keys.into_iter().filter_map(move |key| row(&snapshot, key));
+        Self { parts: Box::new(json_array(rows)), own_bytes }
+    }
+
+    /// Returns a body with a single part, which is rendered at once.
+    pub(super) fn value(value: &impl Serialize) -> Self {
+        let part = serde_json::to_vec(value).expect("the value is valid JSON");
+        Self { own_bytes: part.len(), parts: Box::new(std::iter::once(part)) }
+    }
+
+    /// Renders the body as the client reads it. `snapshot` is the one that it was built from.
+    pub(super) fn stream(self, cluster: &Cluster, snapshot: &Arc<Snapshot>) -> Response {
+        let retained = ResponseMemory::new(cluster, snapshot, self.own_bytes);
+        let parts = self.parts.map(Ok::<_, Infallible>);
+        let body = Body::from_stream(futures_util::stream::iter(parts));
+        (Extension(retained), [(header::CONTENT_TYPE, "application/json")], body).into_response()
+    }
 }
 
 /// Serializes a JSON array lazily, one row per chunk.

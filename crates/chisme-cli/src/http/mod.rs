@@ -2,8 +2,8 @@
 //!
 //! A request passes through `server`, `refusal_log`, `access`, `request_limits` and
 //! `thread_selection`. Then `router` dispatches it to `handlers`, `consul` or `prometheus_sd`.
-//! `json_list` streams long responses, and `response_memory` estimates their memory use. `openapi`
-//! generates `openapi.json`.
+//! `json_list` renders long responses on demand, and `response_memory` estimates their memory use.
+//! `openapi` generates `openapi.json`.
 
 pub(crate) mod access;
 mod consul;

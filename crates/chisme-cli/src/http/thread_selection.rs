@@ -7,6 +7,7 @@
 use axum::BoxError;
 use axum::body::{Body, BodyDataStream, Bytes, HttpBody};
 use axum::extract::{Extension, Request};
+use axum::http::header;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, Fuse};
@@ -14,13 +15,21 @@ use futures_util::{FutureExt, StreamExt};
 
 use super::response_memory::ResponseMemory;
 use crate::listener::clients::Client;
-use crate::process::panics;
+use crate::process::panics::{self, Panicked};
 
 /// The paths that liveness and readiness probes use. Their handlers must stay cheap.
 const PROBE_PATHS: [&str; 2] = ["/v1/health", "/ready"];
 
 /// The target size of a response chunk. Rows and events are never split, so a chunk may be larger.
 const CHUNK_BYTES: usize = 8 * 1024;
+
+/// How much of a [`SharedBody`] is sent in one turn.
+const SHARED_CHUNK_BYTES: usize = 64 * 1024;
+
+/// A response extension with the body, if that counts against the budget of the shared answers
+/// instead of the listener's memory limit.
+#[derive(Clone)]
+pub(super) struct SharedBody(pub(super) Bytes);
 
 /// The unsent remainder of a response body.
 struct Chunks {
@@ -48,6 +57,11 @@ pub(super) async fn schedule(
 }
 
 fn send_in_turns(mut response: Response, client: Client) -> Response {
+    if let Some(SharedBody(bytes)) = response.extensions_mut().remove() {
+        response.headers_mut().insert(header::CONTENT_LENGTH, bytes.len().into());
+        let chunks = stream::try_unfold((bytes, client), next_shared_chunk);
+        return response.map(|_| Body::from_stream(chunks));
+    }
     if let Some(length) = response.body().size_hint().exact() {
         // The body is already in memory, so just account for its size.
         client.set_memory(usize::try_from(length).unwrap_or(usize::MAX));
@@ -58,6 +72,19 @@ fn send_in_turns(mut response: Response, client: Client) -> Response {
         let chunks = Chunks { body: body.into_data_stream().fuse(), client, retained };
         Body::from_stream(stream::try_unfold(chunks, Chunks::next))
     })
+}
+
+/// Splits off the next chunk. It needs no rendering, but still waits for a turn, or a thousand
+/// readers would keep the I/O thread from answering health probes.
+async fn next_shared_chunk(
+    (mut rest, client): (Bytes, Client),
+) -> Result<Option<(Bytes, (Bytes, Client))>, Panicked> {
+    if rest.is_empty() {
+        return Ok(None);
+    }
+    client.run(|| ()).await?;
+    let chunk = rest.split_to(rest.len().min(SHARED_CHUNK_BYTES));
+    Ok(Some((chunk, (rest, client))))
 }
 
 impl Chunks {

@@ -23,6 +23,7 @@ use super::peer_marker::PeerMarker;
 use super::shutdown::{Ended, exit_code, leave_when_stdin_closes, until_stopped};
 use super::siblings::Siblings;
 use super::{address_changes, dir_watcher, status_line};
+use crate::agent::answers::Answers;
 use crate::agent::candidacies::Candidacies;
 use crate::agent::catalog::{Catalog, Retention};
 use crate::agent::checks::tcp::Dialer;
@@ -43,7 +44,7 @@ use crate::agent::reload_handle::ReloadHandle;
 use crate::agent::seed_sources::SeedSources;
 use crate::agent::state::AgentState;
 use crate::agent::token_file::TokenFile;
-use crate::agent::watchers::Watchers;
+use crate::agent::topics::Topics;
 use crate::config::advertised::Advertised;
 use crate::config::cookie::in_use::Cookies;
 use crate::config::flags::EventFormat;
@@ -152,7 +153,8 @@ async fn run_node(
     let state = Arc::new(AgentState {
         dns_ttl: settings.args.dns_ttl,
         max_members: settings.args.max_members.unwrap_or(chisme_proto::DEFAULT_MAX_MEMBERS),
-        watchers: Watchers::start(cluster.clone(), Arc::clone(&catalog)),
+        topics: Topics::start(cluster.clone(), Arc::clone(&catalog), registry.clone()),
+        answers: Answers::default(),
         catalog,
         metrics,
         registry: registry.clone(),

@@ -18,6 +18,7 @@
 
 pub(crate) mod change;
 pub(crate) mod check;
+pub(crate) mod check_changes;
 mod edit;
 pub(crate) mod record;
 pub(crate) mod saved;

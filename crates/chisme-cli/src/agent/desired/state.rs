@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chisme::Service;
 
 use super::change::{Change, Refusal};
-use super::check::{Check, CheckKind, CheckResult, Health, ProbeId};
+use super::check::{Check, CheckKind, CheckResult, ProbeId};
 use super::service::{Checks, LocalService};
 use super::step::{Revision, RunTime, Step};
 use crate::api::health_check::CheckPlan;
@@ -73,11 +73,6 @@ impl DesiredState {
             checks.extend(service.checks.values().map(|check| (Some(&active.definition), check)));
         }
         checks
-    }
-
-    /// Returns the health and output of each of [`Self::checks`].
-    pub(crate) fn check_results(&self) -> Vec<(Health, &str)> {
-        self.checks().into_iter().map(|(_, check)| (check.result.health, check.output())).collect()
     }
 
     /// Returns the checks that the agent has to run.

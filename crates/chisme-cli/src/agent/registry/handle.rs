@@ -29,7 +29,6 @@ const TASK_RUNS: &str = "the task outlives its handles";
 pub(crate) struct Registry {
     requests: mpsc::Sender<Request>,
     state: watch::Receiver<Arc<DesiredState>>,
-    check_changes: watch::Sender<()>,
     store: Store,
 }
 
@@ -49,19 +48,16 @@ impl Registry {
         let state = Arc::new(state);
         let store = Store::start(files, Arc::clone(&state))?;
         let (sender, requests) = mpsc::channel(MAX_QUEUED_REQUESTS);
-        let check_changes = watch::Sender::new(());
         let task = Task {
             locations: Locations::new(cluster.clone(), dialer.clone()),
             probes: Probes::new(cluster.clone(), dialer),
             cluster,
             state: watch::Sender::new(state),
-            check_changes: check_changes.clone(),
             requests,
             store: store.clone(),
             clock: RunClock::start(),
         };
-        let registry =
-            Self { requests: sender, state: task.state.subscribe(), check_changes, store };
+        let registry = Self { requests: sender, state: task.state.subscribe(), store };
         tokio::spawn(task.run());
         Ok(registry)
     }
@@ -71,10 +67,11 @@ impl Registry {
         Arc::clone(&self.state.borrow())
     }
 
-    /// Returns a receiver that is notified when a check's definition, health or output may have
-    /// changed.
-    pub(crate) fn check_changes(&self) -> watch::Receiver<()> {
-        self.check_changes.subscribe()
+    /// Returns a receiver that is notified of each later state.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Arc<DesiredState>> {
+        let mut states = self.state.clone();
+        states.mark_unchanged();
+        states
     }
 
     /// Applies a change and waits until it has been saved to the state file.

@@ -45,7 +45,6 @@ pub(super) struct Task {
     pub(super) cluster: Cluster,
     /// Publishes the current state to the `Registry` handles.
     pub(super) state: watch::Sender<Arc<DesiredState>>,
-    pub(super) check_changes: watch::Sender<()>,
     pub(super) requests: mpsc::Receiver<Request>,
     pub(super) probes: Probes,
     pub(super) locations: Locations,
@@ -138,10 +137,7 @@ impl Task {
     fn commit(&mut self, state: DesiredState) {
         let state = Arc::new(state);
         let previous = self.current();
-        let is_new_revision = state.revision() != previous.revision();
-        let have_checks_changed =
-            is_new_revision || state.check_results() != previous.check_results();
-        if is_new_revision {
+        if state.revision() != previous.revision() {
             log(state.transitions(&previous, self.clock.now()));
             self.probes.run(state.probes());
             self.locations.follow(|| state.record());
@@ -150,9 +146,6 @@ impl Task {
         // Expose the state only after handing it to the store, because a reader may immediately
         // wait for this revision to be saved.
         self.state.send_replace(state);
-        if have_checks_changed {
-            self.check_changes.send_replace(());
-        }
     }
 }
 

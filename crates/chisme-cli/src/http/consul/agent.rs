@@ -134,7 +134,8 @@ pub(crate) async fn checks(
     Extension(reader): Extension<Reader>,
     _: ConsulQuery,
 ) -> Response {
-    let rows = CheckRow::registered(&shared.agent, reader);
+    let state = shared.agent.registry.state();
+    let rows = CheckRow::registered(shared.agent.cluster.name(), &state, reader, |_, _| true);
     let by_id: BTreeMap<_, _> = rows.iter().map(|row| (&row.check_id, row)).collect();
     Json(by_id).into_response()
 }

@@ -4,19 +4,28 @@
 //! Consul's index counts writes. Here the low bits are a hash of the response, so the agent keeps
 //! no per-client state. The high bits are the time, because some clients ignore a response whose
 //! index has not increased.
+//!
+//! Equal queries share the hash and the bytes of their response: see `agent::answers`.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use axum::extract::{Extension, FromRequestParts};
+use axum::http::header;
+use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
-use chisme::Snapshot;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, timeout_at};
 
 use super::parameters::ConsulQuery;
+use crate::agent::answers::Answer;
 use crate::agent::catalog::{Listing, Unavailable};
 use crate::agent::state::AgentState;
-use crate::agent::watchers::{DEBOUNCE_INTERVAL, Topic};
+use crate::agent::topics::{Topic, View};
+use crate::http::access::Reader;
+use crate::http::extract::HandlerState;
+use crate::http::json_list::LazyJson;
+use crate::http::thread_selection::SharedBody;
 
 /// The number of low bits of an index that hold the response's hash. The remaining bits hold a
 /// timestamp. The whole index is limited to 53 bits, because JavaScript rounds larger integers.
@@ -26,12 +35,71 @@ const MAX_TIME: u64 = (1 << (53 - HASH_BITS)) - 1;
 /// The epoch for the timestamp in an index: 1 January 2025.
 const EPOCH: Duration = Duration::from_secs(1_735_689_600);
 
-/// The part of Consul's API that a query belongs to.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Api {
-    Catalog,
-    /// The responses also list the checks that are registered on this agent.
-    Health,
+/// A request to an endpoint that supports blocking queries.
+pub(crate) struct BlockingQuery {
+    pub(super) agent: Arc<AgentState>,
+    pub(super) reader: Reader,
+    pub(super) query: ConsulQuery,
+    /// Equal for the requests that get the same response from the same view.
+    key: String,
+}
+
+impl FromRequestParts<HandlerState> for BlockingQuery {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, state: &HandlerState) -> Result<Self, Response> {
+        let query = ConsulQuery::from_request_parts(parts, state).await?;
+        let reader = parts.extensions.get().copied().unwrap_or(Reader::Anonymous);
+        let key = format!("{reader:?} {} {}", parts.uri.path(), query.describe_filters());
+        Ok(Self { agent: Arc::clone(&state.agent), reader, query, key })
+    }
+}
+
+impl BlockingQuery {
+    /// Responds once the response differs from the one that the client has, or `wait` has elapsed.
+    ///
+    /// `hash` must use [`index_of`] to hash everything that `body` shows. Both may read only
+    /// `topic`, and depend on nothing in the request but its path, its filters and its reader.
+    pub(super) async fn respond(
+        &self,
+        topic: Topic,
+        hash: impl Fn(&View) -> u64,
+        body: impl Fn(&View) -> LazyJson,
+    ) -> Result<Response, Unavailable> {
+        let Self { agent, query, key, .. } = self;
+        let deadline = Instant::now() + query.wait;
+        let watched = match query.near.as_deref() {
+            None | Some("_agent") => &topic,
+            // The order also depends on the tags of the named node.
+            Some(_) => &Topic::Members,
+        };
+        loop {
+            let (view, version) = agent.topics.current(watched)?;
+            check_usable(view.listing.clone(), query, &topic)?;
+            let answer = agent.answers.get(key, &version, || hash(&view));
+            let index = next_index(query.known, answer.hash);
+            if query.known != Some(index) || Instant::now() >= deadline {
+                return Ok(with_index(index, self.send(&answer, &view, &body).await));
+            }
+            // Waiting requests must not keep old snapshots and answers in memory.
+            drop((view, answer));
+            _ = timeout_at(deadline, agent.topics.changed(version)).await;
+        }
+    }
+
+    /// Sends the shared body, or streams a copy if that does not fit into memory.
+    async fn send(
+        &self,
+        answer: &Answer,
+        view: &View,
+        body: impl Fn(&View) -> LazyJson,
+    ) -> Response {
+        let Some(bytes) = self.agent.answers.body(answer, || body(view).parts).await else {
+            return body(view).stream(&self.agent.cluster, view.snapshot());
+        };
+        let headers = [(header::CONTENT_TYPE, "application/json")];
+        (Extension(SharedBody(bytes.clone())), headers, bytes).into_response()
+    }
 }
 
 /// Returns a hash of the response, truncated to fit in the low bits of an index.
@@ -53,66 +121,18 @@ fn next_index(known: Option<u64>, hash: u64) -> u64 {
     (now.max(after_known).min(MAX_TIME) << HASH_BITS) + hash
 }
 
-/// Waits until the response differs from the one that the client has, or until `query.wait`
-/// elapses. Returns the current index and snapshot.
-///
-/// The `index` callback must use [`index_of`] to hash the response that a given snapshot would
-/// produce. `topic` is the part of the catalog that the response is built from.
-pub(super) async fn wait_for_change(
-    agent: &AgentState,
-    api: Api,
-    query: &ConsulQuery,
-    topic: Topic,
-    index: impl Fn(&Snapshot) -> u64,
-) -> Result<(u64, Arc<Snapshot>), Unavailable> {
-    let deadline = Instant::now() + query.wait;
-    loop {
-        // Subscribe before reading the checks so that no change is missed.
-        let mut check_changes = agent.registry.check_changes();
-        let listing = agent.catalog.listing()?;
-        let snapshot = usable_snapshot(listing.clone(), query, &topic)?;
-        let present = next_index(query.known, index(&snapshot));
-        if query.known != Some(present) || Instant::now() >= deadline {
-            return Ok((present, snapshot));
-        }
-        let lists_local_checks = api == Api::Health && concerns_this_node(&topic, &snapshot);
-        // Release the snapshot so that waiting requests do not keep old snapshots in memory.
-        drop(snapshot);
-        let watched = match query.near.as_deref() {
-            None | Some("_agent") => topic.clone(),
-            // The order also depends on the tags of the named node.
-            Some(_) => Topic::Members,
-        };
-        tokio::select! {
-            () = agent.watchers.changed(watched, listing) => {}
-            // The catalog stays the same if a check changes without affecting its service's status.
-            Ok(()) = check_changes.changed(), if lists_local_checks => sleep(DEBOUNCE_INTERVAL).await,
-            () = sleep_until(deadline) => {}
-        }
-    }
-}
-
-/// Returns the snapshot, unless a client could mistake an unknown result for an empty one.
-fn usable_snapshot(
-    listing: Listing,
-    query: &ConsulQuery,
-    topic: &Topic,
-) -> Result<Arc<Snapshot>, Unavailable> {
-    let Topic::Service(name) = topic else { return listing.complete() };
+/// Fails if a client could mistake an unknown result for an empty one.
+fn check_usable(listing: Listing, query: &ConsulQuery, topic: &Topic) -> Result<(), Unavailable> {
+    let Topic::Service(name) = topic else { return listing.complete().map(drop) };
     listing.check_known(name)?;
     if listing.is_complete || query.select(&listing.snapshot, Some(name)).is_empty() {
-        return listing.complete();
+        return listing.complete().map(drop);
     }
-    listing.with_service(name)
-}
-
-fn concerns_this_node(topic: &Topic, snapshot: &Snapshot) -> bool {
-    let Topic::Service(name) = topic else { return true };
-    snapshot.all_instances(name).iter().any(|instance| instance.member.is_local)
+    listing.with_service(name).map(drop)
 }
 
 /// Adds the index and the other headers that Consul clients expect.
-pub(super) fn with_index(index: u64, answer: impl IntoResponse) -> Response {
+fn with_index(index: u64, answer: impl IntoResponse) -> Response {
     let headers = [
         ("x-consul-index", index.to_string()),
         ("x-consul-knownleader", "true".to_owned()),

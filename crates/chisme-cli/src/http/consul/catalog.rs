@@ -9,107 +9,110 @@ use chisme::internal::MemberExt;
 use chisme::{Instance, Snapshot};
 use serde_json::json;
 
-use super::blocking_query::{Api, index_of, wait_for_change, with_index};
+use super::blocking_query::{BlockingQuery, index_of};
 use super::parameters::{ConsulQuery, nodes_named};
 use super::rows::{CatalogRow, NodeRow, ServiceRow};
 use crate::agent::catalog;
-use crate::agent::watchers::Topic;
+use crate::agent::topics::{Topic, View};
 use crate::api::service_tags::tags;
 use crate::http::extract::HandlerState;
-use crate::http::json_list::list;
+use crate::http::json_list::LazyJson;
 #[cfg(test)]
-use crate::http::openapi::responses::{BadQuery, Unavailable};
+use crate::http::openapi::responses::{BadQuery, TooManyQueries, Unavailable};
 
-type Answer = Result<Response, catalog::Unavailable>;
+type Reply = Result<Response, catalog::Unavailable>;
 
 /// Consul-compatible: the names of all services, with the tags of their instances.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/catalog/services",
     params(ConsulQuery),
-    responses((status = 200, description = "The tags by service", body = BTreeMap<String, Vec<String>>), BadQuery, Unavailable),
+    responses((status = 200, description = "The tags by service", body = BTreeMap<String, Vec<String>>), BadQuery, TooManyQueries, Unavailable),
 ))]
-pub(crate) async fn service_names(
-    State(shared): State<HandlerState>,
-    query: ConsulQuery,
-) -> Answer {
-    let changed =
-        wait_for_change(&shared.agent, Api::Catalog, &query, Topic::Services, |snapshot| {
-            index_of(&tags_by_service(snapshot, &query))
-        });
-    let (index, snapshot) = changed.await?;
-    Ok(with_index(index, Json(tags_by_service(&snapshot, &query))))
+pub(crate) async fn service_names(request: BlockingQuery) -> Reply {
+    let query = &request.query;
+    let response = request.respond(
+        Topic::Services,
+        |view| index_of(&tags_by_service(view.snapshot(), query)),
+        |view| LazyJson::value(&tags_by_service(view.snapshot(), query)),
+    );
+    response.await
 }
 
 /// Consul-compatible: the instances of a service in any status.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/catalog/service/{name}",
     params(("name" = String, Path, description = "The name of the service. It may contain slashes."), ConsulQuery),
-    responses((status = 200, description = "The instances", body = Vec<CatalogRow>), BadQuery, Unavailable),
+    responses((status = 200, description = "The instances", body = Vec<CatalogRow>), BadQuery, TooManyQueries, Unavailable),
 ))]
-pub(crate) async fn service_instances(
-    State(shared): State<HandlerState>,
-    Path(name): Path<String>,
-    query: ConsulQuery,
-) -> Answer {
-    let changed = wait_for_change(
-        &shared.agent,
-        Api::Catalog,
-        &query,
-        Topic::Service(name.clone()),
-        |snapshot| index_of(&query.select(snapshot, Some(&name))),
+pub(crate) async fn service_instances(Path(name): Path<String>, request: BlockingQuery) -> Reply {
+    let response = request.respond(
+        Topic::service(&name),
+        |view| index_of(&request.query.select(view.snapshot(), Some(&name))),
+        |view| instance_rows(view, &request, &name),
     );
-    let (index, snapshot) = changed.await?;
-    let entries = query.select(&snapshot, Some(&name));
+    response.await
+}
+
+fn instance_rows(view: &View, request: &BlockingQuery, name: &str) -> LazyJson {
+    let entries = request.query.select(view.snapshot(), Some(name));
     let instances: Vec<_> = entries.iter().map(|entry| entry.instance.clone()).collect();
-    let cluster_name = shared.agent.cluster_name.clone();
-    let rows = list(&shared.agent.cluster, snapshot, instances, move |_, instance| {
+    let cluster_name = request.agent.cluster_name.clone();
+    LazyJson::list(view.snapshot(), instances, move |_, instance| {
         Some(CatalogRow::new(&instance, &cluster_name))
-    });
-    Ok(with_index(index, rows))
+    })
 }
 
 pub(crate) async fn datacenters(State(shared): State<HandlerState>) -> Json<[String; 1]> {
     Json([shared.agent.cluster_name.clone()])
 }
 
-pub(crate) async fn nodes(State(shared): State<HandlerState>, query: ConsulQuery) -> Answer {
-    let changed =
-        wait_for_change(&shared.agent, Api::Catalog, &query, Topic::Members, |snapshot| {
-            let near = query.near(snapshot);
-            let mut indexes = Vec::new();
-            for member in snapshot.members().iter().filter(|member| query.includes_member(member)) {
-                let ips: Vec<_> = member.service_ips().collect();
-                let distance = near.as_ref().map(|near| near.distance(member));
-                indexes.push(index_of(&(member.name.as_str(), ips, member.tags(), distance)));
-            }
-            index_of(&indexes)
-        });
-    let (index, snapshot) = changed.await?;
-    let mut positions: Vec<usize> = (0..snapshot.members().len()).collect();
-    if let Some(near) = query.near(&snapshot) {
-        positions.sort_by_cached_key(|&at| near.distance(&snapshot.members()[at]));
+pub(crate) async fn nodes(request: BlockingQuery) -> Reply {
+    let response = request.respond(
+        Topic::Members,
+        |view| nodes_index(view.snapshot(), &request.query),
+        |view| node_rows(view, &request),
+    );
+    response.await
+}
+
+fn nodes_index(snapshot: &Snapshot, query: &ConsulQuery) -> u64 {
+    let mut indexes = Vec::new();
+    for position in node_positions(snapshot, query) {
+        let member = &snapshot.members()[position];
+        let ips: Vec<_> = member.service_ips().collect();
+        indexes.push(index_of(&(member.name.as_str(), ips, member.tags())));
     }
-    let cluster_name = shared.agent.cluster_name.clone();
-    let rows = list(&shared.agent.cluster, snapshot, positions, move |snapshot, at: usize| {
-        let member = &snapshot.members()[at];
-        query.includes_member(member).then(|| NodeRow::new(member, &cluster_name))
-    });
-    Ok(with_index(index, rows))
+    index_of(&indexes)
+}
+
+fn node_rows(view: &View, request: &BlockingQuery) -> LazyJson {
+    let positions = node_positions(view.snapshot(), &request.query);
+    let cluster_name = request.agent.cluster_name.clone();
+    LazyJson::list(view.snapshot(), positions, move |snapshot, position| {
+        Some(NodeRow::new(&snapshot.members()[position], &cluster_name))
+    })
+}
+
+/// Returns the positions of the selected members in the snapshot, in the order of the response.
+fn node_positions(snapshot: &Snapshot, query: &ConsulQuery) -> Vec<usize> {
+    let members = snapshot.members();
+    let mut positions: Vec<usize> = (0..members.len()).collect();
+    positions.retain(|&position| query.includes_member(&members[position]));
+    if let Some(near) = query.near(snapshot) {
+        positions.sort_by_cached_key(|&position| near.distance(&members[position]));
+    }
+    positions
 }
 
 /// Returns a member with its services, or `null` if there is no such member.
-pub(crate) async fn node(
-    State(shared): State<HandlerState>,
-    Path(name): Path<String>,
-    query: ConsulQuery,
-) -> Answer {
-    let cluster_name = &shared.agent.cluster_name;
-    let changed =
-        wait_for_change(&shared.agent, Api::Catalog, &query, Topic::Members, |snapshot| {
-            index_of(&node_with_services(snapshot, &name, cluster_name))
-        });
-    let (index, snapshot) = changed.await?;
-    Ok(with_index(index, Json(node_with_services(&snapshot, &name, cluster_name))))
+pub(crate) async fn node(Path(name): Path<String>, request: BlockingQuery) -> Reply {
+    let cluster_name = &request.agent.cluster_name;
+    let response = request.respond(
+        Topic::Members,
+        |view| index_of(&node_with_services(view.snapshot(), &name, cluster_name)),
+        |view| LazyJson::value(&node_with_services(view.snapshot(), &name, cluster_name)),
+    );
+    response.await
 }
 
 fn node_with_services(snapshot: &Snapshot, name: &str, cluster: &str) -> Option<serde_json::Value> {

@@ -4,39 +4,44 @@
 //! Checks registered by a client are listed individually only by the agent that holds them.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use axum::extract::{Extension, Path, State};
+use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
-use chisme::{Instance, Member, Snapshot};
+use chisme::{Instance, Service, Snapshot};
 
-use super::blocking_query::{Api, index_of, wait_for_change, with_index};
+use super::blocking_query::{BlockingQuery, index_of};
 use super::check_status::CheckStatus;
 use super::parameters::{ConsulQuery, nodes_named};
-use super::rows::{CheckRow, HealthRow, serf_health};
+use super::rows::{CheckRow, HealthRow, instance_health, serf_health};
 use crate::agent::catalog;
-use crate::agent::state::AgentState;
-use crate::agent::watchers::Topic;
-use crate::http::access::Reader;
+use crate::agent::topics::{Topic, View};
 use crate::http::errors::problem;
-use crate::http::extract::HandlerState;
-use crate::http::json_list::list;
+use crate::http::json_list::LazyJson;
 #[cfg(test)]
-use crate::http::openapi::responses::{BadQuery, Unavailable};
+use crate::http::openapi::responses::{BadQuery, TooManyQueries, Unavailable};
 use crate::http::service_entries::{Entry, Exclusion};
 
-type Answer = Result<Response, catalog::Unavailable>;
+type Reply = Result<Response, catalog::Unavailable>;
 
 /// A filter for the checks to return.
-#[derive(Clone, Default)]
+#[derive(Default)]
 struct Selection {
     service: Option<String>,
     node: Option<String>,
     status: Option<CheckStatus>,
 }
 
-/// A lightweight reference to a check, which is expanded to a row while the response is streamed.
+/// The checks that a [`Selection`] finds in a view.
+struct Selected<'a> {
+    /// The positions in the snapshot of the members whose `serfHealth` check is listed.
+    members: Vec<usize>,
+    /// The selected instances, and whether each one's synthetic check is listed.
+    instances: Vec<(Entry<'a>, bool)>,
+    registered: Vec<CheckRow>,
+}
+
+/// A lightweight reference to a check, which is expanded to a row while the response is rendered.
 enum CheckKey {
     Member(usize),
     Instance(Instance, Option<Exclusion>),
@@ -51,174 +56,118 @@ enum CheckKey {
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/health/service/{name}",
     params(("name" = String, Path, description = "The name of the service. It may contain slashes."), ConsulQuery),
-    responses((status = 200, description = "The instances", body = Vec<HealthRow>), BadQuery, Unavailable),
+    responses((status = 200, description = "The instances", body = Vec<HealthRow>), BadQuery, TooManyQueries, Unavailable),
 ))]
-pub(crate) async fn service(
-    State(shared): State<HandlerState>,
-    Extension(reader): Extension<Reader>,
-    Path(name): Path<String>,
-    query: ConsulQuery,
-) -> Answer {
-    let changed = wait_for_change(
-        &shared.agent,
-        Api::Health,
-        &query,
-        Topic::Service(name.clone()),
-        |snapshot| {
-            let entries = query.select(snapshot, Some(&name));
-            service_index(&entries, &CheckRow::registered(&shared.agent, reader))
-        },
+pub(crate) async fn service(Path(name): Path<String>, request: BlockingQuery) -> Reply {
+    let response = request.respond(
+        Topic::service(&name),
+        |view| service_index(view, &request, &name),
+        |view| service_rows(view, &request, &name),
     );
-    let (index, snapshot) = changed.await?;
-    let entries = query.select(&snapshot, Some(&name));
-    let keys: Vec<_> =
-        entries.iter().map(|entry| (entry.instance.clone(), entry.exclusion)).collect();
-    let registered = CheckRow::registered(&shared.agent, reader);
-    let cluster_name = shared.agent.cluster_name.clone();
-    let rows = list(&shared.agent.cluster, snapshot, keys, move |_, (instance, exclusion)| {
-        let checks = checks_of(&instance, exclusion, &registered);
-        Some(HealthRow::new(&instance, checks, &cluster_name))
-    });
-    Ok(with_index(index, rows))
+    response.await
 }
 
 /// Hashes the instances of a service, and the checks of those that run on this agent.
-fn service_index(entries: &[Entry<'_>], registered: &[CheckRow]) -> u64 {
-    let mut local_checks = Vec::new();
-    for entry in entries {
-        if entry.instance.member.is_local {
-            local_checks.extend(checks_of(entry.instance, entry.exclusion, registered));
-        }
+fn service_index(view: &View, request: &BlockingQuery, name: &str) -> u64 {
+    let entries = request.query.select(view.snapshot(), Some(name));
+    let mut local_ids = BTreeSet::new();
+    for entry in entries.iter().filter(|entry| entry.instance.member.is_local) {
+        local_ids.insert(&entry.instance.service.id);
     }
-    index_of(&(entries, local_checks))
+    let mut registered = registered_for(view, request, name);
+    registered.retain(|row| match row.service_id.as_str() {
+        "" => !local_ids.is_empty(),
+        _ => local_ids.contains(&row.service_id),
+    });
+    index_of(&(&entries, registered))
+}
+
+fn service_rows(view: &View, request: &BlockingQuery, name: &str) -> LazyJson {
+    let entries = request.query.select(view.snapshot(), Some(name));
+    let keys: Vec<_> =
+        entries.iter().map(|entry| (entry.instance.clone(), entry.exclusion)).collect();
+    let registered = registered_for(view, request, name);
+    let cluster_name = request.agent.cluster_name.clone();
+    LazyJson::list(view.snapshot(), keys, move |_, (instance, exclusion)| {
+        let checks = checks_of(&instance, exclusion, &registered);
+        Some(HealthRow::new(&instance, checks, &cluster_name))
+    })
+}
+
+/// Returns the registered checks of this node, and those of its instances of a service.
+fn registered_for(view: &View, request: &BlockingQuery, name: &str) -> Vec<CheckRow> {
+    let node = &view.snapshot().local().name;
+    CheckRow::registered(node, &view.local, request.reader, |service, _| {
+        service.is_none_or(|service| service.name.eq_ignore_ascii_case(name))
+    })
 }
 
 /// Consul-compatible: the checks of all members and services.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/health/state/any",
     params(ConsulQuery),
-    responses((status = 200, description = "The checks", body = Vec<CheckRow>), BadQuery, Unavailable),
+    responses((status = 200, description = "The checks", body = Vec<CheckRow>), BadQuery, TooManyQueries, Unavailable),
 ))]
-pub(crate) async fn any_state(
-    State(shared): State<HandlerState>,
-    Extension(reader): Extension<Reader>,
-    query: ConsulQuery,
-) -> Answer {
-    answer(&shared, reader, query, Selection::default()).await
+pub(crate) async fn any_state(request: BlockingQuery) -> Reply {
+    list_checks(&request, Selection::default()).await
 }
 
-pub(crate) async fn state(
-    State(shared): State<HandlerState>,
-    Extension(reader): Extension<Reader>,
-    Path(state): Path<String>,
-    query: ConsulQuery,
-) -> Answer {
+pub(crate) async fn state(Path(state): Path<String>, request: BlockingQuery) -> Reply {
     let Some(status) = CheckStatus::parse(&state) else {
         let error = format!("unknown state {state:?}: expected any, passing, warning or critical");
         return Ok(problem(StatusCode::BAD_REQUEST, error));
     };
-    answer(&shared, reader, query, Selection { status: Some(status), ..Selection::default() }).await
+    list_checks(&request, Selection { status: Some(status), ..Selection::default() }).await
 }
 
-pub(crate) async fn checks(
-    State(shared): State<HandlerState>,
-    Extension(reader): Extension<Reader>,
-    Path(name): Path<String>,
-    query: ConsulQuery,
-) -> Answer {
-    answer(&shared, reader, query, Selection { service: Some(name), ..Selection::default() }).await
+pub(crate) async fn checks(Path(name): Path<String>, request: BlockingQuery) -> Reply {
+    list_checks(&request, Selection { service: Some(name), ..Selection::default() }).await
 }
 
-pub(crate) async fn node(
-    State(shared): State<HandlerState>,
-    Extension(reader): Extension<Reader>,
-    Path(name): Path<String>,
-    query: ConsulQuery,
-) -> Answer {
-    answer(&shared, reader, query, Selection { node: Some(name), ..Selection::default() }).await
+pub(crate) async fn node(Path(name): Path<String>, request: BlockingQuery) -> Reply {
+    list_checks(&request, Selection { node: Some(name), ..Selection::default() }).await
 }
 
-async fn answer(
-    shared: &HandlerState,
-    reader: Reader,
-    query: ConsulQuery,
-    selection: Selection,
-) -> Answer {
-    let topic = selection.service.clone().map_or(Topic::Members, Topic::Service);
-    let changed = wait_for_change(&shared.agent, Api::Health, &query, topic, |snapshot| {
-        checks_index(
-            snapshot,
-            &query,
-            &selection,
-            &selection.registered(&shared.agent, reader, snapshot),
-        )
-    });
-    let (index, snapshot) = changed.await?;
-    let registered = selection.registered(&shared.agent, reader, &snapshot);
-    let keys = check_keys(&snapshot, &query, &selection, &registered);
-    let rows = list(&shared.agent.cluster, snapshot, keys, move |snapshot, key| {
-        let row = match key {
-            CheckKey::Member(index) => CheckRow::of_member(&snapshot.members()[index]),
-            CheckKey::Instance(instance, exclusion) => CheckRow::of_instance(&instance, exclusion),
-            CheckKey::Registered(index) => registered[index].clone(),
-        };
-        selection.includes(&row).then_some(row)
-    });
-    Ok(with_index(index, rows))
+async fn list_checks(request: &BlockingQuery, selection: Selection) -> Reply {
+    let response = request.respond(
+        selection.service.as_deref().map_or(Topic::Members, Topic::service),
+        |view| selection.apply(view, request).index(view),
+        |view| selection.apply(view, request).rows(view),
+    );
+    response.await
 }
 
-/// Hashes the selected checks. Also hashes their instances, because Traefik uses blocking queries
-/// for checks to detect changes to instances.
-fn checks_index(
-    snapshot: &Snapshot,
-    query: &ConsulQuery,
-    selection: &Selection,
-    registered: &[CheckRow],
-) -> u64 {
-    let members = selection.members(snapshot, query);
-    let entries = selection.entries(snapshot, query, &members);
-    let mut member_checks = Vec::new();
-    for index in members {
-        let member = &snapshot.members()[index];
-        member_checks.push((member.name.as_str(), serf_health(member)));
-    }
-    let mut listed = Vec::new();
-    let mut checked_services = Vec::new();
-    for row in registered {
-        if selection.includes(row) {
-            listed.push(row);
+impl Selected<'_> {
+    /// Hashes the checks. Also hashes their instances, because Traefik uses blocking queries for
+    /// checks to detect changes to instances.
+    fn index(&self, view: &View) -> u64 {
+        let mut member_checks = Vec::new();
+        for &position in &self.members {
+            let member = &view.snapshot().members()[position];
+            member_checks.push((member.name.as_str(), serf_health(member)));
         }
-        // A check with another status is not listed, but still hides its instance's check.
-        if selection.includes_service(row) {
-            checked_services.push(&row.service_id);
-        }
+        index_of(&(member_checks, &self.instances, &self.registered))
     }
-    index_of(&(entries, member_checks, listed, checked_services))
-}
 
-fn check_keys(
-    snapshot: &Snapshot,
-    query: &ConsulQuery,
-    selection: &Selection,
-    registered: &Arc<[CheckRow]>,
-) -> Vec<CheckKey> {
-    let members = selection.members(snapshot, query);
-    let mut entries = selection.entries(snapshot, query, &members);
-    let mut keys: Vec<_> = members.into_iter().map(CheckKey::Member).collect();
-    if selection.service.is_none() && query.near(snapshot).is_none() {
-        // Sort by node, as Consul does.
-        entries.sort_by_key(|entry| (&entry.instance.member.name, &entry.instance.service.id));
-    }
-    for entry in entries {
-        let Instance { member, service, .. } = entry.instance;
-        if entry.exclusion.is_some() || !has_own_checks(member, &service.id, registered) {
-            keys.push(CheckKey::Instance(entry.instance.clone(), entry.exclusion));
+    fn rows(self, view: &View) -> LazyJson {
+        let Self { members, instances, registered } = self;
+        let mut keys: Vec<_> = members.into_iter().map(CheckKey::Member).collect();
+        for (entry, is_listed) in instances {
+            if is_listed {
+                keys.push(CheckKey::Instance(entry.instance.clone(), entry.exclusion));
+            }
         }
-    }
-    if query.includes_member(snapshot.local()) {
         keys.extend((0..registered.len()).map(CheckKey::Registered));
+        LazyJson::list(view.snapshot(), keys, move |snapshot, key| {
+            Some(match key {
+                CheckKey::Member(position) => CheckRow::of_member(&snapshot.members()[position]),
+                CheckKey::Instance(instance, exclusion) => {
+                    CheckRow::of_instance(&instance, exclusion)
+                }
+                CheckKey::Registered(position) => registered[position].clone(),
+            })
+        })
     }
-    keys
 }
 
 /// Returns the checks of an instance and its member. Adds a synthetic check unless the registered
@@ -236,33 +185,55 @@ fn checks_of(
     }
     let status = CheckRow::of_instance(instance, exclusion);
     let is_unexplained = rows.iter().all(|row| row.status < status.status);
-    if is_unexplained || !has_own_checks(member, &service.id, registered) {
+    let has_own_checks = rows.iter().any(|row| row.service_id == service.id);
+    if is_unexplained || !has_own_checks {
         rows.push(status);
     }
     rows
 }
 
-fn has_own_checks(member: &Member, service_id: &str, registered: &[CheckRow]) -> bool {
-    member.is_local && registered.iter().any(|row| row.service_id == service_id)
-}
-
 impl Selection {
-    /// Returns the checks that are registered on this agent, unless another node is selected.
-    fn registered(
-        &self,
-        agent: &AgentState,
-        reader: Reader,
-        snapshot: &Snapshot,
-    ) -> Arc<[CheckRow]> {
-        if let Some(node) = &self.node
-            && !nodes_named(node, snapshot).iter().any(|member| member.is_local)
-        {
-            return Arc::default();
+    fn apply<'a>(&self, view: &'a View, request: &BlockingQuery) -> Selected<'a> {
+        let snapshot = view.snapshot();
+        let query = &request.query;
+        let mut members = self.members(snapshot, query);
+        let mut entries = self.entries(snapshot, query, &members);
+        members.retain(|&position| self.has_status(serf_health(&snapshot.members()[position]).0));
+        entries.retain(|entry| self.has_status(instance_health(entry.instance, entry.exclusion)));
+        if self.service.is_none() && query.near(snapshot).is_none() {
+            // Sort by node, as Consul does.
+            entries.sort_by_key(|entry| (&entry.instance.member.name, &entry.instance.service.id));
         }
-        CheckRow::registered(agent, reader)
+
+        // A registered check hides its instance's synthetic check, even if it has another status.
+        let checks = view.local.checks();
+        let checked: BTreeSet<_> = checks.iter().filter_map(|(one, _)| Some(&(*one)?.id)).collect();
+        let mut instances = Vec::new();
+        for entry in entries {
+            let Instance { member, service, .. } = entry.instance;
+            let has_own_checks = member.is_local && checked.contains(&service.id);
+            instances.push((entry, entry.exclusion.is_some() || !has_own_checks));
+        }
+        Selected { members, instances, registered: self.registered(view, request) }
     }
 
-    /// Returns the snapshot indexes of the members whose `serfHealth` check is selected.
+    /// Returns the selected checks among those that are registered on this agent.
+    fn registered(&self, view: &View, request: &BlockingQuery) -> Vec<CheckRow> {
+        let local = view.snapshot().local();
+        if !request.query.includes_member(local) {
+            return Vec::new();
+        }
+        if let Some(node) = &self.node
+            && !nodes_named(node, view.snapshot()).iter().any(|member| member.is_local)
+        {
+            return Vec::new();
+        }
+        CheckRow::registered(&local.name, &view.local, request.reader, |service, status| {
+            self.has_service(service) && self.has_status(status)
+        })
+    }
+
+    /// Returns the positions in the snapshot of the selected members, whatever their status.
     fn members(&self, snapshot: &Snapshot, query: &ConsulQuery) -> Vec<usize> {
         let mut indexes = Vec::new();
         if self.service.is_some() {
@@ -279,7 +250,7 @@ impl Selection {
         indexes
     }
 
-    /// Returns the instances whose checks are selected. `members` is the result of
+    /// Returns the selected instances, whatever their status. `members` is the result of
     /// [`Self::members`].
     fn entries<'a>(
         &self,
@@ -306,20 +277,20 @@ impl Selection {
         entries
     }
 
-    fn includes(&self, row: &CheckRow) -> bool {
-        self.includes_service(row) && self.status.is_none_or(|status| row.status == status)
+    fn has_service(&self, service: Option<&Service>) -> bool {
+        let Some(name) = &self.service else { return true };
+        service.is_some_and(|service| service.name.eq_ignore_ascii_case(name))
     }
 
-    /// Returns whether the check's service is selected, whatever its status.
-    fn includes_service(&self, row: &CheckRow) -> bool {
-        self.service.as_ref().is_none_or(|name| name.eq_ignore_ascii_case(&row.service_name))
+    fn has_status(&self, status: CheckStatus) -> bool {
+        self.status.is_none_or(|wanted| wanted == status)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use chisme::internal::MemberExt;
-    use chisme::{MemberState, Service};
+    use chisme::{Member, MemberState};
     use chisme_proto::Record;
 
     use super::*;

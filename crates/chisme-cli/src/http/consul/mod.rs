@@ -5,7 +5,7 @@
 //! - `catalog`, `health`: handlers for `/v1/catalog` and `/v1/health`
 //! - `definition`, `parameters`, `rows`: request bodies, query strings and responses
 //! - `check_status`: Consul's three check states
-//! - `blocking_query`: requests that wait for a change
+//! - `blocking_query`: requests that wait for a change, and share their response
 //! - `unsupported`: the error response for the rest of the API
 
 pub(super) mod agent;

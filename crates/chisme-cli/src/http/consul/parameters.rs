@@ -102,6 +102,12 @@ impl ConsulQuery {
         Ok(query)
     }
 
+    /// Describes the parameters that shape the response, which excludes how long to wait for it.
+    pub(super) fn describe_filters(&self) -> String {
+        let Self { known: _, wait: _, tags, member_tags, only_passing, near } = self;
+        format!("{:?}", (tags, member_tags, only_passing, near))
+    }
+
     /// Returns the entries that match this query, for the service `name` or for all services.
     pub(super) fn select<'a>(&self, snapshot: &'a Snapshot, name: Option<&str>) -> Vec<Entry<'a>> {
         let preference = snapshot.preference();

@@ -9,10 +9,9 @@
 //! | check status: passing, warning, critical | service status: running, warning, any other |
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use chisme::internal::MemberExt;
-use chisme::{Instance, Member, MemberState, Service, ServiceStatus};
+use chisme::{Instance, Member, MemberState, NodeName, Service, ServiceStatus};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -21,7 +20,7 @@ use super::check_status::CheckStatus;
 use super::definition::{EXTRA_PREFIX, TAG_OVERRIDE_KEY, TAGGED_ADDRESSES_KEY};
 use crate::agent::desired::check::Check;
 use crate::agent::desired::record::FAILURE_KEY;
-use crate::agent::state::AgentState;
+use crate::agent::desired::state::DesiredState;
 use crate::api::service_tags::tags;
 use crate::dns::host_name;
 use crate::http::access::Reader;
@@ -272,6 +271,17 @@ pub(super) fn serf_health(member: &Member) -> (CheckStatus, &'static str) {
     (CheckStatus::Critical, "Agent not live or unreachable")
 }
 
+/// Returns the status of an instance's synthetic check. An excluded instance is critical, because
+/// proxies such as Traefik fetch all instances and filter them by check status.
+pub(super) fn instance_health(instance: &Instance, exclusion: Option<Exclusion>) -> CheckStatus {
+    match instance.service.status {
+        _ if exclusion.is_some() => CheckStatus::Critical,
+        ServiceStatus::Running => CheckStatus::Passing,
+        ServiceStatus::Warning => CheckStatus::Warning,
+        _ => CheckStatus::Critical,
+    }
+}
+
 impl CheckRow {
     /// Returns a member's `serfHealth` check.
     pub(super) fn of_member(member: &Member) -> Self {
@@ -287,17 +297,9 @@ impl CheckRow {
     }
 
     /// Returns a synthetic check that mirrors an instance's status.
-    ///
-    /// An excluded instance is reported as critical, because proxies such as Traefik fetch all
-    /// instances and filter them by check status.
     pub(super) fn of_instance(instance: &Instance, exclusion: Option<Exclusion>) -> Self {
         let service = &instance.service;
-        let status = match service.status {
-            _ if exclusion.is_some() => CheckStatus::Critical,
-            ServiceStatus::Running => CheckStatus::Passing,
-            ServiceStatus::Warning => CheckStatus::Warning,
-            _ => CheckStatus::Critical,
-        };
+        let status = instance_health(instance, exclusion);
         let failure = service.metadata.get(FAILURE_KEY).filter(|_| status != CheckStatus::Passing);
         let failure = exclusion.map(Exclusion::reason).or(failure);
         Self {
@@ -313,12 +315,21 @@ impl CheckRow {
         }
     }
 
-    /// Returns the checks that Consul clients have registered on this agent, sorted by id.
-    pub(super) fn registered(agent: &AgentState, reader: Reader) -> Arc<[Self]> {
+    /// Returns the checks that Consul clients have registered on this node, sorted by id.
+    /// `is_wanted` gets each check's service, unless it belongs to the node, and its status.
+    pub(super) fn registered(
+        node: &NodeName,
+        state: &DesiredState,
+        reader: Reader,
+        is_wanted: impl Fn(Option<&Service>, CheckStatus) -> bool,
+    ) -> Vec<Self> {
         let mut rows = Vec::new();
-        for (service, check) in agent.registry.state().checks() {
+        for (service, check) in state.checks() {
+            if !is_wanted(service, check.result.health.into()) {
+                continue;
+            }
             rows.push(Self {
-                node: host_name(agent.cluster.name()),
+                node: host_name(node),
                 check_id: check.definition.id.clone(),
                 name: check.definition.name.clone(),
                 status: check.result.health.into(),
@@ -330,7 +341,7 @@ impl CheckRow {
             });
         }
         rows.sort_by(|one, other| one.check_id.cmp(&other.check_id));
-        rows.into()
+        rows
     }
 
     /// Returns whether this check belongs to the given service or to the whole node.

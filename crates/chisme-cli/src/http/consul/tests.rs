@@ -1,27 +1,33 @@
-//! A blocking query wakes whenever its answer differs.
+//! A blocking query wakes whenever its answer differs, and a shared answer equals a fresh one.
 //!
-//! The index and the watchers both compare lists of fields that are kept by hand. So this test
-//! follows every endpoint as a client does, changes one thing at a time in a simulated cluster, and
-//! compares what each client has with a fresh answer.
+//! The index and the topics both compare lists of fields that are kept by hand. So these tests
+//! follow every endpoint as a client does, change a simulated cluster, and compare what each client
+//! gets with the answer of an API that shares nothing.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
-use axum::http::Request;
+use axum::http::{Request, StatusCode};
 use axum::{Extension, Router};
 use chisme::internal::ClusterExt;
 use chisme::testing::{Network, cookie};
-use chisme::{Cluster, Service};
+use chisme::{Cluster, Service, ServiceStatus};
 use chisme_proto::{Record, RecordEdit};
+use futures_util::FutureExt;
+use proptest::prelude::{Just, ProptestConfig, Strategy, any};
+use proptest::{collection, option, prop_oneof, proptest, sample};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tower::ServiceExt;
 
+use crate::agent::answers::Answers;
 use crate::agent::catalog::Retention;
-use crate::agent::watchers::DEBOUNCE_INTERVAL;
+use crate::agent::state::AgentState;
+use crate::agent::topics::{DEBOUNCE_INTERVAL, Topic, Topics};
 use crate::fuzzing::{agent_state, paths};
 use crate::http::access::{Access, Reader};
 use crate::http::extract::HandlerState;
@@ -37,6 +43,8 @@ const FILTERS: [&str; 7] = [
     "near=_agent&node-meta=role:app",
 ];
 
+const PEERS: [&str; 3] = ["b", "c", "d"];
+
 const RETENTION: Retention =
     Retention { stale_timeout: Duration::from_secs(10), down_retention: Duration::from_secs(10) };
 
@@ -44,6 +52,9 @@ const RETENTION: Retention =
 struct Lab {
     network: Network,
     peers: Vec<Cluster>,
+    agent: Arc<AgentState>,
+    /// The same agent, without room for shared answers.
+    unshared: Arc<AgentState>,
     api: Router,
     /// The URL of each client, and the last answer that it has received.
     clients: Vec<(String, watch::Receiver<String>)>,
@@ -51,42 +62,56 @@ struct Lab {
 }
 
 impl Lab {
-    async fn start() -> Self {
+    async fn without_clients() -> Self {
         let network = Network::new(1);
         let dir = TempDir::new().expect("a directory");
-        let agent = agent_state(node(&network, "a", "a").await, dir.path(), RETENTION);
-        let state = HandlerState { agent, reporting: Arc::default(), access: Access::Full };
-        let api = handlers().layer(Extension(Reader::Trusted)).with_state(state);
+        let cluster = node(&network, "a", "a").await;
+        let agent = agent_state(cluster.clone(), dir.path(), RETENTION);
+        let other_dir = dir.path().join("other");
+        std::fs::create_dir(&other_dir).expect("create the directory");
+        let other = Arc::into_inner(agent_state(cluster.clone(), &other_dir, RETENTION));
+        let unshared = Arc::new(AgentState {
+            topics: Topics::start(cluster, Arc::clone(&agent.catalog), agent.registry.clone()),
+            answers: Answers::with_budget(0),
+            ..other.expect("the state is new")
+        });
         let mut peers = Vec::new();
-        for host in ["b", "c", "d"] {
+        for host in PEERS {
             let peer = node(&network, host, host).await;
             publish(&peer, web()).await;
             peers.push(peer);
         }
         sleep(Duration::from_secs(10)).await;
-        let mut clients = Vec::new();
+        let api = api(&agent, Reader::Trusted);
+        Self { network, peers, agent, unshared, api, clients: Vec::new(), _dir: dir }
+    }
+
+    async fn start() -> Self {
+        let mut lab = Self::without_clients().await;
         for url in urls() {
-            let (answer, Some(index)) = get(&api, &url).await else { panic!("{url} has no index") };
+            let (answer, index) = get(&lab.api, &url).await;
+            let index = index.unwrap_or_else(|| panic!("{url} has no index"));
             let (latest, client) = watch::channel(answer);
-            tokio::spawn(follow(api.clone(), url.clone(), index, latest));
-            clients.push((url, client));
+            tokio::spawn(follow(lab.api.clone(), url.clone(), index, latest));
+            lab.clients.push((url, client));
         }
-        Self { network, peers, api, clients, _dir: dir }
+        lab
     }
 
     /// Checks once a second, for `seconds`, that no client is behind. The change must alter at
     /// least one answer.
     async fn expect_wakeups(&mut self, change: &str, seconds: usize) {
+        let unshared = api(&self.unshared, Reader::Trusted);
         for _ in 0..seconds {
             sleep(Duration::from_secs(1)).await;
             for (url, client) in &self.clients {
-                let (fresh, _) = get(&self.api, url).await;
+                let (fresh, _) = get(&unshared, url).await;
                 if *client.borrow() == fresh {
                     continue;
                 }
                 // The answer may have changed just now.
                 sleep(3 * DEBOUNCE_INTERVAL).await;
-                if get(&self.api, url).await.0 == fresh {
+                if get(&unshared, url).await.0 == fresh {
                     assert_eq!(*client.borrow(), fresh, "{url} slept through: {change}");
                 }
             }
@@ -99,6 +124,10 @@ impl Lab {
     }
 
     async fn put(&self, path: &str, body: &Value) {
+        assert_eq!(self.try_put(path, body).await, 200, "{path}");
+    }
+
+    async fn try_put(&self, path: &str, body: &Value) -> StatusCode {
         let request = Request::put(path).header("content-type", "application/json");
         let request = request.body(Body::from(body.to_string())).expect("a request");
         let response = self.api.clone().oneshot(request);
@@ -106,8 +135,14 @@ impl Lab {
         let runtime = tokio::runtime::Handle::current();
         let response = tokio::task::spawn_blocking(move || runtime.block_on(response));
         let Ok(response) = response.await.expect("the handler does not panic");
-        assert_eq!(response.status(), 200, "{path}");
+        response.status()
     }
+}
+
+fn api(agent: &Arc<AgentState>, reader: Reader) -> Router {
+    let agent = Arc::clone(agent);
+    let state = HandlerState { agent, reporting: Arc::default(), access: Access::Full };
+    handlers().layer(Extension(reader)).with_state(state)
 }
 
 async fn node(network: &Network, name: &str, host: &str) -> Cluster {
@@ -251,5 +286,125 @@ async fn queries_wake_for_each_change_of_a_local_check() {
     ] {
         lab.put(&format!("/v1/agent/{path}"), &body).await;
         lab.expect_wakeups(&format!("{path} {body}"), 1).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn local_check_changes_only_the_topic_of_its_service() {
+    let lab = Lab::without_clients().await;
+    for name in ["web", "db"] {
+        let check = json!({ "TTL": "1h", "Status": "passing" });
+        lab.put("/v1/agent/service/register", &json!({ "Name": name, "Check": check })).await;
+    }
+    let topics = [Topic::service("web"), Topic::service("db"), Topic::Services, Topic::Members];
+    for (path, expected) in [
+        ("pass/service:db?note=one", [false, true, false, true]),
+        ("pass/service:db?note=one", [false, false, false, false]),
+        ("fail/service:web", [true, false, true, true]),
+    ] {
+        let version = |topic| lab.agent.topics.current(topic).expect("the agent is ready").1;
+        let before = topics.each_ref().map(version);
+        lab.put(&format!("/v1/agent/check/{path}"), &Value::Null).await;
+        version(&Topic::Members);
+        assert_eq!(before.map(|version| version.has_ended()), expected, "{path}");
+    }
+}
+
+/// Something that happens to the agent or its cluster.
+#[derive(Clone, Debug)]
+enum Step {
+    Publish(usize, Record),
+    Put(String, Value),
+    Partition(&'static [&'static str]),
+    PowerOff(&'static str),
+    Heal,
+    Wait(Duration),
+}
+
+fn record() -> impl Strategy<Value = Record> {
+    let statuses = &[ServiceStatus::Running, ServiceStatus::Warning, ServiceStatus::Draining];
+    let service = (sample::select(statuses), 0..2_u16, sample::select(&["primary", "spare"]));
+    let zone = sample::select(&["east", "west"]);
+    (option::weighted(0.8, service), zone).prop_map(|(service, zone)| {
+        let record = Record::default().with_tags([("role", "app"), ("zone", zone)].into());
+        let Some((status, weight, tag)) = service else { return record };
+        record.with_service(Service::new("web", 80).status(status).weight(weight).tag(tag))
+    })
+}
+
+fn write_request() -> impl Strategy<Value = Step> {
+    let check = json!({ "CheckID": "own", "TTL": "8s", "Status": "passing" });
+    let mut requests = vec![
+        ("agent/service/register", json!({ "Name": "web", "Port": 80, "Check": check })),
+        ("agent/service/register", json!({ "Name": "Web", "ID": "web", "Tags": ["primary"] })),
+        ("agent/service/register", json!({ "Name": "db", "ID": "web", "Check": check })),
+        ("agent/service/deregister/web", Value::Null),
+        ("agent/check/register", json!({ "Name": "disk", "TTL": "1h", "Status": "passing" })),
+        ("agent/check/deregister/own", Value::Null),
+        ("agent/maintenance?enable=true", Value::Null),
+        ("agent/maintenance?enable=false", Value::Null),
+        ("tags", json!({ "zone": "west" })),
+        ("tags", json!({ "zone": "west", "role": "app" })),
+    ];
+    for path in ["agent/check/update/own", "agent/check/update/disk"] {
+        for (status, output) in [("passing", "one"), ("passing", "two"), ("critical", "two")] {
+            requests.push((path, json!({ "Status": status, "Output": output })));
+        }
+    }
+    sample::select(requests).prop_map(|(path, body)| Step::Put(format!("/v1/{path}"), body))
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        2 => (0..PEERS.len(), record()).prop_map(|(peer, record)| Step::Publish(peer, record)),
+        6 => write_request(),
+        1 => sample::select(vec![&PEERS[..1], &PEERS[..]]).prop_map(Step::Partition),
+        1 => sample::select(&PEERS[..2]).prop_map(Step::PowerOff),
+        1 => Just(Step::Heal),
+        4 => (0..8_000_u64).prop_map(|millis| Step::Wait(Duration::from_millis(millis))),
+    ]
+}
+
+/// After each step, compares a quarter of the queries, so that answers of various ages are shared.
+#[tokio::main(flavor = "current_thread", start_paused = true)]
+async fn compare_after(steps: Vec<(Step, u8)>) {
+    let lab = Lab::without_clients().await;
+    let urls = urls();
+    let readers = [Reader::Trusted, Reader::Anonymous];
+    let apis = readers.map(|reader| (api(&lab.agent, reader), api(&lab.unshared, reader)));
+    let mut off = BTreeSet::new();
+    for (step, first) in steps {
+        match step {
+            // A peer may be off, and a request may name a check that does not exist.
+            Step::Publish(peer, record) => {
+                lab.peers[peer].edit_record(RecordEdit::Replace(record)).now_or_never();
+            }
+            Step::Put(path, body) => _ = lab.try_put(&path, &body).await,
+            Step::Partition(peers) => lab.network.partition(&["a"], peers),
+            Step::PowerOff(peer) if off.insert(peer) => lab.network.power_off(peer),
+            Step::PowerOff(_) => {}
+            Step::Heal => lab.network.heal(),
+            Step::Wait(time) => sleep(time).await,
+        }
+        for url in urls.iter().skip(usize::from(first % 4)).step_by(4) {
+            for (shared, unshared) in &apis {
+                let before = get(unshared, url).await.0;
+                let answer = get(shared, url).await.0;
+                // Other tasks may have changed the answer between the two requests.
+                if answer != before {
+                    assert_eq!(answer, get(unshared, url).await.0, "{url}");
+                }
+            }
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 24, max_shrink_iters: 200, ..Default::default() })]
+
+    #[test]
+    #[ignore = "slow: sends 100,000 requests"]
+    fn shared_answer_equals_a_fresh_one(steps in collection::vec((step(), any::<u8>()), 1..80)) {
+        compare_after(steps);
     }
 }

@@ -53,6 +53,11 @@ pub(crate) struct Held(Problem);
 #[response(status = 422)]
 pub(crate) struct Invalid(Problem);
 
+/// The listener has no room for this blocking query.
+#[derive(IntoResponses)]
+#[response(status = 429)]
+pub(crate) struct TooManyQueries(Problem);
+
 /// The node has stopped, or is temporarily unable to handle the request.
 #[derive(IntoResponses)]
 #[response(status = 503)]

@@ -1,0 +1,332 @@
+//! Tracks when each part of the catalog changes.
+//!
+//! A topic keeps its [`Version`] until something in it changes. Shared answers are valid for one
+//! version, and blocking queries wait for its end. Each change is compared once for all queries, so
+//! a query costs nothing while its topic stays the same.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chisme::internal::{MemberExt, SnapshotExt};
+use chisme::{Cluster, Instance, Member, Snapshot};
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, watch};
+use tokio::time::sleep;
+
+use super::catalog::{Catalog, Listing, Unavailable, lacks_records, locality_keys};
+use super::desired::check_changes::CheckChanges;
+use super::desired::state::DesiredState;
+use super::registry::handle::Registry;
+
+/// How long to wait after a change, so that a burst of changes is handled in one pass.
+pub(crate) const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How often to look for the changes that have no event, such as that of readiness.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The part of the catalog that a query depends on.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Topic {
+    /// The instances of the service with this lowercase name, and their local checks.
+    Service(String),
+    /// The instances of all services.
+    Services,
+    /// All members with their services, and all local checks.
+    Members,
+}
+
+/// Everything that an answer is computed from.
+#[derive(Clone)]
+pub(crate) struct View {
+    pub(crate) listing: Listing,
+    /// This node's own services, with their checks.
+    pub(crate) local: Arc<DesiredState>,
+}
+
+/// The time between two changes of a topic. The channel closes at its end.
+#[derive(Clone)]
+pub(crate) struct Version(watch::Receiver<()>);
+
+/// The topics that queries depend on. The limits on connections and on shared answers bound their
+/// number.
+pub(crate) struct Topics {
+    tracker: Arc<Tracker>,
+    /// Starts the task that follows the catalog.
+    start: mpsc::Sender<()>,
+}
+
+struct Tracker {
+    catalog: Arc<Catalog>,
+    registry: Registry,
+    versions: Mutex<Versions>,
+    /// Each waiting query holds a clone.
+    waiting: Arc<()>,
+}
+
+#[derive(Default)]
+struct Versions {
+    /// The latest view, for which all of `current` are valid.
+    seen: Option<View>,
+    current: BTreeMap<Topic, watch::Sender<()>>,
+}
+
+impl Topics {
+    /// Spawns a task that follows the catalog while queries wait, until the result is dropped.
+    pub(crate) fn start(cluster: Cluster, catalog: Arc<Catalog>, registry: Registry) -> Self {
+        let tracker =
+            Tracker { catalog, registry, versions: Mutex::default(), waiting: Arc::default() };
+        let tracker = Arc::new(tracker);
+        let (start, mut starts) = mpsc::channel(1);
+        let follower = Arc::clone(&tracker);
+        tokio::spawn(async move {
+            while starts.recv().await.is_some() {
+                follower.follow(&cluster).await;
+            }
+        });
+        Self { tracker, start }
+    }
+
+    /// Returns the current view, and the version that `topic` has in it.
+    pub(crate) fn current(&self, topic: &Topic) -> Result<(View, Version), Unavailable> {
+        let mut versions = self.tracker.versions.lock();
+        let view = self.tracker.refresh(&mut versions)?;
+        Ok((view, versions.of(topic)))
+    }
+
+    /// Waits until `version` has ended, but at least for [`DEBOUNCE_INTERVAL`]. Cancel safe.
+    pub(crate) async fn changed(&self, mut version: Version) {
+        let _waiting = Arc::clone(&self.tracker.waiting);
+        // A full channel starts the task too.
+        _ = self.start.try_send(());
+        // Any other query may end the version, so the task's debounce does not limit this one.
+        sleep(DEBOUNCE_INTERVAL).await;
+        _ = version.0.changed().await;
+    }
+}
+
+impl Topic {
+    pub(crate) fn service(name: &str) -> Self {
+        Self::Service(name.to_ascii_lowercase())
+    }
+}
+
+impl View {
+    pub(crate) const fn snapshot(&self) -> &Arc<Snapshot> {
+        &self.listing.snapshot
+    }
+}
+
+impl Version {
+    pub(crate) fn has_ended(&self) -> bool {
+        self.0.has_changed().is_err()
+    }
+
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        self.0.same_channel(&other.0)
+    }
+
+    /// Returns a version that lasts until the sender is dropped.
+    #[cfg(test)]
+    pub(crate) fn begin() -> (watch::Sender<()>, Self) {
+        let (sender, receiver) = watch::channel(());
+        (sender, Self(receiver))
+    }
+}
+
+impl Tracker {
+    /// Ends the versions of changed topics, until no query waits.
+    async fn follow(&self, cluster: &Cluster) {
+        while Arc::strong_count(&self.waiting) > 1 {
+            // Subscribe before reading the view. The first event is only the initial snapshot.
+            let mut states = self.registry.subscribe();
+            let mut events = cluster.events();
+            events.next().await;
+            let expires_in = match self.refresh(&mut self.versions.lock()) {
+                Ok(view) => view.listing.expires_in,
+                Err(_) => Some(Duration::ZERO),
+            };
+            tokio::select! {
+                _ = events.next() => {}
+                _ = states.changed() => {}
+                () = sleep(expires_in.unwrap_or(Duration::MAX).min(POLL_INTERVAL)) => {}
+            }
+            drop(events);
+            sleep(DEBOUNCE_INTERVAL).await;
+        }
+    }
+
+    /// Reads the current view, and ends the versions of the topics that have changed. The lock on
+    /// `versions` keeps the views in order.
+    fn refresh(&self, versions: &mut Versions) -> Result<View, Unavailable> {
+        let listing = self.catalog.listing().inspect_err(|_| versions.current.clear())?;
+        let view = View { listing, local: self.registry.state() };
+        versions.advance_to(view.clone());
+        Ok(view)
+    }
+}
+
+impl Versions {
+    fn of(&mut self, topic: &Topic) -> Version {
+        if let Some(sender) = self.current.get(topic) {
+            return Version(sender.subscribe());
+        }
+        self.current.retain(|_, sender| !sender.is_closed());
+        let (sender, receiver) = watch::channel(());
+        self.current.insert(topic.clone(), sender);
+        Version(receiver)
+    }
+
+    fn advance_to(&mut self, new: View) {
+        let Some(old) = self.seen.replace(new.clone()) else { return };
+        if old.listing.is_complete != new.listing.is_complete
+            || !has_same_locality(old.snapshot(), new.snapshot())
+        {
+            return self.current.clear();
+        }
+        if !Arc::ptr_eq(old.snapshot(), new.snapshot()) {
+            self.current
+                .retain(|topic, _| topic.has_same_instances(old.snapshot(), new.snapshot()));
+            if lacks_records(new.snapshot()) {
+                self.current.retain(|topic, _| !topic.is_unlisted(new.snapshot()));
+            }
+        }
+        if !Arc::ptr_eq(&old.local, &new.local) {
+            let changes = CheckChanges::between(&old.local, &new.local);
+            self.current.retain(|topic, _| !topic.has_any_of(&changes, new.snapshot()));
+        }
+    }
+}
+
+impl Topic {
+    /// Returns whether this is a service without instances. While a record is missing, its queries
+    /// must report that they do not know it.
+    fn is_unlisted(&self, snapshot: &Snapshot) -> bool {
+        matches!(self, Self::Service(name) if snapshot.all_instances(name).is_empty())
+    }
+
+    fn has_same_instances(&self, old: &Snapshot, new: &Snapshot) -> bool {
+        match self {
+            Self::Service(name) => are_same(old.all_instances(name), new.all_instances(name)),
+            Self::Services => {
+                let mut services = new.instances_by_service();
+                old.instances_by_service().count() == new.instances_by_service().count()
+                    && services
+                        .all(|(name, instances)| are_same(old.all_instances(name), instances))
+            }
+            Self::Members => false,
+        }
+    }
+
+    fn has_any_of(&self, changes: &CheckChanges, snapshot: &Snapshot) -> bool {
+        match self {
+            Self::Service(name) if changes.services.contains(name) => true,
+            // A check of the node applies to each of its instances.
+            Self::Service(name) => {
+                changes.has_node_checks
+                    && snapshot.all_instances(name).iter().any(|one| one.member.is_local)
+            }
+            Self::Services => false,
+            Self::Members => changes.has_node_checks || !changes.services.is_empty(),
+        }
+    }
+}
+
+/// Returns whether this node still has the tags by which it selects and sorts instances.
+fn has_same_locality(old: &Snapshot, new: &Snapshot) -> bool {
+    let old_tags = old.local().tags();
+    let new_tags = new.local().tags();
+    old_tags == new_tags
+        || locality_keys(new).iter().all(|key| old_tags.get(key) == new_tags.get(key))
+}
+
+fn are_same(old: &[Instance], new: &[Instance]) -> bool {
+    // Snapshots share the list of a service until one of its members changes.
+    if std::ptr::eq(old, new) {
+        return true;
+    }
+    if old.len() != new.len() {
+        return false;
+    }
+    let mut pairs = old.iter().zip(new);
+    pairs.all(|(old, new)| old.service == new.service && is_same_host(&old.member, &new.member))
+}
+
+/// Compares everything about a member that affects an instance, which excludes its other services.
+/// This must cover all that an answer shows, or a shared answer would be stale.
+fn is_same_host(old: &Member, new: &Member) -> bool {
+    if std::ptr::eq(old, new) {
+        return true;
+    }
+    old.name == new.name
+        && old.state == new.state
+        && old.is_in_doubt() == new.is_in_doubt()
+        && old.is_on_this_host == new.is_on_this_host
+        && old.endpoints() == new.endpoints()
+        && old.service_ips().eq(new.service_ips())
+        && old.tags() == new.tags()
+}
+
+#[cfg(test)]
+mod tests {
+    use chisme::{MemberState, Service};
+    use chisme_proto::Record;
+
+    use super::*;
+
+    fn member(name: &str, record: Record) -> Member {
+        let mut member = Member::started(name, 1);
+        member.set_record(record.into());
+        member
+    }
+
+    #[test]
+    fn version_ends_when_the_same_snapshot_becomes_complete() {
+        let snapshot = Arc::new(Snapshot::new(Member::started("a@h", 1), []));
+        let listing = Listing { snapshot, is_complete: false, expires_in: None };
+        let mut view = View { listing, local: Arc::default() };
+        let mut versions = Versions::default();
+        versions.advance_to(view.clone());
+        let version = versions.of(&Topic::Services);
+        versions.advance_to(view.clone());
+        assert!(!version.has_ended());
+        view.listing.is_complete = true;
+        versions.advance_to(view);
+        assert!(version.has_ended());
+    }
+
+    #[test]
+    fn topics_without_a_query_are_forgotten() {
+        let mut versions = Versions::default();
+        let _held = versions.of(&Topic::Services);
+        for number in 0..100 {
+            versions.of(&Topic::service(&number.to_string()));
+        }
+        assert_eq!(versions.current.len(), 2);
+    }
+
+    #[test]
+    fn service_ignores_joins_and_other_services() {
+        let local = Member::started("a@h", 1);
+        let web = Record::default().with_service(Service::new("Web", 80));
+        let host = member("b@h", web.clone());
+        let mut suspect = host.clone();
+        suspect.state = MemberState::Suspect;
+        let mut nearby = host.clone();
+        nearby.is_on_this_host = true;
+        let old = Snapshot::new(local.clone(), [host.clone()]);
+        for (others, has_same_web, has_same_services) in [
+            (vec![host.clone(), member("c@h", Record::default())], true, true),
+            (vec![member("b@h", web.clone().with_service(Service::new("db", 1)))], true, false),
+            (vec![host, member("c@h", web.clone())], false, false),
+            (vec![member("b@h", web.with_tags([("zone", "a")].into()))], false, false),
+            (vec![suspect], false, false),
+            (vec![nearby], false, false),
+            (vec![], false, false),
+        ] {
+            let new = Snapshot::new(local.clone(), others);
+            assert_eq!(Topic::service("web").has_same_instances(&old, &new), has_same_web);
+            assert_eq!(Topic::Services.has_same_instances(&old, &new), has_same_services);
+        }
+    }
+}
