@@ -115,6 +115,17 @@ TABLES = {
         "| 100 | {catalog 100 cpu} | {catalog 100 resident} | {catalog 100 change_in_dns.max} |",
         "| 10 | {catalog 10 cpu} | {catalog 10 resident} | {catalog 10 change_in_dns.max} |",
     ],
+    "queries": [
+        "| Work | CPU time of the agent |",
+        "|---|--:|",
+        "| One change of a service with 1,000 instances: 1 watcher, 20 watchers"
+        " | {queries change.1}, {queries change.20} |",
+        "| The same health query again, with no change | {queries same_query} |",
+        "| One heartbeat with a new note: among 10, 300 watched local services"
+        " | {queries heartbeat.10}, {queries heartbeat.300} |",
+        "| An empty `/v1/health/state/critical` among 2,100 instances: again, after a change"
+        " | {queries critical}, {queries critical.changed} |",
+    ],
     "capacity": capacity(3, 32, 128, 512),
     "capacity-10000": capacity(10000),
     "crowd": [
