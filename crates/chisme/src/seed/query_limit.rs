@@ -5,16 +5,16 @@
 //!
 //! | queries | first server | second server | further servers |
 //! |---|--:|--:|--:|
-//! | host names, such as those of health checks (A and AAAA together) | 2 × 16 | 2 × 3 | 2 × 3 |
-//! | seeds: A and SRV | 12 | 3 | 3 |
-//! | seeds: AAAA, which some servers drop (RFC 4074) | 12 | 3 | 3 |
+//! | host names, such as those of health checks (A and AAAA together) | 2 × 24 | 2 × 2 | 2 × 2 |
+//! | seeds: A and SRV | 8 | 2 | 2 |
+//! | seeds: AAAA, which some servers drop (RFC 4074) | 8 | 2 | 2 |
 
 use hickory_resolver::proto::rr::RecordType;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// The shares of the first, the second and all further name servers.
-const HOST_SHARES: [usize; 3] = [16, 3, 3];
-const SEED_SHARES: [usize; 3] = [12, 3, 3];
+const HOST_SHARES: [usize; 3] = [24, 2, 2];
+const SEED_SHARES: [usize; 3] = [8, 2, 2];
 
 /// The records to ask for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

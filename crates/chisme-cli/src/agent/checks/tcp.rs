@@ -21,9 +21,9 @@ use crate::agent::desired::change::MAX_CHECKS;
 use crate::api::health_check::CheckTarget;
 use crate::listener::descriptors;
 
-/// The maximum number of concurrent DNS lookups. This is below the resolver's limit of 16 host
+/// The maximum number of concurrent DNS lookups. This is below the resolver's limit of 24 host
 /// names, which leaves room for the DNS interface.
-const MAX_LOOKUPS: usize = 12;
+const MAX_LOOKUPS: usize = 20;
 
 /// How long a check waits for a lookup before it uses the previous addresses (RFC 8767). A dead
 /// name server delays each lookup for longer than a check may take.
