@@ -187,7 +187,8 @@ def publish_confirmation(history: History) -> Cases:
     """A publish fails if the sender's host is isolated for the whole request.
 
     An agent is exempt if it has become a cluster of one, or if it may consider itself the first
-    node of a new cluster. In the lab, that happens after a power loss erases its saved peers.
+    node of a new cluster. In the lab, that happens after a power loss erases its saved peers, or
+    if they had all left before it restarted.
     """
     for message in history.messages.values():
         if not _was_isolated(history, message):
@@ -292,14 +293,29 @@ def _is_known(history: History, due: Message, got: Message, reader: Process, tim
 
 
 def _may_be_first(history: History, process: Process, time: float) -> bool:
-    """Returns whether the host has had no peers since it lost power."""
+    """Returns whether the host has had no peers since it lost power, or since they all left."""
     losses = [lost.time for lost in history.all(PoweredOff) if lost.node == process.node]
-    boot = max((lost for lost in losses if lost < time), default=None)
-    if boot is None:
-        return False
-    runs = [Process(process.node, run) for run in range(1, process.run + 1)]
-    since_boot = [run for run in runs if history.started(run) > boot]
-    return not any(history.processes_met(run, time) for run in since_boot)
+    for run in range(process.run, 0, -1):
+        current = Process(process.node, run)
+        if history.processes_met(current, time):
+            return current != process and _have_all_peers_left(history, current)
+        previous_start = history.started(Process(process.node, run - 1)) if run > 1 else 0
+        if any(previous_start < lost < history.started(current) for lost in losses):
+            return True
+    return False
+
+
+def _have_all_peers_left(history: History, process: Process) -> bool:
+    """Returns whether the process had seen each of its peers leave when it stopped."""
+    peers = {peer.node for peer in history.processes_met(process, NEVER)}
+    left = set()
+    for entry in history.seen_by(Reader(process.node, EVENTS)):
+        if isinstance(entry, MemberEvent) and entry.run == process.run:
+            if entry.kind == "left":
+                left.add(entry.peer)
+            elif entry.kind == "up":
+                left.discard(entry.peer)
+    return peers <= left
 
 
 def _is_cluster_of_one(history: History, process: Process, time: float) -> bool:
