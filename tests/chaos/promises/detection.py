@@ -1,6 +1,8 @@
 """Promises about the failure detector: who is reported down, and how soon."""
 
-from history.entries import Connection, Fault, Frozen, MemberEvent, Stopped
+from itertools import pairwise
+
+from history.entries import Connection, Fault, Frozen, LinksChanged, MemberEvent, Stopped
 from history.index import History, Round
 from promises.promise import Cases, Held, Kind, Quote, Violation, promise
 
@@ -8,6 +10,7 @@ from promises.promise import Cases, Held, Kind, Quote, Violation, promise
 # check fails if they stop working. The benchmarks measure the exact time.
 CRASH_DETECTION_SECONDS = 1
 DEAD_HOST_DETECTION_SECONDS = 12
+LIFELINE_RETURN_SECONDS = 11
 
 
 @promise(Kind.TIMING, Quote("A member that leaves gracefully is reported as left, not down."))
@@ -55,29 +58,48 @@ def bystander_is_not_down(history: History) -> Cases:
         yield _check_none(round_, lost)
 
 
-@promise(Kind.TIMING, Quote("A crashed process is reported down by all members within 1 s."))
+@promise(
+    Kind.TIMING,
+    Quote("A crashed process is reported down by all members within 1 s."),
+    Quote(
+        "Lifelines need up to 11 s to return after a firewall, a partition or packet loss has"
+        " blocked them. Until then, a crash may take as long as a dead host."
+    ),
+)
 def crash_is_detected(history: History) -> Cases:
     """When an agent is killed, all other agents report it as down within a second."""
-    yield from _check_detection(history, Fault.KILL, CRASH_DETECTION_SECONDS)
+    for round_ in history.single_fault_rounds(Fault.KILL):
+        if _follows_network_fault(history, history.during(round_, Stopped)[0]):
+            yield _check_detection(history, round_, DEAD_HOST_DETECTION_SECONDS)
+        else:
+            yield _check_detection(history, round_, CRASH_DETECTION_SECONDS)
 
 
 @promise(Kind.TIMING, Quote("A dead host is reported down by all members within 12 s."))
 def dead_host_is_detected(history: History) -> Cases:
-    yield from _check_detection(history, Fault.POWER_OFF, DEAD_HOST_DETECTION_SECONDS)
+    for round_ in history.single_fault_rounds(Fault.POWER_OFF):
+        yield _check_detection(history, round_, DEAD_HOST_DETECTION_SECONDS)
 
 
-def _check_detection(history: History, fault: Fault, seconds: float) -> Cases:
-    for round_ in history.single_fault_rounds(fault):
-        kill = history.during(round_, Stopped)[0]
-        victim = kill.process.node
-        unaware = set(history.nodes) - {victim}
-        for event in _events(history, round_, "down"):
-            if event.peer == victim and event.time < kill.time + seconds:
-                unaware.discard(event.reader.node)
-        if unaware:
-            yield Violation(kill.time, "slow", f"n{min(unaware)} did not report n{victim} in time")
-        else:
-            yield Held()
+def _follows_network_fault(history: History, kill: Stopped) -> bool:
+    """Returns whether a partition or packet loss has ended just before `kill`."""
+    for before, after in pairwise(history.all(LinksChanged)):
+        was_faulty = bool(before.blocked) or before.loss_percent > 0
+        if was_faulty and 0 <= kill.time - after.time < LIFELINE_RETURN_SECONDS:
+            return True
+    return False
+
+
+def _check_detection(history: History, round_: Round, seconds: float) -> Held | Violation:
+    kill = history.during(round_, Stopped)[0]
+    victim = kill.process.node
+    unaware = set(history.nodes) - {victim}
+    for event in _events(history, round_, "down"):
+        if event.peer == victim and event.time < kill.time + seconds:
+            unaware.discard(event.reader.node)
+    if unaware:
+        return Violation(kill.time, "slow", f"n{min(unaware)} did not report n{victim} in time")
+    return Held()
 
 
 def check_nobody_down(history: History, fault: Fault) -> Cases:

@@ -7,6 +7,7 @@ from history.entries import (
     Checkpoint,
     Fault,
     Frozen,
+    LinksChanged,
     MemberEvent,
     Missed,
     PoweredOff,
@@ -20,7 +21,16 @@ from history.entries import (
     Thawed,
 )
 from history.index import History
-from promises import all_promises, convergence, events, messages, missed, operations, services
+from promises import (
+    all_promises,
+    convergence,
+    detection,
+    events,
+    messages,
+    missed,
+    operations,
+    services,
+)
 from promises.promise import GUARANTEES, Promise, Quote
 from tests import mutations
 from tests.mutations import MUTATIONS
@@ -77,6 +87,14 @@ class Checkers(unittest.TestCase):
 
 class Conditions(unittest.TestCase):
     """The checkers honour the exemptions on the guarantees page."""
+
+    def test_crash_may_take_longer_for_11_s_after_packet_loss(self) -> None:
+        # The crash is at second 11.
+        for healed, expected in [(0.1, Status.HELD), (-0.1, Status.BROKEN)]:
+            sample = SampleRun(Fault.KILL)
+            mutations.crash_is_detected_late(sample)
+            sample.add(LinksChanged(-15, [], loss_percent=70), LinksChanged(healed, [], 0))
+            self.assertEqual(status(detection.crash_is_detected, sample), expected)
 
     def test_message_is_due_when_the_partition_has_healed(self) -> None:
         sample = SampleRun(Fault.TERMINATE)

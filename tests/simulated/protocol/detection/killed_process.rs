@@ -108,6 +108,24 @@ fn lifelines_return_soon_after_a_firewall_has_reset_them() {
     }
 }
 
+/// In a pair, the survivor's one lifeline is all that can see the crash.
+#[test]
+fn lifelines_return_soon_after_heavy_packet_loss() {
+    for seed in seeds(20) {
+        let mut cluster = formed(2, seed);
+        cluster.loss(0.7);
+        cluster.restart("n0");
+        cluster.run_for(secs(15));
+        cluster.loss(0.0);
+        cluster.run_for(secs(11));
+        let since = cluster.now();
+        cluster.kill("n1");
+        cluster.expect_within(millis(50), "n0 knows of the crash", |cluster| {
+            cluster.count("down n1", since) == 1
+        });
+    }
+}
+
 /// n0's firewall rejects traffic from every member except n1. To the rejected members, it looks as
 /// if n0's process has exited.
 #[test]
