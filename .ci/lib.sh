@@ -4,7 +4,7 @@ as_root=()
 [ "$(id -u)" -eq 0 ] || as_root=(sudo)
 
 # Cargo arguments that exclude the unpublished workspace members.
-unpublished=(--exclude=chisme-{book,examples,simulated,architecture,fuzz})
+unpublished=(--exclude=chisme-{book,examples,simulated,testkit,architecture,fuzz})
 
 step() { printf '\n== %s\n' "$*"; }
 

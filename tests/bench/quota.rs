@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use anyhow::bail;
-use chisme::{Cluster, Instance, Owners, select, shutdown_signal, testing};
+use chisme::{Cluster, Cookie, Instance, Owners, select, shutdown_signal};
 use tokio::runtime::Handle;
 use tokio::time::interval;
 
@@ -44,7 +44,7 @@ async fn main() -> anyhow::Result<()> {
 }
 
 async fn join(name: &str, seeds: &[String]) -> anyhow::Result<Cluster> {
-    let mut builder = Cluster::builder(name).cookie(testing::cookie());
+    let mut builder = Cluster::builder(name).cookie(Cookie::new(&"7e57".repeat(16))?);
     for seed in seeds {
         builder = builder.seed(seed);
     }

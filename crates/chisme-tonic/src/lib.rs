@@ -28,8 +28,9 @@
 //! limits.
 
 mod connections;
-#[cfg(feature = "simulation")]
-pub mod simulation;
+#[cfg(feature = "test-util")]
+#[doc(hidden)]
+pub mod internal;
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -193,11 +194,15 @@ pub fn channel_with(
     service: &str,
     endpoint: impl Fn(SocketAddr) -> Result<Endpoint, Error> + Send + 'static,
 ) -> ServiceChannel {
-    #[cfg(feature = "simulation")]
-    if chisme::testing::Process::current().is_some() {
-        return channel_with_connector(cluster, service, endpoint, simulation::connect_lazy);
+    channel_with_connector(cluster, service, endpoint, connect_lazy)
+}
+
+fn connect_lazy(endpoint: Endpoint) -> Channel {
+    #[cfg(feature = "test-util")]
+    if let Some(channel) = internal::connect(&endpoint) {
+        return channel;
     }
-    channel_with_connector(cluster, service, endpoint, |endpoint| endpoint.connect_lazy())
+    endpoint.connect_lazy()
 }
 
 /// Like [`channel_with`], but with a custom connector, such as one for a proxy.

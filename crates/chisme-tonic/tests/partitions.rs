@@ -6,9 +6,9 @@ mod calls;
 
 use std::time::Duration;
 
-use chisme::testing::{self, Fault, Process, Search, replay};
 use chisme::{Cluster, Service};
-use chisme_tonic::simulation::{Incoming, connect_lazy};
+use chisme_test::net::tonic::{Incoming, connect_lazy};
+use chisme_test::{Fault, Process, Search, replay};
 use tokio::time::timeout;
 use tonic::transport::Endpoint;
 use tonic_health::pb::HealthCheckRequest;
@@ -17,12 +17,12 @@ use tonic_health::pb::health_client::HealthClient;
 const PORT: u16 = 9001;
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-async fn join(process: &Process) -> testing::Result<Cluster> {
+async fn join(process: &Process) -> chisme_test::Result<Cluster> {
     let builder = Cluster::builder(format!("shop@{}", process.name()));
-    Ok(builder.cookie(testing::cookie()).seed("stock").start().await?)
+    Ok(builder.cookie(chisme_test::cookie()).seed("stock").start().await?)
 }
 
-async fn stock(process: Process) -> testing::Result {
+async fn stock(process: Process) -> chisme_test::Result {
     let shutdown = chisme::shutdown_signal();
     let cluster = join(&process).await?;
     let incoming = Incoming::bind(("0.0.0.0", PORT)).await?;
@@ -39,7 +39,7 @@ async fn results(cluster: &Cluster) -> Vec<String> {
     lines
 }
 
-async fn cut_off_one_by_one(process: Process) -> testing::Result {
+async fn cut_off_one_by_one(process: Process) -> chisme_test::Result {
     let cluster = join(&process).await?;
     // The first two calls may fail, because the node has not discovered the instances yet.
     let lines = results(&cluster).await;
@@ -68,7 +68,7 @@ fn calls_avoid_an_instance_that_is_cut_off() {
 }
 
 /// Makes unary and streaming calls through chisme's channel.
-async fn balanced_caller(process: Process) -> testing::Result {
+async fn balanced_caller(process: Process) -> chisme_test::Result {
     let cluster = join(&process).await?;
     let mut client = HealthClient::new(chisme_tonic::channel(&cluster, "stock"));
     process
@@ -84,7 +84,7 @@ async fn balanced_caller(process: Process) -> testing::Result {
 }
 
 /// Sends requests of up to 200 kB through tonic's own channel.
-async fn plain_caller(process: Process) -> testing::Result {
+async fn plain_caller(process: Process) -> chisme_test::Result {
     let endpoint = Endpoint::from_shared(format!("http://stock-0:{PORT}"))?;
     let mut client = HealthClient::new(connect_lazy(endpoint));
     process

@@ -28,9 +28,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-#[cfg(test)]
-use chisme::testing::net::{TcpListener, TcpStream};
 use chisme::{Cluster, Cookie, Owners, Received, Service, Term, shutdown_signal};
+#[cfg(test)]
+use chisme_test::net::{TcpListener, TcpStream};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 #[cfg(not(test))]
 use tokio::net::{TcpListener, TcpStream};

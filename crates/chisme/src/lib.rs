@@ -39,7 +39,8 @@
 //! - [`seed`] finds the first peers, and [`keyring`] rotates the cookie.
 //! - [`Cluster::readiness`] answers a readiness probe, [`Cluster::state`] says whether the node has
 //!   joined or is isolated, and [`Cluster::diagnostics`] has the details for operators.
-//! - [`testing`] runs your service under simulated network partitions.
+//!
+//! The crate `chisme-test` runs your service under simulated faults.
 //!
 //! The chisme book (`crates/chisme-book` in the repository) has the tutorial "Embed chisme in a
 //! Rust service". Its page "Guarantees" states what you can rely on, and under which conditions.
@@ -60,8 +61,7 @@ pub mod seed; // first contacts, from DNS and other sources
 // Layer 3: the abstraction over real and simulated hosts.
 mod platform;
 
-// Layer 4: simulated hosts, and the state that the driver publishes to handles.
-pub mod testing;
+// Layer 4: the state that the driver publishes to handles.
 mod view; // members, snapshots, selection, events, status, message queues
 
 // Layer 5: observability.

@@ -1,14 +1,16 @@
 //! The platform trait: a node's access to threads, clocks, randomness, the network and name
 //! resolution.
 //!
-//! [`OperatingSystem`] is the real host, and `testing` has the simulated hosts. Higher layers work
-//! the same with either.
+//! [`OperatingSystem`] is the real host, and the crate `chisme-test` has simulated hosts. Higher
+//! layers work the same with either.
 
 use std::fmt::Debug;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use chisme_proto::{Right, Subject};
 use rand::TryRng;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -21,11 +23,36 @@ use crate::system::alarm::Alarm;
 use crate::system::thread::{NodeThread, in_background};
 
 /// The result of [`Platform::bind`]. On failure, it includes the address that could not be bound.
-pub(crate) type Bound = Result<Box<dyn Transport>, (SocketAddr, io::Error)>;
+pub type Bound = Result<Box<dyn Transport>, (SocketAddr, io::Error)>;
+
+/// Returns what a candidacy may do at this moment.
+pub type ReadRight = Box<dyn Fn() -> Option<Right> + Send>;
+
+/// Returns the simulated host of the calling code, or `None` outside of a simulation.
+#[cfg(feature = "test-util")]
+pub type PlatformHook = fn() -> Option<Arc<dyn Platform>>;
+
+#[cfg(feature = "test-util")]
+static HOOK: std::sync::OnceLock<PlatformHook> = std::sync::OnceLock::new();
+
+/// Lets `hook` replace the operating system. Only the first call has an effect.
+#[cfg(feature = "test-util")]
+pub fn set_platform_hook(hook: PlatformHook) {
+    _ = HOOK.set(hook);
+}
+
+/// Returns the platform of the calling code.
+pub(crate) fn current() -> Arc<dyn Platform> {
+    #[cfg(feature = "test-util")]
+    if let Some(platform) = HOOK.get().and_then(|hook| hook()) {
+        return platform;
+    }
+    Arc::new(OperatingSystem)
+}
 
 /// The real or simulated host that a node runs on. Provides threads, clocks, randomness and
 /// sockets.
-pub(crate) trait Platform: Debug + Send + Sync {
+pub trait Platform: Debug + Send + Sync {
     /// Spawns a node and drops `on_end` once the node's sockets are closed. Returns the node's
     /// thread, if it has a dedicated one.
     fn spawn(
@@ -63,6 +90,7 @@ pub(crate) trait Platform: Debug + Send + Sync {
     /// from the node's task.
     fn bind<'a>(&'a self, addrs: &'a [SocketAddr]) -> BoxFuture<'a, Bound>;
 
+    /// Returns the resolver for the names of seeds.
     fn resolver(&self, settings: ResolverSettings) -> Resolver;
 
     /// Moves an application's seed source off the node's thread. The default returns the source
@@ -70,6 +98,15 @@ pub(crate) trait Platform: Debug + Send + Sync {
     fn isolate(&self, source: Box<dyn SeedSource>) -> io::Result<Box<dyn SeedSource>> {
         Ok(source)
     }
+
+    /// Installs the handlers for the signals that end a process, and waits for one of them.
+    fn shutdown_signal(&self) -> BoxFuture<'static, ()>;
+
+    /// Notes a timeout of a node. A simulated host lets some faults outlast it.
+    fn note_timeout(&self, _timeout: Duration) {}
+
+    /// Notes a candidacy. A simulated host aims faults at leaders and key owners.
+    fn note_candidacy(&self, _subject: Subject, _right: ReadRight) {}
 }
 
 impl dyn Platform {
@@ -96,7 +133,7 @@ impl dyn Platform {
 
 /// The host on which this process runs.
 #[derive(Debug)]
-pub(crate) struct OperatingSystem;
+struct OperatingSystem;
 
 impl Platform for OperatingSystem {
     fn spawn(
@@ -148,5 +185,9 @@ impl Platform for OperatingSystem {
 
     fn isolate(&self, source: Box<dyn SeedSource>) -> io::Result<Box<dyn SeedSource>> {
         Ok(Box::new(Isolated::spawn(source)?))
+    }
+
+    fn shutdown_signal(&self) -> BoxFuture<'static, ()> {
+        Box::pin(crate::system::os::shutdown_signal())
     }
 }

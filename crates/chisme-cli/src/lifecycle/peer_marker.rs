@@ -91,7 +91,7 @@ mod tests {
     use std::time::{Duration, Instant};
 
     use chisme::Member;
-    use chisme::testing::{Network, cookie};
+    use chisme_test::{Network, cookie};
 
     use super::*;
 

@@ -15,9 +15,8 @@ use tokio::sync::watch;
 use super::cookie_cache::key_ring;
 use super::handle::Cluster;
 use crate::driver::SaveCookie;
-use crate::platform::{OperatingSystem, Platform};
+use crate::platform::{self, Platform};
 use crate::seed::{Resolver, ResolverSettings, Seed, SeedSource};
-use crate::testing::Host;
 
 /// An error from starting a node. No socket or task is left behind.
 #[derive(Debug, thiserror::Error)]
@@ -141,7 +140,7 @@ impl Builder {
             encryption: Encryption::Off,
             allowed: Vec::new(),
             save_cookie: None,
-            platform: current_platform(),
+            platform: platform::current(),
         }
     }
 
@@ -391,10 +390,11 @@ impl Builder {
         self
     }
 
-    /// Runs the node on a simulated host, for [tests under partitions](crate::testing). Default:
+    /// Runs the node on a `Host` of the crate `chisme-test`, which enables this method. Default:
     /// this machine, or the host of the simulated process that has created the builder.
-    pub fn run_on(mut self, host: Host) -> Self {
-        self.platform = host.0;
+    #[cfg(feature = "test-util")]
+    pub fn run_on(mut self, host: impl Into<Arc<dyn Platform>>) -> Self {
+        self.platform = host.into();
         self
     }
 
@@ -458,12 +458,4 @@ pub(super) fn check_bind(requested: &[SocketAddr]) -> Result<(), StartError> {
         }
     }
     Ok(())
-}
-
-fn current_platform() -> Arc<dyn Platform> {
-    #[cfg(feature = "simulation")]
-    if let Some(process) = crate::testing::Process::current() {
-        return process.host().0;
-    }
-    Arc::new(OperatingSystem)
 }

@@ -1,11 +1,11 @@
 //! The signal that asks a process to leave the cluster and exit.
 
-use crate::system::{BoxFuture, os};
+use crate::platform;
 
 /// Waits for a shutdown signal: Ctrl-C, or SIGTERM from systemd, Docker or Kubernetes.
 ///
 /// On Windows, Ctrl-Break, closing the console and a system shutdown count as well. In a
-/// [simulated process](crate::testing), the signal is the fault `terminate`.
+/// simulated process of `chisme-test`, the signal is the fault `terminate`.
 ///
 /// Call this once, at the start of `main`, and await the future later. The call installs the
 /// handlers. An earlier signal terminates the process without a graceful leave, or is lost if the
@@ -16,9 +16,5 @@ use crate::system::{BoxFuture, os};
 /// # Panics
 /// Panics outside of a tokio runtime.
 pub fn shutdown_signal() -> impl Future<Output = ()> + Send + 'static {
-    #[cfg(feature = "simulation")]
-    if let Some(process) = crate::testing::Process::current() {
-        return process.shutdown_signal();
-    }
-    Box::pin(os::shutdown_signal()) as BoxFuture<'static, ()>
+    platform::current().shutdown_signal()
 }

@@ -37,7 +37,7 @@ impl Builder {
     ///
     /// The node runs on a dedicated thread, so this method needs no tokio runtime. If it is called
     /// on one, the node [watches that runtime](Self::watch_runtime) for stalls. In a test with
-    /// paused time, use [`run_on`](Self::run_on).
+    /// paused time, use the crate `chisme-test`.
     ///
     /// Not cancel safe: a node that has already started stops again and frees its port, but peers
     /// may have seen it.
@@ -93,10 +93,7 @@ impl Builder {
         let name = NodeName::parse(&self.name).map_err(StartError::invalid)?;
         let cluster = self.cluster()?;
         let mut config = self.config(&cluster)?;
-        #[cfg(feature = "simulation")]
-        if let Some(process) = crate::testing::Process::current() {
-            process.note_timeout(self.down_after);
-        }
+        self.platform.note_timeout(self.down_after);
         let Self { platform, allowed, siblings, save_cookie, sources: mut custom, .. } = self;
         let resolver = self.shared_resolver.unwrap_or_else(|| platform.resolver(self.resolver));
         for path in self.seed_files {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use chisme_proto::{CandidacyCommand, CandidacyId, Goal, Grant, LeaseTime};
+use chisme_proto::{CandidacyCommand, CandidacyId, Goal, Grant, LeaseTime, Subject};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
@@ -47,28 +47,27 @@ impl Participation {
         };
         // From here on, cancelling this call drops `participation`, which ends the candidacy.
         let participation = Self { cluster: cluster.clone(), id, lease, on_drop, grants };
-        #[cfg(feature = "simulation")]
         let subject = goal.subject();
         let (answer, result) = oneshot::channel();
         let command = CandidacyCommand::Begin { goal, bound: quorum.bound, lease };
         room.send(Request::BeginCandidacy { id, command, grants: sender, liveness, answer });
         result.await.map_err(|_| Stopped)?.map_err(Error::of_candidacy)?;
-        #[cfg(feature = "simulation")]
-        participation.show_to_simulation(subject, quorum.lease);
+        participation.show_to_platform(subject, quorum.lease);
         Ok(participation)
     }
 
-    /// Lets a simulation aim its faults at leaders and key owners.
-    #[cfg(feature = "simulation")]
-    fn show_to_simulation(&self, subject: chisme_proto::Subject, lease: Duration) {
-        let Some(process) = crate::testing::Process::current() else { return };
+    fn show_to_platform(&self, subject: Subject, lease: Duration) {
         let grants = self.grants.clone();
         let clock = self.cluster.channels().clock.clone();
-        process.note_timeout(lease);
-        process.note_candidacy(subject, move || {
-            let grant = grants.get().grant?;
-            (clock.now() < grant.until).then_some(grant.right)
-        });
+        let platform = Arc::clone(&clock.platform);
+        platform.note_timeout(lease);
+        platform.note_candidacy(
+            subject,
+            Box::new(move || {
+                let grant = grants.get().grant?;
+                (clock.now() < grant.until).then_some(grant.right)
+            }),
+        );
     }
 
     /// Returns the current grant, unless it has expired.

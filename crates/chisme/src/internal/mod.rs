@@ -1,8 +1,9 @@
-//! What the agent, `chisme-tonic` and our tests need beyond the public API.
+//! What the agent, `chisme-tonic`, `chisme-test` and our tests need beyond the public API.
 //!
 //! **Anything here may change in any release.** The crates that use it pin this crate's version.
 
 mod node;
+pub mod platform;
 mod views;
 
 pub use node::{BuilderExt, ClusterExt, wait_until_ready};

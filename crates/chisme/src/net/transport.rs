@@ -13,7 +13,7 @@ use crate::system::BoxFuture;
 pub(crate) const MAX_RECEIVE_BYTES: usize = 1 << 16;
 
 /// A node's access to the network: datagrams, ICMP errors, TCP connections and local addresses.
-pub(crate) trait Transport: Send + Sync {
+pub trait Transport: Send + Sync {
     /// Returns the bound addresses.
     fn local_addrs(&self) -> Vec<SocketAddr>;
 
@@ -65,33 +65,37 @@ pub(crate) trait Transport: Send + Sync {
 /// Describes one read: a single datagram, or several from the same sender that the kernel has
 /// coalesced (GRO).
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Received {
-    pub(crate) from: SocketAddr,
-    pub(crate) len: usize,
+pub struct Received {
+    /// The sender.
+    pub from: SocketAddr,
+    /// The length of all datagrams together.
+    pub len: usize,
     /// The length of each datagram. Only the last one may be shorter.
-    pub(crate) segment_len: usize,
+    pub segment_len: usize,
     /// How long the datagrams have waited in the socket, if that is known.
-    pub(crate) age: Option<Duration>,
+    pub age: Option<Duration>,
 }
 
 impl Received {
-    pub(crate) const fn one(from: SocketAddr, len: usize) -> Self {
+    /// Describes a single datagram of unknown age.
+    pub const fn one(from: SocketAddr, len: usize) -> Self {
         Self { from, len, segment_len: len, age: None }
     }
 }
 
 /// The addresses at which peers can reach this node.
 #[derive(Debug)]
-pub(crate) struct Addresses {
-    pub(crate) endpoints: Endpoints,
+pub struct Addresses {
+    /// The addresses to advertise.
+    pub endpoints: Endpoints,
     /// Whether the endpoints were auto-detected rather than configured.
-    pub(crate) is_guess: bool,
+    pub is_guess: bool,
     /// All addresses of the host.
-    pub(crate) all: Vec<IpAddr>,
+    pub all: Vec<IpAddr>,
 }
 
 /// Converts the configured advertise addresses to endpoints, replacing port 0 with the bound port.
-pub(crate) fn wanted_endpoints(bound: &[SocketAddr], wanted: &[SocketAddr]) -> Endpoints {
+pub fn wanted_endpoints(bound: &[SocketAddr], wanted: &[SocketAddr]) -> Endpoints {
     let mut endpoints = Endpoints::default();
     for addr in wanted {
         let same_family = bound.iter().find(|bound| bound.is_ipv4() == addr.is_ipv4());
@@ -105,18 +109,18 @@ pub(crate) fn wanted_endpoints(bound: &[SocketAddr], wanted: &[SocketAddr]) -> E
 }
 
 /// A TCP connection.
-pub(crate) type Connection = Box<dyn Stream>;
+pub type Connection = Box<dyn Stream>;
 
 /// A TCP connection that is being opened.
-pub(crate) type Connecting = BoxFuture<'static, io::Result<Connection>>;
+pub type Connecting = BoxFuture<'static, io::Result<Connection>>;
 
 /// A bidirectional byte stream.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// Accepts TCP connections.
-pub(crate) trait Listener: Send {
+pub trait Listener: Send {
     /// Accepts the next connection and returns it with the peer's address. Cancel safe.
     fn next(&mut self) -> BoxFuture<'_, io::Result<(Connection, SocketAddr)>>;
 }

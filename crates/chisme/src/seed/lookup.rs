@@ -55,7 +55,7 @@ impl ResolverSettings {
 }
 
 /// Resolves names, either through DNS or on a simulated network.
-pub(crate) trait NameService: Debug + Send + Sync {
+pub trait NameService: Debug + Send + Sync {
     /// Returns the addresses that a name has for this host's resolver.
     fn addresses<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Vec<IpAddr>, SeedError>>;
 
@@ -92,10 +92,11 @@ pub(crate) trait NameService: Debug + Send + Sync {
 
 /// A target of an SRV record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Target {
-    pub(crate) host: String,
+pub struct Target {
+    /// The name of the target host.
+    pub host: String,
     /// The target's port, or 0 to use the default port.
-    pub(crate) port: u16,
+    pub port: u16,
 }
 
 type Lookups = JoinSet<Result<(usize, Vec<Contact>), SeedError>>;

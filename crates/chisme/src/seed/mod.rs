@@ -33,7 +33,7 @@ use std::net::SocketAddr;
 
 pub use chisme_proto::Contact;
 pub(crate) use isolated::Isolated;
-pub(crate) use lookup::{NameService, ResolverSettings, Target};
+pub(crate) use lookup::ResolverSettings;
 pub(crate) use resolver::Resolver;
 pub(crate) use sources::{FileSeeds, SeedOutcome, SeedStatus, Seeds, dns_sources};
 pub use sources::{SeedFuture, SeedSource};

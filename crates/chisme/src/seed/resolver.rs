@@ -26,7 +26,8 @@ impl Resolver {
         Self::with(Arc::new(HostNames::new(settings)))
     }
 
-    pub(crate) fn with(names: Arc<dyn NameService>) -> Self {
+    /// Creates a resolver that asks `names` instead of this host.
+    pub fn with(names: Arc<dyn NameService>) -> Self {
         Self(names)
     }
 

@@ -25,7 +25,7 @@ pub type SeedFuture<'a> =
 /// minute. A lookup times out after 5 s.
 ///
 /// Each source runs on a dedicated thread with its own tokio runtime. If a source blocks, the
-/// lookup times out and the node keeps running. On a [simulated host](crate::testing), the source
+/// lookup times out and the node keeps running. On a simulated host, the source
 /// runs on the test's runtime.
 pub trait SeedSource: Send + Sync + 'static {
     /// Returns the source's name, as shown in status reports and logs.

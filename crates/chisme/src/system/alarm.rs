@@ -11,7 +11,7 @@ use super::os::KernelTimer;
 /// In contrast, tokio's timer wheel wakes the thread twice for a deadline more than 64 ms away, as
 /// the next probe usually is.
 #[derive(Debug)]
-pub(crate) struct Alarm {
+pub struct Alarm {
     kernel: Option<KernelTimer>,
     /// The deadline for which the kernel timer is armed.
     armed: Option<Instant>,
@@ -24,7 +24,7 @@ impl Alarm {
     }
 
     /// Creates a timer that uses the tokio runtime's clock, which tests can pause.
-    pub(crate) const fn of_runtime() -> Self {
+    pub const fn of_runtime() -> Self {
         Self { kernel: None, armed: None }
     }
 

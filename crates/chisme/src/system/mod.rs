@@ -5,4 +5,4 @@ pub(crate) mod os;
 pub(crate) mod thread;
 
 /// A boxed future, for async methods of trait objects.
-pub(crate) type BoxFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub type BoxFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;

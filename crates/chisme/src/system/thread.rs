@@ -17,7 +17,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// A handle to a node's thread. Dropping it blocks until the node has closed its sockets, so tell
 /// the node to stop first.
 #[derive(Debug)]
-pub(crate) struct NodeThread {
+pub struct NodeThread {
     id: ThreadId,
     /// A channel that disconnects once the thread has closed its sockets.
     ended: Mutex<mpsc::Receiver<()>>,

@@ -14,7 +14,7 @@ use crate::platform::Platform;
 /// clocks.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
-    platform: Arc<dyn Platform>,
+    pub(crate) platform: Arc<dyn Platform>,
     /// The host's uptime at driver startup.
     start: Duration,
     wall_clock_start: SystemTime,

@@ -1,0 +1,241 @@
+//! Faults as values, which print as English and as the Rust code that creates them.
+
+use std::fmt;
+use std::time::Duration;
+
+/// A fault of the network or of a process, for [`replay`](crate::replay) and
+/// [`Process::inject`](crate::Process::inject).
+///
+/// A fault begins at once and does not end, unless you set [`at`](Self::at) and
+/// [`lasting`](Self::lasting). When it ends, the network heals, and the process resumes or
+/// restarts. Faults may overlap. Times are rounded up to 5 ms.
+///
+/// A run panics if a fault names an unknown host or would have no effect, so that a typo cannot
+/// make a test pass. `Debug` prints the code that creates the fault.
+#[derive(Clone, PartialEq)]
+#[must_use = "a fault does nothing until it is replayed or injected"]
+pub struct Fault {
+    pub(crate) effect: Effect,
+    /// The host of a process fault, or one side of the affected links.
+    pub(crate) hosts: Vec<String>,
+    /// The other side of the affected links.
+    pub(crate) peers: Vec<String>,
+    pub(crate) start: Duration,
+    pub(crate) length: Option<Duration>,
+}
+
+/// The kinds of [`Fault`], for [`Search::without`](crate::Search::without).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FaultKind {
+    /// See [`Fault::partition`].
+    Partition,
+    /// See [`Fault::partition_oneway`].
+    PartitionOneway,
+    /// See [`Fault::delay`].
+    Delay,
+    /// See [`Fault::loss`].
+    Loss,
+    /// See [`Fault::freeze`].
+    Freeze,
+    /// See [`Fault::terminate`].
+    Terminate,
+    /// See [`Fault::kill`].
+    Kill,
+    /// See [`Fault::power_off`].
+    PowerOff,
+}
+
+impl FaultKind {
+    pub(crate) const ALL: [Self; 8] = [
+        Self::Partition,
+        Self::PartitionOneway,
+        Self::Delay,
+        Self::Loss,
+        Self::Freeze,
+        Self::Terminate,
+        Self::Kill,
+        Self::PowerOff,
+    ];
+}
+
+/// A kind of fault with its parameter.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Effect {
+    Partition,
+    PartitionOneway,
+    Delay(Duration),
+    Loss(f64),
+    Freeze,
+    Terminate,
+    Kill,
+    PowerOff,
+}
+
+impl Fault {
+    /// Drops all packets between two groups of hosts. Other hosts still reach both groups.
+    ///
+    /// TCP connections hang, and deliver their data some time after the partition has healed.
+    pub fn partition(one: &[&str], other: &[&str]) -> Self {
+        Self::new(Effect::Partition, one, other)
+    }
+
+    /// Drops the packets that the hosts in `from` send to those in `to`.
+    pub fn partition_oneway(from: &[&str], to: &[&str]) -> Self {
+        Self::new(Effect::PartitionOneway, from, to)
+    }
+
+    /// Sets the latency between two groups of hosts, in each direction.
+    pub fn delay(one: &[&str], other: &[&str], latency: Duration) -> Self {
+        Self::new(Effect::Delay(latency), one, other)
+    }
+
+    /// Drops a fraction of the packets between two groups of hosts, up to 1.0. TCP
+    /// retransmits what is lost.
+    pub fn loss(one: &[&str], other: &[&str], share: f64) -> Self {
+        Self::new(Effect::Loss(share), one, other)
+    }
+
+    /// Pauses all tasks of a process, like SIGSTOP. Its clock keeps running, and its host still
+    /// accepts connections and data.
+    ///
+    /// A real process can freeze between a check and the write that follows. To simulate that, what
+    /// the process has written in its last 5 ms is sent only when the fault ends.
+    pub fn freeze(host: &str) -> Self {
+        Self::new(Effect::Freeze, &[host], &[])
+    }
+
+    /// Stops a process gracefully, like SIGTERM: [`shutdown_signal`](chisme::shutdown_signal)
+    /// returns. The process is killed after 30 s, or at once if it has not called that function.
+    pub fn terminate(host: &str) -> Self {
+        Self::new(Effect::Terminate, &[host], &[])
+    }
+
+    /// Kills a process, like SIGKILL. It runs no more code, and its destructors wait until
+    /// the run is over. Its host closes its connections, and refuses new ones.
+    pub fn kill(host: &str) -> Self {
+        Self::new(Effect::Kill, &[host], &[])
+    }
+
+    /// Like [`kill`](Self::kill), but the host dies too, so its peers get no answer at all.
+    pub fn power_off(host: &str) -> Self {
+        Self::new(Effect::PowerOff, &[host], &[])
+    }
+
+    /// Sets when the fault begins, counted from the start of the run.
+    pub fn at(self, start: Duration) -> Self {
+        Self { start, ..self }
+    }
+
+    /// Sets how long the fault lasts.
+    pub fn lasting(self, length: Duration) -> Self {
+        Self { length: Some(length), ..self }
+    }
+
+    fn new(effect: Effect, hosts: &[&str], peers: &[&str]) -> Self {
+        Self {
+            effect,
+            hosts: hosts.iter().map(ToString::to_string).collect(),
+            peers: peers.iter().map(ToString::to_string).collect(),
+            start: Duration::ZERO,
+            length: None,
+        }
+    }
+
+    pub(crate) const fn is_on_links(&self) -> bool {
+        !matches!(self.effect, Effect::Freeze | Effect::Terminate | Effect::Kill | Effect::PowerOff)
+    }
+
+    /// Returns the smaller side, which is the one that a reader sees as hit by the fault.
+    pub(crate) fn victims(&self) -> &[String] {
+        if self.is_on_links() && self.peers.len() < self.hosts.len() {
+            &self.peers
+        } else {
+            &self.hosts
+        }
+    }
+
+    /// Exchanges the parts that two hosts play in the fault.
+    pub(crate) fn swap(&mut self, one: &str, other: &str) {
+        for host in self.hosts.iter_mut().chain(&mut self.peers) {
+            if host == one {
+                other.clone_into(host);
+            } else if host == other {
+                one.clone_into(host);
+            }
+        }
+    }
+
+    /// Panics unless the fault has an effect on the `known` hosts.
+    #[track_caller]
+    pub(crate) fn validate(&self, known: &[&str]) {
+        for host in self.hosts.iter().chain(&self.peers) {
+            assert!(
+                known.contains(&host.as_str()),
+                "there is no host {host:?}: expected one of {known:?}"
+            );
+        }
+        assert!(!self.victims().is_empty(), "{self:?} needs hosts on both sides");
+        for host in &self.hosts {
+            assert!(!self.peers.contains(host), "{self:?} has {host:?} on both sides");
+        }
+        if let Effect::Loss(share) = self.effect {
+            assert!(
+                share > 0.0 && share <= 1.0,
+                "loss must be above 0.0 and at most 1.0, not {share}"
+            );
+        }
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let hosts = self.hosts.join(", ");
+        let peers = self.peers.join(", ");
+        match self.effect {
+            Effect::Partition => write!(f, "partition {hosts} from {peers}"),
+            Effect::PartitionOneway => write!(f, "drop packets from {hosts} to {peers}"),
+            Effect::Delay(by) => write!(f, "delay packets between {hosts} and {peers} by {by:?}"),
+            Effect::Loss(share) => {
+                write!(f, "drop {:.0}% of packets between {hosts} and {peers}", share * 100.0)
+            }
+            Effect::Freeze => write!(f, "freeze {hosts}"),
+            Effect::Terminate => write!(f, "terminate {hosts}"),
+            Effect::Kill => write!(f, "kill {hosts}"),
+            Effect::PowerOff => write!(f, "power off {hosts}"),
+        }?;
+        match self.length {
+            Some(length) => write!(f, " for {length:?}"),
+            None => Ok(()),
+        }
+    }
+}
+
+impl fmt::Debug for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let sides = format!("&{:?}, &{:?}", self.hosts, self.peers);
+        let host = self.hosts.concat();
+        match self.effect {
+            Effect::Partition => write!(f, "Fault::partition({sides})"),
+            Effect::PartitionOneway => write!(f, "Fault::partition_oneway({sides})"),
+            Effect::Delay(latency) => write!(f, "Fault::delay({sides}, {})", code(latency)),
+            Effect::Loss(share) => write!(f, "Fault::loss({sides}, {share:?})"),
+            Effect::Freeze => write!(f, "Fault::freeze({host:?})"),
+            Effect::Terminate => write!(f, "Fault::terminate({host:?})"),
+            Effect::Kill => write!(f, "Fault::kill({host:?})"),
+            Effect::PowerOff => write!(f, "Fault::power_off({host:?})"),
+        }?;
+        write!(f, ".at({})", code(self.start))?;
+        match self.length {
+            Some(length) => write!(f, ".lasting({})", code(length)),
+            None => Ok(()),
+        }
+    }
+}
+
+fn code(time: Duration) -> String {
+    match time.subsec_millis() {
+        0 => format!("Duration::from_secs({})", time.as_secs()),
+        _ => format!("Duration::from_millis({})", time.as_millis()),
+    }
+}

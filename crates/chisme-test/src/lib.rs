@@ -1,0 +1,105 @@
+//! Deterministic simulation testing: runs your real service under network partitions, in virtual
+//! time. The same random seed gives the same run.
+//!
+//! Add this crate as a dev-dependency. It has its own version, and its API changes more often than
+//! that of `chisme`.
+//!
+//! Nodes run on simulated hosts. Everything else stays as in production: the same
+//! [`Cluster`](chisme::Cluster), the same code behind it, and the same bytes on the network.
+//!
+//! - Describe the processes of your service in a [`Simulation`]. A [`Search`] then finds the faults
+//!   that break it, and [`replay`] runs faults of your choice. They affect all tasks of a process,
+//!   and its TCP, HTTP and gRPC calls. See the book's tutorial "Find the fault that breaks your
+//!   service".
+//! - To test what nodes see, use a [`Network`] in `#[tokio::test(start_paused = true)]`.
+//!   Its faults affect only the nodes:
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use chisme::Cluster;
+//! use chisme_test::{Network, cookie};
+//! use tokio::time::sleep;
+//!
+//! # #[tokio::main(flavor = "current_thread", start_paused = true)]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let network = Network::new(42);
+//! let mut nodes = Vec::new();
+//! for host in ["a", "b", "c", "d", "e"] {
+//!     let builder = Cluster::builder(format!("web@{host}")).cookie(cookie()).seed("a");
+//!     nodes.push(builder.run_on(network.host(host)).start().await?);
+//! }
+//! nodes[0].wait_for_members(5, Duration::from_secs(5)).await?;
+//!
+//! network.partition(&["a", "b"], &["c", "d", "e"]);
+//! sleep(Duration::from_secs(15)).await;
+//! assert_eq!(nodes[0].members().len(), 2);
+//!
+//! network.heal();
+//! nodes[0].wait_for_members(5, Duration::from_secs(15)).await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # Reproducible runs
+//!
+//! The random seed determines the node's datagrams, events and sessions, the order of
+//! [`instances`](chisme::Cluster::instances), and the choices of
+//! [`select::weighted`](chisme::select::weighted). Your own code must not add nondeterminism:
+//!
+//! - Use one thread, and [`cookie`] instead of `Cookie::random()`.
+//! - Write `biased;` in `tokio::select!`, which otherwise polls its branches in random order.
+//! - Do not depend on the order of a `HashMap`, or on the order in which `tokio::sync::watch` wakes
+//!   several tasks.
+//! - Name hosts with [`Builder::seed`](chisme::Builder::seed). A seed file is read from the real
+//!   disk, outside simulated time.
+//! - Read the time from `tokio::time::Instant`. For simulated nodes, the wall clock starts at
+//!   2027-01-15 08:00 UTC.
+//!
+//! # Features
+//!
+//! - `http`: axum servers and hyper clients accept the sockets of [`net`].
+//! - `tonic`: so do tonic servers and channels, and `chisme_tonic::channel` uses them by itself.
+
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
+// The modules are listed from the lowest layer to the highest. Each may import only from lower
+// layers, as enforced by `tests/architecture`.
+
+// Layer 1: values, and the network of the nodes.
+mod error; // why a run has failed
+mod fault; // what can go wrong, where and when
+mod memory; // hosts, datagrams and lifelines
+
+// Layer 2: the state that the processes of a run share.
+mod world; // time, TCP, leases, recovery and the timeline
+
+// Layer 3: the handle of a process.
+mod process;
+
+// Layer 4: what the user's code sees.
+mod description; // the processes of a service
+mod host; // the platform on which a node runs
+pub mod net; // TCP
+
+// Layer 5: the two engines.
+mod network; // only nodes, on the runtime of the test
+mod run; // whole processes, each on its own runtime
+
+// Layer 6: many runs.
+mod search; // draws faults, shrinks them, and reports
+
+use chisme::Cookie;
+pub use description::Simulation;
+pub use error::{Error, Result};
+pub use fault::{Fault, FaultKind};
+pub use host::Host;
+pub use network::Network;
+pub use process::Process;
+pub use search::report::Failure;
+pub use search::{Search, replay};
+
+/// Returns a fixed cookie. It is not secret, so use it only in tests.
+pub fn cookie() -> Cookie {
+    Cookie::new(&"7e57".repeat(16)).expect("64 hexadecimal digits are a cookie")
+}

@@ -1,0 +1,25 @@
+//! TCP for simulated processes, with the names and the most common methods of `tokio::net`.
+//!
+//! | fault | open connections | new connections |
+//! |---|---|---|
+//! | partition | hang, and deliver late, even if the sender has closed its end | hang |
+//! | freeze | fill their buffers | are accepted by the host |
+//! | kill | end with EOF, or with a reset if data was unread or is sent later | are refused |
+//! | power off | hang, and are reset when data reaches the restarted host | hang |
+//!
+//! A segment takes up to 5 ms. There is no TCP keepalive.
+//!
+//! With the `http` feature, `axum::serve` accepts a [`TcpListener`], and `Connector`
+//! serves hyper clients. With the `tonic` feature, the module `tonic` has the same for gRPC.
+
+#[cfg(feature = "http")]
+mod http;
+mod resolve;
+mod sockets;
+#[cfg(feature = "tonic")]
+pub mod tonic;
+
+#[cfg(feature = "http")]
+pub use self::http::Connector;
+pub use self::resolve::{ToSocketAddrs, lookup_host};
+pub use self::sockets::{TcpListener, TcpStream};

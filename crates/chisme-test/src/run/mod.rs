@@ -1,0 +1,202 @@
+//! One run: advances the faults, the network and the processes until the clients have returned or
+//! something fails.
+//!
+//! Each process has its own tokio runtime. A run advances them in turns, one tick at a time.
+
+mod capture; // panics and logs
+pub(crate) mod schedule; // begins, aims and ends faults
+mod supervisor; // starts, freezes and kills the process of one host
+mod watchdog; // notices a process that keeps time from advancing
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use chisme::internal::platform::set_platform_hook;
+use chisme_proto::Subject;
+
+use self::schedule::{Begun, Planned, Schedule};
+use self::supervisor::Supervisor;
+use self::watchdog::Watchdog;
+use crate::description::{Describe, Simulation};
+use crate::error::Cause;
+use crate::host;
+use crate::memory::hosts::HostId;
+use crate::world::leases::{Holder, title};
+use crate::world::timeline::{Source, Timeline};
+use crate::world::{Checks, HostSpec, Role, World};
+use crate::world::{TICK, lock};
+
+pub(crate) struct Outcome {
+    pub(crate) rng_seed: u64,
+    /// The planned faults that have begun.
+    pub(crate) faults: Vec<Begun>,
+    pub(crate) timeline: Timeline,
+    pub(crate) profile: Profile,
+}
+
+/// What a run reveals about the service.
+#[derive(Default)]
+pub(crate) struct Profile {
+    pub(crate) hosts: Vec<HostSpec>,
+    pub(crate) time_scale: Duration,
+    /// When each job first had a leader, and each sharded service a key owner.
+    pub(crate) first_held: BTreeMap<Subject, Duration>,
+    /// The roles of the processes to which instances have sent anything over TCP.
+    pub(crate) receivers: BTreeSet<Role>,
+    pub(crate) checks: Checks,
+}
+
+impl Outcome {
+    pub(crate) fn cause(&self) -> Option<&Cause> {
+        Some(&self.timeline.breakdown.as_ref()?.cause)
+    }
+
+    pub(crate) fn fails_like(&self, other: &Self) -> bool {
+        match (&self.timeline.breakdown, &other.timeline.breakdown) {
+            (Some(one), Some(other)) => one.is_same(other),
+            _ => false,
+        }
+    }
+
+    /// Returns the plan that repeats this run.
+    pub(crate) fn plan(&self) -> Vec<Planned> {
+        self.faults.iter().map(|begun| Planned::exactly(begun.fault.clone())).collect()
+    }
+}
+
+#[track_caller]
+pub(crate) fn run(describe: Describe<'_>, rng_seed: u64, plan: Vec<Planned>) -> Outcome {
+    assert!(
+        tokio::runtime::Handle::try_current().is_err(),
+        "a simulation has its own runtimes: use #[test] instead of #[tokio::test]"
+    );
+    let mut simulation = Simulation::new(rng_seed);
+    describe(&mut simulation);
+    set_platform_hook(host::current);
+    #[cfg(feature = "tonic")]
+    chisme_tonic::internal::set_connect_hook(crate::net::tonic::connect_if_simulated);
+    capture::panics();
+    let _logs = capture::logs();
+    let mut run = Run::new(simulation, rng_seed, plan);
+    while !run.world.has_failed() && !run.is_complete() {
+        run.tick();
+    }
+    let unknown_seed = run.world.network.lock().unknown_seed.take();
+    let outcome = run.finish();
+    // Nodes that never meet could pass a test for the wrong reason.
+    if let Some(name) = unknown_seed {
+        panic!("the simulation does not know the seed {name:?}: add it with Simulation::dns_name");
+    }
+    outcome
+}
+
+struct Run {
+    world: Arc<World>,
+    schedule: Schedule,
+    /// Indexed by [`HostId`].
+    supervisors: Vec<Supervisor>,
+    watchdog: Watchdog,
+    profile: Profile,
+}
+
+impl Run {
+    #[track_caller]
+    fn new(simulation: Simulation, rng_seed: u64, plan: Vec<Planned>) -> Self {
+        let Simulation { network, processes, recovery } = simulation;
+        let hosts = processes.iter().map(|(spec, _)| spec.clone()).collect();
+        let world = Arc::new(World::new(rng_seed, hosts, network, recovery));
+        for planned in &plan {
+            planned.fault.validate(&world.names());
+        }
+        let mut supervisors = Vec::new();
+        for (index, (_, main)) in processes.into_iter().enumerate() {
+            supervisors.push(Supervisor::new(Arc::clone(&world), HostId(index), main));
+        }
+        let watchdog = Watchdog::start(Arc::clone(&world));
+        Self {
+            world,
+            schedule: Schedule::new(plan),
+            supervisors,
+            watchdog,
+            profile: Profile::default(),
+        }
+    }
+
+    fn tick(&mut self) {
+        let now = self.world.now();
+        let gained = self.update_leases();
+        self.schedule.update(&self.world, &gained);
+        for (supervisor, host) in self.supervisors.iter_mut().zip(&self.world.hosts) {
+            supervisor.apply(&self.schedule.effects_on(&host.name));
+            if supervisor.is_terminating() {
+                lock(&self.world.recovery).note_pending_fault(now);
+            }
+        }
+        self.deliver_segments();
+        for (supervisor, host) in self.supervisors.iter().zip(&self.world.hosts) {
+            if self.world.has_failed() {
+                return;
+            }
+            supervisor.advance(&self.schedule.effects_on(&host.name), &self.watchdog.alarm);
+        }
+        if let Some(limit) = lock(&self.world.recovery).clients_overdue(now)
+            && let Some(client) = self.unfinished_client()
+        {
+            self.world.fail(client, Cause::ClientHangs { limit });
+        }
+        *lock(&self.world.now) += TICK;
+    }
+
+    /// Logs who has lost or gained a lease in the last tick, and returns the gains.
+    fn update_leases(&mut self) -> Vec<Holder> {
+        let changes = lock(&self.world.leases).update();
+        for Holder { subject, host } in &changes.lost {
+            self.world.log(*host, Source::Status, format!("is no longer {}", title(subject)));
+        }
+        for Holder { subject, host } in &changes.gained {
+            self.world.log(*host, Source::Status, format!("becomes {}", title(subject)));
+            self.profile.first_held.entry(subject.clone()).or_insert(self.world.now());
+        }
+        changes.gained
+    }
+
+    fn deliver_segments(&mut self) {
+        let mut tcp = lock(&self.world.tcp);
+        for &(sender, receiver) in &tcp.sends {
+            if self.world.role(sender) == Role::Service {
+                self.profile.receivers.insert(self.world.role(receiver));
+            }
+        }
+        let mut network = self.world.network.lock();
+        tcp.deliver(&mut network, self.world.now());
+        if tcp.has_backlog(&network) {
+            lock(&self.world.recovery).note_backlog(self.world.now());
+        }
+    }
+
+    fn unfinished_client(&self) -> Option<HostId> {
+        self.supervisors.iter().position(Supervisor::is_unfinished_client).map(HostId)
+    }
+
+    fn is_complete(&self) -> bool {
+        let stable_at = lock(&self.world.recovery).stable_at(Duration::ZERO);
+        self.unfinished_client().is_none() && self.world.now() >= stable_at
+    }
+
+    fn finish(self) -> Outcome {
+        let Self { world, schedule, supervisors, .. } = self;
+        // Take the timeline first, so that what the destructors do cannot change the outcome.
+        let timeline = std::mem::take(&mut *lock(&world.timeline));
+        supervisors.into_iter().for_each(Supervisor::shut_down);
+        // The sockets hold wakers, whose runtimes refer back to the world.
+        let _sockets = std::mem::take(&mut *lock(&world.tcp));
+        let profile = Profile {
+            hosts: world.hosts.clone(),
+            time_scale: lock(&world.recovery).time_scale(),
+            checks: *lock(&world.checks),
+            ..self.profile
+        };
+        Outcome { rng_seed: world.rng_seed, faults: schedule.history, timeline, profile }
+    }
+}

@@ -1,0 +1,245 @@
+//! Starts, runs, freezes and ends the process of one host.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use rand::RngExt;
+use tokio::runtime::Runtime;
+use tokio::sync::Notify;
+use tokio::task::{JoinHandle, LocalSet};
+
+use super::capture;
+use crate::description::Main;
+use crate::error::Cause;
+use crate::fault::Effect;
+use crate::memory::hosts::HostId;
+use crate::memory::state::Power;
+use crate::process::Process;
+use crate::world::timeline::Source;
+use crate::world::{Role, World};
+use crate::world::{TICK, lock};
+
+/// Dependencies start first, instances at random times within this span, and clients at its end.
+const START_SPAN: Duration = Duration::from_millis(100);
+
+/// The time from SIGTERM to SIGKILL, as in Kubernetes.
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
+
+/// How long an instance stays down after it has exited by itself.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
+
+pub(crate) struct Supervisor {
+    world: Arc<World>,
+    host: HostId,
+    main: Main,
+    state: State,
+    /// The killed processes. Dropping them before the run is over would run their destructors.
+    killed: Vec<Tasks>,
+}
+
+enum State {
+    Down {
+        until: Duration,
+    },
+    Running(Tasks),
+    Terminating {
+        tasks: Tasks,
+        deadline: Duration,
+    },
+    /// A client or dependency has returned.
+    Finished,
+}
+
+impl Supervisor {
+    pub(crate) fn new(world: Arc<World>, host: HostId, main: Main) -> Self {
+        let until = match world.role(host) {
+            Role::Dependency => Duration::ZERO,
+            Role::Service => {
+                host.rng(world.rng_seed, Duration::ZERO).random_range(TICK..START_SPAN - TICK)
+            }
+            Role::Client => START_SPAN,
+        };
+        Self { world, host, main, state: State::Down { until }, killed: Vec::new() }
+    }
+
+    /// Applies the process faults that are in force on this host.
+    pub(crate) fn apply(&mut self, effects: &[Effect]) {
+        let now = self.world.now();
+        let state = std::mem::replace(&mut self.state, State::Finished);
+        self.state = self.next_state(state, effects, now);
+
+        let mut tcp = lock(&self.world.tcp);
+        let is_up = matches!(self.state, State::Running(_) | State::Terminating { .. });
+        if is_up && effects.contains(&Effect::Freeze) {
+            tcp.frozen.entry(self.host).or_insert(now);
+        } else {
+            tcp.frozen.remove(&self.host);
+        }
+        let power = if effects.contains(&Effect::PowerOff) { Power::Off } else { Power::On };
+        self.world.network.lock().set_power(self.host, power);
+        if power == Power::Off {
+            tcp.power_off(self.host);
+        }
+    }
+
+    fn next_state(&mut self, state: State, effects: &[Effect], now: Duration) -> State {
+        let is_killed = effects.contains(&Effect::Kill) || effects.contains(&Effect::PowerOff);
+        match state {
+            State::Down { until } if now >= until && effects.is_empty() => {
+                self.log("starts");
+                let process = Process::new(Arc::clone(&self.world), self.host);
+                State::Running(Tasks::spawn(process, &self.main))
+            }
+            State::Running(tasks) | State::Terminating { tasks, .. } if is_killed => {
+                self.kill(tasks)
+            }
+            State::Running(tasks) if tasks.main.is_finished() => {
+                self.exit(tasks);
+                match self.world.role(self.host) {
+                    Role::Service => State::Down { until: now + RESTART_DELAY },
+                    Role::Dependency | Role::Client => State::Finished,
+                }
+            }
+            State::Running(tasks) if effects.contains(&Effect::Terminate) => {
+                if tasks.process.terminate() {
+                    return State::Terminating { tasks, deadline: now + GRACE_PERIOD };
+                }
+                self.log("dies, because it has not called shutdown_signal");
+                self.kill(tasks)
+            }
+            State::Terminating { tasks, .. } if tasks.main.is_finished() => {
+                self.exit(tasks);
+                State::Down { until: now }
+            }
+            State::Terminating { tasks, deadline } if now >= deadline => {
+                self.log("is killed, because its grace period is over");
+                self.kill(tasks)
+            }
+            unchanged => unchanged,
+        }
+    }
+
+    /// Lets one tick pass.
+    pub(crate) fn advance(&self, effects: &[Effect], alarm: &Notify) {
+        // A test may have kept a handle of a killed node, whose lease must still expire.
+        for tasks in &self.killed {
+            tasks.skip_tick();
+        }
+        let (State::Running(tasks) | State::Terminating { tasks, .. }) = &self.state else {
+            return;
+        };
+        if effects.contains(&Effect::Freeze) { tasks.skip_tick() } else { tasks.run_tick(alarm) }
+    }
+
+    pub(crate) const fn is_terminating(&self) -> bool {
+        matches!(self.state, State::Terminating { .. })
+    }
+
+    pub(crate) fn is_unfinished_client(&self) -> bool {
+        self.world.role(self.host) == Role::Client && !matches!(self.state, State::Finished)
+    }
+
+    /// Drops all tasks, at the end of the run.
+    pub(crate) fn shut_down(mut self) {
+        self.disconnect();
+        if let State::Running(tasks) | State::Terminating { tasks, .. } = self.state {
+            self.killed.push(tasks);
+        }
+        self.killed.into_iter().for_each(Tasks::shut_down);
+    }
+
+    fn kill(&mut self, tasks: Tasks) -> State {
+        self.disconnect();
+        self.killed.push(tasks);
+        State::Down { until: self.world.now() }
+    }
+
+    fn exit(&self, mut tasks: Tasks) {
+        // `resume_unwind` bypasses the panic hook.
+        if let Poll::Ready(Err(panic)) = poll_once(&mut tasks.main) {
+            self.world.fail(self.host, Cause::Panic(panic.into()));
+        }
+        self.log("exits");
+        // Close the sockets first, because tokio drops tasks in an order that varies between runs.
+        self.disconnect();
+        tasks.shut_down();
+    }
+
+    fn disconnect(&self) {
+        self.world.network.lock().disconnect_nodes(self.host);
+        lock(&self.world.tcp).close_all(self.host, self.world.now());
+        lock(&self.world.leases).remove_host(self.host);
+    }
+
+    fn log(&self, text: &str) {
+        self.world.log(self.host, Source::Status, text);
+    }
+}
+
+/// The tasks of one process, on a paused runtime.
+struct Tasks {
+    process: Process,
+    /// Holds the main function, which need not be `Send`.
+    local: LocalSet,
+    runtime: Runtime,
+    main: JoinHandle<()>,
+}
+
+impl Tasks {
+    fn spawn(process: Process, main: &Main) -> Self {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        // The threads of `spawn_blocking` belong to the process too, so that their panics count.
+        let owner = process.clone();
+        builder.on_thread_start(move || std::mem::forget(owner.enter()));
+        let runtime = builder.enable_time().start_paused(true).build();
+        let runtime = runtime.expect("a runtime without I/O needs no resources");
+
+        let local = LocalSet::new();
+        let future = main(process.clone());
+        let Process { world, id, .. } = process.clone();
+        let main = local.spawn_local(async move {
+            if let Err(error) = future.await {
+                world.fail(id, Cause::Exit(error));
+            }
+        });
+        Self { process, local, runtime, main }
+    }
+
+    fn run_tick(&self, alarm: &Notify) {
+        let _process = self.process.enter();
+        let mut tick = pin!(self.local.run_until(async {
+            if tokio::time::timeout(TICK, alarm.notified()).await.is_ok() {
+                self.process.world.fail(self.process.id, Cause::Stuck);
+            }
+        }));
+        self.runtime.block_on(poll_fn(|cx| {
+            let poll = tick.as_mut().poll(cx);
+            // Start-up code may just have set a panic hook.
+            capture::panics();
+            // Spawned tasks get no further turn once the main function has returned.
+            if self.main.is_finished() { Poll::Ready(()) } else { poll }
+        }));
+    }
+
+    /// Advances the clock without running any task.
+    fn skip_tick(&self) {
+        let _runtime = self.runtime.enter();
+        // `advance` moves the clock when it is first polled, and then only yields.
+        _ = poll_once(tokio::time::advance(TICK));
+    }
+
+    fn shut_down(self) {
+        let _process = self.process.enter();
+        let entered = self.runtime.enter();
+        drop(self.local);
+        drop(entered);
+        self.runtime.shutdown_background();
+    }
+}
+
+fn poll_once<F: Future>(future: F) -> Poll<F::Output> {
+    pin!(future).poll(&mut Context::from_waker(Waker::noop()))
+}

@@ -1,0 +1,237 @@
+//! The entry points: a search over random faults, and the replay of given ones.
+
+mod draw; // random faults
+pub(crate) mod report;
+mod shrink; // fewer and shorter faults
+
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use self::draw::draw;
+use self::report::Failure;
+use self::shrink::shrink;
+use crate::description::Simulation;
+use crate::error::Cause;
+use crate::fault::{Fault, FaultKind};
+use crate::run::schedule::Planned;
+use crate::run::{Outcome, Profile, run};
+use crate::world::Role;
+
+/// The environment variable that overrides the random seeds.
+const SEED_VARIABLE: &str = "CHISME_SIM_SEED";
+
+const DEFAULT_SEEDS: RangeInclusive<u64> = 0..=199;
+const DEFAULT_MAX_FAULTS: usize = 8;
+
+/// How often a failure is replayed, to find out whether it repeats.
+const REPLAYS: usize = 5;
+
+/// Searches for faults that break a service.
+///
+/// Each random seed gives one run with overlapping [faults](Fault). Most of them aim at a leader or
+/// key owner, and begin in the middle of a call. The first failure is shrunk to the fewest and
+/// shortest faults that cause it.
+///
+/// ```
+/// use chisme::Cluster;
+/// use chisme_test::{Search, Simulation, cookie};
+///
+/// fn shop(sim: &mut Simulation) {
+///     sim.service("shop", 3, async |process| {
+///         let builder = Cluster::builder(format!("shop@{}", process.name()));
+///         let cluster = builder.cookie(cookie()).seed("shop").start().await?;
+///         loop {
+///             cluster.lead("invoices", 3).await?.lost().await;
+///         }
+///     });
+///     sim.client("monitor", async |process| {
+///         process.check(async || {
+///             process.leader("invoices").ok_or("no leader")?;
+///             Ok(())
+///         }).await;
+///         Ok(())
+///     });
+/// }
+///
+/// Search::new(shop).rng_seeds(1..=2).run();
+/// ```
+#[must_use = "a search does nothing until it is run"]
+pub struct Search<'a> {
+    describe: Box<dyn Fn(&mut Simulation) + 'a>,
+    /// The name of the function `describe`, for the regression test.
+    name: &'static str,
+    rng_seeds: RangeInclusive<u64>,
+    kinds: Vec<FaultKind>,
+    max_faults: usize,
+}
+
+/// Runs a service once, under the given faults. Processes can
+/// [inject](crate::Process::inject) further ones.
+///
+/// # Panics
+/// Panics with a timeline if the run fails. Also panics inside a tokio runtime, if a fault is
+/// invalid, or if a node's seed is a name that the simulation does not know.
+#[track_caller]
+pub fn replay(describe: impl Fn(&mut Simulation), rng_seed: u64, faults: &[Fault]) {
+    let plan = faults.iter().cloned().map(Planned::exactly).collect();
+    let outcome = run(&describe, rng_seed, plan);
+    assert!(outcome.cause().is_none(), "{}\n", Failure::new(&outcome));
+}
+
+impl<'a> Search<'a> {
+    /// Creates a search. `describe` adds the processes, and is called anew for each run.
+    pub fn new(describe: impl Fn(&mut Simulation) + 'a) -> Self {
+        let name = function_name(std::any::type_name_of_val(&describe));
+        Self {
+            describe: Box::new(describe),
+            name,
+            rng_seeds: DEFAULT_SEEDS,
+            kinds: FaultKind::ALL.into(),
+            max_faults: DEFAULT_MAX_FAULTS,
+        }
+    }
+
+    /// Sets the random seeds. Default: `0..=199`.
+    ///
+    /// The environment variable `CHISME_SIM_SEED` takes precedence. It holds one seed such as `7`,
+    /// or an inclusive range such as `1000..1999`.
+    pub fn rng_seeds(self, rng_seeds: RangeInclusive<u64>) -> Self {
+        Self { rng_seeds, ..self }
+    }
+
+    /// Leaves out a kind of fault that the service does not promise to survive.
+    pub fn without(mut self, kind: FaultKind) -> Self {
+        self.kinds.retain(|other| *other != kind);
+        self
+    }
+
+    /// Sets the maximum number of faults in one run. Default: 8.
+    pub fn max_faults(self, max_faults: usize) -> Self {
+        Self { max_faults, ..self }
+    }
+
+    /// Runs the search.
+    ///
+    /// # Panics
+    /// Panics with the report if a run fails, or as [`try_run`](Self::try_run).
+    #[track_caller]
+    pub fn run(&self) {
+        if let Err(failure) = self.try_run() {
+            panic!("{failure}\n");
+        }
+    }
+
+    /// Like [`run`](Self::run), but returns the failure.
+    ///
+    /// # Errors
+    /// The first [`Failure`], after shrinking.
+    ///
+    /// # Panics
+    /// Panics inside a tokio runtime. Also panics if the search would prove nothing: without random
+    /// seeds, faults, a service or a completed [check](crate::Process::check), or if a
+    /// node's seed is a name that the simulation does not know.
+    #[track_caller]
+    pub fn try_run(&self) -> Result<(), Failure> {
+        let rng_seeds = seeds_from_environment().unwrap_or(self.rng_seeds.clone());
+        assert!(!rng_seeds.is_empty(), "nothing was checked: {rng_seeds:?} has no random seeds");
+        assert!(
+            !self.kinds.is_empty() && self.max_faults > 0,
+            "nothing was checked: all faults are turned off"
+        );
+        // The run without faults has a fixed seed, so a seed's faults are the same in any range.
+        let profile = self.run_once(0, Vec::new())?;
+        assert!(
+            profile.hosts.iter().any(|host| host.role == Role::Service),
+            "nothing was checked: only the instances of Simulation::service get faults"
+        );
+        for rng_seed in rng_seeds.clone() {
+            self.run_once(rng_seed, draw(&profile, &self.kinds, self.max_faults, rng_seed))?;
+        }
+        println!("no failure with the random seeds {rng_seeds:?}");
+        Ok(())
+    }
+
+    #[track_caller]
+    fn run_once(&self, rng_seed: u64, plan: Vec<Planned>) -> Result<Profile, Failure> {
+        let outcome = run(&self.describe, rng_seed, plan);
+        if outcome.cause().is_some() {
+            return Err(self.explain(outcome));
+        }
+        assert!(
+            outcome.profile.checks.completed > 0,
+            "nothing was checked with seed {rng_seed}: add a Simulation::client that awaits Process::check"
+        );
+        assert!(
+            outcome.profile.checks.completed == outcome.profile.checks.started,
+            "a check was cancelled with seed {rng_seed}: a client must await all its checks before it returns"
+        );
+        Ok(outcome.profile)
+    }
+
+    fn explain(&self, failed: Outcome) -> Failure {
+        let breakdown = failed.timeline.breakdown.as_ref().expect("the run has failed");
+        // Each repetition of a stuck run would wait for the watchdog.
+        if breakdown.cause == Cause::Stuck {
+            return self.report(&failed, None, 0);
+        }
+        // With fewer faults a run ends earlier, possibly before the failure has had time to show.
+        let run_for = Some(Duration::from_secs(breakdown.at.as_secs() + 1));
+        let shrunk = shrink(&self.lasting(run_for), failed);
+        let short_run = run(&self.describe, shrunk.rng_seed, shrunk.plan());
+        if short_run.fails_like(&shrunk) {
+            return self.report(&short_run, None, REPLAYS);
+        }
+        self.report(&shrunk, run_for, REPLAYS)
+    }
+
+    fn report(&self, failed: &Outcome, run_for: Option<Duration>, replays: usize) -> Failure {
+        let mut outcomes = Vec::new();
+        outcomes
+            .resize_with(replays, || run(&self.lasting(run_for), failed.rng_seed, failed.plan()));
+        let mut failure = Failure::new(failed);
+        failure.compare_replays(failed, &outcomes);
+        failure.add_regression_test(self.name, run_for);
+        failure
+    }
+
+    /// Returns the user's description, with a minimum length for the run.
+    fn lasting(&self, run_for: Option<Duration>) -> impl Fn(&mut Simulation) {
+        move |sim| {
+            (self.describe)(sim);
+            sim.run_for(run_for.unwrap_or_default());
+        }
+    }
+}
+
+impl fmt::Debug for Search<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut search = f.debug_struct("Search");
+        search
+            .field("rng_seeds", &self.rng_seeds)
+            .field("kinds", &self.kinds)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Returns the last part of a function's path, or a placeholder for a closure.
+fn function_name(type_name: &str) -> &str {
+    let name = type_name.rsplit("::").next().unwrap_or_default();
+    if name.chars().all(|char| char.is_alphanumeric() || char == '_') {
+        name
+    } else {
+        "your_description"
+    }
+}
+
+#[track_caller]
+fn seeds_from_environment() -> Option<RangeInclusive<u64>> {
+    let text = std::env::var(SEED_VARIABLE).ok()?;
+    let (first, last) = text.split_once("..").unwrap_or((&text, &text));
+    match (first.parse(), last.trim_start_matches('=').parse()) {
+        (Ok(first), Ok(last)) => Some(first..=last),
+        _ => {
+            panic!("{SEED_VARIABLE}={text:?}: expected a seed such as 7, or a range such as 1..100")
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! The answer of a search: what fails under which faults, the timeline, and a regression test.
+
+use std::fmt;
+use std::time::Duration;
+
+use crate::fault::Fault;
+use crate::run::Outcome;
+use crate::run::schedule::Begun;
+use crate::world::timeline::Breakdown;
+
+/// The environment variable that selects the full timeline.
+const TIMELINE_VARIABLE: &str = "CHISME_SIM_TIMELINE";
+
+/// How many lines of a panic message a short report shows.
+const MAX_MESSAGE_LINES: usize = 8;
+
+const CAUSES_OF_NONDETERMINISM: &str = "\
+The usual causes are `tokio::select!` without `biased;`, the order of a `HashMap`, random numbers
+that are not from `Process::random`, the clocks of `std::time`, threads, and state in a `static`.
+Libraries count too: axum's graceful shutdown, or a `watch` channel that wakes several tasks.";
+
+/// The faults that break a service. `Display` and `Debug` print the report.
+pub struct Failure {
+    rng_seed: u64,
+    faults: Vec<Fault>,
+    paragraphs: Vec<String>,
+}
+
+impl Failure {
+    /// Returns the random seed of the failed run.
+    pub const fn rng_seed(&self) -> u64 {
+        self.rng_seed
+    }
+
+    /// Returns the faults that are left after shrinking.
+    pub fn faults(&self) -> &[Fault] {
+        &self.faults
+    }
+
+    pub(crate) fn new(failed: &Outcome) -> Self {
+        let breakdown = failed.timeline.breakdown.as_ref().expect("the run has failed");
+        let mut paragraphs = vec![headline(failed, breakdown)];
+        paragraphs.extend(breakdown.cause.advice().map(str::to_owned));
+        paragraphs.push(timeline(failed));
+        let faults = failed.faults.iter().map(|begun| begun.fault.clone()).collect();
+        Self { rng_seed: failed.rng_seed, faults, paragraphs }
+    }
+
+    /// Adds a warning unless all replays have failed exactly like the original.
+    pub(crate) fn compare_replays(&mut self, failed: &Outcome, replays: &[Outcome]) {
+        if replays.iter().all(|replay| replay.timeline.breakdown == failed.timeline.breakdown) {
+            return;
+        }
+        let similar = replays.iter().filter(|replay| replay.fails_like(failed)).count();
+        self.paragraphs.push(format!(
+            "This run does not repeat exactly. The failure has recurred in {similar} of {} replays.\n{CAUSES_OF_NONDETERMINISM}",
+            replays.len()
+        ));
+    }
+
+    /// Adds the code that replays the failure. `describe` is the name of the user's function.
+    pub(crate) fn add_regression_test(&mut self, describe: &str, run_for: Option<Duration>) {
+        let seed = self.rng_seed;
+        let mut lines = vec![
+            format!("To repeat the search, set CHISME_SIM_SEED={seed}. As a regression test:\n"),
+            "#[test]".to_owned(),
+            format!("fn {describe}_survives_seed_{seed}() {{"),
+        ];
+        if !self.faults.is_empty() {
+            lines.push("    use {chisme_test::Fault, std::time::Duration};".to_owned());
+        }
+        let system = match run_for.map(|time| time.as_secs()) {
+            Some(secs) => format!(
+                "|sim| {{ {describe}(sim); sim.run_for(std::time::Duration::from_secs({secs})) }}"
+            ),
+            None => describe.to_owned(),
+        };
+        lines.push(format!("    chisme_test::replay({system}, {seed}, &["));
+        lines.extend(self.faults.iter().map(|fault| format!("        {fault:?},")));
+        lines.push("    ]);\n}".to_owned());
+        self.paragraphs.push(lines.join("\n"));
+    }
+}
+
+fn headline(failed: &Outcome, breakdown: &Breakdown) -> String {
+    let Breakdown { host, cause, .. } = breakdown;
+    let mut cause = cause.to_string();
+    if !wants_everything()
+        && let Some((end, _)) = cause.match_indices('\n').nth(MAX_MESSAGE_LINES - 1)
+    {
+        cause.replace_range(end.., " …");
+    }
+    if failed.faults.is_empty() {
+        return format!("Without any scheduled fault, {host} {cause}");
+    }
+    let faults: Vec<String> = failed.faults.iter().map(Begun::describe).collect();
+    let mut text = format!("{},\nand {host} {cause}", faults.join(",\n"));
+    text[..1].make_ascii_uppercase();
+    text
+}
+
+fn timeline(failed: &Outcome) -> String {
+    let full = failed.timeline.full();
+    if wants_everything() {
+        return full.join("\n");
+    }
+    let mut lines = failed.timeline.excerpt();
+    if lines.len() < full.len() {
+        lines.push(format!("({TIMELINE_VARIABLE}=full shows all {} lines)", full.len()));
+    }
+    lines.join("\n")
+}
+
+fn wants_everything() -> bool {
+    std::env::var_os(TIMELINE_VARIABLE).is_some_and(|value| value == "full")
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.paragraphs.join("\n\n"))
+    }
+}
+
+impl fmt::Debug for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl std::error::Error for Failure {}

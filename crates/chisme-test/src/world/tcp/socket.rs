@@ -1,0 +1,264 @@
+//! One end of a simulated TCP connection. Timeouts and retry counts are the defaults of Linux.
+
+use std::collections::VecDeque;
+use std::io::{self, ErrorKind, Read};
+use std::net::SocketAddr;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use tokio::io::ReadBuf;
+
+use crate::memory::hosts::HostId;
+
+/// The size of the send buffer, and the level at which the receive buffer takes no more.
+const BUFFER_BYTES: usize = 256 * 1024;
+
+/// The retransmission timeout, which doubles with each attempt (RFC 6298).
+const SYN_TIMEOUT: Duration = Duration::from_secs(1);
+const MIN_TIMEOUT: Duration = Duration::from_millis(200);
+const MAX_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// `tcp_syn_retries`, `tcp_orphan_retries` and `tcp_retries2` of tcp(7).
+const SYN_RETRIES: u32 = 6;
+const ORPHAN_RETRIES: u32 = 8;
+const DATA_RETRIES: u32 = 15;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Segment {
+    Syn,
+    SynAck,
+    Data(Vec<u8>),
+    /// Stands for data that has arrived, but whose acknowledgement has not.
+    Duplicate,
+    Fin,
+    Reset,
+}
+
+#[derive(Debug)]
+pub(super) struct Queued {
+    pub(super) segment: Segment,
+    pub(super) written: Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    Connecting,
+    Open,
+    /// The process has shut down its writing half, and still reads.
+    HalfClosed,
+    /// The process has closed the socket. The kernel still sends what was written.
+    Orphaned,
+    /// The connection has broken, and the process still has the socket.
+    Failed(ErrorKind),
+    /// The kernel does not know the connection.
+    Absent,
+}
+
+#[derive(Debug)]
+pub(crate) struct Socket {
+    /// `None` if no host has the address.
+    pub(super) host: Option<HostId>,
+    pub(crate) addr: SocketAddr,
+    pub(super) state: State,
+    /// What the peer has not acknowledged yet.
+    pub(super) outbox: VecDeque<Queued>,
+    outbox_bytes: usize,
+    /// How often the first segment of the outbox was lost, and when it is sent again.
+    losses: u32,
+    pub(super) retry_at: Duration,
+    received: VecDeque<u8>,
+    has_received_fin: bool,
+    reader: Option<Waker>,
+    writer: Option<Waker>,
+}
+
+impl Socket {
+    pub(super) const fn new(host: Option<HostId>, addr: SocketAddr, state: State) -> Self {
+        Self {
+            host,
+            addr,
+            state,
+            outbox: VecDeque::new(),
+            outbox_bytes: 0,
+            losses: 0,
+            retry_at: Duration::ZERO,
+            received: VecDeque::new(),
+            has_received_fin: false,
+            reader: None,
+            writer: None,
+        }
+    }
+
+    pub(crate) fn poll_read(
+        &mut self,
+        cx: &Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if !self.received.is_empty() || self.has_received_fin {
+            let len = buffer.remaining().min(self.received.len());
+            self.received.read_exact(buffer.initialize_unfilled_to(len))?;
+            buffer.advance(len);
+            return Poll::Ready(Ok(()));
+        }
+        if let State::Failed(error) = self.state {
+            return Poll::Ready(Err(error.into()));
+        }
+        self.reader = Some(cx.waker().clone());
+        Poll::Pending
+    }
+
+    /// Waits until the connection is open, and returns the free space in the send buffer.
+    pub(crate) fn poll_writable(&mut self, cx: &Context<'_>) -> Poll<io::Result<usize>> {
+        match self.state {
+            State::Open if self.outbox_bytes < BUFFER_BYTES => {
+                Poll::Ready(Ok(BUFFER_BYTES - self.outbox_bytes))
+            }
+            State::Open | State::Connecting => {
+                self.writer = Some(cx.waker().clone());
+                Poll::Pending
+            }
+            State::Failed(error) if !self.has_received_fin => Poll::Ready(Err(error.into())),
+            _ => Poll::Ready(Err(ErrorKind::BrokenPipe.into())),
+        }
+    }
+
+    pub(super) fn send(&mut self, segment: Segment, now: Duration) {
+        if let Segment::Data(bytes) = &segment {
+            self.outbox_bytes += bytes.len();
+        }
+        self.outbox.push_back(Queued { segment, written: now });
+    }
+
+    pub(crate) fn shut_down(&mut self, now: Duration) {
+        if self.state == State::Open {
+            self.send(Segment::Fin, now);
+            self.state = State::HalfClosed;
+        }
+    }
+
+    /// Closes the socket. Unread data turns the FIN into a reset (RFC 2525, section 2.17).
+    pub(crate) fn close(&mut self, now: Duration) {
+        match self.state {
+            State::Open | State::HalfClosed if self.received.is_empty() => {
+                self.shut_down(now);
+                self.state = State::Orphaned;
+            }
+            State::Open | State::HalfClosed => self.reset(now),
+            State::Connecting | State::Failed(_) => self.clear_and_enter(State::Absent),
+            State::Orphaned | State::Absent => {}
+        }
+    }
+
+    /// Sends a reset behind the segments that are in flight, and retransmits nothing any more.
+    pub(super) fn reset(&mut self, now: Duration) {
+        let state = if let State::Failed(_) = self.state { self.state } else { State::Absent };
+        if self.losses > 0 {
+            self.clear_and_enter(state);
+        }
+        self.state = state;
+        self.send(Segment::Reset, now);
+    }
+
+    pub(super) const fn has_reset(&self) -> bool {
+        matches!(self.state, State::Absent | State::Failed(_))
+    }
+
+    /// Takes back the writes that a frozen process has not made after all, because it is killed.
+    pub(super) fn discard_writes_from(&mut self, time: Duration) {
+        self.outbox.retain(|queued| match &queued.segment {
+            Segment::Data(bytes) if queued.written >= time => {
+                self.outbox_bytes -= bytes.len();
+                false
+            }
+            _ => true,
+        });
+    }
+
+    /// Discards the outbox, and enters `state`.
+    pub(super) fn clear_and_enter(&mut self, state: State) {
+        self.state = state;
+        self.outbox.clear();
+        self.outbox_bytes = 0;
+        self.losses = 0;
+        self.retry_at = Duration::ZERO;
+        self.wake();
+    }
+
+    /// Returns whether the kernel answers the segment with a reset.
+    pub(super) const fn rejects(&self, segment: &Segment) -> bool {
+        match (self.state, segment) {
+            (_, Segment::Reset) => false,
+            (State::Absent | State::Failed(_), _) | (State::Orphaned, Segment::Data(_)) => true,
+            _ => false,
+        }
+    }
+
+    /// Returns whether data is waiting for its retransmission.
+    pub(super) const fn has_late_data(&self) -> bool {
+        self.losses > 0 && self.outbox_bytes > 0
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.received.len() >= BUFFER_BYTES
+    }
+
+    pub(super) fn receive(&mut self, segment: Segment) {
+        match segment {
+            Segment::Syn | Segment::Duplicate => {}
+            // This acknowledges the SYN, which is all that the outbox holds.
+            Segment::SynAck => self.clear_and_enter(State::Open),
+            Segment::Data(bytes) => self.received.extend(bytes),
+            Segment::Fin => self.has_received_fin = true,
+            Segment::Reset if self.state == State::Connecting => {
+                self.fail(ErrorKind::ConnectionRefused)
+            }
+            Segment::Reset => self.fail(ErrorKind::ConnectionReset),
+        }
+        self.wake();
+    }
+
+    /// Removes the first segment of the outbox, which has arrived.
+    pub(super) fn take_delivered(&mut self) -> Option<Segment> {
+        let Queued { segment, .. } = self.outbox.pop_front()?;
+        if let Segment::Data(bytes) = &segment {
+            self.outbox_bytes -= bytes.len();
+        }
+        self.losses = 0;
+        self.wake();
+        Some(segment)
+    }
+
+    /// Schedules a retransmission, or gives up.
+    pub(super) fn back_off(&mut self, now: Duration) {
+        let (timeout, retries) = match self.state {
+            State::Connecting => (SYN_TIMEOUT, SYN_RETRIES),
+            State::Open | State::HalfClosed => (MIN_TIMEOUT, DATA_RETRIES),
+            State::Orphaned => (MIN_TIMEOUT, ORPHAN_RETRIES),
+            State::Failed(_) | State::Absent => return self.clear_and_enter(self.state),
+        };
+        if self.losses > retries {
+            return self.fail(ErrorKind::TimedOut);
+        }
+        self.retry_at = now + MAX_TIMEOUT.min(timeout * 2_u32.pow(self.losses));
+        self.losses += 1;
+    }
+
+    /// Returns whether neither the process nor the kernel has any more use for the socket.
+    pub(super) fn is_finished(&self) -> bool {
+        matches!(self.state, State::Orphaned | State::Absent) && self.outbox.is_empty()
+    }
+
+    fn fail(&mut self, error: ErrorKind) {
+        match self.state {
+            State::Orphaned | State::Absent => self.clear_and_enter(State::Absent),
+            State::Failed(_) => {}
+            _ => self.clear_and_enter(State::Failed(error)),
+        }
+    }
+
+    fn wake(&mut self) {
+        for waker in [self.reader.take(), self.writer.take()].into_iter().flatten() {
+            waker.wake();
+        }
+    }
+}

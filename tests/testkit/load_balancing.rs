@@ -1,0 +1,103 @@
+//! Tests instance selection under network faults.
+
+use chisme::{Cluster, Registration, Service, ServiceStatus, select};
+use chisme_sim::{millis, secs, seeds};
+use chisme_test::Network;
+use tokio::time::sleep;
+
+use crate::{HOSTS, node};
+
+async fn start_all(network: &Network) -> (Vec<Cluster>, Vec<Registration>) {
+    let mut nodes = Vec::new();
+    let mut registrations = Vec::new();
+    for host in HOSTS {
+        let cluster = node(host, network.host(host)).start().await.expect("start the node");
+        registrations.push(cluster.register(Service::new("web", 80)).await.expect("a service"));
+        nodes.push(cluster);
+    }
+    sleep(secs(5)).await;
+    (nodes, registrations)
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "slow: a long simulation"]
+async fn instances_stay_available_and_balanced_under_packet_loss() {
+    for seed in seeds(5) {
+        let network = Network::new(seed);
+        let _servers = start_all(&network).await;
+        let client = node("client", network.host("client")).start().await.expect("start the node");
+        sleep(secs(5)).await;
+        network.loss(0.3);
+        let mut load = [0.0; HOSTS.len()];
+        let mut smallest = HOSTS.len();
+        for _ in 0..6_000 {
+            let instances = client.instances("web");
+            assert!(!instances.is_empty(), "seed {seed}");
+            smallest = smallest.min(instances.len());
+            for instance in &instances {
+                let index = HOSTS.iter().position(|host| *host == instance.member.name.host());
+                load[index.expect("a server")] += 1.0 / instances.len() as f64;
+            }
+            sleep(millis(100)).await;
+        }
+        let shares = load.map(|requests| requests / 1_200.0);
+        println!("seed {seed}: smallest answer {smallest}, load to the mean {shares:.3?}");
+        assert!(shares.iter().all(|share| (0.9..1.1).contains(share)), "seed {seed}: {shares:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unreachable_instance_gets_no_requests_and_keeps_its_keys() {
+    let network = Network::new(1);
+    let (nodes, registrations) = start_all(&network).await;
+    let owners = |cluster: &Cluster| {
+        let running = cluster.running_instances("web");
+        let owner = |key: u8| {
+            select::owner(&running, [key]).expect("the key has an owner").member.name.clone()
+        };
+        (0..100).map(owner).collect::<Vec<_>>()
+    };
+    let before = owners(&nodes[0]);
+    network.partition(&["a"], &["e"]);
+    sleep(secs(20)).await;
+    assert_eq!(hosts(&nodes[0]), "abcd");
+    assert_eq!(hosts(&nodes[1]), "abcde");
+    assert_eq!(owners(&nodes[0]), before);
+
+    // While `b` drains, exactly half of the running instances are unreachable.
+    network.partition(&["a"], &["d"]);
+    registrations[1].set_status(ServiceStatus::Draining).await.expect("set the status");
+    sleep(secs(20)).await;
+    assert_eq!(hosts(&nodes[0]), "ac");
+    registrations[1].set_status(ServiceStatus::Running).await.expect("set the status");
+
+    // When three of the five instances are unreachable, the problem is probably on the caller's
+    // side, so `instances` returns all five again.
+    network.partition(&["a"], &["c"]);
+    sleep(secs(20)).await;
+    assert_eq!(hosts(&nodes[0]), "abcde");
+}
+
+#[tokio::test(start_paused = true)]
+async fn preference_narrows_the_instances_and_moves_no_keys() {
+    let network = Network::new(1);
+    let (nodes, _registrations) = start_all(&network).await;
+    let builder = node("client", network.host("client")).tag("zone", "eu").prefer(["zone"]);
+    let client = builder.start().await.expect("start the node");
+    sleep(secs(5)).await;
+    let mut watch = client.watch("web");
+    assert_eq!(watch.next().await.expect("the node is running").len(), 5);
+
+    nodes[2].edit_tags(|tags| tags.insert("zone", "eu")).await.expect("set the tags");
+    assert_eq!(watch.next().await.expect("the node is running").len(), 1);
+    assert_eq!(hosts(&client), "c");
+    assert_eq!(client.running_instances("web").len(), 5);
+}
+
+/// Returns the concatenated host names of the instances that receive requests, such as `abc`.
+fn hosts(cluster: &Cluster) -> String {
+    let instances = cluster.instances("web");
+    let mut hosts: Vec<&str> = instances.iter().map(|one| one.member.name.host()).collect();
+    hosts.sort_unstable();
+    hosts.concat()
+}
