@@ -8,7 +8,7 @@
 use std::sync::LazyLock;
 use std::time::Instant;
 
-use chisme_sim::{Simulation, secs};
+use chisme_sim::{SimCluster, secs};
 
 fn main() {
     let asked = |what: &str| std::env::args().any(|argument| argument == what);
@@ -25,7 +25,7 @@ fn main() {
 }
 
 fn small() {
-    let mut cluster = Simulation::of(128, 1);
+    let mut cluster = SimCluster::of(128, 1);
     cluster.run_for(secs(60));
     assert!(cluster.is_complete(), "128 nodes have found each other");
     let rest = run_idle(&mut cluster, 1_200);
@@ -35,7 +35,7 @@ fn small() {
 
 fn bootstrap() {
     let begun = cpu_seconds();
-    let mut cluster = Simulation::of(1_000, 1);
+    let mut cluster = SimCluster::of(1_000, 1);
     cluster.run_for(secs(60));
     let took = cpu_seconds() - begun;
     report("1,000 nodes from one seed, 60 virtual seconds", took, "s", "< 60");
@@ -45,7 +45,7 @@ fn bootstrap() {
 }
 
 fn large() {
-    let mut cluster = Simulation::builder().nodes(1_000).rng_seed(1).acquainted();
+    let mut cluster = SimCluster::builder().nodes(1_000).rng_seed(1).acquainted();
     // Warm up first, because traffic is higher after startup than in the steady state.
     cluster.run_for(secs(120));
     assert!(cluster.is_complete(), "1,000 nodes know each other");
@@ -57,7 +57,7 @@ fn large() {
 fn huge() {
     let before = resident_mb();
     let begun = cpu_seconds();
-    let mut cluster = Simulation::builder().nodes(10_000).rng_seed(1).acquainted();
+    let mut cluster = SimCluster::builder().nodes(10_000).rng_seed(1).acquainted();
     let took = cpu_seconds() - begun;
     report("10,000 nodes that know each other, made in", took, "s", "-");
     report("10,000 nodes, resident before they run", resident_mb() - before, "MB", "-");
@@ -76,7 +76,7 @@ struct Rates {
     seconds: f64,
 }
 
-fn run_idle(cluster: &mut Simulation, virtual_seconds: u64) -> Rates {
+fn run_idle(cluster: &mut SimCluster, virtual_seconds: u64) -> Rates {
     let (before, begun) = (cluster.event_count(), cpu_seconds());
     cluster.run_for(secs(virtual_seconds));
     let took = cpu_seconds() - begun;

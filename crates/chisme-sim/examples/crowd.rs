@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use chisme_proto::{RecordEdit, Service};
-use chisme_sim::{Datagram, Setup, Simulation};
+use chisme_sim::{Datagram, Setup, SimCluster};
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 
 /// The same allocator as the `chisme-sim` binary.
@@ -62,7 +62,7 @@ fn main() -> anyhow::Result<()> {
     let names: Option<usize> = arguments.next().map(|text| text.parse()).transpose()?;
     anyhow::ensure!(nodes > FIRST_TO_LEAVE, "a crowd has more than {FIRST_TO_LEAVE} nodes");
     let gateway = Gateway::open()?;
-    let mut cluster = Simulation::builder().nodes(nodes).configure(configure).acquainted();
+    let mut cluster = SimCluster::builder().nodes(nodes).configure(configure).acquainted();
     let mut labels = BTreeMap::new();
     for label in cluster.running() {
         labels.insert(cluster.address(&label).ip(), label);
@@ -126,7 +126,7 @@ fn service(node: usize, nth: usize, names: usize) -> Service {
     Service::new(&format!("s{}", (node * SERVICES_PER_NODE + nth) % names), 8_000).tag("primary")
 }
 
-fn register_services(cluster: &mut Simulation, nodes: usize, names: usize) {
+fn register_services(cluster: &mut SimCluster, nodes: usize, names: usize) {
     for node in 0..nodes {
         for nth in 0..SERVICES_PER_NODE {
             cluster.edit_record(&format!("n{node}"), RecordEdit::Put(service(node, nth, names)));
@@ -137,7 +137,7 @@ fn register_services(cluster: &mut Simulation, nodes: usize, names: usize) {
 }
 
 /// Gives one of a node's services a unique new tag and returns the service.
-fn change_service(cluster: &mut Simulation, node: usize, names: usize) -> Service {
+fn change_service(cluster: &mut SimCluster, node: usize, names: usize) -> Service {
     let mut changed = service(node, node / 7 % SERVICES_PER_NODE, names);
     // Record changes are sent as deltas. Use a random-looking tag that shares no text with the old
     // record, so that it is sent verbatim and `report_sent` can find it.

@@ -6,33 +6,33 @@
 //!
 //! # Faults, state and assertions
 //!
-//! Failures to inject: [`kill`](Simulation::kill), [`power_off`](Simulation::power_off),
-//! [`restart`](Simulation::restart), [`leave`](Simulation::leave), [`freeze`](Simulation::freeze)
-//! and [`thaw`](Simulation::thaw); [`partition`](Simulation::partition),
-//! [`partition_oneway`](Simulation::partition_oneway), [`isolate`](Simulation::isolate),
-//! [`hold`](Simulation::hold), [`loss`](Simulation::loss) and [`heal`](Simulation::heal).
-//! [`move_to`](Simulation::move_to) gives a machine another address.
-//! [`begin_fault`](Simulation::begin_fault) and [`end_fault`](Simulation::end_fault) support all
+//! Failures to inject: [`kill`](SimCluster::kill), [`power_off`](SimCluster::power_off),
+//! [`restart`](SimCluster::restart), [`leave`](SimCluster::leave), [`freeze`](SimCluster::freeze)
+//! and [`thaw`](SimCluster::thaw); [`partition`](SimCluster::partition),
+//! [`partition_oneway`](SimCluster::partition_oneway), [`isolate`](SimCluster::isolate),
+//! [`hold`](SimCluster::hold), [`loss`](SimCluster::loss) and [`heal`](SimCluster::heal).
+//! [`move_to`](SimCluster::move_to) gives a machine another address.
+//! [`begin_fault`](SimCluster::begin_fault) and [`end_fault`](SimCluster::end_fault) support all
 //! faults of scenario files: slow and small sockets, bad links, bridges, rolling restarts, wrong
 //! clocks, wrong DNS answers and attackers.
 //!
-//! State to read: [`view_of`](Simulation::view_of), [`events_of`](Simulation::events_of),
-//! [`member`](Simulation::member), [`connectivity`](Simulation::connectivity) and
-//! [`counters`](Simulation::counters).
+//! State to read: [`view_of`](SimCluster::view_of), [`events_of`](SimCluster::events_of),
+//! [`member`](SimCluster::member), [`connectivity`](SimCluster::connectivity) and
+//! [`counters`](SimCluster::counters).
 //!
-//! Assertions: [`assert_view`](Simulation::assert_view),
-//! [`expect_view_within`](Simulation::expect_view_within),
-//! [`expect_complete_within`](Simulation::expect_complete_within),
-//! [`assert_never_down`](Simulation::assert_never_down),
-//! [`assert_quiet`](Simulation::assert_quiet).
+//! Assertions: [`assert_view`](SimCluster::assert_view),
+//! [`expect_view_within`](SimCluster::expect_view_within),
+//! [`expect_complete_within`](SimCluster::expect_complete_within),
+//! [`assert_never_down`](SimCluster::assert_never_down),
+//! [`assert_quiet`](SimCluster::assert_quiet).
 //!
-//! [`events_of`](Simulation::events_of) returns the protocol's events. In production, a service
+//! [`events_of`](SimCluster::events_of) returns the protocol's events. In production, a service
 //! receives them as `chisme::Event`s:
 //!
 //! ```
-//! use chisme_sim::{Simulation, proto::Event, secs};
+//! use chisme_sim::{SimCluster, proto::Event, secs};
 //!
-//! let mut cluster = Simulation::builder().nodes(4).rng_seed(7).formed();
+//! let mut cluster = SimCluster::builder().nodes(4).rng_seed(7).formed();
 //! let read = cluster.events_of("n1").len();
 //! cluster.leave("n3");
 //! cluster.run_for(secs(5));
@@ -99,8 +99,8 @@ pub use lab::{
     Counts, HistoryPart, Judged, Live, Patience, Point, Progress, Results, Shrunk, Spread, Summary,
     Sweep, judge_targets, no_longer_missed, outcome, run, sentences, shrink, swarm, worst,
 };
-pub use simulation::{Simulation, SimulationBuilder, check, few_seeds, seeds};
-pub use world::{Datagram, Network, ProcessLog, Setup, describe, describe_cause, dissect, keys};
+pub use simulation::{SimCluster, SimClusterBuilder, check, few_seeds, seeds};
+pub use world::{Datagram, ProcessLog, Setup, SimNetwork, describe, describe_cause, dissect, keys};
 
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! The same seed and the same faults produce the same datagrams at the same times.
 
-use chisme_sim::{Simulation, few_seeds, secs};
+use chisme_sim::{SimCluster, few_seeds, secs};
 
-fn eventful(seed: u64) -> Simulation {
-    let mut cluster = Simulation::new(seed);
+fn eventful(seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::new(seed);
     cluster.loss(0.05);
     cluster.network().duplicate = 0.05;
     (0..10).for_each(|i| cluster.start(&format!("n{i}")));

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use chisme_sim::outcome::{Outcome, Verdict};
 use chisme_sim::scenario::Scenario;
-use chisme_sim::{Point, Simulation, run, secs};
+use chisme_sim::{Point, SimCluster, run, secs};
 
 fn passed(text: &str) -> Outcome {
     let scenario = Scenario::parse("test", text).unwrap_or_else(|error| panic!("{error}"));
@@ -88,12 +88,12 @@ fn cut_of_all_links_has_detection_times() {
 #[test]
 fn cut_both_ways_leaves_other_links_open() {
     let cut = "partition = { between = ['node[0]', 'node[1]'] }";
-    let mut three = Simulation::builder().nodes(3).formed();
+    let mut three = SimCluster::builder().nodes(3).formed();
     three.begin_fault(cut);
     three.run_for(secs(60));
     three.assert_complete();
 
-    let mut two = Simulation::builder().nodes(2).formed();
+    let mut two = SimCluster::builder().nodes(2).formed();
     two.begin_fault(cut);
     let received = ["n0", "n1"].map(|label| two.counters(label).datagrams_received);
     two.run_for(secs(20));
@@ -120,14 +120,14 @@ fn ambiguous_or_ineffective_cuts_are_rejected() {
 
 #[test]
 fn partitions_that_cut_nothing_panic() {
-    let faults: [fn(&mut Simulation); 4] = [
+    let faults: [fn(&mut SimCluster); 4] = [
         |cluster| cluster.partition(&["n0", "n1", "n2"]),
         |cluster| cluster.partition(&[]),
         |cluster| cluster.hold(&["n0", "n1", "n2"]),
         |cluster| cluster.partition_oneway(&["n0"], &["n0"]),
     ];
     for (number, fault) in faults.into_iter().enumerate() {
-        let mut cluster = Simulation::builder().nodes(3).build();
+        let mut cluster = SimCluster::builder().nodes(3).build();
         assert!(catch_unwind(AssertUnwindSafe(|| fault(&mut cluster))).is_err(), "fault {number}");
     }
 }
@@ -138,7 +138,7 @@ fn heal_ends_cut_and_clog_faults() {
         "partition = { off = 'half' }",
         "link = { from = 'half', to = 'rest', is = { clog = true } }",
     ] {
-        let mut cluster = Simulation::builder().nodes(4).formed();
+        let mut cluster = SimCluster::builder().nodes(4).formed();
         cluster.begin_fault(fault);
         cluster.run_for(secs(15));
         assert!(!cluster.is_complete(), "{fault}");

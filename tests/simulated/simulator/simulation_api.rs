@@ -3,16 +3,16 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use chisme_proto::Event;
-use chisme_sim::{Simulation, check, millis, secs};
+use chisme_sim::{SimCluster, check, millis, secs};
 
 /// Picks the lowest name in a node's view as the leader, as a simple service might.
-fn leader(cluster: &Simulation, of: &str) -> String {
+fn leader(cluster: &SimCluster, of: &str) -> String {
     cluster.view_of(of).into_iter().next().expect("the node sees itself")
 }
 
 #[test]
 fn each_partition_side_has_one_leader() {
-    Simulation::builder().nodes(5).check(0..10, |cluster| {
+    SimCluster::builder().nodes(5).check(0..10, |cluster| {
         cluster.partition(&["n0", "n1"]);
         cluster.expect_view_within(secs(20), "n4", &["n2", "n3", "n4"]);
         for one in ["n0", "n1"] {
@@ -33,7 +33,7 @@ fn each_partition_side_has_one_leader() {
 
 #[test]
 fn builder_applies_its_settings() {
-    let cluster = Simulation::builder()
+    let cluster = SimCluster::builder()
         .nodes(4)
         .rng_seed(9)
         .seed_nodes(&["n2", "n3"])
@@ -44,7 +44,7 @@ fn builder_applies_its_settings() {
     assert!(cluster.elapsed() > millis(4 * 50), "{:?}", cluster.elapsed());
     let sessions = ["n0", "n1"].map(|label| cluster.session(label).unix_millis());
     assert_eq!(sessions[1] - sessions[0], 3_600_000);
-    let again = Simulation::builder().nodes(4).rng_seed(9).build();
+    let again = SimCluster::builder().nodes(4).rng_seed(9).build();
     assert_eq!(again.view_of("n1").len(), 1, "no datagram was sent yet");
 }
 
@@ -56,7 +56,7 @@ fn failure(test: impl FnOnce()) -> String {
 
 #[test]
 fn wrong_view_is_reported_with_its_cause() {
-    let mut cluster = Simulation::builder().formed();
+    let mut cluster = SimCluster::builder().formed();
     cluster.power_off("n2");
     cluster.expect_view_within(secs(15), "n0", &["n0", "n1"]);
     let message = failure(|| cluster.assert_view("n0", &["n0", "n2"]));
@@ -73,7 +73,7 @@ fn wrong_view_is_reported_with_its_cause() {
 
 #[test]
 fn unknown_label_error_lists_known_labels() {
-    let mut cluster = Simulation::builder().formed();
+    let mut cluster = SimCluster::builder().formed();
     let message = "there is no machine \"n9\"; there are n0, n1, n2";
     assert_eq!(failure(|| cluster.assert_never_down(&["n0", "n9"])), message);
     assert_eq!(failure(|| cluster.assert_quiet(cluster.now(), &["n9"])), message);
@@ -83,23 +83,23 @@ fn unknown_label_error_lists_known_labels() {
     assert_eq!(failure(|| cluster.isolate("n9")), message);
     assert_eq!(failure(|| cluster.hold(&["n9"])), message);
     assert_eq!(cluster.running().len(), 3);
-    let none = failure(|| _ = Simulation::new(1).address("n0"));
+    let none = failure(|| _ = SimCluster::new(1).address("n0"));
     assert_eq!(none, "there is no machine \"n0\"; there are none");
-    let many = failure(|| _ = Simulation::of(20, 1).address("n20"));
+    let many = failure(|| _ = SimCluster::of(20, 1).address("n20"));
     assert!(many.ends_with(" n10, n11 and 8 more"), "{many}");
 }
 
 #[test]
 fn formation_error_lists_unknown_seeds() {
-    let message = failure(|| _ = Simulation::builder().seed_nodes(&["m0", "n7"]).formed());
+    let message = failure(|| _ = SimCluster::builder().seed_nodes(&["m0", "n7"]).formed());
     assert!(message.ends_with("; these seeds are not machines: m0, n7"), "{message}");
-    let message = failure(|| Simulation::builder().build().assert_complete());
+    let message = failure(|| SimCluster::builder().build().assert_complete());
     assert!(!message.contains("seeds"), "{message}");
 }
 
 #[test]
 fn down_counts_after_observer_restarts() {
-    let mut cluster = Simulation::builder().formed();
+    let mut cluster = SimCluster::builder().formed();
     cluster.power_off("n2");
     cluster.expect_view_within(secs(15), "n0", &["n0", "n1"]);
     cluster.expect_view_within(secs(15), "n1", &["n0", "n1"]);
@@ -114,7 +114,7 @@ fn down_counts_after_observer_restarts() {
 
 #[test]
 fn invalid_network_values_report_their_range() {
-    let builder = Simulation::builder;
+    let builder = SimCluster::builder;
     for (wrong, message) in [(f64::NAN, "NaN"), (-1.0, "-1"), (7.0, "7")] {
         let of = |what| format!("{what} is {message}; expected a fraction from 0.0 to 1.0");
         assert_eq!(failure(|| _ = builder().loss(wrong)), of("loss"));
@@ -134,7 +134,7 @@ fn invalid_network_values_report_their_range() {
 
 #[test]
 fn impossible_machine_commands_explain_why() {
-    let mut cluster = Simulation::builder().formed();
+    let mut cluster = SimCluster::builder().formed();
     cluster.setup("n3");
     assert_eq!(failure(|| _ = cluster.status("n3")), "n3 has never run: start it first");
     let message = failure(|| cluster.move_to("n1", "10.0.0.9"));

@@ -36,7 +36,7 @@ const ORDERS: u64 = u64::MAX - 2;
 static CLUSTERS: AtomicU64 = AtomicU64::new(0);
 
 /// Identifies a fault of a cluster. Returned by
-/// [`Simulation::begin_fault`](crate::Simulation::begin_fault).
+/// [`SimCluster::begin_fault`](crate::SimCluster::begin_fault).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FaultId {
     cluster: u64,

@@ -12,7 +12,7 @@ use super::run::{form, observed, verdict_of};
 use crate::faults::FaultSpan;
 use crate::observers::{Invariants, Judge, Leadership, Lookups, Recorder, TrafficMeter, Truth};
 use crate::scenario::{Scenario, ScenarioError};
-use crate::simulation::Simulation;
+use crate::simulation::SimCluster;
 use crate::world::{End, panics, seconds};
 
 /// A running scenario. It behaves like [`run`](crate::run) with the same scenario and seed.
@@ -38,7 +38,7 @@ use crate::world::{End, panics, seconds};
 /// # Ok::<(), chisme_sim::scenario::ScenarioError>(())
 /// ```
 pub struct Live {
-    cluster: Simulation,
+    cluster: SimCluster,
     start: Instant,
     /// Why the run ended early, if it did.
     ended: Option<Verdict>,
@@ -160,7 +160,7 @@ impl Live {
         self.events()
     }
 
-    fn attempt(&mut self, work: impl FnOnce(&mut Simulation)) {
+    fn attempt(&mut self, work: impl FnOnce(&mut SimCluster)) {
         let errors = Errors::default();
         let cluster = &mut self.cluster;
         let name = format!("a live run, seed {}", cluster.rng_seed());
@@ -241,10 +241,10 @@ impl Live {
     }
 }
 
-fn recorder(cluster: &mut Simulation) -> &mut Recorder {
+fn recorder(cluster: &mut SimCluster) -> &mut Recorder {
     cluster.world.observer_mut().expect("every live run has a recorder")
 }
 
-fn judge(cluster: &mut Simulation) -> &mut Judge {
+fn judge(cluster: &mut SimCluster) -> &mut Judge {
     cluster.world.observer_mut().expect("every run has this observer")
 }

@@ -23,7 +23,7 @@ use crate::observers::{
 };
 use crate::scenario::{AllowedEvent, CONVERGED, Fault, Group, QUIET, Scenario, ScenarioError};
 use crate::secs;
-use crate::simulation::Simulation;
+use crate::simulation::SimCluster;
 use crate::world::panics::{self, Cause};
 use crate::world::{End, NodeSet, Observer, RuleId, Scheduled, Scope, World, describe, seconds};
 
@@ -64,7 +64,7 @@ pub(super) fn run_with(
     point: &Point,
     seed: u64,
     stop: &Arc<AtomicBool>,
-    when_formed: impl Fn(&mut Simulation),
+    when_formed: impl Fn(&mut SimCluster),
 ) -> Option<Outcome> {
     let here = prepare(scenario, point, seed);
     let mut run = Run::new(here.as_ref().unwrap_or(scenario), seed);
@@ -104,8 +104,8 @@ pub(super) fn verdict_of(cause: Cause) -> Verdict {
 }
 
 /// Creates an empty cluster with the observers that check invariants and collect metrics.
-pub(super) fn observed(seed: u64) -> Simulation {
-    let mut cluster = Simulation::new(seed);
+pub(super) fn observed(seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::new(seed);
     cluster.world.observe(UsageLimits::default());
     cluster.world.observe(Invariants::default());
     cluster.world.observe(LonePublishes::default());
@@ -156,14 +156,14 @@ impl Load {
 }
 
 /// Returns the run's metrics, which the `Invariants` observer owns.
-fn figures(cluster: &mut Simulation) -> &mut Figures {
+fn figures(cluster: &mut SimCluster) -> &mut Figures {
     &mut cluster.world.observer_mut::<Invariants>().expect("every run has this observer").figures
 }
 
 /// Starts the nodes, waits up to `formed_within` for the cluster to form, and then runs it for
 /// `age`. Returns the link rule for the scenario's `[network]` table, or `None` for the default
 /// network.
-pub(super) fn form(cluster: &mut Simulation, scenario: &Scenario) -> Option<RuleId> {
+pub(super) fn form(cluster: &mut SimCluster, scenario: &Scenario) -> Option<RuleId> {
     let nodes = &scenario.nodes;
     // Resolve node groups with a dedicated RNG, so that other random choices cannot change them.
     let mut rng = ChaCha8Rng::seed_from_u64(cluster.rng_seed());
@@ -187,7 +187,7 @@ pub(super) fn form(cluster: &mut Simulation, scenario: &Scenario) -> Option<Rule
     start_all(cluster, scenario);
     let started = cluster.now();
     let has_formed = !nodes.formed_within.is_zero()
-        && cluster.run_until(nodes.formed_within, Simulation::is_complete);
+        && cluster.run_until(nodes.formed_within, SimCluster::is_complete);
     if has_formed {
         figures(cluster).formed = Some(seconds(cluster.now()) - seconds(started));
     }
@@ -206,7 +206,7 @@ pub(super) fn form(cluster: &mut Simulation, scenario: &Scenario) -> Option<Rule
 
 /// Waits until all nodes know the instances and the job has a leader, so that the results show only
 /// what the faults do.
-fn wait_for_application(cluster: &mut Simulation, scenario: &Scenario) {
+fn wait_for_application(cluster: &mut SimCluster, scenario: &Scenario) {
     if scenario.has_service() {
         wait_for_views(cluster, scenario);
     }
@@ -214,21 +214,21 @@ fn wait_for_application(cluster: &mut Simulation, scenario: &Scenario) {
 }
 
 /// Waits until all views are correct. Returns `false` after the scenario's timeout.
-fn wait_for_views(cluster: &mut Simulation, scenario: &Scenario) -> bool {
+fn wait_for_views(cluster: &mut SimCluster, scenario: &Scenario) -> bool {
     let laggard = Cell::new(0);
     cluster.run_until(scenario.convergence_timeout(), |cluster| {
         convergence::has_converged(&cluster.world, &laggard)
     })
 }
 
-fn wait_for_leader(cluster: &mut Simulation, scenario: &Scenario) {
+fn wait_for_leader(cluster: &mut SimCluster, scenario: &Scenario) {
     if scenario.has_job() {
         cluster.run_until(scenario.election_timeout(), |cluster| cluster.world.has_leader());
     }
 }
 
 /// Creates the machines and configures their nodes.
-fn configure(cluster: &mut Simulation, scenario: &Scenario, rng: &mut ChaCha8Rng) {
+fn configure(cluster: &mut SimCluster, scenario: &Scenario, rng: &mut ChaCha8Rng) {
     let nodes = &scenario.nodes;
     let mut tunings = vec![scenario.config.clone(); nodes.count];
     let trial = cluster.setup("n0").config.clone();
@@ -253,7 +253,7 @@ fn configure(cluster: &mut Simulation, scenario: &Scenario, rng: &mut ChaCha8Rng
     }
 }
 
-fn start_all(cluster: &mut Simulation, scenario: &Scenario) {
+fn start_all(cluster: &mut SimCluster, scenario: &Scenario) {
     let nodes = &scenario.nodes;
     let count = u32::try_from(nodes.count).expect("the node count fits in a u32");
     for n in 0..count {
@@ -268,7 +268,7 @@ fn start_all(cluster: &mut Simulation, scenario: &Scenario) {
 }
 
 /// Attributes Down events to the faults, which were scheduled at `start`.
-fn watch_downs(cluster: &mut Simulation, start: Instant) {
+fn watch_downs(cluster: &mut SimCluster, start: Instant) {
     let mut windows = Vec::new();
     for (number, span) in cluster.faults.spans(start).iter().enumerate() {
         let effect = match span.fault {
@@ -322,7 +322,7 @@ fn is_correction(event: &Event) -> bool {
 
 struct Run<'a> {
     scenario: &'a Scenario,
-    cluster: Simulation,
+    cluster: SimCluster,
     /// The number of times that each fault and network setting took effect.
     effect_counts: BTreeMap<String, u64>,
     /// The rule for the scenario's `[network]`, if it is not the default.
@@ -364,7 +364,7 @@ impl<'a> Run<'a> {
         self.is_known_miss(CONVERGED) || self.is_known_miss("converged_within")
     }
 
-    fn play(&mut self, when_formed: impl Fn(&mut Simulation)) {
+    fn play(&mut self, when_formed: impl Fn(&mut SimCluster)) {
         self.network = form(&mut self.cluster, self.scenario);
         when_formed(&mut self.cluster);
         let world = &mut self.cluster.world;

@@ -9,7 +9,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::run::{form, observed};
 use crate::scenario::Scenario;
-use crate::simulation::Simulation;
+use crate::simulation::SimCluster;
 use crate::world::Route;
 use crate::{few_seeds, secs, seeds};
 
@@ -30,7 +30,7 @@ const PUBLISHED_PORT: &str = "[[subnet]]\nname = 'one'\nnodes = 'node[0..7]'\n\
 
 /// Forms a cluster in which each node has a service. `settings` is TOML that is appended to the
 /// scenario's `[nodes]` table and may contain further tables.
-fn cluster(nodes: usize, settings: &str, seed: u64) -> Simulation {
+fn cluster(nodes: usize, settings: &str, seed: u64) -> SimCluster {
     let text = format!("[nodes]\ncount = {nodes}\n{settings}");
     let scenario = Scenario::parse("test", &text).unwrap_or_else(|error| panic!("{error}"));
     let mut cluster = observed(seed);
@@ -44,21 +44,21 @@ fn cluster(nodes: usize, settings: &str, seed: u64) -> Simulation {
 }
 
 /// Returns whether a new flow from machine `from` to `addr` reaches machine `at`.
-fn arrives(cluster: &mut Simulation, from: usize, addr: SocketAddr, at: usize) -> bool {
+fn arrives(cluster: &mut SimCluster, from: usize, addr: SocketAddr, at: usize) -> bool {
     const CLIENT_PORT: u16 = 1_001;
     let now = cluster.now();
     let topology = cluster.world.topology.as_mut().expect("the network has subnets");
     matches!(topology.route(from, CLIENT_PORT, addr, now), Route::To(end) if end.machine == at)
 }
 
-fn view(cluster: &Simulation, from: usize, of: usize) -> MemberView {
+fn view(cluster: &SimCluster, from: usize, of: usize) -> MemberView {
     cluster.member(&format!("n{from}"), &format!("n{of}")).expect("a member")
 }
 
 /// Describes what is wrong, if anything, with the view that node `from` has of node `of`. Either a
 /// listed address does not work, or the member is marked unreachable although it has a working
 /// address.
-fn wrong_answer(cluster: &mut Simulation, from: usize, of: usize) -> Option<String> {
+fn wrong_answer(cluster: &mut SimCluster, from: usize, of: usize) -> Option<String> {
     let member = view(cluster, from, of);
     if member.reachability == Reachability::Unreachable {
         let working = member.endpoints.all().find(|addr| arrives(cluster, from, *addr, of))?;
@@ -68,7 +68,7 @@ fn wrong_answer(cluster: &mut Simulation, from: usize, of: usize) -> Option<Stri
     Some(format!("n{from} offers n{of} at {failing}, which fails"))
 }
 
-fn any_wrong_answer(cluster: &mut Simulation) -> Option<String> {
+fn any_wrong_answer(cluster: &mut SimCluster) -> Option<String> {
     let nodes = cluster.running().len();
     for from in 0..nodes {
         for of in (0..nodes).filter(|of| *of != from) {
@@ -82,7 +82,7 @@ fn any_wrong_answer(cluster: &mut Simulation) -> Option<String> {
 
 /// Runs for the given number of seconds, asserting once a second that every node reports addresses
 /// and reachability correctly.
-fn assert_right_for(cluster: &mut Simulation, seconds: u64) {
+fn assert_right_for(cluster: &mut SimCluster, seconds: u64) {
     for _ in 0..seconds {
         if let Some(wrong) = any_wrong_answer(cluster) {
             cluster.fail(&wrong);
@@ -174,7 +174,7 @@ fn virtual_address_is_not_offered() {
 }
 
 /// Returns how long each peer takes to report `n3`'s addresses correctly, in ascending order.
-fn wrong_for(cluster: &mut Simulation, limit: Duration) -> Vec<Duration> {
+fn wrong_for(cluster: &mut SimCluster, limit: Duration) -> Vec<Duration> {
     let since = cluster.now();
     let mut waiting: Vec<usize> = (0..cluster.running().len()).filter(|from| *from != 3).collect();
     let mut times = Vec::new();
@@ -227,13 +227,13 @@ fn broken_link_is_detected_within_65_s_among_16_members_with_one_address() {
 
 #[test]
 fn services_add_no_idle_traffic_on_single_address_nodes() {
-    let datagrams = |mut cluster: Simulation| {
+    let datagrams = |mut cluster: SimCluster| {
         cluster.run_for(secs(60));
         let before = cluster.counters("n1").datagrams_sent;
         cluster.run_for(secs(600));
         cluster.counters("n1").datagrams_sent - before
     };
     let with = datagrams(cluster(16, ONE_ADDRESS, 1));
-    let without = datagrams(Simulation::builder().nodes(16).rng_seed(1).formed());
+    let without = datagrams(SimCluster::builder().nodes(16).rng_seed(1).formed());
     assert!(with.abs_diff(without) * 50 < without, "{with} with services, {without} without");
 }

@@ -9,12 +9,12 @@ use super::outcome::{Outcome, Verdict};
 use super::run::run_with;
 use crate::scenario::Scenario;
 use crate::secs;
-use crate::simulation::Simulation;
+use crate::simulation::SimCluster;
 use crate::world::panics;
 use crate::world::tests::{Flaw, faulty};
 
 /// Feeds `input` to a node and asserts that the run fails immediately.
-fn noticed(cluster: &mut Simulation, index: usize, input: Input<'_>) {
+fn noticed(cluster: &mut SimCluster, index: usize, input: Input<'_>) {
     cluster.world.feed(index, input);
     assert!(cluster.world.end().is_some(), "nobody has noticed");
 }
@@ -33,7 +33,7 @@ fn scenario(text: &str) -> Scenario {
     Scenario::parse("test", text).unwrap_or_else(|error| panic!("{error}"))
 }
 
-fn run(text: &str, inject: &dyn Fn(&mut Simulation)) -> Outcome {
+fn run(text: &str, inject: &dyn Fn(&mut SimCluster)) -> Outcome {
     let outcome = run_with(&scenario(text), &BTreeMap::new(), 1, &Arc::default(), |cluster| {
         cluster.run_for(secs(5));
         inject(cluster);
@@ -52,13 +52,13 @@ fn assert_verdict(outcome: &Outcome, is: fn(String) -> Verdict, message: &str) {
 }
 
 /// Makes `n4` deaf without changing any link, so that the resulting Down events are false.
-fn secret_cut(cluster: &mut Simulation) {
+fn secret_cut(cluster: &mut SimCluster) {
     let address = cluster.address("n4");
     cluster.world.machine_by_addr.remove(&address);
     cluster.run_for(secs(25));
 }
 
-fn repair_secret_cut(cluster: &mut Simulation) {
+fn repair_secret_cut(cluster: &mut SimCluster) {
     let address = cluster.address("n4");
     cluster.world.machine_by_addr.insert(address, 4);
 }
@@ -79,7 +79,7 @@ fn node_panic_is_a_crash() {
 fn panic_in_a_getter_is_a_crash() {
     let crash = format!("{CALM}\n[[fault]]\nat = '1s'\npower_off = 'node[4]'\n");
     for method in ["local", "session", "members", "member", "status"] {
-        let inject = |cluster: &mut Simulation| faulty(&mut cluster.world, 1).breaks_in = method;
+        let inject = |cluster: &mut SimCluster| faulty(&mut cluster.world, 1).breaks_in = method;
         let outcome = run(&crash, &inject);
         assert_verdict(&outcome, Verdict::Crashed, &format!("{method} is upside down"));
     }
@@ -87,18 +87,18 @@ fn panic_in_a_getter_is_a_crash() {
 
 #[test]
 fn logged_error_is_unsafe() {
-    let inject = |_: &mut Simulation| tracing::error!("it cannot be");
+    let inject = |_: &mut SimCluster| tracing::error!("it cannot be");
     assert_verdict(&run(CALM, &inject), Verdict::Unsafe, "it cannot be");
 }
 
 /// Makes `n1` emit fabricated events and asserts that the run fails.
-fn n1_says(cluster: &mut Simulation, events: impl IntoIterator<Item = Event>) {
+fn n1_says(cluster: &mut SimCluster, events: impl IntoIterator<Item = Event>) {
     faulty(&mut cluster.world, 1).forged_outputs.extend(events.into_iter().map(Output::Event));
     noticed(cluster, 1, Input::Timeout);
 }
 
 /// Returns `n1`'s view of `n2`, with its state replaced by `state`.
-fn n2_as(cluster: &Simulation, state: MemberState) -> MemberView {
+fn n2_as(cluster: &SimCluster, state: MemberState) -> MemberView {
     let mut view = cluster.member("n1", "n2").expect("the member is up");
     view.state = state;
     view
@@ -106,7 +106,7 @@ fn n2_as(cluster: &Simulation, state: MemberState) -> MemberView {
 
 #[test]
 fn invalid_event_order_is_unsafe() {
-    let twice = |cluster: &mut Simulation| {
+    let twice = |cluster: &mut SimCluster| {
         let view = n2_as(cluster, MemberState::Alive);
         n1_says(cluster, [Event::Up(view)]);
     };
@@ -115,7 +115,7 @@ fn invalid_event_order_is_unsafe() {
 
 #[test]
 fn event_without_state_change_is_unsafe() {
-    let suspect = |cluster: &mut Simulation| {
+    let suspect = |cluster: &mut SimCluster| {
         let view = n2_as(cluster, MemberState::Suspect);
         n1_says(cluster, [Event::Suspect(view)]);
     };
@@ -124,14 +124,14 @@ fn event_without_state_change_is_unsafe() {
 
 #[test]
 fn false_up_and_left_are_unsafe() {
-    let rise = |cluster: &mut Simulation| {
+    let rise = |cluster: &mut SimCluster| {
         let dead = cluster.member("n1", "n5").expect("the member is up");
         cluster.power_off("n5");
         cluster.run_for(secs(60));
         n1_says(cluster, [Event::Up(dead)]);
     };
     assert_verdict(&run(CALM, &rise), Verdict::Unsafe, "n5 is up again");
-    let leave = |cluster: &mut Simulation| {
+    let leave = |cluster: &mut SimCluster| {
         let view = n2_as(cluster, MemberState::Left);
         n1_says(cluster, [Event::Left(view)]);
     };
@@ -140,7 +140,7 @@ fn false_up_and_left_are_unsafe() {
 
 #[test]
 fn false_up_with_frozen_observer_is_unsafe() {
-    let rise = |cluster: &mut Simulation| {
+    let rise = |cluster: &mut SimCluster| {
         let dead = cluster.member("n1", "n5").expect("the member is up");
         cluster.freeze("n4");
         cluster.power_off("n5");
@@ -156,7 +156,7 @@ fn false_up_with_frozen_observer_is_unsafe() {
 
 #[test]
 fn timer_always_due_is_unsafe() {
-    let hurry = |cluster: &mut Simulation| {
+    let hurry = |cluster: &mut SimCluster| {
         faulty(&mut cluster.world, 1).is_always_due = true;
         cluster.run_for(secs(2));
     };
@@ -165,7 +165,7 @@ fn timer_always_due_is_unsafe() {
 
 #[test]
 fn excessive_send_rate_is_unsafe() {
-    let storm = |cluster: &mut Simulation| {
+    let storm = |cluster: &mut SimCluster| {
         let to = cluster.address("n3");
         let datagram = || Output::Transmit { to, bytes: vec![0], probe: None };
         faulty(&mut cluster.world, 2)
@@ -178,7 +178,7 @@ fn excessive_send_rate_is_unsafe() {
 
 #[test]
 fn dropped_output_is_unsafe() {
-    let drop = |cluster: &mut Simulation| {
+    let drop = |cluster: &mut SimCluster| {
         faulty(&mut cluster.world, 3).dropped = 1;
         noticed(cluster, 3, Input::Timeout);
     };
@@ -188,22 +188,22 @@ fn dropped_output_is_unsafe() {
 #[test]
 fn queue_above_limit_is_unsafe() {
     let over =
-        |cluster: &mut Simulation| faulty(&mut cluster.world, 3).overfills = Some("conflicts");
+        |cluster: &mut SimCluster| faulty(&mut cluster.world, 3).overfills = Some("conflicts");
     let message = "n3: 65 conflicts, but the limit is 64";
-    let soon = |cluster: &mut Simulation| {
+    let soon = |cluster: &mut SimCluster| {
         over(cluster);
         cluster.run_for(secs(60));
         assert!(cluster.world.end().is_some(), "nobody has noticed");
     };
     assert_verdict(&run(CALM, &soon), Verdict::Unsafe, message);
-    let at_its_end = |cluster: &mut Simulation| {
+    let at_its_end = |cluster: &mut SimCluster| {
         over(cluster);
         cluster.power_off("n3");
         assert!(cluster.world.end().is_some(), "nobody has noticed");
     };
     assert_verdict(&run(CALM, &at_its_end), Verdict::Unsafe, message);
     // A frozen node receives no inputs, so only the end-of-run check can catch the overflow.
-    let at_the_end_of_the_run = |cluster: &mut Simulation| {
+    let at_the_end_of_the_run = |cluster: &mut SimCluster| {
         over(cluster);
         cluster.freeze("n3");
     };
@@ -214,7 +214,7 @@ fn queue_above_limit_is_unsafe() {
 #[test]
 fn rejection_that_changes_view_is_unsafe() {
     for flaw in [Flaw::Members, Flaw::Count] {
-        let reject = |cluster: &mut Simulation| {
+        let reject = |cluster: &mut SimCluster| {
             let from = cluster.address("n2");
             faulty(&mut cluster.world, 1).on_rejection = flaw;
             noticed(cluster, 1, Input::Datagram { from, bytes: b"not one of ours" });
@@ -244,7 +244,7 @@ fn views_are_judged_during_a_lasting_fault() {
 
 #[test]
 fn false_downs_fail() {
-    let inject = |cluster: &mut Simulation| {
+    let inject = |cluster: &mut SimCluster| {
         secret_cut(cluster);
         repair_secret_cut(cluster);
     };
@@ -306,7 +306,7 @@ fn failure_explains_downs_for_ten_times_its_duration_and_at_most_20_s() {
 
 #[test]
 fn unknown_record_is_not_live() {
-    let conceal = |cluster: &mut Simulation| {
+    let conceal = |cluster: &mut SimCluster| {
         let mut record = Record::default();
         record.tags.insert("zone", "b");
         faulty(&mut cluster.world, 3).unpublished_record = Some(record);
@@ -336,7 +336,7 @@ fn override_changes_only_its_nodes() {
 #[test]
 fn suspicions_in_quiet_phase_are_not_live() {
     let lossy = format!("quiet = '60s'\n{CALM}\n[expect]\nfalse_downs = 99");
-    let lose = |cluster: &mut Simulation| cluster.loss(0.6);
+    let lose = |cluster: &mut SimCluster| cluster.loss(0.6);
     assert_verdict(&run(&lossy, &lose), Verdict::NotLive, "not quiet");
     let known = format!("known_misses = ['quiet']\n{lossy}");
     assert_eq!(run(&known, &lose).verdict, Verdict::Passed);

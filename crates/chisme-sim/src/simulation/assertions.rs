@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chisme_proto::{Event, Instant, NodeName};
 
-use super::Simulation;
+use super::SimCluster;
 use super::state::{changes_of, some_of};
 use crate::observers::{Deliveries, views};
 use crate::world::{Host, describe, describe_cause, label};
@@ -14,7 +14,7 @@ use crate::world::{Host, describe, describe_cause, label};
 const MAX_LISTED: usize = 12;
 const MAX_RECENT_EVENTS: usize = 8;
 
-impl Simulation {
+impl SimCluster {
     /// Panics unless a node sees exactly these members as up, including itself.
     #[track_caller]
     pub fn assert_view(&self, of: &str, is: &[&str]) {

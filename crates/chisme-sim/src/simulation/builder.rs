@@ -1,14 +1,14 @@
 //! Builds simulated clusters and runs a test with many seeds.
 //!
-//! Uses only the public API of [`Simulation`].
+//! Uses only the public API of [`SimCluster`].
 
 use std::time::Duration;
 
 use chisme_proto::{Record, Service};
 
-use super::{Simulation, random_seeds};
+use super::{SimCluster, random_seeds};
 use crate::secs;
-use crate::world::{Network, Setup, assert_latency_range, checked_fraction};
+use crate::world::{Setup, SimNetwork, assert_latency_range, checked_fraction};
 
 /// The time limit for a cluster to form on a lossless network.
 const FORMATION_TIMEOUT: Duration = secs(30);
@@ -16,12 +16,12 @@ const FORMATION_TIMEOUT: Duration = secs(30);
 /// A callback that receives a node's index and adjusts its setup.
 type Configure<'a> = Box<dyn Fn(usize, &mut Setup) + 'a>;
 
-/// Configures and builds a cluster. Created by [`Simulation::builder`].
+/// Configures and builds a cluster. Created by [`SimCluster::builder`].
 ///
 /// ```
-/// use chisme_sim::{Simulation, millis};
+/// use chisme_sim::{SimCluster, millis};
 ///
-/// let cluster = Simulation::builder()
+/// let cluster = SimCluster::builder()
 ///     .nodes(5)
 ///     .rng_seed(7)
 ///     .latency(millis(10), millis(40))
@@ -30,32 +30,32 @@ type Configure<'a> = Box<dyn Fn(usize, &mut Setup) + 'a>;
 /// assert_eq!(cluster.view_of("n3").len(), 5);
 /// ```
 #[must_use = "a builder does nothing until it builds"]
-pub struct SimulationBuilder<'a> {
+pub struct SimClusterBuilder<'a> {
     nodes: usize,
     seed: u64,
     seeds: Vec<String>,
     /// The network settings. Their RNG seed is a placeholder, replaced when the cluster is built.
-    network: Network,
+    network: SimNetwork,
     record: Record,
     configure: Option<Configure<'a>>,
 }
 
-impl Simulation {
+impl SimCluster {
     /// Returns a builder. The defaults are three nodes, random seed 0, `n0` as the seed node, no
     /// loss, and a latency of 0.2 to 2 ms.
-    pub fn builder() -> SimulationBuilder<'static> {
-        SimulationBuilder {
+    pub fn builder() -> SimClusterBuilder<'static> {
+        SimClusterBuilder {
             nodes: 3,
             seed: 0,
             seeds: vec!["n0".to_owned()],
-            network: Network::new(0),
+            network: SimNetwork::new(0),
             record: Record::default(),
             configure: None,
         }
     }
 }
 
-impl<'a> SimulationBuilder<'a> {
+impl<'a> SimClusterBuilder<'a> {
     /// Sets the number of nodes. They are labelled `n0`, `n1` and so on.
     pub const fn nodes(mut self, nodes: usize) -> Self {
         self.nodes = nodes;
@@ -104,21 +104,21 @@ impl<'a> SimulationBuilder<'a> {
 
     /// Sets a callback that changes the configuration of each node, given its number, before it
     /// starts.
-    pub fn configure<'b>(self, change: impl Fn(usize, &mut Setup) + 'b) -> SimulationBuilder<'b>
+    pub fn configure<'b>(self, change: impl Fn(usize, &mut Setup) + 'b) -> SimClusterBuilder<'b>
     where
         'a: 'b,
     {
-        SimulationBuilder { configure: Some(Box::new(change)), ..self }
+        SimClusterBuilder { configure: Some(Box::new(change)), ..self }
     }
 
     /// Starts all nodes at once. They do not know each other yet.
-    pub fn build(&self) -> Simulation {
+    pub fn build(&self) -> SimCluster {
         self.build_with(self.seed)
     }
 
     /// Starts all nodes and runs until each node sees all others. Panics if this takes more than 30
     /// seconds.
-    pub fn formed(&self) -> Simulation {
+    pub fn formed(&self) -> SimCluster {
         let mut cluster = self.build();
         cluster.expect_complete_within(FORMATION_TIMEOUT);
         cluster
@@ -131,7 +131,7 @@ impl<'a> SimulationBuilder<'a> {
     /// ([`Command::Assume`](chisme_proto::Command::Assume)), but they do not disseminate them and
     /// no replay window is open yet. Each node sends its first probe after a random part of its
     /// period. The process logs do not contain the corresponding events.
-    pub fn acquainted(&self) -> Simulation {
+    pub fn acquainted(&self) -> SimCluster {
         let mut cluster = self.build();
         cluster.world.preform();
         cluster
@@ -144,9 +144,9 @@ impl<'a> SimulationBuilder<'a> {
     /// with only that seed. That command sets `CHISME_SIM_SEED`, which overrides `seeds`.
     ///
     /// ```
-    /// use chisme_sim::{Simulation, secs};
+    /// use chisme_sim::{SimCluster, secs};
     ///
-    /// Simulation::builder().nodes(5).check(0..10, |cluster| {
+    /// SimCluster::builder().nodes(5).check(0..10, |cluster| {
     ///     cluster.power_off("n4");
     ///     cluster.expect_view_within(secs(15), "n0", &["n0", "n1", "n2", "n3"]);
     /// });
@@ -154,7 +154,7 @@ impl<'a> SimulationBuilder<'a> {
     pub fn check<T>(
         &self,
         seeds: impl IntoIterator<Item = u64>,
-        test: impl Fn(&mut Simulation) -> T,
+        test: impl Fn(&mut SimCluster) -> T,
     ) -> Vec<T> {
         check(seeds, |empty| {
             *empty = self.build_with(empty.rng_seed());
@@ -163,8 +163,8 @@ impl<'a> SimulationBuilder<'a> {
         })
     }
 
-    fn build_with(&self, seed: u64) -> Simulation {
-        let mut cluster = Simulation::new(seed);
+    fn build_with(&self, seed: u64) -> SimCluster {
+        let mut cluster = SimCluster::new(seed);
         cluster.set_seed_nodes(&self.seeds.iter().map(String::as_str).collect::<Vec<_>>());
         *cluster.network() = self.network.with_seed(seed);
         for number in 0..self.nodes {
@@ -183,7 +183,7 @@ impl<'a> SimulationBuilder<'a> {
 /// Runs a test once per seed, each time with an empty cluster: the test starts the nodes that it
 /// needs.
 ///
-/// Like [`SimulationBuilder::check`], this returns the results of `test`, and on failure prints the
+/// Like [`SimClusterBuilder::check`], this returns the results of `test`, and on failure prints the
 /// seed and a command to reproduce it.
 ///
 /// ```
@@ -198,7 +198,7 @@ impl<'a> SimulationBuilder<'a> {
 /// ```
 pub fn check<T>(
     seeds: impl IntoIterator<Item = u64>,
-    test: impl Fn(&mut Simulation) -> T,
+    test: impl Fn(&mut SimCluster) -> T,
 ) -> Vec<T> {
-    random_seeds::chosen(seeds).map(|seed| test(&mut Simulation::new(seed))).collect()
+    random_seeds::chosen(seeds).map(|seed| test(&mut SimCluster::new(seed))).collect()
 }

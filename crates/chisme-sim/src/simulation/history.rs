@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::Simulation;
+use super::SimCluster;
 use crate::secs;
 
 /// The number of short-lived members that run at the same time.
@@ -14,7 +14,7 @@ const LIFETIME: Duration = secs(3);
 /// The time between two waves, which is enough to detect a dead host with the default settings.
 const PAUSE: Duration = secs(7);
 
-impl Simulation {
+impl SimCluster {
     /// Gives the cluster a history: `count` members with new names and addresses join and depart,
     /// 20 every 10 s. Two thirds leave, a sixth are killed, and a sixth lose their hosts.
     ///

@@ -21,9 +21,9 @@ use crate::millis;
 use crate::observers::{Deliveries, EventOrder, check_snapshots};
 use crate::scenario::{Link, ScenarioError, TimedFault, validate};
 use crate::world::{
-    Datagram, Network, NodeSet, RuleId, Scope, Setup, World, checked_fraction, panics,
+    Datagram, NodeSet, RuleId, Scope, Setup, SimNetwork, World, checked_fraction, panics,
 };
-pub use builder::{SimulationBuilder, check};
+pub use builder::{SimClusterBuilder, check};
 pub use random_seeds::{few_seeds, seeds};
 
 /// How often `run_until` evaluates its condition, in virtual time.
@@ -35,7 +35,7 @@ const CHECK_INTERVAL: Duration = millis(10);
 /// if its label is new. All other methods panic if there is no machine with the label; only seeds
 /// may name machines that do not exist. Every failed assertion prints the command that repeats the
 /// run.
-pub struct Simulation {
+pub struct SimCluster {
     pub(crate) world: World,
     pub(crate) faults: Faults,
     /// The link rules added by `partition` and `hold`, which `heal` removes.
@@ -43,7 +43,7 @@ pub struct Simulation {
     requests: u64,
 }
 
-impl Simulation {
+impl SimCluster {
     /// Creates a cluster without machines.
     pub fn new(seed: u64) -> Self {
         let mut world = World::new(seed);
@@ -274,7 +274,7 @@ impl Simulation {
     }
 
     /// Returns the settings of the network.
-    pub const fn network(&mut self) -> &mut Network {
+    pub const fn network(&mut self) -> &mut SimNetwork {
         &mut self.world.network
     }
 
@@ -310,9 +310,9 @@ impl Simulation {
     /// the fault and the group or number.
     ///
     /// ```
-    /// use chisme_sim::{Simulation, scenario::Fault, secs};
+    /// use chisme_sim::{SimCluster, scenario::Fault, secs};
     ///
-    /// let mut cluster = Simulation::builder().nodes(8).rng_seed(3).formed();
+    /// let mut cluster = SimCluster::builder().nodes(8).rng_seed(3).formed();
     /// cluster.begin_fault(
     ///     "for = '20s'\nlink = { from = 'node[1]', to = 'rest', is = { loss = 0.3 } }",
     /// );
@@ -404,7 +404,7 @@ impl Simulation {
     }
 }
 
-impl Drop for Simulation {
+impl Drop for SimCluster {
     fn drop(&mut self) {
         // If a test is failing, print the command that reproduces the failure. Skip this under the
         // scenario runner, which catches and reports panics itself.

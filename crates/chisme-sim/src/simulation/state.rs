@@ -10,14 +10,14 @@ use chisme_proto::{
     Received, RequestId, Session, StopReason,
 };
 
-use super::Simulation;
+use super::SimCluster;
 use crate::observers::views;
 use crate::world::{Datagram, Host, Process, ProcessLog, describe, label};
 
 /// The maximum number of labels listed in a failure message.
 const MAX_LISTED: usize = 12;
 
-impl Simulation {
+impl SimCluster {
     /// Returns the seed of this run.
     pub const fn rng_seed(&self) -> u64 {
         self.world.seed

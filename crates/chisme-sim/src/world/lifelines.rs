@@ -180,7 +180,7 @@ impl World {
             match self.network.fate_of_segment(from, to, self.now + wait) {
                 Fate::Arrives(delivery) => Some(wait + delivery.after),
                 // A rejected segment still reaches the firewall, so treat it as delivered.
-                // `Network::tcp` reports the connection reset separately.
+                // `SimNetwork::tcp` reports the connection reset separately.
                 Fate::Rejected(after) => Some(wait + after),
                 Fate::Lost | Fate::Held(_) => None,
             }

@@ -59,7 +59,7 @@ pub(crate) use hash::{Digest, FastMap};
 pub(crate) use host::{EPOCH_MILLIS, Host, Process};
 pub use host::{ProcessState, Setup, keys};
 pub(crate) use member::Member;
-pub use network::{Datagram, Network};
+pub use network::{Datagram, SimNetwork};
 pub(crate) use network::{
     EffectCounts, NodeSet, Pulse, RuleId, Scope, assert_latency_range, checked_fraction,
 };
@@ -148,7 +148,7 @@ pub(crate) struct World {
     config: Config,
     /// The interned names and sessions, shared by all nodes' views.
     registry: SharedRegistry,
-    pub(crate) network: Network,
+    pub(crate) network: SimNetwork,
     /// The subnet layout. `None` means a flat network in which all machines can reach each other.
     pub(crate) topology: Option<Topology>,
     /// The ephemeral ports that await a reply.
@@ -211,7 +211,7 @@ impl World {
             machine_by_addr: FastMap::default(),
             config: host::default_config(),
             registry: SharedRegistry::default(),
-            network: Network::new(seed),
+            network: SimNetwork::new(seed),
             topology: None,
             ephemeral_ports: EphemeralPorts::default(),
             queue: Queue::default(),

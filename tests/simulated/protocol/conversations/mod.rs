@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use chisme_proto::{Event, Instant, Received};
-use chisme_sim::{Simulation, describe, describe_cause, dissect, millis, secs};
+use chisme_sim::{SimCluster, describe, describe_cause, dissect, millis, secs};
 
 const REPORTS: &str = " reports: ";
 
@@ -22,7 +22,7 @@ const REPORTS: &str = " reports: ";
 const BACKGROUND: [&str; 3] = ["sync", "gossip", "updates"];
 
 struct Conversation {
-    cluster: Simulation,
+    cluster: SimCluster,
     started: BTreeSet<String>,
     /// The number of recorded datagrams already shown or skipped.
     shown: usize,
@@ -30,7 +30,7 @@ struct Conversation {
 
 impl Conversation {
     fn new() -> Self {
-        let mut cluster = Simulation::new(1);
+        let mut cluster = SimCluster::new(1);
         cluster.network().latency_min = millis(5);
         cluster.network().latency_max = millis(5);
         cluster.record_datagrams();

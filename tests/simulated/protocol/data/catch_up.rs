@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use chisme_sim::{Simulation, few_seeds, millis, secs};
+use chisme_sim::{SimCluster, few_seeds, millis, secs};
 
 use super::fixtures::{settled, texts};
 
 const OUTAGE: Duration = Duration::from_millis(59_900);
 
 /// Publishes a message of `len` bytes from each sender every 500 ms, for exactly `time`.
-fn publish_for(cluster: &mut Simulation, senders: &[&str], len: usize, time: Duration) {
+fn publish_for(cluster: &mut SimCluster, senders: &[&str], len: usize, time: Duration) {
     let end = cluster.now() + time;
     while cluster.now() < end {
         for sender in senders {
@@ -21,7 +21,7 @@ fn publish_for(cluster: &mut Simulation, senders: &[&str], len: usize, time: Dur
 }
 
 /// Publishes for 15 s more, and asserts that every node has received every message of each sender.
-fn assert_all_catch_up(cluster: &mut Simulation, senders: &[&str]) {
+fn assert_all_catch_up(cluster: &mut SimCluster, senders: &[&str]) {
     publish_for(cluster, senders, 0, secs(15));
     cluster.run_for(secs(15));
     for sender in senders {

@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use chisme_proto::{Instant, Received, RecordEdit};
-use chisme_sim::{Simulation, millis, secs};
+use chisme_sim::{SimCluster, millis, secs};
 
 /// Forms a cluster and lets it settle for ten seconds.
-pub(crate) fn settled(nodes: usize, seed: u64) -> Simulation {
+pub(crate) fn settled(nodes: usize, seed: u64) -> SimCluster {
     let seeds = ["n0", "n1"];
-    let mut cluster = Simulation::builder().nodes(nodes).seed_nodes(&seeds).rng_seed(seed).formed();
+    let mut cluster = SimCluster::builder().nodes(nodes).seed_nodes(&seeds).rng_seed(seed).formed();
     cluster.run_for(secs(10));
     cluster
 }
 
 /// Returns the text of every message that a node has received since it started.
-pub(crate) fn texts(cluster: &Simulation, of: &str) -> Vec<String> {
+pub(crate) fn texts(cluster: &SimCluster, of: &str) -> Vec<String> {
     let mut texts = read_since(cluster, of, Instant::default());
     texts.retain(|text| text != "missed");
     texts
@@ -22,7 +22,7 @@ pub(crate) fn texts(cluster: &Simulation, of: &str) -> Vec<String> {
 
 /// Returns the text of each message that a node received at or after `since`. A `Missed`
 /// notification appears as the string "missed".
-pub(crate) fn read_since(cluster: &Simulation, of: &str, since: Instant) -> Vec<String> {
+pub(crate) fn read_since(cluster: &SimCluster, of: &str, since: Instant) -> Vec<String> {
     let mut texts = Vec::new();
     for (_, received) in cluster.received_by(of).iter().filter(|(at, _)| *at >= since) {
         texts.push(match received {
@@ -34,7 +34,7 @@ pub(crate) fn read_since(cluster: &Simulation, of: &str, since: Instant) -> Vec<
 }
 
 /// Publishes `per_second` messages per second for `time`, rotating through the senders in `from`.
-pub(crate) fn stream(cluster: &mut Simulation, from: &[&str], per_second: u32, time: Duration) {
+pub(crate) fn stream(cluster: &mut SimCluster, from: &[&str], per_second: u32, time: Duration) {
     let end = cluster.now() + time;
     let mut number = 0;
     while cluster.now() < end {
@@ -50,13 +50,13 @@ pub(crate) fn merge(key: &str, value: &str) -> RecordEdit {
 
 /// Waits until all running nodes have the current record of node `of`. Returns how long the record
 /// took to reach each node.
-pub(crate) fn known_after(cluster: &mut Simulation, of: &str, limit: Duration) -> Vec<Duration> {
+pub(crate) fn known_after(cluster: &mut SimCluster, of: &str, limit: Duration) -> Vec<Duration> {
     let since = cluster.now();
     let wanted = cluster.known_of(of, of);
     let mut waiting = cluster.running();
     let mut times = Vec::new();
     while !waiting.is_empty() {
-        let knows = |cluster: &Simulation, label: &String| cluster.known_of(label, of) == wanted;
+        let knows = |cluster: &SimCluster, label: &String| cluster.known_of(label, of) == wanted;
         let before = waiting.len();
         waiting.retain(|label| !knows(cluster, label));
         times.resize(times.len() + before - waiting.len(), cluster.now() - since);

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use chisme_proto::{Event, Instant, Received, RequestId, Session};
-use chisme_sim::{Simulation, few_seeds, millis, secs};
+use chisme_sim::{SimCluster, few_seeds, millis, secs};
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -31,7 +31,7 @@ struct Reader {
 }
 
 struct Run {
-    cluster: Simulation,
+    cluster: SimCluster,
     rng: ChaCha8Rng,
     sent: Vec<Sent>,
     readers: Vec<Reader>,

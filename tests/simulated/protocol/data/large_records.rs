@@ -2,7 +2,7 @@
 //! become ready quickly, and record memory is bounded.
 
 use chisme_proto::{Instant, MAX_RECORD_BYTES, Record, RecordEdit, Service, ServiceStatus};
-use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
+use chisme_sim::{SimCluster, few_seeds, millis, secs, seeds};
 
 use super::fixtures::{known_after, merge};
 
@@ -26,8 +26,8 @@ fn host_record(host: usize, services: u16) -> Record {
 }
 
 /// Returns a settled cluster in which each node registers the given number of services.
-fn hosts(nodes: usize, services: u16, seed: u64) -> Simulation {
-    let builder = Simulation::builder().nodes(nodes).rng_seed(seed);
+fn hosts(nodes: usize, services: u16, seed: u64) -> SimCluster {
+    let builder = SimCluster::builder().nodes(nodes).rng_seed(seed);
     let builder =
         builder.configure(|host, setup| setup.config.record = host_record(host, services));
     let mut cluster = builder.formed();
@@ -35,7 +35,7 @@ fn hosts(nodes: usize, services: u16, seed: u64) -> Simulation {
     cluster
 }
 
-fn bytes_sent(cluster: &Simulation) -> u64 {
+fn bytes_sent(cluster: &SimCluster) -> u64 {
     cluster.running().iter().map(|label| cluster.counters(label).bytes_sent).sum()
 }
 
@@ -109,7 +109,7 @@ fn member_that_missed_many_changes_catches_up() {
 
 /// Adds a node to a cluster of 20 hosts with 200 services each, and asserts that the node becomes
 /// ready within 10 s despite 10% packet loss. Calls `each_100_ms` while waiting.
-fn expect_newcomer_ready(seed: u64, each_100_ms: fn(&mut Simulation, u16)) {
+fn expect_newcomer_ready(seed: u64, each_100_ms: fn(&mut SimCluster, u16)) {
     let mut cluster = hosts(20, 200, seed);
     cluster.loss(0.1);
     let since = cluster.now();
@@ -150,7 +150,7 @@ fn new_node_is_ready_in_10_s_while_all_records_change() {
 }
 
 /// Returns the live members for which `n0` has no record.
-fn unknown_to_n0(cluster: &Simulation) -> Vec<String> {
+fn unknown_to_n0(cluster: &SimCluster) -> Vec<String> {
     let mut members = cluster.members("n0");
     members.retain(|member| member.state.is_up() && !member.is_record_known);
     let mut names: Vec<String> = members.iter().map(|member| member.name.to_string()).collect();
@@ -159,9 +159,9 @@ fn unknown_to_n0(cluster: &Simulation) -> Vec<String> {
 }
 
 /// Starts `n0` with room for three records, and then `n1` to `n5` one after the other.
-fn cluster_at_memory_limit(seed: u64) -> Simulation {
+fn cluster_at_memory_limit(seed: u64) -> SimCluster {
     let record = |host| host_record(host, 50);
-    let mut cluster = Simulation::new(seed);
+    let mut cluster = SimCluster::new(seed);
     cluster.setup("n0").config.max_record_memory =
         3 * (record(0).memory_size() + record(0).encoded_len());
     cluster.start("n0");
@@ -233,7 +233,7 @@ fn refused_records_cause_little_traffic() {
 #[test]
 #[ignore = "slow: a long simulation"]
 fn record_larger_than_the_memory_limit_stays_unknown() {
-    let mut cluster = Simulation::new(1);
+    let mut cluster = SimCluster::new(1);
     cluster.setup("n0").config.max_record_memory = 10_000;
     cluster.setup("n1").config.record = host_record(1, 50);
     cluster.start("n0");

@@ -5,13 +5,13 @@ use chisme_proto::{
     CandidacyCommand, CandidacyId, ClaimId, Command, Goal, Grant, Instant, LeaseTime, Right,
     Service, Term,
 };
-use chisme_sim::{Simulation, few_seeds, millis, secs};
+use chisme_sim::{SimCluster, few_seeds, millis, secs};
 
 const ID: CandidacyId = CandidacyId(1);
 const NODES: [&str; 3] = ["n0", "n1", "n2"];
 
 /// Returns a node's leadership term, if its latest grant is still valid.
-fn term_of(cluster: &Simulation, label: &str) -> Option<Term> {
+fn term_of(cluster: &SimCluster, label: &str) -> Option<Term> {
     let (_, _, grant) = cluster.log(label).grants.last()?;
     match grant {
         Some(Grant { right: Right::Lead(term), until, .. }) if cluster.now() < *until => {
@@ -22,7 +22,7 @@ fn term_of(cluster: &Simulation, label: &str) -> Option<Term> {
 }
 
 /// Runs for ten seconds while each node campaigns or renews its lease, as an application would.
-fn run_candidates(cluster: &mut Simulation, labels: &[&str]) {
+fn run_candidates(cluster: &mut SimCluster, labels: &[&str]) {
     for _ in 0..50 {
         for label in labels {
             let renew = term_of(cluster, label).map(CandidacyCommand::Renew);
@@ -34,7 +34,7 @@ fn run_candidates(cluster: &mut Simulation, labels: &[&str]) {
 }
 
 /// Returns every leadership grant as `(start, term, deadline for stopping work)`, sorted by start.
-fn all_grants(cluster: &Simulation) -> Vec<(Instant, Term, Instant)> {
+fn all_grants(cluster: &SimCluster) -> Vec<(Instant, Term, Instant)> {
     let mut grants = Vec::new();
     for label in NODES {
         for (at, _, grant) in &cluster.log(label).grants {
@@ -48,7 +48,7 @@ fn all_grants(cluster: &Simulation) -> Vec<(Instant, Term, Instant)> {
 }
 
 /// Freezes three successive leaders and checks that terms increase and never overlap.
-fn replace_frozen_leaders(cluster: &mut Simulation) {
+fn replace_frozen_leaders(cluster: &mut SimCluster) {
     for label in NODES {
         let goal = Goal::Lead("job".to_owned());
         let begin = CandidacyCommand::Begin { goal, bound: 3, lease: LeaseTime::DEFAULT };
@@ -76,7 +76,7 @@ fn replace_frozen_leaders(cluster: &mut Simulation) {
 
 #[test]
 fn frozen_leader_is_replaced_after_its_term() {
-    let builder = Simulation::builder().latency(millis(1), millis(300)).duplicate(0.2);
+    let builder = SimCluster::builder().latency(millis(1), millis(300)).duplicate(0.2);
     builder.check(few_seeds(3, 50), replace_frozen_leaders);
 }
 
@@ -84,7 +84,7 @@ fn frozen_leader_is_replaced_after_its_term() {
 /// because any two majorities overlap, so at least one voter knows the previous term.
 #[test]
 fn term_increases_despite_clock_skew() {
-    let builder = Simulation::builder().configure(|number, setup| {
+    let builder = SimCluster::builder().configure(|number, setup| {
         setup.clock_offset = [0, 3_600, -3_600][number];
     });
     builder.check(few_seeds(3, 50), replace_frozen_leaders);
@@ -93,7 +93,7 @@ fn term_increases_despite_clock_skew() {
 #[test]
 fn term_from_a_clock_that_is_years_ahead_is_refused() {
     const YEAR_MILLIS: u64 = 365 * 24 * 3_600 * 1_000;
-    Simulation::builder().check(few_seeds(2, 20), |cluster| {
+    SimCluster::builder().check(few_seeds(2, 20), |cluster| {
         let today = elect(cluster, LeaseTime::DEFAULT).get() / 1_000;
         cluster.run_for(secs(5));
         cluster.command("n0", Command::SetClock(today + 20 * YEAR_MILLIS));
@@ -114,7 +114,7 @@ fn term_from_a_clock_that_is_years_ahead_is_refused() {
 }
 
 /// Enters all nodes in the election, and returns the first term as soon as it begins.
-fn elect(cluster: &mut Simulation, lease: LeaseTime) -> Term {
+fn elect(cluster: &mut SimCluster, lease: LeaseTime) -> Term {
     for label in NODES {
         let begin = CandidacyCommand::Begin { goal: Goal::Lead("job".to_owned()), bound: 3, lease };
         cluster.command(label, Command::Candidacy(ID, begin));
@@ -132,7 +132,7 @@ fn elect(cluster: &mut Simulation, lease: LeaseTime) -> Term {
     cluster.fail("a leader")
 }
 
-fn leading_term(cluster: &Simulation) -> Option<Term> {
+fn leading_term(cluster: &SimCluster) -> Option<Term> {
     NODES.iter().find_map(|label| term_of(cluster, label))
 }
 
@@ -142,7 +142,7 @@ fn leading_term(cluster: &Simulation) -> Option<Term> {
 fn term_increases_without_a_common_voter_if_clocks_differ_by_a_third_of_the_lease() {
     for skew in [1, 20] {
         let lease = LeaseTime::new(3 * secs(skew)).expect("a valid lease");
-        Simulation::builder().check(few_seeds(3, 20), |cluster| {
+        SimCluster::builder().check(few_seeds(3, 20), |cluster| {
             let old = elect(cluster, lease);
             for label in NODES {
                 cluster.kill(label);
@@ -161,7 +161,7 @@ fn term_increases_without_a_common_voter_if_clocks_differ_by_a_third_of_the_leas
 
 /// Returns all the claims that a node knows about, along with the node's own claim. Returns `None`
 /// if the node is not currently allowed to serve keys.
-fn settled_claims(cluster: &Simulation, label: &str) -> Option<(Vec<ClaimId>, ClaimId)> {
+fn settled_claims(cluster: &SimCluster, label: &str) -> Option<(Vec<ClaimId>, ClaimId)> {
     let grant = cluster.log(label).grants.last()?.2.as_ref()?;
     let Right::AssignKeys { claims, own } = &grant.right else {
         return None;
@@ -174,7 +174,7 @@ fn settled_claims(cluster: &Simulation, label: &str) -> Option<(Vec<ClaimId>, Cl
 #[test]
 #[ignore = "slow: a long simulation"]
 fn key_owners_know_all_claims_despite_freezes() {
-    let builder = Simulation::builder().service(Service::new("carts", 80));
+    let builder = SimCluster::builder().service(Service::new("carts", 80));
     builder.latency(millis(1), millis(300)).duplicate(0.2).check(few_seeds(3, 50), |cluster| {
         for (hash_seed, label) in (0..).zip(NODES) {
             let goal =

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chisme_proto::{
     Change, Event, Instant, MemberState, NodeState, NotReady, Record, RecordEdit, Service,
 };
-use chisme_sim::{FaultId, Simulation, few_seeds, millis, secs, seeds};
+use chisme_sim::{FaultId, SimCluster, few_seeds, millis, secs, seeds};
 
 use super::fixtures::{known_after, merge, read_since, texts};
 
@@ -19,20 +19,20 @@ fn tagged(value: &str) -> Record {
 }
 
 /// Returns a cluster in which each node starts with one tag and one service.
-fn cluster_with_records(nodes: usize, seed: u64) -> Simulation {
-    let builder = Simulation::builder().nodes(nodes).rng_seed(seed);
+fn cluster_with_records(nodes: usize, seed: u64) -> SimCluster {
+    let builder = SimCluster::builder().nodes(nodes).rng_seed(seed);
     let builder = builder.configure(|number, setup| {
         setup.config.record = tagged(&number.to_string()).with_service(Service::new("web", 80));
     });
     builder.formed()
 }
 
-fn is_ready(cluster: &Simulation, label: &str) -> bool {
+fn is_ready(cluster: &SimCluster, label: &str) -> bool {
     cluster.connectivity(label).not_ready.is_none()
 }
 
 /// Asserts that every member event on node `label` carries a record with the `web` service.
-fn assert_events_have_records(cluster: &Simulation, label: &str) {
+fn assert_events_have_records(cluster: &SimCluster, label: &str) {
     for (at, event) in cluster.events_of(label) {
         let Some(member) = event.member() else { continue };
         let has_record = member.is_record_known && member.record.services.contains_key("web");
@@ -81,7 +81,7 @@ fn node_is_ready_only_with_all_members_and_records() {
 
 #[test]
 fn member_without_a_record_is_not_awaited() {
-    let mut cluster = Simulation::builder().nodes(3).rng_seed(1).formed();
+    let mut cluster = SimCluster::builder().nodes(3).rng_seed(1).formed();
     cluster.start("late");
     cluster.expect_complete_within(millis(100));
     assert!(is_ready(&cluster, "late"));
@@ -90,7 +90,7 @@ fn member_without_a_record_is_not_awaited() {
 
 /// Starts node `far` and lowers the MTU so that its record fragments are dropped while other
 /// traffic passes.
-fn start_member_with_blocked_record(cluster: &mut Simulation) -> FaultId {
+fn start_member_with_blocked_record(cluster: &mut SimCluster) -> FaultId {
     cluster.setup("far").config.record = tagged(&"x".repeat(2_000));
     let fault = cluster.begin_fault("link = { from = 'all', to = 'all', is = { mtu = 640 } }");
     cluster.start("far");
@@ -156,7 +156,7 @@ fn node_becomes_ready_after_record_fetch_times_out() {
 
 #[test]
 fn node_waits_10_s_for_a_member_list() {
-    let mut cluster = Simulation::builder().nodes(40).rng_seed(1).formed();
+    let mut cluster = SimCluster::builder().nodes(40).rng_seed(1).formed();
     cluster.run_for(secs(10));
     cluster.setup("late");
     // The handshake and the probes fit this MTU, but a page of the member list does not.
@@ -256,7 +256,7 @@ fn missed_accompanies_an_up_event_delayed_by_the_record() {
 #[ignore = "slow: a long simulation"]
 fn departed_member_keeps_its_record_for_the_retention_time() {
     const DEFAULT_RETENTION: Duration = secs(3_600);
-    let builder = Simulation::builder().nodes(4).rng_seed(1).service(Service::new("web", 80));
+    let builder = SimCluster::builder().nodes(4).rng_seed(1).service(Service::new("web", 80));
     let mut cluster = builder.formed();
     cluster.run_for(secs(10));
     cluster.kill("n2");
@@ -279,7 +279,7 @@ fn left_member_has_a_change_made_just_before_the_leave() {
     // A node limits the rate of its updates, so a change that follows another change waits longest.
     for changes in [1, 2] {
         // With a constant latency, the leave cannot overtake an update that was sent before it.
-        let builder = Simulation::builder().nodes(3).rng_seed(1).latency(millis(1), millis(1));
+        let builder = SimCluster::builder().nodes(3).rng_seed(1).latency(millis(1), millis(1));
         let mut cluster = builder.formed();
         cluster.run_for(secs(10));
         // Peers would have to request a larger change, and a leaving node answers no requests.
@@ -314,7 +314,7 @@ fn returning_member_has_its_last_record_and_then_its_changes() {
 }
 
 /// Reconstructs `n1`'s record from its Up event and the changes in subsequent Updated events.
-fn replay_changes(cluster: &Simulation, label: &str) -> Record {
+fn replay_changes(cluster: &SimCluster, label: &str) -> Record {
     let mut record = Record::default();
     for (_, event) in cluster.events_of(label) {
         match event {

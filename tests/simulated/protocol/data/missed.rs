@@ -2,12 +2,12 @@
 //! message.
 
 use chisme_proto::{Instant, NodeState};
-use chisme_sim::{Simulation, few_seeds, millis, secs};
+use chisme_sim::{SimCluster, few_seeds, millis, secs};
 
 use super::fixtures::{read_since, settled, stream, texts};
 
 /// Makes a node leave, restarts it, and waits for it to rejoin.
-fn restart_gracefully(cluster: &mut Simulation, label: &str) {
+fn restart_gracefully(cluster: &mut SimCluster, label: &str) {
     cluster.leave(label);
     cluster.expect_within(secs(2), "it has left", |cluster| !cluster.is_running(label));
     cluster.run_for(millis(200));
@@ -111,7 +111,7 @@ fn partition_of_15_s_causes_missed_on_both_sides_and_again_when_it_heals() {
     }
 }
 
-fn assert_all_got_missed(cluster: &Simulation, since: Instant, when: &str) {
+fn assert_all_got_missed(cluster: &SimCluster, since: Instant, when: &str) {
     for label in cluster.running() {
         if !read_since(cluster, &label, since).iter().any(|text| text == "missed") {
             cluster.fail(&format!("{label} got no `Missed` {when}"));
@@ -277,7 +277,7 @@ fn order_is_preserved_when_the_sender_changes_session() {
 fn message_from_short_lived_sender_is_not_silently_lost_in_a_partition() {
     for (suspicion_timeout, partition) in [(millis(2_250), secs(4)), (secs(15), secs(9))] {
         for seed in few_seeds(3, 12) {
-            let builder = Simulation::builder().nodes(5).seed_nodes(&["n0", "n1"]).rng_seed(seed);
+            let builder = SimCluster::builder().nodes(5).seed_nodes(&["n0", "n1"]).rng_seed(seed);
             let mut cluster = builder
                 .configure(move |_, setup| {
                     setup.config.detector.suspicion_timeout = suspicion_timeout

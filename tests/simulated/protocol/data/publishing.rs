@@ -1,12 +1,12 @@
 //! Tests `publish` in each node state: joining, first, joined and cut off.
 
 use chisme_proto::{NodeState, PublishError, RequestId};
-use chisme_sim::{Simulation, few_seeds, millis, secs};
+use chisme_sim::{SimCluster, few_seeds, millis, secs};
 
 use super::fixtures::{settled, texts};
 
 fn answer(
-    cluster: &Simulation,
+    cluster: &SimCluster,
     label: &str,
     request: RequestId,
 ) -> Option<Result<(), PublishError>> {
@@ -15,21 +15,21 @@ fn answer(
 }
 
 /// Publishes a message and waits for the result.
-fn publish(cluster: &mut Simulation, label: &str) -> Result<(), PublishError> {
+fn publish(cluster: &mut SimCluster, label: &str) -> Result<(), PublishError> {
     let request = cluster.publish(label, "cache", "text");
     cluster
         .expect_within(secs(6), "an answer", |cluster| answer(cluster, label, request).is_some());
     answer(cluster, label, request).expect("the answer has arrived")
 }
 
-fn state(cluster: &Simulation, label: &str) -> NodeState {
+fn state(cluster: &SimCluster, label: &str) -> NodeState {
     cluster.connectivity(label).state
 }
 
 #[test]
 fn first_node_delivers_to_its_own_readers() {
     for seeds in [vec![], vec!["n0".to_owned()]] {
-        let mut cluster = Simulation::new(1);
+        let mut cluster = SimCluster::new(1);
         cluster.setup("n0").seeds = Some(seeds);
         cluster.start("n0");
         assert_eq!(publish(&mut cluster, "n0"), Ok(()));
@@ -40,7 +40,7 @@ fn first_node_delivers_to_its_own_readers() {
 
 #[test]
 fn node_whose_seed_is_silent_stays_joining() {
-    let mut cluster = Simulation::new(1);
+    let mut cluster = SimCluster::new(1);
     cluster.setup("n0");
     cluster.start("n1");
     cluster.run_for(secs(600));
@@ -92,7 +92,7 @@ fn node_whose_peers_have_exited_is_not_cut_off() {
 #[test]
 fn last_node_on_its_side_of_a_partition_is_cut_off() {
     for seed in few_seeds(3, 20) {
-        for stop in [Simulation::leave, Simulation::kill] {
+        for stop in [SimCluster::leave, SimCluster::kill] {
             let mut cluster = settled(5, seed);
             cluster.partition(&["n3", "n4"]);
             cluster.run_for(secs(30));
@@ -114,7 +114,7 @@ fn last_node_on_its_side_of_a_partition_is_cut_off() {
 
 #[test]
 fn cut_off_ends_when_the_last_missing_member_expires() {
-    let builder = Simulation::builder().nodes(3).rng_seed(1);
+    let builder = SimCluster::builder().nodes(3).rng_seed(1);
     let mut cluster = builder.configure(|_, setup| setup.config.forget_after = secs(120)).formed();
     cluster.power_off("n2");
     cluster.run_for(secs(20));
@@ -128,7 +128,7 @@ fn cut_off_ends_when_the_last_missing_member_expires() {
 
 #[test]
 fn survivor_is_a_cluster_of_one_a_minute_after_the_down() {
-    for fail in [Simulation::power_off, Simulation::freeze, Simulation::isolate] {
+    for fail in [SimCluster::power_off, SimCluster::freeze, SimCluster::isolate] {
         let mut cluster = settled(2, 1);
         fail(&mut cluster, "n1");
         let in_flight = cluster.publish("n0", "cache", "text");
@@ -146,7 +146,7 @@ fn survivor_is_a_cluster_of_one_a_minute_after_the_down() {
 
 #[test]
 fn old_death_does_not_stop_the_last_node_from_publishing() {
-    for stop in [Simulation::leave, Simulation::kill] {
+    for stop in [SimCluster::leave, SimCluster::kill] {
         for (last, other) in [("n0", "new"), ("new", "n0")] {
             let mut cluster = settled(2, 1);
             cluster.power_off("n1");

@@ -3,19 +3,19 @@
 use std::time::Duration;
 
 use chisme_proto::Received;
-use chisme_sim::{Simulation, few_seeds, millis, secs};
+use chisme_sim::{SimCluster, few_seeds, millis, secs};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::fixtures::{settled, stream, texts};
 
 /// Publishes one message and returns how long it takes to reach every node.
-fn spread(cluster: &mut Simulation, from: &str, text: &str) -> Duration {
+fn spread(cluster: &mut SimCluster, from: &str, text: &str) -> Duration {
     let since = cluster.now();
     cluster.publish(from, "cache", text);
     let labels = cluster.running();
     let mut last = Duration::ZERO;
-    let has_it = |cluster: &Simulation, label: &String| {
+    let has_it = |cluster: &SimCluster, label: &String| {
         let mut all = cluster.received_by(label).iter().rev();
         all.find_map(|(at, received)| match received {
             Received::Message(message) if message.text() == text => Some(*at),
@@ -36,7 +36,7 @@ fn spread(cluster: &mut Simulation, from: &str, text: &str) -> Duration {
 fn message_reaches_all_members_promptly() {
     for (nodes, limit) in [(32, millis(50)), (128, millis(60))] {
         for seed in few_seeds(1, 5) {
-            let mut cluster = Simulation::builder().nodes(nodes).rng_seed(seed).formed();
+            let mut cluster = SimCluster::builder().nodes(nodes).rng_seed(seed).formed();
             cluster.run_for(secs(5));
             let mut times: Vec<Duration> =
                 (0..21).map(|n| spread(&mut cluster, &format!("n{n}"), &format!("m{n}"))).collect();
@@ -219,7 +219,7 @@ fn parallel_long_messages_arrive() {
 
 #[test]
 fn pubsub_adds_no_idle_traffic() {
-    let mut cluster = Simulation::builder().nodes(8).rng_seed(1).formed();
+    let mut cluster = SimCluster::builder().nodes(8).rng_seed(1).formed();
     cluster.publish("n3", "cache", "once");
     cluster.run_for(secs(3));
     cluster.record_datagrams();
@@ -250,7 +250,7 @@ fn many_messages_do_not_delay_membership() {
 fn no_message_is_silently_lost_under_random_faults() {
     for seed in few_seeds(10, 100) {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
-        let mut cluster = Simulation::builder().nodes(10).rng_seed(seed).loss(0.05).formed();
+        let mut cluster = SimCluster::builder().nodes(10).rng_seed(seed).loss(0.05).formed();
         let mut frozen = None;
         for round in 0..60 {
             let label = format!("n{}", rng.random_range(0..10));

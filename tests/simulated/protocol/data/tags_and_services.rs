@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chisme_proto::{Record, RecordEdit, RecordError, ServiceStatus};
-use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
+use chisme_sim::{SimCluster, few_seeds, millis, secs, seeds};
 
 use super::fixtures::{known_after, merge};
 
@@ -21,7 +21,7 @@ fn percentile(times: &mut [Duration], percent: usize) -> Duration {
 #[test]
 fn tag_change_reaches_all_nodes() {
     for seed in seeds(5) {
-        let mut cluster = Simulation::builder().nodes(5).rng_seed(seed).formed();
+        let mut cluster = SimCluster::builder().nodes(5).rng_seed(seed).formed();
         cluster.edit_record("n0", merge("zone", "eu-1"));
         known_after(&mut cluster, "n0", secs(2));
         for label in cluster.running() {
@@ -32,7 +32,7 @@ fn tag_change_reaches_all_nodes() {
 
 /// Changes eight tags in a 128-node cluster. Returns each change's propagation delay to each node.
 fn tag_delays(seed: u64, loss: f64) -> Vec<Vec<Duration>> {
-    let mut cluster = Simulation::builder().nodes(128).rng_seed(seed).formed();
+    let mut cluster = SimCluster::builder().nodes(128).rng_seed(seed).formed();
     cluster.loss(loss);
     let mut times = Vec::new();
     for n in 0..8 {
@@ -70,7 +70,7 @@ fn tag_change_reaches_128_nodes_despite_loss() {
 #[ignore = "slow: a long simulation"]
 fn large_record_reaches_128_nodes_despite_loss() {
     for (seed, loss) in few_seeds(1, 2).flat_map(|seed| [(seed, 0.0), (seed, 0.1)]) {
-        let mut cluster = Simulation::builder().nodes(128).rng_seed(seed).formed();
+        let mut cluster = SimCluster::builder().nodes(128).rng_seed(seed).formed();
         cluster.loss(loss);
         cluster.edit_record("n5", large(0));
         let mut times = known_after(&mut cluster, "n5", secs(5));
@@ -86,7 +86,7 @@ fn large_record_reaches_128_nodes_despite_loss() {
 #[test]
 fn sync_repairs_a_missed_record_change() {
     for seed in seeds(3) {
-        let mut cluster = Simulation::builder().nodes(8).rng_seed(seed).formed();
+        let mut cluster = SimCluster::builder().nodes(8).rng_seed(seed).formed();
         cluster.edit_record("n0", merge("zone", "eu-1"));
         known_after(&mut cluster, "n0", secs(2));
         cluster.run_for(secs(20));
@@ -107,7 +107,7 @@ fn sync_repairs_a_missed_record_change() {
 #[test]
 fn restart_replaces_the_previous_record() {
     for seed in seeds(3) {
-        let mut cluster = Simulation::builder().nodes(5).rng_seed(seed).formed();
+        let mut cluster = SimCluster::builder().nodes(5).rng_seed(seed).formed();
         for n in 0..5 {
             cluster.edit_record("n2", merge("run", &n.to_string()));
             cluster.run_for(secs(1));
@@ -133,7 +133,7 @@ fn restart_replaces_the_previous_record() {
 #[ignore = "slow: a long simulation"]
 fn concurrent_starts_exchange_all_records() {
     for seed in seeds(2) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         for n in 0..64 {
             let label = format!("n{n}");
             cluster.setup(&label).config.record =
@@ -164,7 +164,7 @@ fn concurrent_starts_exchange_all_records() {
 #[test]
 fn raised_session_keeps_its_record() {
     for seed in seeds(5) {
-        let mut cluster = Simulation::builder().nodes(5).rng_seed(seed).formed();
+        let mut cluster = SimCluster::builder().nodes(5).rng_seed(seed).formed();
         cluster.edit_record("n2", merge("run", "1"));
         known_after(&mut cluster, "n2", secs(2));
         let old = cluster.session("n2");
@@ -180,7 +180,7 @@ fn raised_session_keeps_its_record() {
 
 #[test]
 fn longest_name_leaves_room_for_fragments() {
-    let mut cluster = Simulation::new(1);
+    let mut cluster = SimCluster::new(1);
     for n in 0..3 {
         let name = format!("n{n}@{}", "h".repeat(252));
         cluster.setup(&format!("n{n}")).name = name.parse().expect("255 bytes");
@@ -198,7 +198,7 @@ fn longest_name_leaves_room_for_fragments() {
 #[ignore = "slow: a long simulation"]
 fn merge_exchanges_records_changed_during_partition() {
     for seed in seeds(3) {
-        let mut cluster = Simulation::builder().nodes(10).rng_seed(seed).formed();
+        let mut cluster = SimCluster::builder().nodes(10).rng_seed(seed).formed();
         for label in cluster.running() {
             cluster.edit_record(&label, merge("side", "none"));
         }
@@ -224,7 +224,7 @@ fn merge_exchanges_records_changed_during_partition() {
 
 #[test]
 fn rapid_changes_cause_few_broadcasts() {
-    let mut cluster = Simulation::builder().nodes(5).rng_seed(1).formed();
+    let mut cluster = SimCluster::builder().nodes(5).rng_seed(1).formed();
     for n in 0..500 {
         cluster.edit_record("n0", merge("n", &n.to_string()));
         cluster.run_for(millis(2));
@@ -247,7 +247,7 @@ fn rapid_changes_cause_few_broadcasts() {
 
 #[test]
 fn invalid_record_edit_is_not_published() {
-    let mut cluster = Simulation::builder().nodes(3).rng_seed(1).formed();
+    let mut cluster = SimCluster::builder().nodes(3).rng_seed(1).formed();
     let value = |_| "x".repeat(14_000);
     let tags = (0..5).map(|n| (n.to_string(), value(n))).collect();
     let request = cluster.edit_record("n0", RecordEdit::SetTags(tags));
@@ -268,13 +268,13 @@ fn invalid_record_edit_is_not_published() {
 #[test]
 #[ignore = "slow: a long simulation"]
 fn idle_records_cause_no_traffic() {
-    let sent = |cluster: &Simulation| -> u64 {
+    let sent = |cluster: &SimCluster| -> u64 {
         let of = |label| cluster.counters(label).bytes_sent;
         cluster.running().iter().map(|label| of(label)).sum()
     };
     let mut rate = [0; 2];
     for (n, rate) in rate.iter_mut().enumerate() {
-        let mut cluster = Simulation::builder().nodes(32).rng_seed(3).formed();
+        let mut cluster = SimCluster::builder().nodes(32).rng_seed(3).formed();
         if n == 1 {
             for label in cluster.running() {
                 cluster.edit_record(&label, merge("zone", "eu-1"));

@@ -1,11 +1,11 @@
 //! A container crashes where ICMP is dropped. Its port resets connections only for a moment.
 
 use chisme_proto::DownReason;
-use chisme_sim::{Simulation, few_seeds, millis, secs};
+use chisme_sim::{SimCluster, few_seeds, millis, secs};
 
 /// Returns a cluster in which n1 has crashed 100 ms ago.
-fn just_crashed(nodes: usize, seed: u64) -> Simulation {
-    let mut cluster = Simulation::of(nodes, seed);
+fn just_crashed(nodes: usize, seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::of(nodes, seed);
     cluster.begin_fault("link = { from = 'all', to = 'all', is.drop_icmp = true }");
     cluster.run_for(secs(15));
     cluster.kill("n1");
@@ -13,7 +13,7 @@ fn just_crashed(nodes: usize, seed: u64) -> Simulation {
     cluster
 }
 
-fn assert_exit_is_known(cluster: &Simulation, nodes: usize) {
+fn assert_exit_is_known(cluster: &SimCluster, nodes: usize) {
     for label in (0..nodes).filter(|node| *node != 1).map(|node| format!("n{node}")) {
         let cause = cluster.member(&label, "n1").and_then(|member| member.down_cause);
         let reason = cause.map(|cause| cause.reason);

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use chisme_proto::MemberState;
-use chisme_sim::{Simulation, few_seeds, millis, secs};
+use chisme_sim::{SimCluster, few_seeds, millis, secs};
 
-fn formed(nodes: usize, seed: u64) -> Simulation {
-    let mut cluster = Simulation::of(nodes, seed);
+fn formed(nodes: usize, seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::of(nodes, seed);
     cluster.expect_complete_within(secs(5));
     cluster.run_for(secs(15) + millis(seed * 137 % 1_000));
     cluster
@@ -20,7 +20,7 @@ fn dead_host_is_detected_within_twelve_seconds() {
         let victim = format!("n{}", seed % 32);
         let since = cluster.now();
         cluster.power_off(&victim);
-        cluster.expect_within(secs(12), "all nodes report the crash", Simulation::is_complete);
+        cluster.expect_within(secs(12), "all nodes report the crash", SimCluster::is_complete);
         cluster.run_for(secs(60));
         assert_eq!(cluster.count(&format!("down {victim}"), since), 31);
         assert_eq!(cluster.count_kind("down", since), 31, "no other member is reported down");
@@ -70,12 +70,12 @@ fn crash_right_after_joining_is_detected() {
 /// Crashes n1, waits for a node to suspect it, and crashes that node half a second later. Returns
 /// the time from the first suspicion until all survivors report n1 down.
 fn detection_after_accuser_crash(seed: u64) -> Duration {
-    let mut cluster = Simulation::of(16, seed);
+    let mut cluster = SimCluster::of(16, seed);
     cluster.expect_complete_within(secs(10));
     cluster.run_for(secs(5));
     let since = cluster.now();
     cluster.power_off("n1");
-    let accuser = |c: &Simulation| {
+    let accuser = |c: &SimCluster| {
         let mut running = c.running().into_iter();
         running.find(|label| c.when(label, "suspect n1", since).is_some())
     };
@@ -84,7 +84,7 @@ fn detection_after_accuser_crash(seed: u64) -> Duration {
     let accuser = accuser(&cluster).expect("just seen");
     cluster.run_for(Duration::from_millis(500));
     cluster.power_off(&accuser);
-    let known = |c: &Simulation| {
+    let known = |c: &SimCluster| {
         c.running().into_iter().all(|label| c.when(&label, "down n1", since).is_some())
     };
     assert!(cluster.run_until(secs(60), known), "all nodes report the crash");

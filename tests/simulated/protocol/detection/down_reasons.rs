@@ -3,24 +3,24 @@
 use std::collections::BTreeMap;
 
 use chisme_proto::{Event, MemberState};
-use chisme_sim::{DownCause, DownReason, Simulation, few_seeds, millis, secs};
+use chisme_sim::{DownCause, DownReason, SimCluster, few_seeds, millis, secs};
 
 const NODES: usize = 16;
 const VICTIM: &str = "n5";
 
-fn formed(seed: u64) -> Simulation {
-    let mut cluster = Simulation::of(NODES, seed);
+fn formed(seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::of(NODES, seed);
     cluster.expect_complete_within(secs(5));
     cluster.run_for(secs(15) + millis(cluster.rng_seed() * 137 % 1_000));
     cluster
 }
 
-fn observers(cluster: &Simulation) -> Vec<String> {
+fn observers(cluster: &SimCluster) -> Vec<String> {
     cluster.running().into_iter().filter(|label| label != VICTIM).collect()
 }
 
 /// Runs until every other node has reported the victim down. Returns each node's reported cause.
-fn reported_causes(cluster: &mut Simulation) -> BTreeMap<String, DownCause> {
+fn reported_causes(cluster: &mut SimCluster) -> BTreeMap<String, DownCause> {
     let since = cluster.now();
     cluster.expect_within(secs(30), "all report the Down", |cluster| {
         cluster.count(&format!("down {VICTIM}"), since) >= NODES - 1
@@ -54,7 +54,7 @@ fn assert_explained(causes: &BTreeMap<String, DownCause>, reason: DownReason) {
 }
 
 #[track_caller]
-fn assert_no_cause(cluster: &Simulation, state: MemberState) {
+fn assert_no_cause(cluster: &SimCluster, state: MemberState) {
     for label in observers(cluster) {
         let member = cluster.member(&label, VICTIM).expect("a member");
         assert_eq!((member.state, member.down_cause), (state, None), "{label}");

@@ -7,17 +7,17 @@ use std::time::Duration;
 use chisme_proto::Instant;
 use chisme_sim::outcome::Verdict;
 use chisme_sim::scenario::Scenario;
-use chisme_sim::{Simulation, few_seeds, run, secs};
+use chisme_sim::{SimCluster, few_seeds, run, secs};
 
-fn formed(nodes: usize, seed: u64) -> Simulation {
-    let mut cluster = Simulation::of(nodes, seed);
+fn formed(nodes: usize, seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::of(nodes, seed);
     cluster.expect_complete_within(secs(5));
     cluster.run_for(secs(5));
     cluster
 }
 
 /// Asserts that no healthy node declared another healthy node down. `bad` lists the faulty nodes.
-fn assert_unharmed(cluster: &Simulation, bad: &[&str]) {
+fn assert_unharmed(cluster: &SimCluster, bad: &[&str]) {
     let start = Instant::default();
     for label in cluster.running().iter().filter(|label| !bad.contains(&label.as_str())) {
         let harmed = |change: &&String| {
@@ -31,7 +31,7 @@ fn assert_unharmed(cluster: &Simulation, bad: &[&str]) {
 
 /// Stalls the `bad` nodes once per duration in `times`, with ten seconds to recover after each
 /// stall.
-fn stall(cluster: &mut Simulation, bad: &[&str], times: &[Duration]) {
+fn stall(cluster: &mut SimCluster, bad: &[&str], times: &[Duration]) {
     for &time in times {
         bad.iter().for_each(|label| cluster.stall(label));
         cluster.run_for(time);

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use chisme_proto::MemberState;
-use chisme_sim::{Simulation, few_seeds, millis, secs};
+use chisme_sim::{SimCluster, few_seeds, millis, secs};
 
-fn formed(nodes: usize, seed: u64) -> Simulation {
-    let mut cluster = Simulation::of(nodes, seed);
+fn formed(nodes: usize, seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::of(nodes, seed);
     cluster.expect_complete_within(secs(5));
     cluster.run_for(secs(10));
     cluster
@@ -119,7 +119,7 @@ fn member_reached_through_relays_may_freeze_for_ten_seconds() {
 #[ignore = "slow: a long simulation"]
 fn pause_while_a_partition_heals_causes_no_down() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Simulation::builder()
+        let mut cluster = SimCluster::builder()
             .nodes(12)
             .rng_seed(seed)
             .configure(|_, setup| setup.config.detector.busy_timeout = Duration::ZERO)
@@ -157,7 +157,7 @@ fn frozen_process_that_is_killed_is_down_at_once() {
 // the same effect.
 #[test]
 fn frozen_process_is_down_sooner_without_host_probes() {
-    let mut cluster = Simulation::new(1);
+    let mut cluster = SimCluster::new(1);
     for n in 0..16 {
         let label = format!("n{n}");
         cluster.setup(&label).config.detector.busy_timeout = Duration::ZERO;
@@ -225,7 +225,7 @@ fn cluster_recovers_after_half_is_frozen() {
 #[test]
 #[ignore = "slow: a long simulation"]
 fn host_probes_of_one_frozen_member_among_1000_are_bounded() {
-    let mut cluster = Simulation::builder().nodes(1_000).acquainted();
+    let mut cluster = SimCluster::builder().nodes(1_000).acquainted();
     cluster.run_for(secs(3));
     cluster.freeze("n1");
     let mut total = 0;

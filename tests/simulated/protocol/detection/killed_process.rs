@@ -1,10 +1,10 @@
 //! Tests process exits on hosts that stay up, as well as lifelines that break for other reasons.
 
 use chisme_proto::{Command, Instant};
-use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
+use chisme_sim::{SimCluster, few_seeds, millis, secs, seeds};
 
-fn formed(nodes: usize, seed: u64) -> Simulation {
-    let mut cluster = Simulation::new(seed);
+fn formed(nodes: usize, seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::new(seed);
     for n in 0..nodes {
         cluster.start(&format!("n{n}"));
     }
@@ -14,7 +14,7 @@ fn formed(nodes: usize, seed: u64) -> Simulation {
 }
 
 #[track_caller]
-fn assert_no_suspicion(cluster: &Simulation, since: Instant) {
+fn assert_no_suspicion(cluster: &SimCluster, since: Instant) {
     assert_eq!((cluster.count_kind("suspect", since), cluster.count_kind("down", since)), (0, 0));
 }
 
@@ -80,7 +80,7 @@ fn tcp_faults_cause_no_suspicion() {
             cluster.run_for(secs(60));
             assert_no_suspicion(&cluster, since);
             cluster.kill("n7");
-            let known = |cluster: &Simulation| cluster.count("down n7", since) == 31;
+            let known = |cluster: &SimCluster| cluster.count("down n7", since) == 31;
             assert!(cluster.run_until(secs(20), known), "{tcp}: everything works as without TCP");
         }
     }
@@ -201,7 +201,7 @@ fn immediate_restart_is_detected_within_two_seconds() {
 }
 
 /// Returns how many lifelines have been opened, and how many have ended, in the whole cluster.
-fn lifeline_counts(cluster: &Simulation) -> (u64, u64) {
+fn lifeline_counts(cluster: &SimCluster) -> (u64, u64) {
     let mut opened = 0;
     let mut ended = 0;
     for label in cluster.running() {

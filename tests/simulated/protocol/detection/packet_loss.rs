@@ -1,9 +1,9 @@
 //! Packet loss alone does not get a member declared down.
 
-use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
+use chisme_sim::{SimCluster, few_seeds, millis, secs, seeds};
 
-fn formed(nodes: usize, seed: u64) -> Simulation {
-    let mut cluster = Simulation::of(nodes, seed);
+fn formed(nodes: usize, seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::of(nodes, seed);
     cluster.expect_complete_within(secs(5));
     cluster.run_for(secs(15) + millis(seed * 137 % 1_000));
     cluster
@@ -27,7 +27,7 @@ fn ten_percent_loss_declares_nobody_down() {
 #[ignore = "slow: a long simulation"]
 fn loss_of_30_percent_causes_no_down() {
     for seed in few_seeds(2, 6) {
-        let mut cluster = Simulation::of(32, seed);
+        let mut cluster = SimCluster::of(32, seed);
         cluster.expect_complete_within(secs(5));
         let since = cluster.now();
         cluster.loss(0.3);

@@ -4,27 +4,27 @@
 use std::time::Duration;
 
 use chisme_proto::{Detector, Event};
-use chisme_sim::{DownReason, Simulation, few_seeds, millis, secs};
+use chisme_sim::{DownReason, SimCluster, few_seeds, millis, secs};
 
 fn detector(down_after: Duration) -> Detector {
     Detector::new(down_after, None).expect("in range")
 }
 
-fn formed(nodes: usize, detector: &Detector, seed: u64) -> Simulation {
-    let builder = Simulation::builder().nodes(nodes).rng_seed(seed);
+fn formed(nodes: usize, detector: &Detector, seed: u64) -> SimCluster {
+    let builder = SimCluster::builder().nodes(nodes).rng_seed(seed);
     let mut cluster =
         builder.configure(|_, setup| setup.config.detector = detector.clone()).formed();
     cluster.run_for(secs(5));
     cluster
 }
 
-fn set_round_trip(cluster: &mut Simulation, round_trip: Duration) {
+fn set_round_trip(cluster: &mut SimCluster, round_trip: Duration) {
     cluster.network().latency_min = round_trip / 2;
     cluster.network().latency_max = round_trip / 2;
 }
 
 /// Returns the longest `down_after` that any node has suggested.
-fn suggestion(cluster: &Simulation) -> Option<Duration> {
+fn suggestion(cluster: &SimCluster) -> Option<Duration> {
     let mut longest = None;
     for label in cluster.running() {
         for (_, event) in cluster.events_of(&label) {
@@ -83,7 +83,7 @@ fn host_that_dies_at_any_time_of_a_freeze_is_down_within_5_s() {
                 cluster.run_for(frozen_for);
                 cluster.power_off("n1");
                 let what = format!("{nodes} nodes detect a crash {frozen_for:?} into the freeze");
-                cluster.expect_within(secs(5), &what, Simulation::is_complete);
+                cluster.expect_within(secs(5), &what, SimCluster::is_complete);
             }
         }
     }
@@ -237,7 +237,7 @@ fn rolling_restart_changes_the_setting_without_a_down() {
 
 #[test]
 fn long_round_trips_add_little_idle_traffic() {
-    let mut cluster = Simulation::builder().nodes(8).latency(millis(140), millis(160)).formed();
+    let mut cluster = SimCluster::builder().nodes(8).latency(millis(140), millis(160)).formed();
     cluster.run_for(secs(60));
     let before = cluster.datagrams_sent();
     cluster.run_for(secs(100));

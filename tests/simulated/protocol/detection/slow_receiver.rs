@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chisme_sim::outcome::Verdict;
 use chisme_sim::scenario::Scenario;
-use chisme_sim::{Simulation, few_seeds, run, secs, seeds};
+use chisme_sim::{SimCluster, few_seeds, run, secs, seeds};
 
 /// Runs 32 nodes, delays all traffic to the group `late` by `latency`, and asserts that no node is
 /// declared down.
@@ -113,7 +113,7 @@ fn few_nodes_probe_a_suspect() {
 fn member_behind_a_slow_link_is_down_at_most_once() {
     for latency in ["1200ms", "1600ms", "3s", "10s"] {
         for seed in few_seeds(1, 3) {
-            let mut cluster = Simulation::of(6, seed);
+            let mut cluster = SimCluster::of(6, seed);
             cluster.expect_complete_within(secs(5));
             let since = cluster.now();
             let link = format!(

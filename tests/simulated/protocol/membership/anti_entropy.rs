@@ -1,13 +1,13 @@
 //! Anti-entropy: nodes find and repair differences between their views, even if datagrams are lost.
 
-use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
+use chisme_sim::{SimCluster, few_seeds, millis, secs, seeds};
 
 #[test]
 #[ignore = "slow: a long simulation"]
 fn hundreds_of_nodes_form_despite_loss() {
     for (nodes, loss) in [(300, 0.05), (300, 0.0), (512, 0.05)] {
         for seed in few_seeds(1, 3) {
-            let mut cluster = Simulation::new(seed);
+            let mut cluster = SimCluster::new(seed);
             cluster.loss(loss);
             (0..nodes).for_each(|i| cluster.start(&format!("n{i}")));
             cluster.expect_complete_within(secs(5));
@@ -19,7 +19,7 @@ fn hundreds_of_nodes_form_despite_loss() {
 #[ignore = "slow: a long simulation"]
 fn newcomer_syncs_with_1000_nodes_in_seconds() {
     for seed in few_seeds(1, 2) {
-        let mut cluster = Simulation::builder().nodes(1_000).rng_seed(seed).acquainted();
+        let mut cluster = SimCluster::builder().nodes(1_000).rng_seed(seed).acquainted();
         cluster.run_for(secs(5));
         let begun = cluster.now();
         cluster.start("late");
@@ -36,7 +36,7 @@ fn newcomer_syncs_with_1000_nodes_in_seconds() {
 #[ignore = "slow: a long simulation"]
 fn joins_cause_few_sync_rounds() {
     for seed in seeds(3) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         cluster.set_seed_nodes(&["n0"]);
         for n in 0..100 {
             cluster.start(&format!("n{n}"));

@@ -1,9 +1,9 @@
 //! Nodes join through seeds, and all views become complete.
 
-use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
+use chisme_sim::{SimCluster, few_seeds, millis, secs, seeds};
 
 /// Checks that every node reported exactly one `Up` event per peer and nothing else.
-fn assert_only_ups(cluster: &Simulation, nodes: usize) {
+fn assert_only_ups(cluster: &SimCluster, nodes: usize) {
     let start = chisme_proto::Instant::default();
     let ups = cluster.count_kind("up", start);
     assert_eq!(ups, nodes * (nodes - 1), "each of {nodes} nodes reports each other one up, once");
@@ -14,7 +14,7 @@ fn assert_only_ups(cluster: &Simulation, nodes: usize) {
 fn few_nodes_join_through_one_seed() {
     for seed in few_seeds(8, 40) {
         for nodes in [2, 3, 7] {
-            let mut cluster = Simulation::of(nodes, seed);
+            let mut cluster = SimCluster::of(nodes, seed);
             cluster.expect_complete_within(secs(5));
             cluster.run_for(secs(10));
             cluster.assert_complete();
@@ -27,7 +27,7 @@ fn few_nodes_join_through_one_seed() {
 #[ignore = "slow: a long simulation"]
 fn cluster_of_32_forms_within_five_seconds() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Simulation::of(32, seed);
+        let mut cluster = SimCluster::of(32, seed);
         cluster.expect_complete_within(secs(5));
         cluster.run_for(secs(20));
         cluster.assert_complete();
@@ -39,7 +39,7 @@ fn cluster_of_32_forms_within_five_seconds() {
 #[ignore = "slow: a long simulation"]
 fn cluster_of_100_forms() {
     for seed in seeds(3) {
-        let mut cluster = Simulation::of(100, seed);
+        let mut cluster = SimCluster::of(100, seed);
         cluster.expect_complete_within(secs(120));
         assert_only_ups(&cluster, 100);
     }
@@ -48,7 +48,7 @@ fn cluster_of_100_forms() {
 #[test]
 fn lone_node_tries_every_seed_in_turn() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         let dead: Vec<String> = (0..39).map(|n| format!("dead{n}")).collect();
         dead.iter().for_each(|label| _ = cluster.setup(label));
         cluster.start("live");
@@ -64,7 +64,7 @@ fn lone_node_tries_every_seed_in_turn() {
 #[test]
 fn nodes_join_when_their_seed_starts_later() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         cluster.setup("n0");
         for label in ["n1", "n2", "n3", "n4"] {
             cluster.start(label);
@@ -79,7 +79,7 @@ fn nodes_join_when_their_seed_starts_later() {
 #[test]
 fn node_joins_after_its_seeds_are_corrected() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Simulation::of(4, seed);
+        let mut cluster = SimCluster::of(4, seed);
         cluster.expect_complete_within(secs(5));
         cluster.setup("late").seeds = Some(vec!["not-there".to_owned()]);
         cluster.start("late");
@@ -93,7 +93,7 @@ fn node_joins_after_its_seeds_are_corrected() {
 #[test]
 fn nodes_started_in_turn_know_each_other() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         cluster.set_seed_nodes(&["n0", "n1", "n2"]);
         for i in 0..24 {
             cluster.start(&format!("n{i}"));
@@ -107,7 +107,7 @@ fn nodes_started_in_turn_know_each_other() {
 #[test]
 fn own_and_dead_seed_addresses_are_harmless() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         cluster.setup("dead");
         cluster.set_seed_nodes(&["dead", "n0", "n1", "n2", "n3"]);
         (0..4).for_each(|i| cluster.start(&format!("n{i}")));
@@ -119,7 +119,7 @@ fn own_and_dead_seed_addresses_are_harmless() {
 #[test]
 fn ipv6_cluster_forms() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         for i in 0..5 {
             let label = format!("n{i}");
             cluster.move_to(&label, &format!("[fd00::{}]:4747", i + 1));
@@ -132,7 +132,7 @@ fn ipv6_cluster_forms() {
 #[test]
 fn dual_stack_member_has_both_addresses() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         for i in 0..6 {
             let label = format!("n{i}");
             let v6 = format!("[fd00::{}]:4747", i + 1).parse().expect("an address");
@@ -148,7 +148,7 @@ fn dual_stack_member_has_both_addresses() {
 #[test]
 fn cluster_forms_at_twenty_percent_loss() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         cluster.loss(0.2);
         cluster.network().duplicate = 0.05;
         (0..10).for_each(|i| cluster.start(&format!("n{i}")));
@@ -158,7 +158,7 @@ fn cluster_forms_at_twenty_percent_loss() {
 
 #[test]
 fn acquainted_cluster_is_quiet_from_the_start() {
-    let mut cluster = Simulation::builder().nodes(12).rng_seed(3).acquainted();
+    let mut cluster = SimCluster::builder().nodes(12).rng_seed(3).acquainted();
     assert_eq!(cluster.elapsed(), secs(0));
     cluster.assert_complete();
     assert!(cluster.log("n5").events.is_empty());
@@ -180,8 +180,8 @@ fn acquainted_cluster_is_quiet_from_the_start() {
 
 #[test]
 fn nodes_started_together_spread_their_probes() {
-    let mut cluster = Simulation::builder().nodes(40).rng_seed(5).acquainted();
-    let probes = |cluster: &Simulation| -> u64 {
+    let mut cluster = SimCluster::builder().nodes(40).rng_seed(5).acquainted();
+    let probes = |cluster: &SimCluster| -> u64 {
         (0..40).map(|n| cluster.counters(&format!("n{n}")).probes_sent).sum()
     };
     // Skip the first probe period, during which foca sends no probes.

@@ -4,14 +4,14 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use chisme_proto::{Event, Instant, Record, Refusal};
-use chisme_sim::{Simulation, millis, secs, seeds};
+use chisme_sim::{SimCluster, millis, secs, seeds};
 
 fn labels(numbers: Range<usize>) -> Vec<String> {
     numbers.map(|n| format!("n{n}")).collect()
 }
 
 /// Starts the nodes at a rate of 100 per second.
-fn start(cluster: &mut Simulation, labels: &[String]) {
+fn start(cluster: &mut SimCluster, labels: &[String]) {
     for label in labels {
         cluster.start(label);
         cluster.run_for(millis(10));
@@ -19,7 +19,7 @@ fn start(cluster: &mut Simulation, labels: &[String]) {
 }
 
 /// Restarts the nodes one at a time, every 60 ms.
-fn restart(cluster: &mut Simulation, labels: &[String]) {
+fn restart(cluster: &mut SimCluster, labels: &[String]) {
     for label in labels {
         cluster.leave(label);
         cluster.run_for(millis(60));
@@ -31,7 +31,7 @@ fn restart(cluster: &mut Simulation, labels: &[String]) {
     }
 }
 
-fn bytes_sent(cluster: &Simulation, labels: &[String]) -> u64 {
+fn bytes_sent(cluster: &SimCluster, labels: &[String]) -> u64 {
     labels.iter().map(|label| cluster.counters(label).bytes_sent).sum()
 }
 
@@ -39,7 +39,7 @@ fn bytes_sent(cluster: &Simulation, labels: &[String]) -> u64 {
 #[ignore = "slow: a long simulation"]
 fn simultaneous_start_keeps_member_limit() {
     for seed in seeds(1) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         let all = labels(0..130);
         for label in &all {
             cluster.setup(label).config.max_members = 99;
@@ -65,7 +65,7 @@ fn simultaneous_start_keeps_member_limit() {
 #[ignore = "slow: a long simulation"]
 fn views_agree_when_seeds_exceed_limit() {
     for seed in seeds(2) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         let all = labels(0..40);
         for (n, label) in all.iter().enumerate() {
             let setup = cluster.setup(label);
@@ -98,14 +98,14 @@ fn views_agree_when_seeds_exceed_limit() {
 
 #[test]
 fn member_table_is_capped_at_twice_the_limit() {
-    let mut cluster = Simulation::new(1);
+    let mut cluster = SimCluster::new(1);
     cluster.setup("n1").config.max_members = 3;
     start(&mut cluster, &labels(0..10));
     cluster.run_for(secs(10));
     assert_eq!(cluster.up_view("n1").len(), 6);
 }
 
-fn reports_full(cluster: &Simulation, label: &str) -> bool {
+fn reports_full(cluster: &SimCluster, label: &str) -> bool {
     let mut events = cluster.events_of(label).iter();
     events.any(|(_, event)| matches!(event, Event::Refused { reason: Refusal::Full { .. }, .. }))
 }
@@ -114,7 +114,7 @@ fn reports_full(cluster: &Simulation, label: &str) -> bool {
 #[ignore = "slow: a long simulation"]
 fn quick_restarts_are_cheap_and_never_down() {
     for seed in seeds(2) {
-        let mut cluster = Simulation::builder().nodes(300).rng_seed(seed).acquainted();
+        let mut cluster = SimCluster::builder().nodes(300).rng_seed(seed).acquainted();
         let observers = labels(200..300);
         restart(&mut cluster, &labels(1..100));
         let before = bytes_sent(&cluster, &observers);
@@ -130,7 +130,7 @@ fn quick_restarts_are_cheap_and_never_down() {
 #[ignore = "slow: a long simulation"]
 fn crashed_host_is_detected_during_restarts() {
     for seed in seeds(1) {
-        let mut cluster = Simulation::builder().nodes(300).rng_seed(seed).acquainted();
+        let mut cluster = SimCluster::builder().nodes(300).rng_seed(seed).acquainted();
         restart(&mut cluster, &labels(1..80));
         cluster.isolate("n299");
         // These 166 restarts take ten seconds, which is enough time to declare n299 down.
@@ -143,7 +143,7 @@ fn crashed_host_is_detected_during_restarts() {
 
 #[test]
 fn simulated_nodes_store_each_record_once() {
-    let mut cluster = Simulation::new(1);
+    let mut cluster = SimCluster::new(1);
     let tags = [("zone".to_owned(), "a".to_owned())];
     cluster.setup("n0").config.record = Record::default().with_tags(tags.into());
     start(&mut cluster, &labels(0..3));

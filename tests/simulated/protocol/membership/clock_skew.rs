@@ -1,7 +1,7 @@
 //! Wall clock skew. Membership uses the wall clock only for session ids.
 
 use chisme_proto::{Event, Refusal};
-use chisme_sim::{Simulation, few_seeds, secs};
+use chisme_sim::{SimCluster, few_seeds, secs};
 
 const HOUR: i64 = 3_600;
 const YEAR: i64 = 365 * 24 * HOUR;
@@ -10,7 +10,7 @@ const YEAR: i64 = 365 * 24 * HOUR;
 fn restart_with_earlier_clock_keeps_its_name() {
     for seed in few_seeds(4, 20) {
         for back in [1, 60, HOUR, YEAR] {
-            let mut cluster = Simulation::of(6, seed);
+            let mut cluster = SimCluster::of(6, seed);
             cluster.expect_complete_within(secs(5));
             cluster.run_for(secs(5));
             let old = cluster.session("n5");
@@ -36,7 +36,7 @@ fn restart_with_earlier_clock_keeps_its_name() {
 #[test]
 fn rejoin_with_earlier_clock_keeps_its_name() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Simulation::of(6, seed);
+        let mut cluster = SimCluster::of(6, seed);
         cluster.expect_complete_within(secs(5));
         cluster.leave("n5");
         cluster.run_for(secs(5));
@@ -51,7 +51,7 @@ fn rejoin_with_earlier_clock_keeps_its_name() {
 #[test]
 fn clocks_wrong_by_a_year_are_harmless() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         for (label, offset) in [("n0", 0), ("ahead", YEAR), ("behind", -YEAR), ("n1", 0)] {
             cluster.setup(label).clock_offset = offset;
             cluster.start(label);
@@ -71,7 +71,7 @@ fn clocks_wrong_by_a_year_are_harmless() {
 #[test]
 fn clock_far_ahead_is_rejected_with_reason() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Simulation::of(3, seed);
+        let mut cluster = SimCluster::of(3, seed);
         cluster.expect_complete_within(secs(5));
         let since = cluster.now();
         cluster.setup("future").clock_offset = 11 * YEAR;
@@ -93,7 +93,7 @@ fn clock_far_ahead_is_rejected_with_reason() {
 #[test]
 fn running_nodes_notice_a_corrected_clock() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Simulation::of(3, seed);
+        let mut cluster = SimCluster::of(3, seed);
         cluster.expect_complete_within(secs(5));
         cluster.begin_fault(
             format!("clock = {{ nodes = 'all', step_seconds = {} }}", 11 * YEAR).as_str(),
@@ -111,7 +111,7 @@ fn running_nodes_notice_a_corrected_clock() {
 #[test]
 fn clock_far_behind_is_harmless() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Simulation::of(3, seed);
+        let mut cluster = SimCluster::of(3, seed);
         cluster.setup("past").clock_offset = -30 * YEAR;
         cluster.start("past");
         cluster.expect_complete_within(secs(6));

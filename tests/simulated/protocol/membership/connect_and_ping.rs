@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use chisme_proto::{Contact, ContactResult, MAX_CONTACTS};
-use chisme_sim::{Simulation, few_seeds, millis, secs};
+use chisme_sim::{SimCluster, few_seeds, millis, secs};
 
 /// Starts nodes without seeds, so that they do not join by themselves.
-fn unseeded(nodes: usize, seed: u64) -> Simulation {
-    let mut cluster = Simulation::new(seed);
+fn unseeded(nodes: usize, seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::new(seed);
     cluster.set_seed_nodes(&[]);
     (0..nodes).for_each(|i| cluster.start(&format!("n{i}")));
     cluster
 }
 
-fn connect(cluster: &mut Simulation, from: &str, to: &[&str]) -> Vec<ContactResult> {
+fn connect(cluster: &mut SimCluster, from: &str, to: &[&str]) -> Vec<ContactResult> {
     let request = cluster.connect(from, to);
     cluster.expect_within(secs(10), "an answer", |c| c.report(from, request).is_some());
     let report = cluster.report(from, request).expect("the report has arrived");
@@ -119,7 +119,7 @@ fn excess_contacts_are_answered_without_dialing() {
 #[test]
 fn ping_reports_round_trip_time() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Simulation::of(3, seed);
+        let mut cluster = SimCluster::of(3, seed);
         cluster.expect_complete_within(secs(5));
         cluster.network().latency_min = millis(10);
         cluster.network().latency_max = millis(10);
@@ -132,7 +132,7 @@ fn ping_reports_round_trip_time() {
 
 #[test]
 fn ping_to_crashed_or_unknown_returns_none() {
-    let mut cluster = Simulation::of(3, 1);
+    let mut cluster = SimCluster::of(3, 1);
     cluster.expect_complete_within(secs(5));
     cluster.power_off("n2");
     cluster.setup("never");

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use chisme_proto::{Event, MemberState, MemberView, RecordEdit};
-use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
+use chisme_sim::{SimCluster, few_seeds, millis, secs, seeds};
 
-fn formed(nodes: usize, seed: u64) -> Simulation {
-    let mut cluster = Simulation::builder().nodes(nodes).rng_seed(seed).formed();
+fn formed(nodes: usize, seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::builder().nodes(nodes).rng_seed(seed).formed();
     cluster.run_for(secs(5));
     cluster
 }
 
-fn leave_with_offsets(cluster: &mut Simulation, label: &str, bytes: usize) {
+fn leave_with_offsets(cluster: &mut SimCluster, label: &str, bytes: usize) {
     let tags = [("offsets".to_owned(), "7".repeat(bytes))];
     cluster.edit_record(label, RecordEdit::SetTags(tags.into()));
     cluster.leave(label);
@@ -22,7 +22,7 @@ fn has_offsets(member: &MemberView) -> bool {
 }
 
 /// Lets all nodes but the first `staying` leave, `gap` apart.
-fn expect_clean_scale_down(cluster: &mut Simulation, staying: usize, gap: Duration) {
+fn expect_clean_scale_down(cluster: &mut SimCluster, staying: usize, gap: Duration) {
     let since = cluster.now();
     let leavers: Vec<String> =
         (staying..cluster.running().len()).map(|n| format!("n{n}")).collect();

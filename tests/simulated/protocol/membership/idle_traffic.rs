@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chisme_proto::Counters;
-use chisme_sim::{Simulation, millis, secs, seeds};
+use chisme_sim::{SimCluster, millis, secs, seeds};
 
 /// Length of the IPv4 and UDP headers, in bytes.
 const HEADERS: u64 = 28;
@@ -15,11 +15,11 @@ pub(super) fn sent(counters: &Counters) -> u64 {
 /// Runs an idle cluster and returns the mean traffic per node in bytes per second, including IP and
 /// UDP headers.
 fn idle_bytes_per_second(nodes: usize, seed: u64, time: Duration) -> u64 {
-    let mut cluster = Simulation::of(nodes, seed);
+    let mut cluster = SimCluster::of(nodes, seed);
     cluster.expect_complete_within(secs(180));
     cluster.run_for(secs(60));
     let labels = cluster.running();
-    let total = |cluster: &Simulation| -> u64 {
+    let total = |cluster: &SimCluster| -> u64 {
         labels.iter().map(|label| sent(&cluster.counters(label))).sum()
     };
     let (since, before) = (cluster.now(), total(&cluster));
@@ -46,10 +46,10 @@ fn idle_cluster_reports_nothing_for_ten_minutes() {
 #[ignore = "slow: a long simulation"]
 fn refuted_suspicions_cost_few_datagrams() {
     for seed in seeds(3) {
-        let mut cluster = Simulation::of(64, seed);
+        let mut cluster = SimCluster::of(64, seed);
         cluster.expect_complete_within(secs(20));
         cluster.run_for(secs(60));
-        let sent = |cluster: &Simulation| -> u64 {
+        let sent = |cluster: &SimCluster| -> u64 {
             let all = cluster.running();
             all.iter().map(|label| cluster.counters(label).datagrams_sent).sum()
         };
@@ -78,7 +78,7 @@ fn idle_traffic_within_300_bytes_per_second() {
 #[test]
 #[ignore = "slow: a long simulation"]
 fn crash_among_128_nodes_costs_at_most_1000_datagrams() {
-    let mut cluster = Simulation::builder().nodes(128).rng_seed(1).acquainted();
+    let mut cluster = SimCluster::builder().nodes(128).rng_seed(1).acquainted();
     cluster.run_for(secs(10));
     let start = cluster.datagrams_sent();
     cluster.run_for(secs(4));

@@ -1,7 +1,7 @@
 //! A joining node is told if its protocol version or advertised address is unusable.
 
 use chisme_proto::{ContactResult, Event, Refusal, VersionRange};
-use chisme_sim::{Setup, Simulation, few_seeds, secs};
+use chisme_sim::{Setup, SimCluster, few_seeds, secs};
 
 use crate::protocol::fixtures::with_stranger;
 
@@ -53,7 +53,7 @@ fn overlapping_protocol_ranges_are_accepted() {
 
 #[test]
 fn short_long_and_address_names_share_a_cluster() {
-    let mut cluster = Simulation::new(1);
+    let mut cluster = SimCluster::new(1);
     cluster.setup("n0@a.example");
     cluster.set_seed_nodes(&["n0@a.example"]);
     for name in ["n0@a.example", "n1@short", "n2@fd00::7", "n3@10.0.0.7"] {

@@ -1,10 +1,10 @@
 //! A graceful leave produces a `Left` event rather than a `Down` event.
 
 use chisme_proto::{Command, Instant, MemberState, StopReason};
-use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
+use chisme_sim::{SimCluster, few_seeds, millis, secs, seeds};
 
-fn formed(nodes: usize, seed: u64) -> Simulation {
-    let mut cluster = Simulation::of(nodes, seed);
+fn formed(nodes: usize, seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::of(nodes, seed);
     cluster.expect_complete_within(secs(5));
     cluster.run_for(secs(5));
     cluster
@@ -45,7 +45,7 @@ fn leaving_node_reports_no_changes() {
 /// Checks that each of the first eight nodes emitted `Left` for the other 24 nodes, and that no
 /// node emitted `Down`.
 #[track_caller]
-fn expect_24_left(cluster: &mut Simulation, since: Instant) {
+fn expect_24_left(cluster: &mut SimCluster, since: Instant) {
     cluster.expect_complete_within(secs(5));
     cluster.run_for(secs(60));
     assert_eq!(cluster.count_kind("down", since), 0);
@@ -93,7 +93,7 @@ fn all_nodes_leave_at_once() {
 
 #[test]
 fn lone_node_leaves() {
-    let mut cluster = Simulation::of(1, 1);
+    let mut cluster = SimCluster::of(1, 1);
     cluster.run_for(secs(10));
     cluster.leave("n0");
     cluster.expect_within(secs(1), "the node stops", |c| c.running().is_empty());
@@ -172,7 +172,7 @@ fn lost_datagrams_do_not_hide_leave() {
 #[test]
 fn leaving_node_dials_no_seeds() {
     for seed in seeds(5) {
-        let mut cluster = Simulation::of(3, seed);
+        let mut cluster = SimCluster::of(3, seed);
         cluster.expect_complete_within(secs(5));
         // Freeze both peers so that n0 keeps running until its leave times out.
         cluster.freeze("n1");

@@ -1,6 +1,6 @@
 //! The member table has a limit, and memory stays bounded when many members join and leave.
 
-use chisme_sim::{Simulation, millis, secs, seeds};
+use chisme_sim::{SimCluster, millis, secs, seeds};
 
 /// Maximum number of tombstones older than a minute in a small cluster.
 const TOMBSTONES: usize = 256;
@@ -12,7 +12,7 @@ const WINDOWS: usize = 2_048;
 #[ignore = "slow: a long simulation"]
 fn short_lived_members_leave_bounded_state() {
     for seed in seeds(1) {
-        let mut cluster = Simulation::of(4, seed);
+        let mut cluster = SimCluster::of(4, seed);
         cluster.expect_complete_within(secs(5));
         for wave in 0..60 {
             let labels: Vec<String> = (0..40).map(|i| format!("pod-{wave}-{i}")).collect();
@@ -48,7 +48,7 @@ fn short_lived_members_leave_bounded_state() {
 #[test]
 fn full_member_table_rejects_newcomers() {
     for seed in seeds(5) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         cluster.setup("n0").config.max_members = 4;
         for i in 0..8 {
             cluster.start(&format!("n{i}"));
@@ -63,7 +63,7 @@ fn full_member_table_rejects_newcomers() {
 #[test]
 fn full_member_table_rejects_returning_members() {
     for seed in seeds(5) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         cluster.setup("late").config.max_members = 4;
         for label in ["n0", "n1", "n2", "n3", "n4"] {
             cluster.setup(label).config.max_members = 4;
@@ -84,7 +84,7 @@ fn full_member_table_rejects_returning_members() {
 #[test]
 fn left_members_do_not_block_newcomers() {
     for seed in seeds(5) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         for i in 0..3 {
             cluster.setup(&format!("n{i}")).config.max_members = 4;
             cluster.start(&format!("n{i}"));
@@ -103,7 +103,7 @@ fn left_members_do_not_block_newcomers() {
 #[test]
 fn rejected_nodes_do_not_block_newcomers() {
     for seed in seeds(1) {
-        let mut cluster = Simulation::of(3, seed);
+        let mut cluster = SimCluster::of(3, seed);
         cluster.expect_complete_within(secs(5));
         for i in 0..WINDOWS / 2 + 10 {
             let label = format!("stranger-{i}");

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chisme_proto::{ContactResult, Event, NodeState, Refusal};
 use chisme_sim::outcome::Verdict;
 use chisme_sim::scenario::Scenario;
-use chisme_sim::{Simulation, few_seeds, millis, run, secs};
+use chisme_sim::{SimCluster, few_seeds, millis, run, secs};
 
 fn names(event: &Event) -> Option<&str> {
     match event {
@@ -15,13 +15,13 @@ fn names(event: &Event) -> Option<&str> {
     }
 }
 
-fn reports_conflict(cluster: &Simulation, label: &str) -> bool {
+fn reports_conflict(cluster: &SimCluster, label: &str) -> bool {
     cluster.log(label).events.iter().any(|(_, event)| names(event) == Some("n1@sim"))
 }
 
 /// Forms a five-node cluster, then starts the node `second` under the same name as n1.
-fn cluster_with_duplicate_name(seed: u64) -> Simulation {
-    let mut cluster = Simulation::of(5, seed);
+fn cluster_with_duplicate_name(seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::of(5, seed);
     cluster.expect_complete_within(secs(5));
     let name = cluster.setup("n1").name.clone();
     cluster.setup("second").name = name;
@@ -105,7 +105,7 @@ fn newcomer_gets_name_after_holder_crashes() {
 #[ignore = "slow: a long simulation"]
 fn lower_session_yields_its_name_when_clusters_merge() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         for island in ["a", "b"] {
             for i in 0..4 {
                 let label = format!("{island}{i}");
@@ -140,7 +140,7 @@ fn lower_session_yields_its_name_when_clusters_merge() {
 #[ignore = "slow: a long simulation"]
 fn duplicate_name_resolves_when_partition_heals() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Simulation::of(8, seed);
+        let mut cluster = SimCluster::of(8, seed);
         cluster.set_seed_nodes(&["n0", "n7"]);
         cluster.expect_complete_within(secs(5));
         let name = cluster.setup("n1").name.clone();
@@ -179,7 +179,7 @@ fn duplicate_name_resolves_when_partition_heals() {
 
 /// Returns whether a node has lost a name conflict, meaning that it has no peers and its attempts
 /// to rejoin are refused.
-fn has_given_way(cluster: &Simulation, label: &str) -> bool {
+fn has_given_way(cluster: &SimCluster, label: &str) -> bool {
     let health = cluster.connectivity(label);
     health.state == NodeState::Joining && health.is_refused && cluster.up_view(label).is_empty()
 }
@@ -210,13 +210,13 @@ fn resumed_node_does_not_give_a_name_to_an_exited_process() {
 }
 
 /// Starts the node `second` under the same name as `holder`.
-fn start_twin(cluster: &mut Simulation, holder: &str) {
+fn start_twin(cluster: &mut SimCluster, holder: &str) {
     let name = cluster.setup(holder).name.clone();
     cluster.setup("second").name = name;
     cluster.start("second");
 }
 
-fn has_twin_replaced_n1(cluster: &Simulation) -> bool {
+fn has_twin_replaced_n1(cluster: &SimCluster) -> bool {
     let holder = cluster.member("n0", "n1").expect("n1 is a member");
     holder.session == cluster.session("second") && holder.state.is_up()
 }
@@ -224,7 +224,7 @@ fn has_twin_replaced_n1(cluster: &Simulation) -> bool {
 #[test]
 fn frozen_holder_keeps_its_name_for_max_freeze() {
     for seed in few_seeds(3, 20) {
-        let mut cluster = Simulation::of(3, seed);
+        let mut cluster = SimCluster::of(3, seed);
         cluster.run_for(secs(10));
         cluster.freeze("n1");
         start_twin(&mut cluster, "n1");
@@ -238,7 +238,7 @@ fn frozen_holder_keeps_its_name_for_max_freeze() {
 #[test]
 fn closed_lifeline_frees_the_name_although_the_port_answers() {
     for seed in few_seeds(3, 20) {
-        let mut cluster = Simulation::of(2, seed);
+        let mut cluster = SimCluster::of(2, seed);
         cluster.run_for(secs(10));
         let address = cluster.address("n1").to_string();
         cluster.kill("n1");
@@ -279,13 +279,13 @@ fn refused_newcomer_evicts_nobody_when_members_dial_it_as_a_seed() {
 #[test]
 fn refusal_expires_60_s_after_the_last_one() {
     for seed in few_seeds(3, 20) {
-        let mut cluster = Simulation::of(1, seed);
+        let mut cluster = SimCluster::of(1, seed);
         cluster.run_for(secs(1));
         start_twin(&mut cluster, "n0");
         cluster.run_for(secs(1));
         // The refusal stands, although the seeds no longer lead to the node that has refused.
         cluster.set_seed_nodes(&["second"]);
-        let is_lifted = |cluster: &Simulation| !has_given_way(cluster, "second");
+        let is_lifted = |cluster: &SimCluster| !has_given_way(cluster, "second");
         assert!(!cluster.run_until(secs(300), is_lifted));
 
         cluster.leave("n0");
@@ -301,7 +301,7 @@ fn refusal_expires_60_s_after_the_last_one() {
 
 #[test]
 fn node_that_has_lost_its_name_is_refused_as_long_as_its_rival_answers() {
-    let mut cluster = Simulation::of(2, 1);
+    let mut cluster = SimCluster::of(2, 1);
     cluster.run_for(secs(10));
     cluster.isolate("n1");
     cluster.run_for(secs(10));
@@ -365,7 +365,7 @@ fn refused_newcomer_does_not_try_its_luck_with_other_seeds() {
 
 #[test]
 fn newcomer_evicts_nobody_when_a_member_dials_it_first() {
-    let mut cluster = Simulation::of(2, 1);
+    let mut cluster = SimCluster::of(2, 1);
     cluster.run_for(secs(10));
     cluster.freeze("n1");
     start_twin(&mut cluster, "n1");

@@ -1,23 +1,23 @@
 //! A cluster that has seen many members come and go works like a new one.
 
 use chisme_proto::{Kind, Rejection};
-use chisme_sim::{Simulation, few_seeds, secs, seeds};
+use chisme_sim::{SimCluster, few_seeds, secs, seeds};
 
 use super::idle_traffic::sent;
 
-fn formed(nodes: usize, seed: u64) -> Simulation {
-    Simulation::builder().nodes(nodes).rng_seed(seed).formed()
+fn formed(nodes: usize, seed: u64) -> SimCluster {
+    SimCluster::builder().nodes(nodes).rng_seed(seed).formed()
 }
 
 /// Returns the mean bytes per second of a node, from 90 s after now.
-fn traffic_at_rest(cluster: &mut Simulation) -> u64 {
+fn traffic_at_rest(cluster: &mut SimCluster) -> u64 {
     cluster.run_for(secs(90));
     let before = total_sent(cluster);
     cluster.run_for(secs(60));
     (total_sent(cluster) - before) / 60 / cluster.running().len() as u64
 }
 
-fn total_sent(cluster: &Simulation) -> u64 {
+fn total_sent(cluster: &SimCluster) -> u64 {
     cluster.running().iter().map(|label| sent(&cluster.counters(label))).sum()
 }
 
@@ -90,7 +90,7 @@ fn restarted_node_without_seeds_is_found_within_90_s_among_256_dead_members() {
 
 #[test]
 fn first_contact_needs_no_handshake_after_a_member_was_forgotten() {
-    let builder = Simulation::builder().nodes(64).rng_seed(1);
+    let builder = SimCluster::builder().nodes(64).rng_seed(1);
     let mut cluster = builder.configure(|_, setup| setup.config.forget_after = secs(60)).formed();
     cluster.add_former_members(6);
     cluster.run_for(secs(180));
@@ -123,7 +123,7 @@ fn replayed_redial_gets_one_answer_that_is_no_longer() {
 #[test]
 fn new_seed_is_found_soon_after_the_only_seed_has_left() {
     for seed in few_seeds(3, 20) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         cluster.setup("old");
         cluster.setup("new");
         cluster.set_seed_nodes(&["old"]);

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chisme_proto::{Event, Instant, NodeState};
-use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
+use chisme_sim::{SimCluster, few_seeds, millis, secs, seeds};
 
-fn formed(nodes: usize, seed: u64) -> Simulation {
-    let mut cluster = Simulation::of(nodes, seed);
+fn formed(nodes: usize, seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::of(nodes, seed);
     cluster.expect_complete_within(secs(5));
     cluster.run_for(secs(10) + millis(seed * 271 % 1_000));
     cluster
@@ -25,7 +25,7 @@ fn borrowed(labels: &[String]) -> Vec<&str> {
 /// Asserts that each node in `side` reported exactly one `Down` and one `Up` event for each node in
 /// `other`, and neither event for the nodes on its own side.
 fn assert_lost_and_regained(
-    cluster: &Simulation,
+    cluster: &SimCluster,
     side: &[String],
     other: &[String],
     since: Instant,
@@ -123,7 +123,7 @@ fn sides_merge_within_60_s_after_partitions_of_any_length() {
     }
 }
 
-fn assert_side_stayed_together(cluster: &Simulation, side: &[String], since: Instant) {
+fn assert_side_stayed_together(cluster: &SimCluster, side: &[String], since: Instant) {
     for label in side {
         for peer in side {
             if cluster.when(label, &format!("down {peer}"), since).is_some() {
@@ -138,7 +138,7 @@ fn assert_side_stayed_together(cluster: &Simulation, side: &[String], since: Ins
 #[ignore = "slow: a long simulation"]
 fn two_survivors_merge_within_60_s_among_256_down_members() {
     for seed in few_seeds(1, 2) {
-        let mut cluster = Simulation::builder().nodes(257).rng_seed(seed).acquainted();
+        let mut cluster = SimCluster::builder().nodes(257).rng_seed(seed).acquainted();
         cluster.set_seed_nodes(&["n0"]);
         labels(0..255).iter().for_each(|label| cluster.power_off(label));
         cluster.isolate("n255");
@@ -198,7 +198,7 @@ fn three_way_partition_heals() {
 
 /// Forms two clusters of `size` nodes, and lets their seeds name each other after `apart`.
 fn merge_through_seeds(size: usize, apart: Duration, seed: u64) {
-    let mut cluster = Simulation::new(seed);
+    let mut cluster = SimCluster::new(seed);
     for island in ["a", "b"] {
         for i in 0..size {
             let label = format!("{island}{i}");
@@ -492,7 +492,7 @@ fn one_minute_partition_heals_within_a_second() {
 #[ignore = "slow: a long simulation"]
 fn sides_merge_despite_dead_members_and_newcomers() {
     for seed in few_seeds(2, 8) {
-        let mut cluster = Simulation::builder().nodes(42).rng_seed(seed).formed();
+        let mut cluster = SimCluster::builder().nodes(42).rng_seed(seed).formed();
         for n in (3..42).chain([0]) {
             cluster.power_off(&format!("n{n}"));
         }

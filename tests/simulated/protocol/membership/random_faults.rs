@@ -1,13 +1,13 @@
 //! Injects random faults, then ends all of them. The views of all running nodes must converge.
 
-use chisme_sim::{Simulation, few_seeds, millis, secs};
+use chisme_sim::{SimCluster, few_seeds, millis, secs};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 const NODES: usize = 9;
 
 struct Chaos {
-    cluster: Simulation,
+    cluster: SimCluster,
     rng: ChaCha8Rng,
     frozen: Vec<String>,
     moves: u16,
@@ -15,7 +15,7 @@ struct Chaos {
 
 impl Chaos {
     fn new(seed: u64) -> Self {
-        let mut cluster = Simulation::of(NODES, seed);
+        let mut cluster = SimCluster::of(NODES, seed);
         cluster.set_seed_nodes(&["n0", "n1", "n2"]);
         let rng = ChaCha8Rng::seed_from_u64(seed ^ 0xc4a05);
         Self { cluster, rng, frozen: Vec::new(), moves: 0 }

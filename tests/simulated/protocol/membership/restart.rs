@@ -6,17 +6,17 @@ use std::collections::BTreeMap;
 use chisme_proto::Instant;
 use chisme_sim::outcome::Verdict;
 use chisme_sim::scenario::Scenario;
-use chisme_sim::{Simulation, few_seeds, millis, run, secs};
+use chisme_sim::{SimCluster, few_seeds, millis, run, secs};
 
-fn formed(nodes: usize, seed: u64) -> Simulation {
-    let mut cluster = Simulation::of(nodes, seed);
+fn formed(nodes: usize, seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::of(nodes, seed);
     cluster.expect_complete_within(secs(5));
     cluster.run_for(secs(10) + millis(seed * 83 % 1_000));
     cluster
 }
 
 /// Checks that every peer reported the old process as down and the new one as up.
-fn assert_session_replaced(cluster: &Simulation, restarted: &str, since: Instant) {
+fn assert_session_replaced(cluster: &SimCluster, restarted: &str, since: Instant) {
     let session = cluster.session(restarted);
     for label in cluster.running().iter().filter(|label| *label != restarted) {
         let seen = cluster.comings_and_goings(label, since);
@@ -28,7 +28,7 @@ fn assert_session_replaced(cluster: &Simulation, restarted: &str, since: Instant
 }
 
 /// Returns whether every peer knows the current session of `restarted`.
-fn is_current_session_known(cluster: &Simulation, restarted: &str) -> bool {
+fn is_current_session_known(cluster: &SimCluster, restarted: &str) -> bool {
     let session = cluster.session(restarted);
     cluster.is_complete()
         && cluster.running().iter().filter(|label| *label != restarted).all(|label| {

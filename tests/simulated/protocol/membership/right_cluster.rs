@@ -2,7 +2,7 @@
 //! resolves to every node, like a Kubernetes headless service.
 
 use chisme_proto::NotReady;
-use chisme_sim::{Simulation, few_seeds, keys, millis, secs, seeds};
+use chisme_sim::{SimCluster, few_seeds, keys, millis, secs, seeds};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
@@ -11,8 +11,8 @@ const BAD: [&str; 5] = ["b0", "b1", "b2", "b3", "b4"];
 
 /// Sets up all machines without starting them. The `BAD` machines get the wrong cookie and the
 /// lower addresses.
-fn machines(seed: u64) -> Simulation {
-    let mut cluster = Simulation::new(seed);
+fn machines(seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::new(seed);
     for label in BAD {
         cluster.setup(label).config.keys = keys(&"0d".repeat(32), "default");
     }
@@ -24,25 +24,25 @@ fn machines(seed: u64) -> Simulation {
     cluster
 }
 
-fn is_ready(cluster: &Simulation, label: &str) -> bool {
+fn is_ready(cluster: &SimCluster, label: &str) -> bool {
     cluster.is_running(label) && cluster.connectivity(label).not_ready.is_none()
 }
 
-fn are_ready(cluster: &Simulation, labels: &[&str]) -> bool {
+fn are_ready(cluster: &SimCluster, labels: &[&str]) -> bool {
     labels.iter().all(|label| is_ready(cluster, label))
 }
 
-fn is_any_ready(cluster: &Simulation, labels: &[&str]) -> bool {
+fn is_any_ready(cluster: &SimCluster, labels: &[&str]) -> bool {
     labels.iter().any(|label| is_ready(cluster, label))
 }
 
-fn start_all(cluster: &mut Simulation, labels: &[&str]) {
+fn start_all(cluster: &mut SimCluster, labels: &[&str]) {
     for label in labels {
         cluster.start(label);
     }
 }
 
-fn with_good_nodes(seed: u64) -> Simulation {
+fn with_good_nodes(seed: u64) -> SimCluster {
     let mut cluster = machines(seed);
     start_all(&mut cluster, &GOOD);
     cluster.expect_within(secs(30), "the good nodes are ready", |c| are_ready(c, &GOOD));
@@ -192,7 +192,7 @@ fn nodes_that_start_together_do_not_wait_if_all_seeds_answer() {
 #[ignore = "slow: a long simulation"]
 fn nodes_keep_resolving_quickly_while_no_seed_is_a_member() {
     for seed in seeds(10) {
-        let mut cluster = Simulation::builder().nodes(3).rng_seed(seed).formed();
+        let mut cluster = SimCluster::builder().nodes(3).rng_seed(seed).formed();
         cluster.run_for(secs(100));
         cluster.leave("n0");
         cluster.run_for(secs(100 + seed));

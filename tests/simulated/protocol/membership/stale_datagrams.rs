@@ -1,17 +1,17 @@
 //! Datagrams that are still queued on a link or in a buffer when their sender crashes must not
 //! revive the sender. The leaves among them still count.
 
-use chisme_sim::{FaultId, Simulation, few_seeds, micros, millis, secs, seeds};
+use chisme_sim::{FaultId, SimCluster, few_seeds, micros, millis, secs, seeds};
 
-fn formed(seed: u64) -> Simulation {
-    let mut cluster = Simulation::of(8, seed);
+fn formed(seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::of(8, seed);
     cluster.expect_complete_within(secs(5));
     cluster.run_for(secs(10));
     cluster
 }
 
 /// Checks that n0 reported n3 as down and never reported it as up afterwards.
-fn assert_stays_down(cluster: &mut Simulation, since: chisme_proto::Instant) {
+fn assert_stays_down(cluster: &mut SimCluster, since: chisme_proto::Instant) {
     cluster.expect_complete_within(secs(10));
     cluster.run_for(secs(10));
     let about_n3 = |change: &String| change.ends_with(" n3") && !change.starts_with("suspect");
@@ -99,7 +99,7 @@ const UNNOTICED_RESTARTS: [(&str, Crash); 4] = [
 ];
 
 /// Crashes n3, then restarts it while `fault` keeps n1 from reading its socket.
-fn restart_unnoticed(fault: &str, crash: Crash, seed: u64) -> (Simulation, FaultId) {
+fn restart_unnoticed(fault: &str, crash: Crash, seed: u64) -> (SimCluster, FaultId) {
     let mut cluster = formed(seed);
     if let Crash::BeforeTheFault = crash {
         cluster.power_off("n3");
@@ -195,7 +195,7 @@ fn node_that_freezes_while_joining_reports_no_dead_process() {
 #[test]
 fn seed_that_freezes_during_a_handshake_reports_no_dead_newcomer() {
     for seed in 1..=24 {
-        let mut cluster = Simulation::of(3, seed);
+        let mut cluster = SimCluster::of(3, seed);
         cluster.expect_complete_within(secs(5));
         cluster.start("n3");
         cluster.run_for(micros(400 * seed));
@@ -211,8 +211,8 @@ fn seed_that_freezes_during_a_handshake_reports_no_dead_newcomer() {
 }
 
 /// Partitions off the last `away` nodes for 40 s. Near the end, n0 receives nothing for 4 s.
-fn partition_with_a_silence(nodes: usize, away: usize, seed: u64) -> Simulation {
-    let mut cluster = Simulation::of(nodes, seed);
+fn partition_with_a_silence(nodes: usize, away: usize, seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::of(nodes, seed);
     cluster.expect_complete_within(secs(5));
     let away: Vec<String> = (nodes - away..nodes).map(|n| format!("n{n}")).collect();
     cluster.partition(&away.iter().map(String::as_str).collect::<Vec<_>>());
@@ -257,7 +257,7 @@ fn silence_does_not_delay_the_merge() {
 #[ignore = "slow: a long simulation"]
 fn cluster_recovers_quickly_after_total_outage() {
     for seed in few_seeds(1, 5) {
-        let mut cluster = Simulation::of(48, seed);
+        let mut cluster = SimCluster::of(48, seed);
         cluster.expect_complete_within(secs(5));
         let outage =
             cluster.begin_fault("link = { from = 'all', to = 'all', is = { loss = 1.0 } }");
@@ -272,7 +272,7 @@ fn graceful_restart_during_a_pause_is_a_leave() {
     // Among 20 nodes, the paused node often hears of the leave only from other members.
     for nodes in [2, 4, 20] {
         for seed in few_seeds(3, 10) {
-            let mut cluster = Simulation::of(nodes, seed);
+            let mut cluster = SimCluster::of(nodes, seed);
             cluster.run_for(secs(10));
             let since = cluster.now();
             let paused = format!("n{}", 1 + seed % (nodes as u64 - 1));

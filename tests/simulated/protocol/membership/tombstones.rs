@@ -2,12 +2,12 @@
 //! tombstones stays bounded.
 
 use chisme_proto::Rejection;
-use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
+use chisme_sim::{SimCluster, few_seeds, millis, secs, seeds};
 
 #[test]
 fn member_that_never_returns_is_forgotten() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         for number in 0..8 {
             let name = format!("n{number}");
             cluster.setup(&name).config.forget_after = secs(60);
@@ -15,7 +15,7 @@ fn member_that_never_returns_is_forgotten() {
         }
         cluster.expect_complete_within(secs(5));
         cluster.power_off("n3");
-        cluster.expect_within(secs(12), "all nodes report the crash", Simulation::is_complete);
+        cluster.expect_within(secs(12), "all nodes report the crash", SimCluster::is_complete);
         cluster.run_for(secs(50));
         assert!(cluster.member("n0", "n3").is_some());
         cluster.run_for(secs(30));
@@ -38,7 +38,7 @@ fn forgotten_member_that_was_cut_off_returns() {
     ];
     for (away, by, forgotten) in cases {
         for seed in few_seeds(2, 10) {
-            let mut cluster = Simulation::of(6, seed);
+            let mut cluster = SimCluster::of(6, seed);
             cluster.expect_complete_within(secs(5));
             cluster.partition(away);
             cluster.expect_within(secs(20), "it is down", |cluster| {
@@ -59,7 +59,7 @@ fn forgotten_member_that_was_cut_off_returns() {
 #[test]
 fn forgotten_member_that_was_frozen_returns() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Simulation::of(6, seed);
+        let mut cluster = SimCluster::of(6, seed);
         cluster.expect_complete_within(secs(5));
         cluster.freeze("n3");
         cluster
@@ -78,7 +78,7 @@ const TOMBSTONES: usize = 256;
 #[ignore = "slow: a long simulation"]
 fn tombstones_stay_bounded_after_merges() {
     for seed in seeds(1) {
-        let mut cluster = Simulation::of(8, seed);
+        let mut cluster = SimCluster::of(8, seed);
         cluster.expect_complete_within(secs(5));
         for round in 0..3 {
             start_and_stop_many(&mut cluster, round, |cluster, label| cluster.leave(label));
@@ -108,7 +108,7 @@ fn tombstones_stay_bounded_after_merges() {
 #[ignore = "slow: a long simulation"]
 fn forgotten_member_is_accepted_again() {
     for seed in seeds(1) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         for label in ["n0", "n1", "n2", "n3", "n4", "n5"] {
             let detector = &mut cluster.setup(label).config.detector;
             (detector.probe_period, detector.probe_timeout) = (millis(100), millis(50));
@@ -118,13 +118,13 @@ fn forgotten_member_is_accepted_again() {
         cluster.isolate("n5");
         cluster.run_for(secs(10));
         for round in 0..2 {
-            start_and_stop_many(&mut cluster, round, Simulation::power_off);
+            start_and_stop_many(&mut cluster, round, SimCluster::power_off);
         }
         assert_eq!(cluster.member("n1", "n5"), None, "n1 has forgotten n5");
         cluster.heal();
         cluster.expect_complete_within(secs(60));
         cluster.run_for(secs(10));
-        let replayed = |cluster: &Simulation| {
+        let replayed = |cluster: &SimCluster| {
             let by = |label| cluster.counters(label).rejected(Rejection::Replayed);
             ["n0", "n1", "n2", "n3", "n4"].map(by)
         };
@@ -135,7 +135,7 @@ fn forgotten_member_is_accepted_again() {
 }
 
 /// Starts 240 nodes and stops each with `stop`.
-fn start_and_stop_many(cluster: &mut Simulation, round: u64, stop: impl Fn(&mut Simulation, &str)) {
+fn start_and_stop_many(cluster: &mut SimCluster, round: u64, stop: impl Fn(&mut SimCluster, &str)) {
     for wave in 0..6 {
         let labels: Vec<String> = (0..40).map(|i| format!("pod-{round}-{wave}-{i}")).collect();
         labels.iter().for_each(|label| cluster.start(label));

@@ -2,7 +2,7 @@
 //! used for traffic amplification. A running cluster can turn encryption on or off.
 
 use chisme_proto::{Command, ContactResult, Encryption, Event, Rejection};
-use chisme_sim::{Setup, Simulation, few_seeds, keys, secs, seeds};
+use chisme_sim::{Setup, SimCluster, few_seeds, keys, secs, seeds};
 
 use crate::protocol::fixtures::with_stranger;
 
@@ -33,7 +33,7 @@ fn assert_no_answer(seed: u64, change: impl Fn(&mut Setup)) {
     assert!(reported_at_most_every_ten_seconds(&cluster), "n0 reports too often");
 }
 
-fn reported_at_most_every_ten_seconds(cluster: &Simulation) -> bool {
+fn reported_at_most_every_ten_seconds(cluster: &SimCluster) -> bool {
     let times: Vec<_> = cluster
         .log("n0")
         .events
@@ -65,7 +65,7 @@ fn foreign_cluster_name_gets_no_answer() {
 #[test]
 fn two_clusters_share_one_network() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         for i in 0..10 {
             let label = format!("n{i}");
             if i % 2 == 1 {
@@ -105,7 +105,7 @@ fn advertised_victim_address_gets_no_amplification() {
 #[test]
 fn encryption_rollout_loses_no_member() {
     for seed in seeds(5) {
-        let mut cluster = Simulation::of(5, seed);
+        let mut cluster = SimCluster::of(5, seed);
         cluster.expect_complete_within(secs(5));
         let since = cluster.now();
         for encryption in [Encryption::On, Encryption::Required, Encryption::On, Encryption::Off] {

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use chisme_proto::{Counters, MAX_DATAGRAM, Rejection};
-use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
+use chisme_sim::{SimCluster, few_seeds, millis, secs, seeds};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
@@ -11,8 +11,8 @@ fn outsider() -> SocketAddr {
     "10.200.0.1:999".parse().expect("an address")
 }
 
-fn formed(seed: u64) -> Simulation {
-    let mut cluster = Simulation::new(seed);
+fn formed(seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::new(seed);
     cluster.record_datagrams();
     (0..4).for_each(|i| cluster.start(&format!("n{i}")));
     cluster.expect_complete_within(secs(5));
@@ -25,7 +25,7 @@ fn rejected(counters: &Counters) -> u64 {
 }
 
 /// Sends `payloads` to `n1`. Checks that each is counted as rejected and that no view changes.
-fn assert_dropped(cluster: &mut Simulation, payloads: &[Vec<u8>]) -> Counters {
+fn assert_dropped(cluster: &mut SimCluster, payloads: &[Vec<u8>]) -> Counters {
     let (before, since) = (rejected(&cluster.counters("n1")), cluster.now());
     for payload in payloads {
         cluster.inject(outsider(), "n1", payload);

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use chisme_sim::{Datagram, Simulation, few_seeds, millis, secs, seeds};
+use chisme_sim::{Datagram, SimCluster, few_seeds, millis, secs, seeds};
 
 /// Returns a cluster along with over 2,000 distinct `Hello` datagrams that were sent to `n0` but
 /// never delivered.
-fn with_hellos(seed: u64) -> (Simulation, Vec<Datagram>) {
-    let mut cluster = Simulation::of(4, seed);
+fn with_hellos(seed: u64) -> (SimCluster, Vec<Datagram>) {
+    let mut cluster = SimCluster::of(4, seed);
     cluster.expect_complete_within(secs(5));
     cluster.setup("asker");
     cluster.isolate("asker");
@@ -28,7 +28,7 @@ fn with_hellos(seed: u64) -> (Simulation, Vec<Datagram>) {
 }
 
 /// Sends one Hello per millisecond to `n0`.
-fn flood(cluster: &mut Simulation, hellos: &[Datagram], source: impl Fn(u16) -> SocketAddr) {
+fn flood(cluster: &mut SimCluster, hellos: &[Datagram], source: impl Fn(u16) -> SocketAddr) {
     for (hello, i) in hellos.iter().zip(0..) {
         cluster.inject(source(i), "n0", &hello.bytes);
         cluster.run_for(millis(1));
@@ -125,7 +125,7 @@ fn cluster_survives_flood_and_accepts_newcomer() {
 #[test]
 fn unverified_newcomer_is_not_amplified() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Simulation::of(16, seed);
+        let mut cluster = SimCluster::of(16, seed);
         cluster.expect_complete_within(secs(5));
         cluster.record_datagrams();
         // Drop all traffic to the newcomer so that it can never complete the handshake.

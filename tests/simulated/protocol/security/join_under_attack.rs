@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme_sim::{Simulation, few_seeds, millis, secs};
+use chisme_sim::{SimCluster, few_seeds, millis, secs};
 
 const HELLOS: usize = 2_100;
 const SOURCE_PORTS: usize = 1_080;
@@ -21,7 +21,7 @@ struct Attacker {
 impl Attacker {
     /// Records the Hellos that another cluster with the same cookie sends in its first 40 s.
     fn new(seed: u64) -> Self {
-        let mut cluster = Simulation::of(4, seed);
+        let mut cluster = SimCluster::of(4, seed);
         cluster.record_datagrams();
         cluster.setup("crashed");
         for _ in 0..10 {
@@ -40,10 +40,10 @@ impl Attacker {
     /// Continues the attack until `done` returns `true`. Panics if that takes longer than `limit`.
     fn attack_until(
         &mut self,
-        cluster: &mut Simulation,
+        cluster: &mut SimCluster,
         limit: Duration,
         what: &str,
-        done: impl Fn(&Simulation) -> bool,
+        done: impl Fn(&SimCluster) -> bool,
     ) {
         let begun = cluster.now();
         while !done(cluster) {
@@ -62,15 +62,15 @@ impl Attacker {
         }
     }
 
-    fn attack_for(&mut self, cluster: &mut Simulation, duration: Duration) {
+    fn attack_for(&mut self, cluster: &mut SimCluster, duration: Duration) {
         let end = cluster.now() + duration;
         self.attack_until(cluster, duration * 2, "time passes", |c| c.now() >= end);
     }
 }
 
 /// Returns an eight-node cluster that has run for `age` and then been attacked for three seconds.
-fn attacked(seed: u64, age: Duration) -> (Simulation, Attacker) {
-    let mut cluster = Simulation::of(8, seed);
+fn attacked(seed: u64, age: Duration) -> (SimCluster, Attacker) {
+    let mut cluster = SimCluster::of(8, seed);
     cluster.run_for(age);
     cluster.assert_complete();
     let mut attacker = Attacker::new(seed);
@@ -87,7 +87,7 @@ fn newcomer_joins_within_two_seconds() {
     for (seed, age) in few_seeds(1, 2).flat_map(|seed| AGES.map(|age| (seed, age))) {
         let (mut cluster, mut attacker) = attacked(seed, age);
         cluster.start("late");
-        attacker.attack_until(&mut cluster, secs(2), "a newcomer joins", Simulation::is_complete);
+        attacker.attack_until(&mut cluster, secs(2), "a newcomer joins", SimCluster::is_complete);
     }
 }
 
@@ -100,6 +100,6 @@ fn partition_heals_within_five_seconds() {
         cluster.run_for(secs(30));
         attacker.attack_for(&mut cluster, secs(3));
         cluster.heal();
-        attacker.attack_until(&mut cluster, secs(5), "the sides merge", Simulation::is_complete);
+        attacker.attack_until(&mut cluster, secs(5), "the sides merge", SimCluster::is_complete);
     }
 }

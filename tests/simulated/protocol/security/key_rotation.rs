@@ -7,7 +7,7 @@ use chisme_proto::{
     ClusterName, Command, ContactResult, Cookie, KeyChange, KeyId, KeyRing, KeyRole, MemberKeys,
     Refusal, RequestId, StretchedCookie,
 };
-use chisme_sim::{Simulation, few_seeds, keys, micros, millis, secs, seeds};
+use chisme_sim::{SimCluster, few_seeds, keys, micros, millis, secs, seeds};
 
 fn new_cookie() -> StretchedCookie {
     StretchedCookie::stretch(&Cookie::new(&"0d".repeat(32)).expect("a cookie"))
@@ -20,7 +20,7 @@ fn other_cookie() -> StretchedCookie {
 /// Retries a key change from n0 until every member's keys satisfy `is_done`. Returns the members'
 /// key reports.
 fn change(
-    cluster: &mut Simulation,
+    cluster: &mut SimCluster,
     change: &KeyChange,
     is_done: impl Fn(&[KeyId]) -> bool,
 ) -> Vec<MemberKeys> {
@@ -39,7 +39,7 @@ fn change(
 }
 
 /// Makes all members accept a new key. Returns the key IDs as `[new, old]`.
-fn add_new_key(cluster: &mut Simulation) -> [KeyId; 2] {
+fn add_new_key(cluster: &mut SimCluster) -> [KeyId; 2] {
     let keys = change(cluster, &KeyChange::None, |keys| keys.len() == 1);
     let old = keys[0].report.as_ref().expect("the member has answered").keys[0];
     let accept = KeyChange::Accept(new_cookie());
@@ -48,19 +48,19 @@ fn add_new_key(cluster: &mut Simulation) -> [KeyId; 2] {
 }
 
 /// Makes all members seal their datagrams with a new key. Returns the key IDs as `[new, old]`.
-fn use_new_key(cluster: &mut Simulation) -> [KeyId; 2] {
+fn use_new_key(cluster: &mut SimCluster) -> [KeyId; 2] {
     let [new, old] = add_new_key(cluster);
     change(cluster, &KeyChange::Seal(new), |keys| keys == [new, old]);
     [new, old]
 }
 
-fn rotate(cluster: &mut Simulation) {
+fn rotate(cluster: &mut SimCluster) {
     let [new, _] = use_new_key(cluster);
     let members = change(cluster, &KeyChange::Only(new), |keys| keys == [new]);
     assert!(members.iter().all(|member| member.report.as_ref().is_some_and(|r| r.saved)));
 }
 
-fn keys_of(cluster: &Simulation, label: &str) -> Vec<KeyId> {
+fn keys_of(cluster: &SimCluster, label: &str) -> Vec<KeyId> {
     cluster.status(label).keys.iter().map(|key| key.id).collect()
 }
 
@@ -68,7 +68,7 @@ fn keys_of(cluster: &Simulation, label: &str) -> Vec<KeyId> {
 #[ignore = "slow: a long simulation"]
 fn large_cluster_changes_its_cookie_despite_loss() {
     for seed in seeds(3) {
-        let mut cluster = Simulation::of(128, seed);
+        let mut cluster = SimCluster::of(128, seed);
         cluster.expect_complete_within(secs(10));
         cluster.run_for(secs(10));
         cluster.loss(0.1);
@@ -86,7 +86,7 @@ fn large_cluster_changes_its_cookie_despite_loss() {
 /// Distributes two different new keys concurrently, one from n0 and one from n1. Returns whether
 /// every member accepted both keys.
 fn accept_both(seed: u64) -> bool {
-    let mut cluster = Simulation::of(6, seed);
+    let mut cluster = SimCluster::of(6, seed);
     cluster.expect_complete_within(secs(5));
     cluster.loss(0.4);
     let cookies = [("n0", new_cookie()), ("n1", other_cookie())];
@@ -110,7 +110,7 @@ fn two_new_keys_are_not_accepted_at_once() {
 #[ignore = "slow: a long simulation"]
 fn simultaneous_changes_do_not_divide_the_cluster() {
     for seed in few_seeds(20, 100) {
-        let mut cluster = Simulation::of(6, seed);
+        let mut cluster = SimCluster::of(6, seed);
         cluster.expect_complete_within(secs(5));
         let [first, old] = add_new_key(&mut cluster);
         cluster.run_for(secs(11));
@@ -155,8 +155,8 @@ fn simultaneous_changes_do_not_divide_the_cluster() {
 }
 
 /// Rotates the cookie while n3 is down, then restarts n3 with the old cookie.
-fn with_old_cookie_at_n3(seed: u64) -> Simulation {
-    let mut cluster = Simulation::of(4, seed);
+fn with_old_cookie_at_n3(seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::of(4, seed);
     cluster.expect_complete_within(secs(5));
     cluster.power_off("n3");
     cluster.run_for(secs(20));
@@ -200,8 +200,8 @@ fn late_refusal_does_not_bring_the_old_cookie_back() {
 
 /// Returns a four-node cluster in which n0 has started to distribute a new key but is still waiting
 /// for n1, which is partitioned.
-fn with_unfinished_change(seed: u64) -> (Simulation, RequestId) {
-    let mut cluster = Simulation::of(4, seed);
+fn with_unfinished_change(seed: u64) -> (SimCluster, RequestId) {
+    let mut cluster = SimCluster::of(4, seed);
     cluster.expect_complete_within(secs(5));
     cluster.partition(&["n1"]);
     let request = RequestId(7);
@@ -231,7 +231,7 @@ fn member_that_joins_meanwhile_gets_the_key_too() {
 #[test]
 fn revoked_key_is_rejected_after_partition() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Simulation::of(5, seed);
+        let mut cluster = SimCluster::of(5, seed);
         cluster.expect_complete_within(secs(5));
         let [new, old] = use_new_key(&mut cluster);
         cluster.partition(&["n3", "n4"]);
@@ -242,7 +242,7 @@ fn revoked_key_is_rejected_after_partition() {
         cluster.heal();
         let others = ["n1", "n2", "n3", "n4"];
         let reject_it =
-            |cluster: &Simulation| others.iter().all(|label| keys_of(cluster, label) == [new]);
+            |cluster: &SimCluster| others.iter().all(|label| keys_of(cluster, label) == [new]);
         assert!(cluster.run_until(secs(15), reject_it), "seed {seed}");
     }
 }
@@ -250,7 +250,7 @@ fn revoked_key_is_rejected_after_partition() {
 #[test]
 fn partitioned_member_catches_up_with_key_rotation() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Simulation::of(5, seed);
+        let mut cluster = SimCluster::of(5, seed);
         cluster.expect_complete_within(secs(5));
         let [new, old] = add_new_key(&mut cluster);
         cluster.isolate("n4");
@@ -280,7 +280,7 @@ fn key_change_is_resent_to_a_restarted_member() {
 
 #[test]
 fn concurrent_key_requests_keep_their_full_timeout() {
-    let mut cluster = Simulation::of(4, 1);
+    let mut cluster = SimCluster::of(4, 1);
     cluster.expect_complete_within(secs(5));
     cluster.partition(&["n1"]);
     for number in 0..15 {
@@ -299,7 +299,7 @@ fn concurrent_key_requests_keep_their_full_timeout() {
 #[test]
 fn cookie_change_loses_no_member() {
     for seed in seeds(5) {
-        let mut cluster = Simulation::of(5, seed);
+        let mut cluster = SimCluster::of(5, seed);
         cluster.expect_complete_within(secs(5));
         let since = cluster.now();
         let cluster_name = ClusterName::default();
@@ -325,7 +325,7 @@ fn cookie_change_loses_no_member() {
 }
 
 /// Starts a key change on the node `by` and runs long enough for it to finish or time out.
-fn order(cluster: &mut Simulation, by: &str, change: KeyChange) {
+fn order(cluster: &mut SimCluster, by: &str, change: KeyChange) {
     let request = RequestId(cluster.now().as_nanos());
     cluster.command(by, Command::ChangeKeys { request, change });
     cluster.run_for(secs(12));
@@ -338,7 +338,7 @@ fn old_cookie_cannot_change_keys() {
     let ring = |cookie: &StretchedCookie| KeyRing::new(cookie, &ClusterName::default());
     let (new, planted) = (ring(&new_cookie()).id(), ring(&other_cookie()).id());
     for seed in few_seeds(2, 10) {
-        let mut cluster = Simulation::of(4, seed);
+        let mut cluster = SimCluster::of(4, seed);
         cluster.expect_complete_within(secs(5));
         let old = keys_of(&cluster, "n0")[0];
         order(&mut cluster, "n3", KeyChange::Accept(other_cookie()));
@@ -376,7 +376,7 @@ fn old_cookie_cannot_change_keys() {
 /// as retired. Even so, a member that uses the old cookie must not be able to change keys.
 #[test]
 fn cookie_that_is_only_accepted_cannot_change_keys() {
-    let mut cluster = Simulation::new(1);
+    let mut cluster = SimCluster::new(1);
     let [old, new] = [other_cookie(), new_cookie()];
     let name = ClusterName::default();
     cluster.setup("n0").config.keys = KeyRing::new(&new, &name).accepting(&old);
@@ -407,7 +407,7 @@ fn cookie_that_is_only_accepted_cannot_change_keys() {
 #[test]
 fn interrupted_rotation_is_completed_from_either_side() {
     for (seed, by) in few_seeds(2, 10).zip(["n0", "n3"].into_iter().cycle()) {
-        let mut cluster = Simulation::of(4, seed);
+        let mut cluster = SimCluster::of(4, seed);
         cluster.expect_complete_within(secs(5));
         let [new, old] = add_new_key(&mut cluster);
         cluster.isolate("n3");
@@ -427,7 +427,7 @@ fn interrupted_rotation_is_completed_from_either_side() {
 /// could have planted it.
 #[test]
 fn catching_up_with_a_rotation_retires_installed_keys() {
-    let mut cluster = Simulation::of(3, 1);
+    let mut cluster = SimCluster::of(3, 1);
     cluster.expect_complete_within(secs(5));
     let old = keys_of(&cluster, "n0")[0];
     order(&mut cluster, "n0", KeyChange::Accept(other_cookie()));

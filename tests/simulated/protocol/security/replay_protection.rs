@@ -1,7 +1,7 @@
 //! Replays of recorded datagrams.
 
 use chisme_proto::Rejection;
-use chisme_sim::{Datagram, Simulation, few_seeds, millis, secs, seeds};
+use chisme_sim::{Datagram, SimCluster, few_seeds, millis, secs, seeds};
 
 /// The byte range of the receiver's session in the envelope. The session is zero only in a Hello.
 const RECEIVER: std::ops::Range<usize> = 14..22;
@@ -11,8 +11,8 @@ fn is_hello(datagram: &Datagram) -> bool {
 }
 
 /// Runs a cluster through a freeze and a crash, and returns it with all datagrams sent so far.
-fn recorded(seed: u64) -> (Simulation, Vec<Datagram>) {
-    let mut cluster = Simulation::new(seed);
+fn recorded(seed: u64) -> (SimCluster, Vec<Datagram>) {
+    let mut cluster = SimCluster::new(seed);
     cluster.record_datagrams();
     (0..6).for_each(|i| cluster.start(&format!("n{i}")));
     cluster.run_for(secs(20));
@@ -27,7 +27,7 @@ fn recorded(seed: u64) -> (Simulation, Vec<Datagram>) {
 }
 
 /// Replays the datagrams to `to`, in batches.
-fn play(cluster: &mut Simulation, datagrams: &[Datagram], to: &str) {
+fn play(cluster: &mut SimCluster, datagrams: &[Datagram], to: &str) {
     for (i, datagram) in datagrams.iter().enumerate() {
         cluster.inject(datagram.from, to, &datagram.bytes);
         if i % 50 == 0 {

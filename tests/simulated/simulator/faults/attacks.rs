@@ -3,14 +3,14 @@
 use std::net::IpAddr;
 
 use chisme_proto::{Counters, Rejection};
-use chisme_sim::{Simulation, keys, secs};
+use chisme_sim::{SimCluster, keys, secs};
 
 use super::fixtures::{MAX_LATENCY, cluster_of, received, rejected, replayed};
 
 /// Attacks n1 for ten seconds and returns its counters from before and after the attack. Checks
 /// that n1 rejects all of the attacker's datagrams without replying, and that no view changes.
 fn attacked(kind: &str, rate: u32, seed: u64) -> (Counters, Counters) {
-    let mut cluster = Simulation::new(seed);
+    let mut cluster = SimCluster::new(seed);
     cluster.record_datagrams();
     (0..5).for_each(|n| cluster.start(&format!("n{n}")));
     cluster.expect_complete_within(secs(30));
@@ -75,7 +75,7 @@ fn forged_icmp_errors_change_no_view() {
 
 /// Returns whether a node with the given cookie and cluster name recognizes the attacker's key.
 fn attacker_has_key_of(kind: &str, cookie: &str, cluster_name: &str) -> bool {
-    let mut cluster = Simulation::new(22);
+    let mut cluster = SimCluster::new(22);
     cluster.setup("n0").config.keys = keys(&cookie.repeat(32), cluster_name);
     cluster.start("n0");
     let attack = format!("attack = {{ nodes = 'node[0]', kind = '{kind}', rate = 10 }}");
@@ -101,7 +101,7 @@ fn wrong_key_and_foreign_cluster_are_rejected() {
 #[test]
 fn reflected_hello_is_answered_once_without_amplification() {
     let victim: IpAddr = [203, 0, 113, 9].into();
-    let mut cluster = Simulation::new(23);
+    let mut cluster = SimCluster::new(23);
     cluster.record_datagrams();
     cluster.start("n0");
     cluster.start("n1");

@@ -1,18 +1,18 @@
 //! Clock faults: drift and steps.
 
-use chisme_sim::{Simulation, secs};
+use chisme_sim::{SimCluster, secs};
 
 use super::fixtures::{cluster_of, growth};
 
 /// Restarts a node and returns how far its wall clock is ahead of simulated time, in milliseconds.
 /// The clock is read from the new session ID, which contains the process's start time.
-fn clock_lead(cluster: &mut Simulation, label: &str) -> i64 {
+fn clock_lead(cluster: &mut SimCluster, label: &str) -> i64 {
     cluster.restart(label);
     clock_lead_at_start(cluster, label)
 }
 
 /// Like [`clock_lead`], for a process that has just started.
-fn clock_lead_at_start(cluster: &Simulation, label: &str) -> i64 {
+fn clock_lead_at_start(cluster: &SimCluster, label: &str) -> i64 {
     let shown = i64::try_from(cluster.session(label).unix_millis()).expect("42 bits");
     shown - i64::try_from(cluster.elapsed().as_millis()).expect("not that long")
 }
@@ -36,7 +36,7 @@ fn clock_drift_stops_with_the_fault() {
 #[test]
 fn clock_drift_changes_timer_rate() {
     let mut cluster = cluster_of(3, 2);
-    let probes = |cluster: &mut Simulation| growth(cluster, "n1", secs(60), |c| c.probes_sent);
+    let probes = |cluster: &mut SimCluster| growth(cluster, "n1", secs(60), |c| c.probes_sent);
     let drift = cluster.begin_fault("clock = { nodes = 'node[1]', drift_ppm = 1_000_000 }");
     let fast = probes(&mut cluster);
     assert!((118..=122).contains(&fast), "{fast} probes in a minute, twice as fast");

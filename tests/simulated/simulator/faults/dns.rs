@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme_sim::{Simulation, dissect, millis, secs};
+use chisme_sim::{SimCluster, dissect, millis, secs};
 
 /// Starts n4, which resolves its seeds n0 to n3 about once per second. The seeds are never started,
 /// so the addresses that n4 dials depend only on DNS.
-fn seeking_node(seed: u64) -> Simulation {
-    let mut cluster = Simulation::new(seed);
+fn seeking_node(seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::new(seed);
     let seeds = ["n0", "n1", "n2", "n3"];
     cluster.set_seed_nodes(&seeds);
     for label in seeds {
@@ -22,7 +22,7 @@ fn seeking_node(seed: u64) -> Simulation {
 }
 
 /// Runs for `time` and returns the addresses that receive a Hello.
-fn dialed(cluster: &mut Simulation, time: Duration) -> BTreeSet<SocketAddr> {
+fn dialed(cluster: &mut SimCluster, time: Duration) -> BTreeSet<SocketAddr> {
     let before = cluster.recorded().len();
     cluster.run_for(time);
     let sent = cluster.recorded()[before..].iter();
@@ -31,7 +31,7 @@ fn dialed(cluster: &mut Simulation, time: Duration) -> BTreeSet<SocketAddr> {
         .collect()
 }
 
-fn addresses(cluster: &Simulation, nodes: &[usize]) -> BTreeSet<SocketAddr> {
+fn addresses(cluster: &SimCluster, nodes: &[usize]) -> BTreeSet<SocketAddr> {
     nodes.iter().map(|node| cluster.address(&format!("n{node}"))).collect()
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chisme_proto::{Counters, Rejection};
-use chisme_sim::{Simulation, millis};
+use chisme_sim::{SimCluster, millis};
 
 /// An upper bound on the latency of a fault-free network.
 pub(crate) const MAX_LATENCY: Duration = millis(5);
@@ -12,17 +12,17 @@ pub(crate) const MAX_LATENCY: Duration = millis(5);
 const PING: Duration = millis(1_500);
 
 /// Forms a cluster of two nodes, so that each receives datagrams only from the other.
-pub(crate) fn cluster_of_two(seed: u64) -> Simulation {
-    Simulation::builder().nodes(2).rng_seed(seed).formed()
+pub(crate) fn cluster_of_two(seed: u64) -> SimCluster {
+    SimCluster::builder().nodes(2).rng_seed(seed).formed()
 }
 
-pub(crate) fn cluster_of(nodes: usize, seed: u64) -> Simulation {
-    Simulation::builder().nodes(nodes).rng_seed(seed).formed()
+pub(crate) fn cluster_of(nodes: usize, seed: u64) -> SimCluster {
+    SimCluster::builder().nodes(nodes).rng_seed(seed).formed()
 }
 
 /// Runs for `time` and returns how much `counter` increased on the node `label`.
 pub(crate) fn growth(
-    cluster: &mut Simulation,
+    cluster: &mut SimCluster,
     label: &str,
     time: Duration,
     counter: impl Fn(&Counters) -> u64,
@@ -45,7 +45,7 @@ pub(crate) fn replayed(counters: &Counters) -> u64 {
 }
 
 /// Pings every node from every other node. Returns, for each node, the peers that answered.
-pub(crate) fn reached(cluster: &mut Simulation, nodes: usize) -> Vec<Vec<usize>> {
+pub(crate) fn reached(cluster: &mut SimCluster, nodes: usize) -> Vec<Vec<usize>> {
     let label = |node: usize| format!("n{node}");
     let mut asked = Vec::new();
     for from in 0..nodes {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use chisme_sim::scenario::{Burst, Fault, Group, LateReplay, Latency, Link, TimedFault};
-use chisme_sim::{Simulation, millis, secs};
+use chisme_sim::{SimCluster, millis, secs};
 
 use crate::simulator::scenario_reference::accepted;
 
@@ -61,8 +61,8 @@ const EACH: [&[&str]; 41] = [
     &["partition = { between = ['node[1]', 'node[2..5]'] }"],
 ];
 
-fn eight(seed: u64) -> Simulation {
-    let mut cluster = Simulation::builder().nodes(8).rng_seed(seed).formed();
+fn eight(seed: u64) -> SimCluster {
+    let mut cluster = SimCluster::builder().nodes(8).rng_seed(seed).formed();
     cluster.zones(&["a", "b"]);
     cluster
 }
@@ -102,7 +102,7 @@ fn faults_start_and_end_on_schedule() {
     let mut cluster = eight(1);
     cluster.begin_fault(TimedFault::from(frozen(3)).after(secs(2)).lasting(secs(20)));
     cluster.begin_fault("at = '1s'\nfor = '20s'\npartition = { off = 'node[0..2]' }");
-    let views = |cluster: &Simulation| [4, 0].map(|n| cluster.view_of(&format!("n{n}")).len());
+    let views = |cluster: &SimCluster| [4, 0].map(|n| cluster.view_of(&format!("n{n}")).len());
     cluster.run_for(millis(900));
     assert_eq!(views(&cluster), [8, 8]);
     cluster.run_for(secs(18));
@@ -113,7 +113,7 @@ fn faults_start_and_end_on_schedule() {
 #[test]
 fn restarted_hosts_exchange_their_addresses() {
     let mut cluster = eight(1);
-    let of = |cluster: &Simulation, labels: [&str; 3]| labels.map(|label| cluster.address(label));
+    let of = |cluster: &SimCluster, labels: [&str; 3]| labels.map(|label| cluster.address(label));
     let before = of(&cluster, ["n1", "n2", "n3"]);
     cluster.begin_fault("for = '5s'\nrestart = { nodes = 'node[1..4]', swap_addresses = true }");
     cluster.run_for(secs(4));
@@ -215,7 +215,7 @@ fn attack_sends_at_its_configured_rate() {
 fn unanswered_dns_lookup_times_out() {
     // Returns how long n1 takes to join after a DNS fault with the given `answer` has ended.
     let joined = |answer: &str| {
-        let mut cluster = Simulation::new(8);
+        let mut cluster = SimCluster::new(8);
         cluster.start("n0");
         cluster.setup("n1");
         let lie = format!("dns = {{ nodes = 'node[1]', answer = '{answer}' }}");

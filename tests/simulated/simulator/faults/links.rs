@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chisme_proto::{Counters, Rejection};
-use chisme_sim::{Simulation, millis, secs};
+use chisme_sim::{SimCluster, millis, secs};
 
 use super::fixtures::{
     MAX_LATENCY, cluster_of, cluster_of_two, growth, received, rejected, replayed,
@@ -66,7 +66,7 @@ fn clogged_link_preserves_datagram_order() {
     for seed in 0..5 {
         let same = millis(1);
         let mut cluster =
-            Simulation::builder().nodes(2).latency(same, same).rng_seed(seed).formed();
+            SimCluster::builder().nodes(2).latency(same, same).rng_seed(seed).formed();
         let link = "link = { from = 'node[0]', to = 'node[1]', is = { clog = true } }";
         let clog = cluster.begin_fault(link);
         let asked: Vec<_> = (0..5)
@@ -111,7 +111,7 @@ fn cluster_survives_release_of_many_datagrams() {
     for seed in 0..10 {
         let same = millis(4);
         let mut cluster =
-            Simulation::builder().nodes(19).latency(same, same).rng_seed(seed).formed();
+            SimCluster::builder().nodes(19).latency(same, same).rng_seed(seed).formed();
         let clog = "link = { from = 'third', to = 'half', is = { clog = true } }";
         let clog = cluster.begin_fault(clog);
         cluster.run_for(secs(120));
@@ -131,7 +131,7 @@ fn swizzle_clogs_and_releases_in_random_order() {
         let (mut clogged, mut released) = (Vec::new(), Vec::new());
         for turn in 0..8 {
             cluster.run_for(MAX_LATENCY);
-            let all = |cluster: &Simulation| -> Vec<u64> {
+            let all = |cluster: &SimCluster| -> Vec<u64> {
                 labels.iter().map(|label| received(&cluster.counters(label))).collect()
             };
             let before = all(&cluster);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use chisme_sim::{Simulation, millis, secs};
+use chisme_sim::{SimCluster, millis, secs};
 
 use super::fixtures::{MAX_LATENCY, cluster_of, cluster_of_two, growth, reached, received};
 
@@ -109,7 +109,7 @@ fn paused_machine_does_not_answer_host_probes() {
 #[test]
 fn small_buffer_drops_excess_until_fault_ends() {
     let mut cluster = cluster_of(4, 25);
-    let read_after_a_stall = |cluster: &mut Simulation| {
+    let read_after_a_stall = |cluster: &mut SimCluster| {
         let before = received(&cluster.counters("n1"));
         let stall = cluster.begin_fault("stall = 'node[1]'");
         cluster
@@ -150,10 +150,10 @@ fn rest_group_contains_all_undrawn_nodes() {
 
 #[test]
 fn resuming_a_running_process_fails() {
-    type Verb = fn(&mut Simulation, &str);
+    type Verb = fn(&mut SimCluster, &str);
     let verbs: [(Verb, Verb, &str); 2] = [
-        (Simulation::freeze, Simulation::thaw, "n1 is not frozen"),
-        (Simulation::stall, Simulation::unstall, "n1 is not stalled"),
+        (SimCluster::freeze, SimCluster::thaw, "n1 is not frozen"),
+        (SimCluster::stall, SimCluster::unstall, "n1 is not stalled"),
     ];
     for (stop, resume, message) in verbs {
         let mut cluster = cluster_of_two(27);

@@ -51,7 +51,7 @@ pub struct Datagram {
 ///
 /// The simulation panics if it is advanced while a setting is out of range.
 #[derive(Clone, Debug)]
-pub struct Network {
+pub struct SimNetwork {
     /// The lowest latency. Must not exceed `latency_max`. Default 0.2 ms.
     pub latency_min: Duration,
     /// The highest latency. Default 2 ms.
@@ -144,7 +144,7 @@ struct PendingDelivery {
     is_rejected: bool,
 }
 
-impl Network {
+impl SimNetwork {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
             latency_min: micros(200),

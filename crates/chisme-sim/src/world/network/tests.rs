@@ -8,19 +8,19 @@ fn at(elapsed: Duration) -> Instant {
     START + elapsed
 }
 
-fn with(link: Link) -> (Network, RuleId) {
-    let mut network = Network::new(1);
+fn with(link: Link) -> (SimNetwork, RuleId) {
+    let mut network = SimNetwork::new(1);
     let everywhere = Scope::Between(NodeSet::all(), NodeSet::all());
     let id = network.push(everywhere, link, None, START);
     (network, id)
 }
 
-fn fates(network: &mut Network, count: u64, every: Duration) -> Vec<Fate> {
+fn fates(network: &mut SimNetwork, count: u64, every: Duration) -> Vec<Fate> {
     let moment = |n: u64| Instant::from_nanos(n * every.as_nanos() as u64);
     (0..count).map(|n| network.fate(0, 1, 100, moment(n))).collect()
 }
 
-fn journeys(network: &mut Network, count: u64) -> Vec<Delivery> {
+fn journeys(network: &mut SimNetwork, count: u64) -> Vec<Delivery> {
     let arrived = |fate| match fate {
         Fate::Arrives(delivery) => Some(delivery),
         _ => None,
@@ -28,13 +28,13 @@ fn journeys(network: &mut Network, count: u64) -> Vec<Delivery> {
     fates(network, count, secs(1)).into_iter().filter_map(arrived).collect()
 }
 
-fn arrives(network: &mut Network, from: usize, to: usize) -> bool {
+fn arrives(network: &mut SimNetwork, from: usize, to: usize) -> bool {
     matches!(network.fate(from, to, 100, START), Fate::Arrives(_))
 }
 
 #[test]
 fn rule_lasts_until_removed() {
-    let mut network = Network::new(1);
+    let mut network = SimNetwork::new(1);
     let cut = network.push(Scope::Across(NodeSet::of(&[0, 1])), Link::cut(), None, START);
     assert!(arrives(&mut network, 0, 1) && arrives(&mut network, 2, 3));
     assert!(!arrives(&mut network, 0, 2) && !arrives(&mut network, 2, 0));
@@ -119,7 +119,7 @@ fn bursts_lose_the_expected_fraction() {
 fn burst_times_ignore_the_first_send() {
     let burst = Burst { good: millis(300), bad: millis(200), loss: 1.0 };
     let storm = || with(Link { burst: Some(burst), ..Link::default() }).0;
-    let arrived = |network: &mut Network, every: u64| -> Vec<(u64, bool)> {
+    let arrived = |network: &mut SimNetwork, every: u64| -> Vec<(u64, bool)> {
         let times = (0..10_000).step_by(every as usize);
         times.map(|ms| (ms, network.fate(0, 1, 100, at(millis(ms))) != Fate::Lost)).collect()
     };
@@ -137,8 +137,8 @@ fn burst_times_ignore_the_first_send() {
 
 #[test]
 fn attacker_does_not_shift_random_numbers() {
-    let look_up = |network: &mut Network| network.latency(3);
-    let (mut calm, mut flooded) = (Network::new(1), Network::new(1));
+    let look_up = |network: &mut SimNetwork| network.latency(3);
+    let (mut calm, mut flooded) = (SimNetwork::new(1), SimNetwork::new(1));
     flooded.fate(NOBODY, 5, 100, START);
     assert_eq!(look_up(&mut calm), look_up(&mut flooded));
 }

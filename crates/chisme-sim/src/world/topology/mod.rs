@@ -3,7 +3,7 @@
 //!
 //! Without a [`Topology`], the network is flat: every machine can reach every address. A topology
 //! decides which machine receives a datagram, and which source address it sees. In both cases, the
-//! [`Network`](super::Network) then decides whether and when the datagram arrives.
+//! [`SimNetwork`](super::SimNetwork) then decides whether and when the datagram arrives.
 //!
 //! - This module defines the [`Topology`], which holds all interfaces and computes each datagram's
 //!   [`Route`].

@@ -5,15 +5,15 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use chisme_proto::NodeState;
-use chisme_sim::{Datagram, Simulation, few_seeds, millis, secs, seeds};
+use chisme_sim::{Datagram, SimCluster, few_seeds, millis, secs, seeds};
 
 use super::forger::{BODY, Forger, UPDATES, section, sections};
 
 const LEAVING_ACK: u8 = 10;
 
 /// Returns an eight-node cluster and, for each node, a forger that impersonates that node.
-fn cluster_with_forgers(seed: u64) -> (Simulation, BTreeMap<String, Forger>) {
-    let mut cluster = Simulation::new(seed);
+fn cluster_with_forgers(seed: u64) -> (SimCluster, BTreeMap<String, Forger>) {
+    let mut cluster = SimCluster::new(seed);
     cluster.record_datagrams();
     (0..8).for_each(|n| cluster.start(&format!("n{n}")));
     cluster.expect_complete_within(secs(5));
@@ -69,13 +69,13 @@ struct Impostor {
 }
 
 impl Impostor {
-    fn claim_all_names(cluster: &mut Simulation, forgers: BTreeMap<String, Forger>) -> Self {
+    fn claim_all_names(cluster: &mut SimCluster, forgers: BTreeMap<String, Forger>) -> Self {
         let names = cluster.running();
         Self::claim(cluster, forgers, &names)
     }
 
     fn claim(
-        cluster: &mut Simulation,
+        cluster: &mut SimCluster,
         mut forgers: BTreeMap<String, Forger>,
         names: &[String],
     ) -> Self {
@@ -102,7 +102,7 @@ impl Impostor {
 
     /// Runs for `duration`, answering the `Echo` requests that nodes send to check whether a fake
     /// process is alive.
-    fn answer_for(&mut self, cluster: &mut Simulation, duration: Duration) {
+    fn answer_for(&mut self, cluster: &mut SimCluster, duration: Duration) {
         let end = cluster.now() + duration;
         while cluster.now() < end {
             let new = cluster.recorded()[self.read..].to_vec();

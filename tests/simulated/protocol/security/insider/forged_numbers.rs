@@ -2,7 +2,7 @@
 //! within 30 s.
 
 use chisme_proto::{Received, RecordEdit};
-use chisme_sim::{Simulation, few_seeds, secs};
+use chisme_sim::{SimCluster, few_seeds, secs};
 use sha2::{Digest as _, Sha256};
 
 use super::forger::{BODY, Forger, TRANSFER, cluster_with_forger, section};
@@ -39,7 +39,7 @@ fn checkpoint(session: u64, number: u64) -> Vec<u8> {
 }
 
 /// Sends a forged Transfer item to `n2` only, then crashes the faulty member `mad`.
-fn forge(cluster: &mut Simulation, forger: &mut Forger, item: &[u8]) {
+fn forge(cluster: &mut SimCluster, forger: &mut Forger, item: &[u8]) {
     let body = [forger.sender.clone(), section(BODY, &[&[1], item].concat())].concat();
     let forged = forger.seal(TRANSFER, &cluster.session("n2").to_u64().to_be_bytes(), &body);
     cluster.inject(forger.from, "n2", &forged);
@@ -92,7 +92,7 @@ fn forged_message_number_does_not_block_delivery() {
 }
 
 /// Waits 30 s, then checks that a new message from `n1` reaches every node.
-fn assert_heard_after_30_s(cluster: &mut Simulation) {
+fn assert_heard_after_30_s(cluster: &mut SimCluster) {
     cluster.run_for(secs(30));
     cluster.publish("n1", "cache", "real");
     cluster.run_for(secs(5));

@@ -1,7 +1,7 @@
 //! Third-party suspicions: when a node accepts a report that another member is suspect or down.
 
 use chisme_proto::MemberState;
-use chisme_sim::{Simulation, few_seeds, millis, secs};
+use chisme_sim::{SimCluster, few_seeds, millis, secs};
 
 use super::forger::{BODY, Forger, SWIM, UPDATES, cluster_with_forger, section};
 
@@ -15,13 +15,13 @@ enum Report {
 }
 
 /// Sends n0 a forged report about n4's current incarnation.
-fn report_n4(cluster: &mut Simulation, forger: &mut Forger, report: Report) {
+fn report_n4(cluster: &mut SimCluster, forger: &mut Forger, report: Report) {
     let incarnation = u8::try_from(cluster.counters("n4").refutations).expect("the count is small");
     report_n4_incarnation(cluster, forger, incarnation, report);
 }
 
 fn report_n4_incarnation(
-    cluster: &mut Simulation,
+    cluster: &mut SimCluster,
     forger: &mut Forger,
     incarnation: u8,
     report: Report,
@@ -41,7 +41,7 @@ fn report_n4_incarnation(
 }
 
 /// Returns the Body section of an Updates datagram with one update.
-fn update_about_n4(cluster: &Simulation, incarnation: u8, state: &[u8]) -> Vec<u8> {
+fn update_about_n4(cluster: &SimCluster, incarnation: u8, state: &[u8]) -> Vec<u8> {
     let mut body = vec![0, 1, 6];
     body.extend_from_slice(b"n4@sim");
     // Encode n4's endpoints: the IPv4 address 10.0.0.5, port 4747, and no IPv6 address.
@@ -54,7 +54,7 @@ fn update_about_n4(cluster: &Simulation, incarnation: u8, state: &[u8]) -> Vec<u
     section(BODY, &body)
 }
 
-fn state_of_n4(cluster: &Simulation) -> MemberState {
+fn state_of_n4(cluster: &SimCluster) -> MemberState {
     cluster.member("n0", "n4").expect("the member is listed").state
 }
 
@@ -108,7 +108,7 @@ fn announced_down_is_verified_first() {
 #[ignore = "slow: a long simulation"]
 fn sync_corrects_a_single_false_down() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Simulation::new(seed);
+        let mut cluster = SimCluster::new(seed);
         cluster.record_datagrams();
         (0..64).for_each(|n| cluster.start(&format!("n{n}")));
         cluster.start("mad");

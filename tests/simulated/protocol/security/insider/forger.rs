@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 
 use chisme_proto::RecordEdit;
-use chisme_sim::{Datagram, Simulation, secs};
+use chisme_sim::{Datagram, SimCluster, secs};
 use hkdf::Hkdf;
 use hmac::{Hmac, KeyInit, Mac};
 use rand::rngs::ChaCha8Rng;
@@ -69,7 +69,7 @@ impl Forger {
 
     /// Writes the current incarnation of the faulty member `mad` into the Sender section. Receivers
     /// would ignore gossip from an older incarnation.
-    pub(crate) fn refresh_incarnation(&mut self, cluster: &Simulation) {
+    pub(crate) fn refresh_incarnation(&mut self, cluster: &SimCluster) {
         let incarnation =
             u8::try_from(cluster.counters("mad").refutations).expect("the count is small");
         let offset = self.incarnation_offset();
@@ -86,7 +86,7 @@ impl Forger {
     /// the label and incarnation of each member to accuse.
     pub(crate) fn gossip(
         &self,
-        cluster: &Simulation,
+        cluster: &SimCluster,
         receiver: &str,
         suspects: &[(&str, u8)],
     ) -> Vec<u8> {
@@ -171,8 +171,8 @@ pub(crate) fn sections(datagram: &Datagram) -> Vec<&[u8]> {
 
 /// Returns a cluster of five nodes plus the faulty member `mad`, a forger that impersonates `mad`,
 /// and all datagrams sent so far.
-pub(crate) fn cluster_with_forger(seed: u64) -> (Simulation, Forger, Vec<Datagram>) {
-    let mut cluster = Simulation::new(seed);
+pub(crate) fn cluster_with_forger(seed: u64) -> (SimCluster, Forger, Vec<Datagram>) {
+    let mut cluster = SimCluster::new(seed);
     cluster.record_datagrams();
     for label in ["n0", "n1", "n2", "n3", "n4", "mad"] {
         cluster.start(label);

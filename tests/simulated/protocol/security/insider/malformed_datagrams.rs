@@ -2,7 +2,7 @@
 //! converge when the member stops sending.
 
 use chisme_proto::Rejection;
-use chisme_sim::{Datagram, Simulation, few_seeds, millis, secs};
+use chisme_sim::{Datagram, SimCluster, few_seeds, millis, secs};
 use rand::seq::IndexedRandom;
 
 use super::forger::{
@@ -38,7 +38,7 @@ fn malformed_datagram_is_counted_once() {
         .expect("n0 was sent a SWIM datagram");
     let mut body = forger.sender.clone();
     body.extend_from_slice(&[BODY, 0, 1, 255]);
-    let counted = |cluster: &Simulation| {
+    let counted = |cluster: &SimCluster| {
         let c = cluster.counters("n0");
         let rejected = c.rejections().map(|(_, n)| n).sum::<u64>();
         (c.rejected(Rejection::Malformed), c.datagrams_received - c.datagrams_accepted - rejected)

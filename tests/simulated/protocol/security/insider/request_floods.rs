@@ -1,13 +1,13 @@
 //! A member that has the cookie floods others with anti-entropy and record requests.
 
-use chisme_sim::{Simulation, millis, secs};
+use chisme_sim::{SimCluster, millis, secs};
 use sha2::{Digest as _, Sha256};
 
 use super::forger::{BODY, DIGEST, Forger, SWIM, TRANSFER, cluster_with_forger, section, sections};
 
 /// Counts the Transfer datagrams that `n0` sent to the forger, starting at index `from` of the
 /// recording.
-fn transfers_to_forger(cluster: &Simulation, from: usize, forger: &Forger) -> usize {
+fn transfers_to_forger(cluster: &SimCluster, from: usize, forger: &Forger) -> usize {
     let of_n0 = cluster.address("n0");
     let drawn = cluster.recorded()[from..].iter();
     drawn.filter(|d| d.from == of_n0 && d.to == forger.from && d.bytes[1] == TRANSFER).count()
@@ -16,7 +16,7 @@ fn transfers_to_forger(cluster: &Simulation, from: usize, forger: &Forger) -> us
 const SYNC: u8 = 0x40;
 
 /// Returns a request for ten of the 15 fragments of n4's record.
-fn ask_for_n4(cluster: &Simulation) -> Vec<u8> {
+fn ask_for_n4(cluster: &SimCluster) -> Vec<u8> {
     // The item count (1) and the item kind (2, Request).
     let mut ask = vec![1, 2];
     ask.extend_from_slice(&Sha256::digest("n4@sim")[..16]);
@@ -34,7 +34,7 @@ fn record_requests_are_rate_limited() {
     let receiver = cluster.session("n0").to_u64().to_be_bytes();
     // Request fragments of n4's large record. Send a single request first, then a burst of 100.
     let ask = ask_for_n4(&cluster);
-    let mut flood = |cluster: &mut Simulation, times: usize| {
+    let mut flood = |cluster: &mut SimCluster, times: usize| {
         let from = cluster.recorded().len();
         for _ in 0..times {
             let body = [forger.sender.clone(), section(BODY, &ask)].concat();
@@ -56,7 +56,7 @@ fn empty_page_is_answered_with_missing_members() {
     let (mut cluster, mut forger, _) = cluster_with_forger(1);
     cluster.freeze("mad");
     let receiver = cluster.session("n0").to_u64().to_be_bytes();
-    let is_answered = |cluster: &mut Simulation, forger: &mut Forger, buckets: &[u8]| {
+    let is_answered = |cluster: &mut SimCluster, forger: &mut Forger, buckets: &[u8]| {
         let from = cluster.recorded().len();
         // Encode an empty anti-entropy page that covers all name hashes in `buckets`.
         let page = [&[2], buckets, &[0], &[0xff; 16], &[1, 0, 0]].concat();
