@@ -95,7 +95,8 @@ async fn killed_process_is_detected_immediately_and_dead_host_after_seconds() {
 
 #[tokio::test(start_paused = true)]
 async fn ports_behave_as_on_a_real_host() {
-    let host = Network::new(5).host("a");
+    let network = Network::new(5);
+    let [host, _seed] = ["a", "b"].map(|name| network.host(name));
     let at = |addr: &str| node("a", host.clone()).bind(addr.parse().expect("an address")).start();
     let first = at("0.0.0.0:5000").await.expect("the port is free");
     assert!(matches!(at("0.0.0.0:5000").await, Err(StartError::Bind { .. })));
@@ -207,6 +208,16 @@ async fn service_can_be_registered_again_right_after_many_guards_were_dropped() 
     }
     drop(registrations);
     let _again = nodes[0].register(Service::new("s99", 80)).await.expect("the id is free");
+}
+
+#[tokio::test(start_paused = true)]
+#[should_panic(expected = "the network does not know the seed \"typo\"")]
+async fn misspelt_seed_fails_the_test() {
+    let network = Network::new(1);
+    let _node = node("a", network.host("a")).seed("typo").start().await.expect("start the node");
+    sleep(secs(1)).await;
+    // The other seed is added late, which is fine.
+    network.host("b");
 }
 
 #[tokio::test]

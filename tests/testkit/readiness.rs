@@ -85,7 +85,10 @@ async fn set_up(situation: &str, network: &Network) -> (Builder, Option<Cluster>
     match situation {
         "no seeds" => (node, None),
         "seeds that resolve only to itself or its host" => (node.seed("z"), None),
-        "that the seed name does not exist" => (node.seed("nowhere"), None),
+        "that the seed name does not exist" => {
+            network.dns_name("nowhere", &[]);
+            (node.seed("nowhere"), None)
+        }
         "no answer for 8 s, and a closed TCP port at each seed" => (node.seed("a"), None),
         "no answer for 8 s, and a seed that is silent or sends no greeting on TCP" => {
             network.partition(&["a"], &["z"]);
@@ -246,6 +249,7 @@ async fn seed_that_ignored_the_node_and_has_exited_counts_only_if_seeds_are_requ
 async fn later_seed_with_another_cookie_stops_a_first_node_unless_that_was_its_only_seed() {
     for (first_seed, stays_ready) in [("z", true), ("nowhere", false)] {
         let network = Network::new(1);
+        network.dns_name("nowhere", &[]);
         let stranger = start(without_seeds(&network, "a").cookie(other_cookie())).await;
         let (later, contacts) = tokio::sync::watch::channel(Vec::new());
         let builder = without_seeds(&network, "z").seed(first_seed);

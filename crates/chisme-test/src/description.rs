@@ -26,8 +26,9 @@ pub(crate) type Describe<'a> = &'a dyn Fn(&mut Simulation);
 /// You fill this in with a function that is called anew for each run. So state that you create in
 /// that function survives restarts like a disk, and does not leak into the next run.
 ///
-/// A run fails if any task panics, or if a process's main function returns an error. As with
-/// `#[tokio::main]`, all tasks of a process end when its main function returns.
+/// A run fails if any task panics, or if a process's main function returns an error. The exception
+/// is an instance of a [`service`](Self::service) under faults. As with `#[tokio::main]`, all tasks
+/// of a process end when its main function returns.
 pub struct Simulation {
     pub(crate) network: SharedState,
     pub(crate) processes: Vec<(HostSpec, Main)>,
@@ -43,8 +44,11 @@ impl Simulation {
 
     /// Adds the instances of a service, which get the faults of a search.
     ///
-    /// Their hosts are called `NAME-0`, `NAME-1` and so on, and `NAME` resolves to all of them. An
-    /// instance that returns `Ok` by itself is restarted after a second.
+    /// Their hosts are called `NAME-0`, `NAME-1` and so on, and `NAME` resolves to all of them.
+    ///
+    /// An instance that returns `Ok` by itself is restarted after a second. So is one that returns
+    /// an error between the first fault and the recovery, as a supervisor would do. The run fails
+    /// if an instance still does that after the [time for recovery](Self::recover_within).
     ///
     /// # Panics
     /// Panics if there are no instances, or if a name is taken.
@@ -60,8 +64,7 @@ impl Simulation {
         let main = erase(main);
         let mut hosts = Vec::new();
         for index in 0..instances {
-            let spec = HostSpec { name: format!("{name}-{index}"), index, role: Role::Service };
-            hosts.push(self.add(spec, Rc::clone(&main)));
+            hosts.push(self.add(HostSpec::instance(name, index), Rc::clone(&main)));
         }
         self.network.lock().hosts.set_dns_name(name, hosts);
     }
@@ -73,7 +76,7 @@ impl Simulation {
     /// Panics if the name is taken.
     #[track_caller]
     pub fn dependency(&mut self, name: &str, main: impl AsyncFn(Process) -> Result + 'static) {
-        self.add(HostSpec { name: name.to_owned(), index: 0, role: Role::Dependency }, erase(main));
+        self.add(HostSpec::single(name, Role::Dependency), erase(main));
     }
 
     /// Like [`dependency`](Self::dependency), for a process that [checks](Process::check) the
@@ -83,7 +86,7 @@ impl Simulation {
     /// Panics if the name is taken.
     #[track_caller]
     pub fn client(&mut self, name: &str, main: impl AsyncFn(Process) -> Result + 'static) {
-        self.add(HostSpec { name: name.to_owned(), index: 0, role: Role::Client }, erase(main));
+        self.add(HostSpec::single(name, Role::Client), erase(main));
     }
 
     /// Makes a DNS name stand for these hosts and services, like a headless Service. As an SRV
@@ -104,8 +107,8 @@ impl Simulation {
         hosts.set_dns_name(name, all);
     }
 
-    /// Gives a host an address. Without this call, hosts are numbered from 10.0.0.1, and also take
-    /// any address that their process binds or advertises.
+    /// Gives a host an address, which a search does not change. Without this call, hosts are
+    /// numbered from 10.0.0.1, and also take any address that their process binds or advertises.
     ///
     /// # Panics
     /// Panics if the host has not been added yet.
@@ -114,6 +117,7 @@ impl Simulation {
         let hosts = &mut self.network.lock().hosts;
         let Some(id) = hosts.find(host) else { panic!("there is no host {host:?}: add it first") };
         hosts.take_ip(id, ip);
+        self.processes[id.0].0.has_fixed_address = true;
     }
 
     /// Raises the time scale to the longest timeout or interval of your own code.

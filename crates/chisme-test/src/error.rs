@@ -36,6 +36,11 @@ pub(crate) enum Cause {
     Panic(Error),
     /// The main function of a process has returned an error.
     Exit(Error),
+    /// An instance still exits with an error when the time for recovery is over.
+    CrashLoop {
+        error: Error,
+        limit: Duration,
+    },
     /// A check still fails when the time for recovery is over.
     NoRecovery {
         error: Error,
@@ -82,6 +87,9 @@ impl fmt::Display for Cause {
         match self {
             Self::Panic(error) => write!(f, "panics: {error:?}"),
             Self::Exit(error) => write!(f, "exits with an error: {error:?}"),
+            Self::CrashLoop { error, limit } => {
+                write!(f, "still exits with an error after {limit:.1?} to recover: {error:?}")
+            }
             Self::NoRecovery { error, limit } => {
                 write!(f, "still fails its check after {limit:.1?} to recover: {error:?}")
             }

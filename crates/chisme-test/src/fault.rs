@@ -22,6 +22,7 @@ pub struct Fault {
     pub(crate) peers: Vec<String>,
     pub(crate) start: Duration,
     pub(crate) length: Option<Duration>,
+    pub(crate) address: Address,
 }
 
 /// The kinds of [`Fault`], for [`Search::without`](crate::Search::without).
@@ -36,27 +37,27 @@ pub enum FaultKind {
     Delay,
     /// See [`Fault::loss`].
     Loss,
+    /// See [`Fault::reset`].
+    Reset,
     /// See [`Fault::freeze`].
     Freeze,
-    /// See [`Fault::terminate`].
+    /// See [`Fault::terminate`]. This includes rolling restarts.
     Terminate,
     /// See [`Fault::kill`].
     Kill,
     /// See [`Fault::power_off`].
     PowerOff,
+    /// See [`Fault::with_new_address`].
+    NewAddress,
+    /// Any fault that begins before the service has first started up.
+    DuringStartup,
 }
 
-impl FaultKind {
-    pub(crate) const ALL: [Self; 8] = [
-        Self::Partition,
-        Self::PartitionOneway,
-        Self::Delay,
-        Self::Loss,
-        Self::Freeze,
-        Self::Terminate,
-        Self::Kill,
-        Self::PowerOff,
-    ];
+/// The address at which a stopped process restarts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Address {
+    Same,
+    New,
 }
 
 /// A kind of fault with its parameter.
@@ -66,6 +67,7 @@ pub(crate) enum Effect {
     PartitionOneway,
     Delay(Duration),
     Loss(f64),
+    Reset,
     Freeze,
     Terminate,
     Kill,
@@ -96,6 +98,15 @@ impl Fault {
         Self::new(Effect::Loss(share), one, other)
     }
 
+    /// Resets the TCP connections between two groups of hosts, and refuses new ones, as when a
+    /// database fails over or a proxy restarts.
+    ///
+    /// No process loses its state, and chisme's own traffic is not affected. A request that is
+    /// arriving at that moment is still delivered, and gets no answer.
+    pub fn reset(one: &[&str], other: &[&str]) -> Self {
+        Self::new(Effect::Reset, one, other)
+    }
+
     /// Pauses all tasks of a process, like SIGSTOP. Its clock keeps running, and its host still
     /// accepts connections and data.
     ///
@@ -122,6 +133,14 @@ impl Fault {
         Self::new(Effect::PowerOff, &[host], &[])
     }
 
+    /// Restarts a terminated, killed or powered-off process at a new address, like a replaced pod.
+    ///
+    /// The process stays down for at least 100 ms. From its restart on, its names resolve to the
+    /// new address, and the old address is silent.
+    pub fn with_new_address(self) -> Self {
+        Self { address: Address::New, ..self }
+    }
+
     /// Sets when the fault begins, counted from the start of the run.
     pub fn at(self, start: Duration) -> Self {
         Self { start, ..self }
@@ -139,11 +158,16 @@ impl Fault {
             peers: peers.iter().map(ToString::to_string).collect(),
             start: Duration::ZERO,
             length: None,
+            address: Address::Same,
         }
     }
 
     pub(crate) const fn is_on_links(&self) -> bool {
-        !matches!(self.effect, Effect::Freeze | Effect::Terminate | Effect::Kill | Effect::PowerOff)
+        !self.stops_process() && !matches!(self.effect, Effect::Freeze)
+    }
+
+    pub(crate) const fn stops_process(&self) -> bool {
+        matches!(self.effect, Effect::Terminate | Effect::Kill | Effect::PowerOff)
     }
 
     /// Returns the smaller side, which is the one that a reader sees as hit by the fault.
@@ -179,6 +203,10 @@ impl Fault {
         for host in &self.hosts {
             assert!(!self.peers.contains(host), "{self:?} has {host:?} on both sides");
         }
+        assert!(
+            self.address == Address::Same || self.stops_process(),
+            "{self:?} restarts no process: only terminate, kill and power_off can change an address"
+        );
         if let Effect::Loss(share) = self.effect {
             assert!(
                 share > 0.0 && share <= 1.0,
@@ -199,14 +227,18 @@ impl fmt::Display for Fault {
             Effect::Loss(share) => {
                 write!(f, "drop {:.0}% of packets between {hosts} and {peers}", share * 100.0)
             }
+            Effect::Reset => write!(f, "reset the connections between {hosts} and {peers}"),
             Effect::Freeze => write!(f, "freeze {hosts}"),
             Effect::Terminate => write!(f, "terminate {hosts}"),
             Effect::Kill => write!(f, "kill {hosts}"),
             Effect::PowerOff => write!(f, "power off {hosts}"),
         }?;
-        match self.length {
-            Some(length) => write!(f, " for {length:?}"),
-            None => Ok(()),
+        if let Some(length) = self.length {
+            write!(f, " for {length:?}")?;
+        }
+        match self.address {
+            Address::Same => Ok(()),
+            Address::New => write!(f, " and change its address"),
         }
     }
 }
@@ -220,11 +252,15 @@ impl fmt::Debug for Fault {
             Effect::PartitionOneway => write!(f, "Fault::partition_oneway({sides})"),
             Effect::Delay(latency) => write!(f, "Fault::delay({sides}, {})", code(latency)),
             Effect::Loss(share) => write!(f, "Fault::loss({sides}, {share:?})"),
+            Effect::Reset => write!(f, "Fault::reset({sides})"),
             Effect::Freeze => write!(f, "Fault::freeze({host:?})"),
             Effect::Terminate => write!(f, "Fault::terminate({host:?})"),
             Effect::Kill => write!(f, "Fault::kill({host:?})"),
             Effect::PowerOff => write!(f, "Fault::power_off({host:?})"),
         }?;
+        if self.address == Address::New {
+            write!(f, ".with_new_address()")?;
+        }
         write!(f, ".at({})", code(self.start))?;
         match self.length {
             Some(length) => write!(f, ".lasting({})", code(length)),

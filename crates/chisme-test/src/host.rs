@@ -184,7 +184,9 @@ struct HostNames(SharedState);
 impl HostNames {
     fn answer<T>(&self, name: &str, records: Option<Vec<T>>) -> Result<Vec<T>, SeedError> {
         if records.is_none() {
-            self.0.lock().unknown_seed = Some(name.to_owned());
+            let mut state = self.0.lock();
+            assert!(state.is_open, "{}", unknown_seed(name));
+            state.missed_seeds.insert(name.to_owned());
         }
         records.filter(|found| !found.is_empty()).ok_or(SeedError::NoSuchName)
     }
@@ -212,4 +214,11 @@ impl NameService for HostNames {
     fn targets<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<Target>, SeedError>> {
         Box::pin(async { self.answer(name, self.srv_records(name)) })
     }
+}
+
+/// Returns the error for a seed that a `Network` does not know.
+pub(crate) fn unknown_seed(name: &str) -> String {
+    format!(
+        "the network does not know the seed {name:?}: add it with Network::host or Network::dns_name"
+    )
 }

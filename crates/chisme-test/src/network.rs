@@ -1,11 +1,12 @@
 //! A network for short tests, whose nodes all run on the runtime of the test.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::host::Host;
+use crate::host::{Host, unknown_seed};
 use crate::memory::hosts::HostId;
 use crate::memory::state::{LinkFaults, Power, SharedState};
 
@@ -15,17 +16,28 @@ use crate::memory::state::{LinkFaults, Power, SharedState};
 /// The network carries only chisme's own traffic, with a latency of 1 ms by default. Clones control
 /// the same network. Faults accumulate, and last until [`heal`](Self::heal). A fault that names an
 /// unknown host or would have no effect panics, so that a typo cannot make a test pass.
+///
+/// For the same reason, dropping the last clone panics if a node has looked up a seed that is
+/// neither a [`host`](Self::host) nor a [`dns_name`](Self::dns_name). So keep the network until the
+/// end of the test.
 #[derive(Clone, Debug)]
 pub struct Network {
     state: SharedState,
     rng_seed: u64,
     started: Instant,
+    _seed_check: Arc<SeedCheck>,
 }
+
+/// Checks the seeds when it is dropped. Until then, the test may still add their hosts.
+#[derive(Debug)]
+struct SeedCheck(SharedState);
 
 impl Network {
     /// Creates a network without hosts. `rng_seed` determines all of its randomness.
     pub fn new(rng_seed: u64) -> Self {
-        Self { state: SharedState::new(rng_seed), rng_seed, started: Instant::now() }
+        let state = SharedState::new(rng_seed);
+        let _seed_check = Arc::new(SeedCheck(state.clone()));
+        Self { state, rng_seed, started: Instant::now(), _seed_check }
     }
 
     /// Returns the host with this name and adds it if it is new. From then on, the name works as a
@@ -46,7 +58,8 @@ impl Network {
     }
 
     /// Makes a DNS name stand for these hosts, like a headless Service, and adds new ones.
-    /// As an SRV name, it lists the nodes that run on them.
+    /// As an SRV name, it lists the nodes that run on them. With an empty list, the name does not
+    /// exist.
     pub fn dns_name(&self, name: &str, hosts: &[&str]) {
         let mut state = self.state.lock();
         let hosts = hosts.iter().map(|host| state.hosts.add(host)).collect();
@@ -178,5 +191,17 @@ impl Network {
         let id = self.state.lock().hosts.find(host);
         let Some(id) = id else { panic!("there is no host {host:?}: add it with Network::host") };
         id
+    }
+}
+
+impl Drop for SeedCheck {
+    fn drop(&mut self) {
+        self.0.lock().is_open = false;
+        let Some(name) = self.0.lock().unknown_seed() else { return };
+        // The test has failed already, probably for this reason. A second panic would abort it.
+        if std::thread::panicking() {
+            return eprintln!("{}", unknown_seed(&name));
+        }
+        panic!("{}", unknown_seed(&name));
     }
 }

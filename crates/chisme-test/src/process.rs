@@ -16,6 +16,7 @@ use tokio::time::sleep;
 use crate::error::{Cause, Result};
 use crate::fault::Fault;
 use crate::memory::hosts::HostId;
+use crate::world::recovery::Streak;
 use crate::world::timeline::Source;
 use crate::world::{Role, World};
 use crate::world::{TICK, lock};
@@ -44,6 +45,12 @@ struct Own {
     rng: Mutex<ChaCha8Rng>,
     /// Exists once the process handles SIGTERM. Closing the semaphore delivers the signal.
     sigterm: OnceLock<Arc<Semaphore>>,
+}
+
+/// A call to [`Process::check`]. The service has not recovered until each of them passes.
+struct RunningCheck<'a> {
+    world: &'a World,
+    number: usize,
 }
 
 /// Makes a process the current one of this thread, until it is dropped.
@@ -123,9 +130,10 @@ impl Process {
             self.world.role(self.id) == Role::Client,
             "only a client can check: add one with Simulation::client"
         );
-        lock(checks).started += 1;
+        let check = RunningCheck::start(&self.world);
         let first_round = self.elapsed();
-        let mut passing_since = first_round;
+        let mut streak = Streak { since: first_round, until: first_round };
+        check.report(streak);
         loop {
             let begun = self.elapsed();
             let result = tokio::select! {
@@ -139,14 +147,16 @@ impl Process {
                     return self.fail(Cause::NoRecovery { error, limit }).await;
                 }
                 self.world.log(self.id, Source::Check, format!("unavailable: {}", error.message));
-                passing_since = self.elapsed();
+                streak.since = self.elapsed();
             } else {
                 lock(checks).first_pass.get_or_insert(self.elapsed());
-                if begun >= lock(recovery).stable_at(passing_since) {
+                streak.until = begun;
+                if lock(recovery).may_end(streak) {
                     lock(checks).completed += 1;
                     return;
                 }
             }
+            check.report(streak);
             sleep(Duration::from_millis(self.random(CHECK_PAUSE))).await;
         }
     }
@@ -192,6 +202,24 @@ impl Process {
 
     pub(crate) fn rng(&self) -> MutexGuard<'_, ChaCha8Rng> {
         lock(&self.own.rng)
+    }
+}
+
+impl<'a> RunningCheck<'a> {
+    fn start(world: &'a World) -> Self {
+        let mut checks = lock(&world.checks);
+        checks.started += 1;
+        Self { world, number: checks.started }
+    }
+
+    fn report(&self, streak: Streak) {
+        lock(&self.world.recovery).streaks.insert(self.number, streak);
+    }
+}
+
+impl Drop for RunningCheck<'_> {
+    fn drop(&mut self) {
+        lock(&self.world.recovery).streaks.remove(&self.number);
     }
 }
 

@@ -14,7 +14,9 @@ use super::lab::{End, Lab, Spec};
 use crate::node;
 
 async fn single_node() -> Cluster {
-    node("a", Network::new(1).host("a")).start().await.expect("start the node")
+    let network = Network::new(1);
+    network.host("b");
+    node("a", network.host("a")).start().await.expect("start the node")
 }
 
 /// Sets up a leader on `a`, a vote-only witness on `b` and a waiting successor on `c`. The leader

@@ -4,9 +4,12 @@
 //! random seeds, and with 1,000 in `.ci/nightly testkit`.
 
 mod callers;
+mod everyday;
 mod http;
 mod processes;
 mod quota;
+mod replicas;
+mod restarts;
 mod search;
 mod tcp;
 mod wallet;

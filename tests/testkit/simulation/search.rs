@@ -1,6 +1,7 @@
 //! Tests what a search finds, and how it reports a failure.
 
 use std::cell::{Cell, RefCell};
+use std::fmt::Debug;
 use std::future::pending;
 use std::rc::Rc;
 
@@ -15,29 +16,38 @@ use super::{expect_panic, join};
 /// The height of a screen, in lines.
 const SCREEN: usize = 50;
 
-/// Searches with the default number of seeds, and checks the report if there is one.
-fn find(bug: Bug, first_seed: u64) -> Option<Failure> {
-    let failure =
-        Search::new(wallet(Some(bug))).rng_seeds(first_seed..=first_seed + 199).try_run().err()?;
+/// Searches with the default number of seeds, and checks the report if there is one. `service`
+/// describes the service with the bug, or with `None` the correct one.
+fn find<B: Copy, D: Fn(&mut Simulation)>(
+    service: fn(Option<B>) -> D,
+    (bug, symptom): (B, &str),
+    first_seed: u64,
+) -> Option<Failure> {
+    let search = Search::new(service(Some(bug))).rng_seeds(first_seed..=first_seed + 199);
+    let failure = search.try_run().err()?;
     let report = failure.to_string();
-    assert!(report.contains(bug.symptom()) && !report.contains("does not repeat"), "{report}");
+    assert!(report.contains(symptom) && !report.contains("does not repeat"), "{report}");
     assert!(report.lines().count() <= SCREEN, "{report}");
-    expect_panic(bug.symptom(), || replay(wallet(Some(bug)), failure.rng_seed(), failure.faults()));
-    replay(wallet(None), failure.rng_seed(), failure.faults());
+    expect_panic(symptom, || replay(service(Some(bug)), failure.rng_seed(), failure.faults()));
+    replay(service(None), failure.rng_seed(), failure.faults());
     Some(failure)
 }
 
-#[test]
-#[ignore = "slow: long simulations"]
-fn planted_bugs_are_found_and_shrunk() {
+/// Checks that nine of ten searches find each bug, and shrink it to one or two faults.
+pub(super) fn expect_found<B: Copy + Debug, D: Fn(&mut Simulation)>(
+    service: fn(Option<B>) -> D,
+    bugs: &[(B, &str)],
+) {
     let searches: u64 =
         std::env::var("CHISME_TEST_SEARCHES").map_or(1, |text| text.parse().expect("a number"));
     let mut fault_counts = Vec::new();
-    for bug in Bug::ALL {
-        let found: Vec<Failure> = (0..searches).filter_map(|n| find(bug, n * 1_000)).collect();
+    for &bug in bugs {
+        let found: Vec<Failure> =
+            (0..searches).filter_map(|n| find(service, bug, n * 1_000)).collect();
         let runs: Vec<u64> = found.iter().map(|failure| failure.rng_seed() % 1_000 + 1).collect();
         println!(
-            "{bug:?} was found in {} of {searches} searches, after {runs:?} runs",
+            "{:?} was found in {} of {searches} searches, after {runs:?} runs",
+            bug.0,
             found.len()
         );
         assert!(10 * found.len() as u64 >= 9 * searches);
@@ -49,12 +59,18 @@ fn planted_bugs_are_found_and_shrunk() {
 }
 
 #[test]
+#[ignore = "slow: long simulations"]
+fn planted_bugs_are_found_and_shrunk() {
+    expect_found(wallet, &Bug::ALL.map(|bug| (bug, bug.symptom())));
+}
+
+#[test]
 #[ignore = "slow: a long simulation"]
 fn wallet_raises_no_false_alarm() {
     Search::new(wallet(None)).rng_seeds(1..=2).run();
 }
 
-async fn content_client(process: Process) -> chisme_test::Result {
+pub(super) async fn content_client(process: Process) -> chisme_test::Result {
     process.check(async || Ok(())).await;
     Ok(())
 }
@@ -155,6 +171,8 @@ fn faults_print_the_code_that_creates_them() {
         Fault::delay(&["a"], &["b"], Duration::from_millis(50)).at(Duration::from_secs(1)),
         Fault::loss(&["a"], &["b"], 1.0).at(Duration::from_secs(1)),
         Fault::freeze("a").at(Duration::from_secs(1)).lasting(Duration::from_secs(3)),
+        Fault::reset(&["a"], &["b"]).at(Duration::from_secs(1)),
+        Fault::kill("a").with_new_address().at(Duration::from_secs(1)),
         Fault::terminate("a").at(Duration::from_secs(1)),
         Fault::kill("a").at(Duration::from_secs(1)),
         Fault::power_off("a").at(Duration::from_secs(1))
@@ -176,6 +194,27 @@ fn failure_that_does_not_repeat_is_reported_with_its_usual_causes() {
     for expected in ["only once", "does not repeat", "0 of 5", "biased;"] {
         assert!(report.contains(expected), "{report}");
     }
+}
+
+#[test]
+fn timeline_shows_the_spans_of_a_line() {
+    let search = Search::new(|sim| {
+        sim.dependency("other", async |_| {
+            let _held_across_await = tracing::info_span!("stray").entered();
+            pending().await
+        });
+        sim.client("a", async |_| {
+            let _outer = tracing::info_span!("request", body = "x".repeat(500), id = 7).entered();
+            let inner = tracing::info_span!("checkout", cart = tracing::field::Empty).entered();
+            inner.record("cart", 42);
+            tracing::warn!(votes = 1, "no quorum");
+            panic!("wrong total")
+        });
+    });
+    let report = search.try_run().expect_err("the client panics").to_string();
+    let body = "x".repeat(38);
+    let line = format!("no quorum votes=1 [checkout cart=42] [request body=\"{body}… id=7]\n");
+    assert!(report.contains(&line), "{report}");
 }
 
 #[test]

@@ -255,7 +255,8 @@ pub(super) async fn call(to: impl ToSocketAddrs, request: &str, limit: Duration)
     timeout(limit, exchange).await?
 }
 
-async fn serve<F>(answer: impl Fn(String) -> F + Clone + Send + 'static) -> Result<()>
+/// Answers the requests of [`call`] on port 80.
+pub(super) async fn serve<F>(answer: impl Fn(String) -> F + Clone + Send + 'static) -> Result<()>
 where
     F: Future<Output = Result<u64>> + Send,
 {

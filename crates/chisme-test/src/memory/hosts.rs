@@ -2,6 +2,7 @@
 //!
 //! Each host has an automatic address, and takes any other address that it binds or advertises.
 //! Several hosts can take the same address, such as 127.0.0.1. The port then tells them apart.
+//! A host that moves gets the next automatic address, and gives up the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -13,6 +14,9 @@ use rand::rngs::ChaCha8Rng;
 /// The first host's automatic address. Further hosts are numbered consecutively.
 const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
 
+/// A host that moves goes from 10.0.x.y to 10.1.x.y and so on, through this many subnets.
+const SUBNETS: u8 = 128;
+
 /// The start of the ephemeral port range (RFC 6335).
 const FIRST_DYNAMIC_PORT: u16 = 49_152;
 
@@ -21,7 +25,7 @@ const FIRST_DYNAMIC_PORT: u16 = 49_152;
 pub(crate) struct HostId(pub(crate) usize);
 
 impl HostId {
-    pub(crate) fn automatic_ip(self) -> Ipv4Addr {
+    fn first_ip(self) -> Ipv4Addr {
         let index = u32::try_from(self.0).expect("each host takes memory");
         Ipv4Addr::from_bits(FIRST_ADDRESS.to_bits() + index)
     }
@@ -31,13 +35,8 @@ impl HostId {
         let mut key = [0; 32];
         key[..8].copy_from_slice(&rng_seed.to_le_bytes());
         key[8..16].copy_from_slice(&elapsed.as_nanos().to_le_bytes()[..8]);
-        key[16..].copy_from_slice(&self.automatic_ip().to_ipv6_mapped().octets());
+        key[16..].copy_from_slice(&self.first_ip().to_ipv6_mapped().octets());
         ChaCha8Rng::from_seed(key)
-    }
-
-    /// Returns an address from 10.128.0.1 on, for when another host has taken the automatic one.
-    fn spare_ip(self) -> IpAddr {
-        (self.automatic_ip() | Ipv4Addr::new(0, 128, 0, 0)).into()
     }
 }
 
@@ -52,10 +51,18 @@ pub(crate) struct Hosts {
 #[derive(Debug)]
 struct Entry {
     name: String,
+    automatic_ip: Ipv4Addr,
     /// The addresses that the host has taken, with the latest at the end.
     taken: Vec<IpAddr>,
     /// Every port that the host has bound so far.
     ports: BTreeSet<u16>,
+}
+
+impl Entry {
+    /// Returns an address from 10.128.0.1 on, for when another host has taken the automatic one.
+    fn spare_ip(&self) -> IpAddr {
+        (self.automatic_ip | Ipv4Addr::new(0, SUBNETS, 0, 0)).into()
+    }
 }
 
 impl Hosts {
@@ -67,6 +74,7 @@ impl Hosts {
         let host = HostId(self.entries.len());
         self.entries.push(Entry {
             name: name.to_owned(),
+            automatic_ip: host.first_ip(),
             taken: Vec::new(),
             ports: BTreeSet::new(),
         });
@@ -101,12 +109,21 @@ impl Hosts {
 
     /// Returns the address that the host's name resolves to.
     pub(crate) fn ip(&self, host: HostId) -> IpAddr {
-        if let Some(taken) = self.entries[host.0].taken.iter().rfind(|ip| !ip.is_loopback()) {
+        let entry = &self.entries[host.0];
+        if let Some(taken) = entry.taken.iter().rfind(|ip| !ip.is_loopback()) {
             return *taken;
         }
-        let automatic = host.automatic_ip().into();
+        let automatic = entry.automatic_ip.into();
         let is_taken = self.entries.iter().any(|other| other.taken.contains(&automatic));
-        if is_taken { host.spare_ip() } else { automatic }
+        if is_taken { entry.spare_ip() } else { automatic }
+    }
+
+    pub(crate) fn move_to_new_address(&mut self, host: HostId) {
+        let entry = &mut self.entries[host.0];
+        let mut octets = entry.automatic_ip.octets();
+        octets[1] = (octets[1] + 1) % SUBNETS;
+        entry.automatic_ip = octets.into();
+        entry.taken.clear();
     }
 
     pub(crate) fn take_ip(&mut self, host: HostId, ip: IpAddr) {
@@ -136,7 +153,7 @@ impl Hosts {
         for (index, entry) in self.entries.iter().enumerate() {
             let host = HostId(index);
             let has_taken = entry.taken.contains(&to.ip()) || (is_local && host == sender);
-            if has_taken || to.ip() == host.automatic_ip() || to.ip() == host.spare_ip() {
+            if has_taken || to.ip() == entry.automatic_ip || to.ip() == entry.spare_ip() {
                 let rank = (entry.ports.contains(&to.port()), has_taken, host == sender);
                 best = best.max(Some((rank, host)));
             }

@@ -25,8 +25,10 @@ pub(crate) struct SharedState(Arc<Mutex<State>>);
 pub(crate) struct State {
     pub(crate) hosts: Hosts,
     pub(crate) faults: LinkFaults,
-    /// The latest seed name that a node has looked up although the test has not declared it.
-    pub(crate) unknown_seed: Option<String>,
+    /// The seed names that nodes have looked up before the test has declared them.
+    pub(crate) missed_seeds: BTreeSet<String>,
+    /// Whether the test can still declare names.
+    pub(crate) is_open: bool,
     machines: BTreeMap<HostId, Machine>,
     rng: ChaCha8Rng,
 }
@@ -91,7 +93,8 @@ impl SharedState {
         Self(Arc::new(Mutex::new(State {
             hosts: Hosts::default(),
             faults: LinkFaults::default(),
-            unknown_seed: None,
+            missed_seeds: BTreeSet::new(),
+            is_open: true,
             machines: BTreeMap::new(),
             rng: ChaCha8Rng::seed_from_u64(rng_seed),
         })))
@@ -105,6 +108,11 @@ impl SharedState {
 impl State {
     pub(crate) fn random(&mut self) -> u64 {
         self.rng.random()
+    }
+
+    /// Returns a seed name that a node has looked up, and that the test has still not declared.
+    pub(crate) fn unknown_seed(&self) -> Option<String> {
+        self.missed_seeds.iter().find(|name| self.hosts.behind(name).is_none()).cloned()
     }
 
     pub(crate) fn add_node(&mut self, host: HostId, node: AbortHandle) {

@@ -3,9 +3,11 @@
 //! | fault | open connections | new connections |
 //! |---|---|---|
 //! | partition | hang, and deliver late, even if the sender has closed its end | hang |
+//! | reset | are reset | are refused |
 //! | freeze | fill their buffers | are accepted by the host |
 //! | kill | end with EOF, or with a reset if data was unread or is sent later | are refused |
 //! | power off | hang, and are reset when data reaches the restarted host | hang |
+//! | new address | hang, if they were still open | hang at the old address |
 //!
 //! A segment takes up to 5 ms. There is no TCP keepalive.
 //!

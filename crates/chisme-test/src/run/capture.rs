@@ -6,15 +6,24 @@ use std::sync::{Arc, LazyLock, Mutex, Weak};
 
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
+use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::{DefaultGuard, NoSubscriber};
-use tracing::{Dispatch, Event, Subscriber};
+use tracing::{Dispatch, Event, Metadata, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::{Context, SubscriberExt};
+use tracing_subscriber::registry::LookupSpan;
 
 use crate::error::{Cause, Error};
+use crate::memory::hosts::HostId;
 use crate::process::Process;
 use crate::world::lock;
-use crate::world::timeline::Source;
+use crate::world::timeline::{Source, shorten};
+
+/// The maximum number of characters of a span's value. `#[instrument]` records whole arguments.
+const MAX_SPAN_VALUE: usize = 40;
+
+/// The length at which a span takes no more fields. Code may record a field again and again.
+const MAX_SPAN_BYTES: usize = 1_024;
 
 type Hook = Box<dyn Fn(&PanicHookInfo<'_>) + Send + Sync>;
 
@@ -62,30 +71,81 @@ pub(crate) fn logs() -> DefaultGuard {
 
 struct ToTimeline;
 
-impl<S: Subscriber> Layer<S> for ToTimeline {
-    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+/// A span of the user's code, as the timeline shows it.
+struct UserSpan {
+    /// The processes share a thread, so a span that is held across an `await` stays entered in all.
+    host: HostId,
+    fields: Fields,
+}
+
+impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for ToTimeline {
+    fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, context: Context<'_, S>) {
         let Some(process) = Process::current() else { return };
-        let is_from_node =
-            matches!(event.metadata().target().split("::").next(), Some("chisme" | "chisme_proto"));
-        let source = if is_from_node { Source::Node } else { Source::User };
-        let mut fields = Fields { source, text: String::new() };
+        if is_from_node(attributes.metadata()) {
+            return;
+        }
+        let mut fields = Fields { of: Of::Span, text: attributes.metadata().name().to_owned() };
+        attributes.record(&mut fields);
+        if let Some(span) = context.span(id) {
+            span.extensions_mut().insert(UserSpan { host: process.id, fields });
+        }
+    }
+
+    fn on_record(&self, id: &Id, values: &Record<'_>, context: Context<'_, S>) {
+        let Some(span) = context.span(id) else { return };
+        if let Some(UserSpan { fields, .. }) = span.extensions_mut().get_mut() {
+            values.record(fields);
+        }
+    }
+
+    fn on_event(&self, event: &Event<'_>, context: Context<'_, S>) {
+        let Some(process) = Process::current() else { return };
+        if is_from_node(event.metadata()) {
+            let mut fields = Fields { of: Of::NodeEvent, text: String::new() };
+            event.record(&mut fields);
+            return process.world.log(process.id, Source::Node, fields.text.trim());
+        }
+        let mut fields = Fields { of: Of::UserEvent, text: String::new() };
         event.record(&mut fields);
-        process.world.log(process.id, source, fields.text.trim());
+        // The innermost span comes first, because an excerpt cuts long lines.
+        for span in context.event_scope(event).into_iter().flatten() {
+            if let Some(own) = span.extensions().get::<UserSpan>()
+                && own.host == process.id
+            {
+                _ = write!(fields.text, " [{}]", own.fields.text);
+            }
+        }
+        process.world.log(process.id, Source::User, fields.text.trim());
     }
 }
 
+fn is_from_node(metadata: &Metadata<'_>) -> bool {
+    matches!(metadata.target().split("::").next(), Some("chisme" | "chisme_proto"))
+}
+
 struct Fields {
-    source: Source,
+    of: Of,
     text: String,
+}
+
+#[derive(Clone, Copy)]
+enum Of {
+    NodeEvent,
+    UserEvent,
+    Span,
 }
 
 impl Visit for Fields {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        _ = match (field.name(), self.source) {
-            ("message", Source::Node) => write!(self.text, "chisme: {value:?}"),
-            ("message", _) => write!(self.text, " {value:?}"),
+        _ = match (field.name(), self.of) {
+            (_, Of::Span) if self.text.len() > MAX_SPAN_BYTES => Ok(()),
+            (name, Of::Span) => {
+                write!(self.text, " {name}={}", shorten(&format!("{value:?}"), MAX_SPAN_VALUE))
+            }
+            ("message", Of::NodeEvent) => write!(self.text, "chisme: {value:?}"),
+            ("message", Of::UserEvent) => write!(self.text, " {value:?}"),
             // These fields make a node's lines long, and differ between nodes for the same event.
-            ("addr" | "reported_by", Source::Node) => Ok(()),
+            ("addr" | "reported_by", Of::NodeEvent) => Ok(()),
             (name, _) => write!(self.text, " {name}={value:?}"),
         };
     }

@@ -23,6 +23,7 @@ use crate::error::Cause;
 use crate::host;
 use crate::memory::hosts::HostId;
 use crate::world::leases::{Holder, title};
+use crate::world::recovery::Streak;
 use crate::world::timeline::{Source, Timeline};
 use crate::world::{Checks, HostSpec, Role, World};
 use crate::world::{TICK, lock};
@@ -61,7 +62,7 @@ impl Outcome {
 
     /// Returns the plan that repeats this run.
     pub(crate) fn plan(&self) -> Vec<Planned> {
-        self.faults.iter().map(|begun| Planned::exactly(begun.fault.clone())).collect()
+        self.faults.iter().map(Begun::repeat).collect()
     }
 }
 
@@ -82,7 +83,7 @@ pub(crate) fn run(describe: Describe<'_>, rng_seed: u64, plan: Vec<Planned>) -> 
     while !run.world.has_failed() && !run.is_complete() {
         run.tick();
     }
-    let unknown_seed = run.world.network.lock().unknown_seed.take();
+    let unknown_seed = run.world.network.lock().unknown_seed();
     let outcome = run.finish();
     // Nodes that never meet could pass a test for the wrong reason.
     if let Some(name) = unknown_seed {
@@ -128,6 +129,9 @@ impl Run {
         let gained = self.update_leases();
         self.schedule.update(&self.world, &gained);
         for (supervisor, host) in self.supervisors.iter_mut().zip(&self.world.hosts) {
+            if self.schedule.moves(&host.name) {
+                supervisor.move_at_next_start();
+            }
             supervisor.apply(&self.schedule.effects_on(&host.name));
             if supervisor.is_terminating() {
                 lock(&self.world.recovery).note_pending_fault(now);
@@ -180,8 +184,8 @@ impl Run {
     }
 
     fn is_complete(&self) -> bool {
-        let stable_at = lock(&self.world.recovery).stable_at(Duration::ZERO);
-        self.unfinished_client().is_none() && self.world.now() >= stable_at
+        let whole_run = Streak { since: Duration::ZERO, until: self.world.now() };
+        self.unfinished_client().is_none() && lock(&self.world.recovery).may_end(whole_run)
     }
 
     fn finish(self) -> Outcome {

@@ -6,11 +6,12 @@
 //!
 //! The unfenced leader of the tests' wallet fails about 1 run in 60, and 1 in 120 without aiming.
 
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use chisme_proto::Subject;
 
-use crate::fault::{Effect, Fault};
+use crate::fault::{Address, Effect, Fault};
 use crate::memory::hosts::HostId;
 use crate::memory::state::LinkFaults;
 use crate::world::leases::{Holder, title};
@@ -22,6 +23,9 @@ use crate::world::{Role, World};
 pub(crate) struct Planned {
     pub(crate) fault: Fault,
     pub(crate) aim: Option<Aim>,
+    /// If set, the fault waits until the earlier ones are over, and the service has then worked for
+    /// this long.
+    pub(crate) pause: Option<Duration>,
 }
 
 #[derive(Clone, Debug)]
@@ -54,10 +58,15 @@ pub(crate) struct Begun {
     /// The instance that the fault has hit, and what that instance was leading or owning.
     pub(crate) victim: String,
     pub(crate) subject: Option<Subject>,
+    /// The pause of its plan, which shrinking must keep.
+    pub(crate) pause: Option<Duration>,
 }
 
 #[derive(Default)]
 pub(crate) struct Schedule {
+    /// The faults that wait for the service to recover, in their order.
+    queued: VecDeque<Planned>,
+    /// The faults that wait for their time and their aim.
     waiting: Vec<Planned>,
     /// The waiting faults from `Process::inject`. A replay injects them again, so they are not
     /// added to `history`.
@@ -68,7 +77,8 @@ pub(crate) struct Schedule {
 
 impl Schedule {
     pub(crate) fn new(plan: Vec<Planned>) -> Self {
-        Self { waiting: plan, ..Self::default() }
+        let (queued, waiting): (Vec<_>, _) = plan.into_iter().partition(|one| one.pause.is_some());
+        Self { queued: queued.into(), waiting, ..Self::default() }
     }
 
     /// Ends and begins the faults that are due. `gained` has the takeovers of the last tick.
@@ -77,19 +87,19 @@ impl Schedule {
         self.injected.append(&mut lock(&world.injected));
         let will_end = self.active.iter().any(|begun| begun.fault.length.is_some());
         if !will_end && self.waiting.is_empty() && self.injected.is_empty() {
-            return;
+            return self.dequeue(world);
         }
         lock(&world.recovery).note_pending_fault(now);
 
         let ended: Vec<Begun> = self.active.extract_if(.., |begun| begun.is_over(now)).collect();
         for Begun { fault, victim, .. } in &ended {
-            let fault = Fault { length: None, ..fault.clone() };
+            let fault = Fault { length: None, address: Address::Same, ..fault.clone() };
             world.log(world.id(victim), Source::Fault, format!("end: {fault}"));
         }
         let mut new = Vec::new();
         self.waiting.retain_mut(|planned| {
             let Some(fault) = planned.settle(world, gained) else { return true };
-            new.push(Begun::new(fault, world));
+            new.push(Begun { pause: planned.pause, ..Begun::new(fault, world) });
             false
         });
         self.history.extend_from_slice(&new);
@@ -98,11 +108,32 @@ impl Schedule {
         }
         for begun in &new {
             world.log(world.id(&begun.victim), Source::Fault, begun.describe());
+            lock(&world.recovery).has_had_fault = true;
         }
         if !ended.is_empty() || !new.is_empty() {
             self.active.append(&mut new);
             world.network.lock().faults = self.link_faults(world);
+            lock(&world.tcp).resets = self.resets(world);
         }
+    }
+
+    /// Lets the next queued fault go ahead once the service has recovered.
+    fn dequeue(&mut self, world: &World) {
+        let mut recovery = lock(&world.recovery);
+        let pause = self.queued.front().and_then(|next| next.pause);
+        if pause.is_some_and(|pause| recovery.has_worked_for(pause, world.now()))
+            && let Some(mut next) = self.queued.pop_front()
+        {
+            next.fault.start = next.fault.start.max(world.now());
+            self.waiting.push(next);
+            recovery.note_pending_fault(world.now());
+        }
+        recovery.has_queued_fault = !self.queued.is_empty();
+    }
+
+    /// Returns whether a fault is in force after which a host restarts at a new address.
+    pub(crate) fn moves(&self, host: &str) -> bool {
+        self.active.iter().any(|begun| begun.victim == host && begun.fault.address == Address::New)
     }
 
     /// Returns the process faults that are in force on a host.
@@ -130,11 +161,17 @@ impl Schedule {
                         let worst = faults.losses.entry(link).or_default();
                         *worst = share.max(*worst);
                     }
-                    _ => _ = faults.cuts.insert(link),
+                    Effect::Partition | Effect::PartitionOneway => _ = faults.cuts.insert(link),
+                    _ => {}
                 }
             }
         }
         faults
+    }
+
+    fn resets(&self, world: &World) -> BTreeSet<(HostId, HostId)> {
+        let resets = self.active.iter().filter(|begun| begun.fault.effect == Effect::Reset);
+        resets.flat_map(|begun| links(&begun.fault, world)).collect()
     }
 }
 
@@ -153,7 +190,7 @@ fn links(fault: &Fault, world: &World) -> Vec<(HostId, HostId)> {
 
 impl Planned {
     pub(crate) const fn exactly(fault: Fault) -> Self {
-        Self { fault, aim: None }
+        Self { fault, aim: None, pause: None }
     }
 
     /// Returns the fault with its final hosts, if its moment has come.
@@ -168,6 +205,9 @@ impl Planned {
         }
         let mut fault = self.fault.clone();
         fault.swap(&aim.victim, world.name(target));
+        if world.hosts[target.0].has_fixed_address {
+            fault.address = Address::Same;
+        }
         Some(fault)
     }
 }
@@ -210,7 +250,12 @@ impl Begun {
         let instance = involved.find(|host| world.role(world.id(host)) == Role::Service);
         let victim = instance.unwrap_or(&fault.hosts[0]).clone();
         let subject = lock(&world.leases).held_by(world.id(&victim)).cloned();
-        Self { fault: fault.at(world.now()), victim, subject }
+        Self { fault: fault.at(world.now()), victim, subject, pause: None }
+    }
+
+    /// Returns the plan for the same fault at the same time.
+    pub(crate) fn repeat(&self) -> Planned {
+        Planned { fault: self.fault.clone(), aim: None, pause: self.pause }
     }
 
     fn is_over(&self, now: Duration) -> bool {

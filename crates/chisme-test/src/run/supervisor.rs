@@ -13,8 +13,8 @@ use tokio::task::{JoinHandle, LocalSet};
 
 use super::capture;
 use crate::description::Main;
-use crate::error::Cause;
-use crate::fault::Effect;
+use crate::error::{Cause, Error};
+use crate::fault::{Address, Effect};
 use crate::memory::hosts::HostId;
 use crate::memory::state::Power;
 use crate::process::Process;
@@ -31,11 +31,17 @@ const GRACE_PERIOD: Duration = Duration::from_secs(30);
 /// How long an instance stays down after it has exited by itself.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
+/// How long a host keeps its old address after its process has ended, so that the last writes of
+/// the process can leave.
+const MOVE_DELAY: Duration = Duration::from_millis(100);
+
 pub(crate) struct Supervisor {
     world: Arc<World>,
     host: HostId,
     main: Main,
     state: State,
+    /// Where the process starts next.
+    address: Address,
     /// The killed processes. Dropping them before the run is over would run their destructors.
     killed: Vec<Tasks>,
 }
@@ -62,7 +68,18 @@ impl Supervisor {
             }
             Role::Client => START_SPAN,
         };
-        Self { world, host, main, state: State::Down { until }, killed: Vec::new() }
+        Self {
+            world,
+            host,
+            main,
+            state: State::Down { until },
+            address: Address::Same,
+            killed: Vec::new(),
+        }
+    }
+
+    pub(crate) const fn move_at_next_start(&mut self) {
+        self.address = Address::New;
     }
 
     /// Applies the process faults that are in force on this host.
@@ -88,10 +105,8 @@ impl Supervisor {
     fn next_state(&mut self, state: State, effects: &[Effect], now: Duration) -> State {
         let is_killed = effects.contains(&Effect::Kill) || effects.contains(&Effect::PowerOff);
         match state {
-            State::Down { until } if now >= until && effects.is_empty() => {
-                self.log("starts");
-                let process = Process::new(Arc::clone(&self.world), self.host);
-                State::Running(Tasks::spawn(process, &self.main))
+            State::Down { until } if now >= until + self.start_delay() && effects.is_empty() => {
+                State::Running(self.start())
             }
             State::Running(tasks) | State::Terminating { tasks, .. } if is_killed => {
                 self.kill(tasks)
@@ -151,6 +166,26 @@ impl Supervisor {
         self.killed.into_iter().for_each(Tasks::shut_down);
     }
 
+    const fn start_delay(&self) -> Duration {
+        match self.address {
+            Address::Same => Duration::ZERO,
+            Address::New => MOVE_DELAY,
+        }
+    }
+
+    fn start(&mut self) -> Tasks {
+        match std::mem::replace(&mut self.address, Address::Same) {
+            Address::Same => self.log("starts"),
+            Address::New => {
+                lock(&self.world.tcp).abandon_address(self.host);
+                let hosts = &mut self.world.network.lock().hosts;
+                hosts.move_to_new_address(self.host);
+                self.log(&format!("starts at the new address {}", hosts.ip(self.host)));
+            }
+        }
+        Tasks::spawn(Process::new(Arc::clone(&self.world), self.host), &self.main)
+    }
+
     fn kill(&mut self, tasks: Tasks) -> State {
         self.disconnect();
         self.killed.push(tasks);
@@ -162,7 +197,6 @@ impl Supervisor {
         if let Poll::Ready(Err(panic)) = poll_once(&mut tasks.main) {
             self.world.fail(self.host, Cause::Panic(panic.into()));
         }
-        self.log("exits");
         // Close the sockets first, because tokio drops tasks in an order that varies between runs.
         self.disconnect();
         tasks.shut_down();
@@ -177,6 +211,20 @@ impl Supervisor {
     fn log(&self, text: &str) {
         self.world.log(self.host, Source::Status, text);
     }
+}
+
+/// Fails the run, unless a fault may have caused the error and a restart may mend it.
+fn exit_with_error(world: &World, host: HostId, error: Error) {
+    let now = world.now();
+    let mut recovery = lock(&world.recovery);
+    if world.role(host) != Role::Service || !recovery.is_recovering(now) {
+        return world.fail(host, Cause::Exit(error));
+    }
+    if now >= recovery.deadline(Duration::ZERO) {
+        return world.fail(host, Cause::CrashLoop { error, limit: recovery.limit() });
+    }
+    recovery.note_exit(now);
+    world.log(host, Source::Status, format!("fails, and will be restarted: {}", error.message));
 }
 
 /// The tasks of one process, on a paused runtime.
@@ -201,8 +249,9 @@ impl Tasks {
         let future = main(process.clone());
         let Process { world, id, .. } = process.clone();
         let main = local.spawn_local(async move {
-            if let Err(error) = future.await {
-                world.fail(id, Cause::Exit(error));
+            match future.await {
+                Ok(()) => world.log(id, Source::Status, "exits"),
+                Err(error) => exit_with_error(&world, id, error),
             }
         });
         Self { process, local, runtime, main }

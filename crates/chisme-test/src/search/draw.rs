@@ -7,10 +7,11 @@ use rand::rngs::ChaCha8Rng;
 use rand::seq::{IndexedRandom, IteratorRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
-use crate::fault::{Fault, FaultKind};
+use crate::fault::{Address, Fault, FaultKind};
 use crate::run::Profile;
 use crate::run::schedule::{Aim, Moment, Planned};
-use crate::world::Role;
+use crate::world::recovery::STABLE_SCALES;
+use crate::world::{HostSpec, Role};
 
 /// For how many time scales new faults begin, once the service works.
 const WINDOW_SCALES: u32 = 4;
@@ -27,34 +28,130 @@ const LATENCIES: [f64; 5] = [0.0125, 0.05, 0.1, 0.25, 0.75];
 
 const LOSSES: [f64; 3] = [0.1, 0.3, 0.6];
 
-/// Returns between one and `max_faults` faults of the given kinds. `profile` is from a run without
-/// faults.
-pub(crate) fn draw(
-    profile: &Profile,
-    kinds: &[FaultKind],
-    max_faults: usize,
-    rng_seed: u64,
-) -> Vec<Planned> {
-    let mut draw = Draw { profile, rng: ChaCha8Rng::seed_from_u64(rng_seed) };
-    // Each run omits some kinds, so that the others pile up (Groce et al., "Swarm Testing", 2012).
-    let kinds = draw.some_of(kinds.to_vec());
-    let mut plan: Vec<Planned> = Vec::new();
-    for _ in 0..draw.rng.random_range(1..=max_faults) {
-        let kind = draw.one_of(&kinds);
-        let victim = draw.one_of(&draw.hosts(&[Role::Service]));
-        let start = draw.start(plan.last().map(|previous| &previous.fault));
-        let fault = draw.fault(kind, victim).at(start).lasting(draw.length());
-        plan.push(Planned { fault, aim: Some(draw.aim(victim)) });
+/// The kinds of which each fault has one. The other kinds modify a fault.
+const BASIC_KINDS: [FaultKind; 9] = [
+    FaultKind::Partition,
+    FaultKind::PartitionOneway,
+    FaultKind::Delay,
+    FaultKind::Loss,
+    FaultKind::Reset,
+    FaultKind::Freeze,
+    FaultKind::Terminate,
+    FaultKind::Kill,
+    FaultKind::PowerOff,
+];
+
+/// The shares of the runs that are a rolling restart, that begin with a fault during the start-up,
+/// and in which stopped instances restart at new addresses.
+const ROLLING_SHARE: f64 = 0.05;
+const STARTUP_SHARE: f64 = 0.25;
+const NEW_ADDRESS_SHARE: f64 = 0.5;
+
+/// How long a rolling restart keeps an instance down, and waits for the next, in time scales.
+const ROLLING_STEP: Range<f64> = 0.05..0.5;
+
+/// The faults that a service promises to survive.
+#[derive(Debug)]
+pub(crate) struct Limits {
+    pub(crate) omitted: Vec<FaultKind>,
+    pub(crate) max_faults: usize,
+    pub(crate) overlap: Overlap,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Overlap {
+    Allowed,
+    /// Each fault hits one instance, after the service has recovered from the previous fault.
+    OneAtATime,
+}
+
+impl Limits {
+    pub(crate) fn basic_kinds(&self) -> Vec<FaultKind> {
+        BASIC_KINDS.into_iter().filter(|kind| !self.omitted.contains(kind)).collect()
+    }
+}
+
+/// Returns the faults of one run, at least one. `profile` is from a run without faults.
+pub(crate) fn draw(profile: &Profile, limits: &Limits, rng_seed: u64) -> Vec<Planned> {
+    let mut draw = Draw { profile, limits, rng: ChaCha8Rng::seed_from_u64(rng_seed) };
+    let mut plan = if draw.includes(FaultKind::Terminate, ROLLING_SHARE) {
+        draw.rolling_restart()
+    } else {
+        draw.random_faults()
+    };
+    if draw.includes(FaultKind::NewAddress, NEW_ADDRESS_SHARE) {
+        for Planned { fault, .. } in &mut plan {
+            if fault.stops_process() && !draw.has_fixed_address(&fault.hosts[0]) {
+                fault.address = Address::New;
+            }
+        }
+    }
+    if limits.overlap == Overlap::OneAtATime {
+        for planned in &mut plan[1..] {
+            planned.pause = Some(STABLE_SCALES * profile.time_scale);
+        }
     }
     plan
 }
 
 struct Draw<'a> {
     profile: &'a Profile,
+    limits: &'a Limits,
     rng: ChaCha8Rng,
 }
 
 impl<'a> Draw<'a> {
+    fn includes(&mut self, kind: FaultKind, share: f64) -> bool {
+        self.rng.random_bool(share) && !self.limits.omitted.contains(&kind)
+    }
+
+    fn random_faults(&mut self) -> Vec<Planned> {
+        // Each run omits some kinds, so that the others pile up (Groce et al., "Swarm Testing").
+        let kinds = self.some_of(self.limits.basic_kinds());
+        let mut plan: Vec<Planned> = Vec::new();
+        for _ in 0..self.rng.random_range(1..=self.limits.max_faults) {
+            let kind = self.one_of(&kinds);
+            let victim = self.one_of(&self.hosts(&[Role::Service]));
+            let start = self.start(plan.last().map(|previous| &previous.fault));
+            let fault = self.fault(kind, victim).at(start).lasting(self.length());
+            plan.push(Planned { fault, aim: Some(self.aim(victim)), pause: None });
+        }
+        if self.includes(FaultKind::DuringStartup, STARTUP_SHARE) {
+            self.move_into_startup(&mut plan[0]);
+        }
+        plan
+    }
+
+    /// Half of these faults are in force before any process starts.
+    fn move_into_startup(&mut self, planned: &mut Planned) {
+        if self.rng.random() {
+            *planned = Planned::exactly(planned.fault.clone().at(Duration::ZERO));
+        } else {
+            planned.fault.start = self.rng.random_range(Duration::ZERO..=self.window().start);
+        }
+    }
+
+    /// Terminates the instances of one service in turn. Each waits until the checks pass again.
+    fn rolling_restart(&mut self) -> Vec<Planned> {
+        let mut instances: Vec<&HostSpec> = self.profile.hosts.iter().collect();
+        instances.retain(|host| host.role == Role::Service);
+        let service = &self.one_of(&instances).service;
+        instances.retain(|host| host.service == *service);
+        instances.shuffle(&mut self.rng);
+        instances.truncate(self.limits.max_faults);
+
+        let start = self.start(None);
+        let length = self.time_in(ROLLING_STEP);
+        let pause = self.time_in(ROLLING_STEP);
+        let mut plan = Vec::new();
+        for host in instances {
+            let fault = Fault::terminate(&host.name).at(start).lasting(length);
+            plan.push(Planned { fault, aim: None, pause: Some(pause) });
+        }
+        plan[0].pause = None;
+        plan
+    }
+
     fn fault(&mut self, kind: FaultKind, victim: &'a str) -> Fault {
         let side = self.side_of(victim);
         let peers = self.peers_of(&side);
@@ -69,17 +166,19 @@ impl<'a> Draw<'a> {
                 Fault::delay(&side, &peers, self.scaled(scales))
             }
             FaultKind::Loss => Fault::loss(&side, &peers, self.one_of(&LOSSES)),
+            FaultKind::Reset => Fault::reset(&side, &peers),
             FaultKind::Freeze => Fault::freeze(victim),
             FaultKind::Terminate => Fault::terminate(victim),
             FaultKind::Kill => Fault::kill(victim),
             FaultKind::PowerOff => Fault::power_off(victim),
+            FaultKind::NewAddress | FaultKind::DuringStartup => unreachable!("not a basic kind"),
         }
     }
 
     /// Returns the victim, at times with other instances.
     fn side_of(&mut self, victim: &'a str) -> Vec<&'a str> {
         let mut side = vec![victim];
-        if self.rng.random_ratio(1, 4) {
+        if self.limits.overlap == Overlap::Allowed && self.rng.random_ratio(1, 4) {
             let instances = self.some_of(self.hosts(&[Role::Service]));
             side.extend(instances.into_iter().filter(|host| *host != victim));
         }
@@ -129,7 +228,11 @@ impl<'a> Draw<'a> {
     fn length(&mut self) -> Duration {
         let chosen = LENGTHS.choose_weighted(&mut self.rng, |(_, weight)| *weight).cloned();
         let (range, _) = chosen.expect("the weights are positive");
-        let scales = self.rng.random_range(range);
+        self.time_in(range)
+    }
+
+    fn time_in(&mut self, scales: Range<f64>) -> Duration {
+        let scales = self.rng.random_range(scales);
         self.scaled(scales)
     }
 
@@ -151,6 +254,10 @@ impl<'a> Draw<'a> {
     /// Returns a multiple of the time scale, in the whole milliseconds that a report prints.
     fn scaled(&self, scales: f64) -> Duration {
         Duration::from_millis(self.profile.time_scale.mul_f64(scales).as_millis() as u64)
+    }
+
+    fn has_fixed_address(&self, name: &str) -> bool {
+        self.profile.hosts.iter().any(|host| host.name == name && host.has_fixed_address)
     }
 
     fn hosts(&self, roles: &[Role]) -> Vec<&'a str> {

@@ -8,7 +8,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use self::draw::draw;
+use self::draw::{Limits, Overlap, draw};
 use self::report::Failure;
 use self::shrink::shrink;
 use crate::description::Simulation;
@@ -30,8 +30,9 @@ const REPLAYS: usize = 5;
 /// Searches for faults that break a service.
 ///
 /// Each random seed gives one run with overlapping [faults](Fault). Most of them aim at a leader or
-/// key owner, and begin in the middle of a call. The first failure is shrunk to the fewest and
-/// shortest faults that cause it.
+/// key owner, and begin in the middle of a call. Some runs have a fault during the first start-up,
+/// and some are a plain rolling restart. The first failure is shrunk to the fewest and shortest
+/// faults that cause it.
 ///
 /// ```
 /// use chisme::Cluster;
@@ -62,8 +63,7 @@ pub struct Search<'a> {
     /// The name of the function `describe`, for the regression test.
     name: &'static str,
     rng_seeds: RangeInclusive<u64>,
-    kinds: Vec<FaultKind>,
-    max_faults: usize,
+    limits: Limits,
 }
 
 /// Runs a service once, under the given faults. Processes can
@@ -87,8 +87,11 @@ impl<'a> Search<'a> {
             describe: Box::new(describe),
             name,
             rng_seeds: DEFAULT_SEEDS,
-            kinds: FaultKind::ALL.into(),
-            max_faults: DEFAULT_MAX_FAULTS,
+            limits: Limits {
+                omitted: Vec::new(),
+                max_faults: DEFAULT_MAX_FAULTS,
+                overlap: Overlap::Allowed,
+            },
         }
     }
 
@@ -102,13 +105,25 @@ impl<'a> Search<'a> {
 
     /// Leaves out a kind of fault that the service does not promise to survive.
     pub fn without(mut self, kind: FaultKind) -> Self {
-        self.kinds.retain(|other| *other != kind);
+        self.limits.omitted.push(kind);
         self
     }
 
     /// Sets the maximum number of faults in one run. Default: 8.
-    pub fn max_faults(self, max_faults: usize) -> Self {
-        Self { max_faults, ..self }
+    pub fn max_faults(mut self, max_faults: usize) -> Self {
+        self.limits.max_faults = max_faults;
+        self
+    }
+
+    /// Lets each fault hit only one instance, and begin only after the service has recovered from
+    /// the previous fault. Use this if your service promises no more, like an in-memory replica set.
+    ///
+    /// The service has recovered when all its [checks](crate::Process::check) have passed for twice
+    /// the [time scale](Simulation::time_scale). If it needs longer to catch up, let a check return
+    /// an error until it has.
+    pub fn one_fault_at_a_time(mut self) -> Self {
+        self.limits.overlap = Overlap::OneAtATime;
+        self
     }
 
     /// Runs the search.
@@ -136,7 +151,7 @@ impl<'a> Search<'a> {
         let rng_seeds = seeds_from_environment().unwrap_or(self.rng_seeds.clone());
         assert!(!rng_seeds.is_empty(), "nothing was checked: {rng_seeds:?} has no random seeds");
         assert!(
-            !self.kinds.is_empty() && self.max_faults > 0,
+            !self.limits.basic_kinds().is_empty() && self.limits.max_faults > 0,
             "nothing was checked: all faults are turned off"
         );
         // The run without faults has a fixed seed, so a seed's faults are the same in any range.
@@ -146,7 +161,7 @@ impl<'a> Search<'a> {
             "nothing was checked: only the instances of Simulation::service get faults"
         );
         for rng_seed in rng_seeds.clone() {
-            self.run_once(rng_seed, draw(&profile, &self.kinds, self.max_faults, rng_seed))?;
+            self.run_once(rng_seed, draw(&profile, &self.limits, rng_seed))?;
         }
         println!("no failure with the random seeds {rng_seeds:?}");
         Ok(())
@@ -209,7 +224,7 @@ impl fmt::Debug for Search<'_> {
         let mut search = f.debug_struct("Search");
         search
             .field("rng_seeds", &self.rng_seeds)
-            .field("kinds", &self.kinds)
+            .field("limits", &self.limits)
             .finish_non_exhaustive()
     }
 }

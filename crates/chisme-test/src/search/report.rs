@@ -3,9 +3,11 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::fault::Fault;
+use crate::error::Cause;
+use crate::fault::{Address, Fault};
 use crate::run::Outcome;
 use crate::run::schedule::Begun;
+use crate::world::Role;
 use crate::world::timeline::Breakdown;
 
 /// The environment variable that selects the full timeline.
@@ -41,6 +43,7 @@ impl Failure {
         let breakdown = failed.timeline.breakdown.as_ref().expect("the run has failed");
         let mut paragraphs = vec![headline(failed, breakdown)];
         paragraphs.extend(breakdown.cause.advice().map(str::to_owned));
+        paragraphs.extend(advice_on_faults(failed, breakdown).map(str::to_owned));
         paragraphs.push(timeline(failed));
         let faults = failed.faults.iter().map(|begun| begun.fault.clone()).collect();
         Self { rng_seed: failed.rng_seed, faults, paragraphs }
@@ -97,6 +100,27 @@ fn headline(failed: &Outcome, breakdown: &Breakdown) -> String {
     let mut text = format!("{},\nand {host} {cause}", faults.join(",\n"));
     text[..1].make_ascii_uppercase();
     text
+}
+
+/// Returns what to do if a failure may be due to a fault that the user has not expected.
+fn advice_on_faults(failed: &Outcome, breakdown: &Breakdown) -> Option<&'static str> {
+    if failed.faults.iter().any(|begun| begun.fault.address == Address::New) {
+        return Some(
+            "If your instances keep their addresses, set them with `Simulation::address`, or leave out `FaultKind::NewAddress`.",
+        );
+    }
+    if failed.faults.is_empty() || !matches!(breakdown.cause, Cause::Exit(_)) {
+        return None;
+    }
+    let host = failed.profile.hosts.iter().find(|host| host.name == breakdown.host)?;
+    Some(match host.role {
+        Role::Service => {
+            "An instance is restarted after an error only between the first fault and the recovery. If a long timeout has delayed the error, raise `Simulation::time_scale`."
+        }
+        Role::Dependency | Role::Client => {
+            "Only the instances of a service are restarted after an error, and faults may begin with the run. Retry this call, move it into `Process::check`, or leave out `FaultKind::DuringStartup`."
+        }
+    })
 }
 
 fn timeline(failed: &Outcome) -> String {

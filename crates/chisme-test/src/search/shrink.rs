@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::draw::AIMED_SENDS;
 use crate::description::Describe;
 use crate::error::Cause;
+use crate::fault::Address;
 use crate::run::schedule::{Aim, Begun, Moment, Planned};
 use crate::run::{Outcome, run};
 
@@ -19,6 +20,7 @@ pub(crate) fn shrink(describe: Describe<'_>, failed: Outcome) -> Outcome {
         while shrinker.remove_fault() || shrinker.aim_fewer_faults() {}
         for index in 0..shrinker.best.faults.len() {
             shrinker.remove_hosts(index);
+            shrinker.keep_address(index);
             shrinker.shorten(index);
         }
         if !shrinker.remove_fault() {
@@ -104,6 +106,15 @@ impl Shrinker<'_> {
         }
     }
 
+    fn keep_address(&mut self, index: usize) {
+        let mut plan = self.best.plan();
+        let Some(Planned { fault, .. }) = plan.get_mut(index) else { return };
+        if fault.address == Address::New {
+            fault.address = Address::Same;
+            self.attempt(plan);
+        }
+    }
+
     /// Bisects the length of a fault, in tenths of a second and then in whole seconds.
     fn shorten(&mut self, index: usize) {
         let Some(Begun { fault, .. }) = self.best.faults.get(index) else { return };
@@ -126,7 +137,8 @@ impl Shrinker<'_> {
 /// Aims a fault at whoever has its victim's lease. It lasts twice as long, because the omitted
 /// faults may have prolonged it.
 fn aim_again(begun: &Begun, skip: u32) -> Planned {
-    let Begun { mut fault, victim, subject } = begun.clone();
+    let Begun { mut fault, victim, subject, pause } = begun.clone();
     fault.length = fault.length.map(|length| 2 * length);
-    Planned { fault, aim: Some(Aim { victim, subject, moment: Moment::Send { to: None, skip } }) }
+    let aim = Aim { victim, subject, moment: Moment::Send { to: None, skip } };
+    Planned { fault, aim: Some(aim), pause }
 }

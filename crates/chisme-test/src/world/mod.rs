@@ -41,9 +41,24 @@ pub(crate) struct World {
 #[derive(Clone, Debug)]
 pub(crate) struct HostSpec {
     pub(crate) name: String,
+    /// The name of the service, or that of the host if it is no instance.
+    pub(crate) service: String,
     /// The number of the instance within its service.
     pub(crate) index: usize,
     pub(crate) role: Role,
+    /// Whether the user has given the host its address.
+    pub(crate) has_fixed_address: bool,
+}
+
+impl HostSpec {
+    pub(crate) fn instance(service: &str, index: usize) -> Self {
+        Self { name: format!("{service}-{index}"), index, ..Self::single(service, Role::Service) }
+    }
+
+    pub(crate) fn single(name: &str, role: Role) -> Self {
+        let name = name.to_owned();
+        Self { service: name.clone(), name, index: 0, role, has_fixed_address: false }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -5,15 +5,17 @@
 //!   errors are allowed   |<---- limit ---->|  an error fails the run
 //! ```
 //!
-//! A run ends once there has been no fault, late write or error for [`STABLE_SCALES`] time scales.
+//! A service has recovered once there has been no fault, late write or error for [`STABLE_SCALES`]
+//! time scales. Errors are those of a check, and those with which an instance exits.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The part of the default time for recovery that does not depend on the run.
 const BASE_LIMIT: Duration = Duration::from_secs(30);
 
-/// For how many time scales a service must work without an error before a run ends.
-const STABLE_SCALES: u32 = 2;
+/// For how many time scales a service must work without an error to count as recovered.
+pub(crate) const STABLE_SCALES: u32 = 2;
 
 /// How many times the limit for recovery a client may run on after the last fault.
 const CLIENT_LIMITS: u32 = 10;
@@ -30,6 +32,21 @@ pub(crate) struct Recovery {
     faults_end: Duration,
     /// The latest time at which TCP was about to retransmit over a working link.
     last_backlog: Duration,
+    /// When an instance last exited with an error.
+    last_exit: Duration,
+    pub(crate) has_had_fault: bool,
+    /// Whether a fault waits for the recovery. That prolongs the run, and moves no deadline.
+    pub(crate) has_queued_fault: bool,
+    /// The checks that are running, by their number.
+    pub(crate) streaks: BTreeMap<usize, Streak>,
+}
+
+/// The time for which a check has passed without an error.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Streak {
+    pub(crate) since: Duration,
+    /// When the latest round that has passed began.
+    pub(crate) until: Duration,
 }
 
 impl Recovery {
@@ -43,6 +60,10 @@ impl Recovery {
 
     pub(crate) const fn note_pending_fault(&mut self, now: Duration) {
         self.faults_end = now;
+    }
+
+    pub(crate) const fn note_exit(&mut self, now: Duration) {
+        self.last_exit = now;
     }
 
     /// Extends the run, so that the checks see the effect of a write that arrives late.
@@ -77,9 +98,25 @@ impl Recovery {
         (waited > limit).then_some(limit)
     }
 
-    /// Returns when a service that has worked since `since` counts as recovered.
-    pub(crate) fn stable_at(&self, since: Duration) -> Duration {
-        let quiet_since = self.faults_end.max(self.last_backlog).max(since);
-        self.earliest_end.max(quiet_since + STABLE_SCALES * self.time_scale)
+    /// Returns whether the service has worked for `time` since the last fault.
+    pub(crate) fn has_worked_for(&self, time: Duration, now: Duration) -> bool {
+        let quiet_since = self.quiet_since();
+        let is_long = |streak: &Streak| streak.until > streak.since.max(quiet_since) + time;
+        now > quiet_since + time && self.streaks.values().all(is_long)
+    }
+
+    /// Returns whether a fault has begun, and the service has not recovered since.
+    pub(crate) fn is_recovering(&self, now: Duration) -> bool {
+        self.has_had_fault && !self.has_worked_for(STABLE_SCALES * self.time_scale, now)
+    }
+
+    /// Returns whether a check or a run may end after this streak.
+    pub(crate) fn may_end(&self, streak: Streak) -> bool {
+        let stable_at = self.quiet_since().max(streak.since) + STABLE_SCALES * self.time_scale;
+        !self.has_queued_fault && streak.until >= stable_at.max(self.earliest_end)
+    }
+
+    fn quiet_since(&self) -> Duration {
+        self.faults_end.max(self.last_backlog).max(self.last_exit)
     }
 }

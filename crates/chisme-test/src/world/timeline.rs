@@ -73,6 +73,7 @@ impl Breakdown {
         match (&self.cause, &other.cause) {
             (Cause::Panic(one), Cause::Panic(other))
             | (Cause::Exit(one), Cause::Exit(other))
+            | (Cause::CrashLoop { error: one, .. }, Cause::CrashLoop { error: other, .. })
             | (Cause::NoRecovery { error: one, .. }, Cause::NoRecovery { error: other, .. }) => {
                 one.location == other.location && wording(&one.message) == wording(&other.message)
             }
@@ -110,7 +111,10 @@ impl Timeline {
             }
         }
         let width = self.host_width();
-        chosen.into_iter().map(|index| shorten(&self.lines[index].format(width))).collect()
+        chosen
+            .into_iter()
+            .map(|index| shorten(&self.lines[index].format(width), EXCERPT_COLUMNS))
+            .collect()
     }
 
     /// Returns the indices of the lines that are worth showing, possibly with several ranks each.
@@ -164,9 +168,10 @@ impl Line {
     }
 }
 
-fn shorten(line: &str) -> String {
+/// Returns the text as one line of at most `columns` characters.
+pub(crate) fn shorten(line: &str, columns: usize) -> String {
     let line = line.replace('\n', " ");
-    match line.char_indices().nth(EXCERPT_COLUMNS - 1) {
+    match line.char_indices().nth(columns - 1) {
         Some((end, _)) => format!("{}…", &line[..end]),
         None => line,
     }

@@ -31,6 +31,8 @@ pub(crate) struct Tcp {
     pub(crate) frozen: BTreeMap<HostId, Duration>,
     /// The links on which a process has connected or written since the last delivery.
     pub(crate) sends: BTreeSet<(HostId, HostId)>,
+    /// The links whose connections are reset.
+    pub(crate) resets: BTreeSet<(HostId, HostId)>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -162,6 +164,14 @@ impl Tcp {
         }
     }
 
+    /// Cuts a host off from the connections to and from its present address.
+    pub(crate) fn abandon_address(&mut self, host: HostId) {
+        for socket in self.sockets_of(host) {
+            socket.clear_and_enter(State::Absent);
+            socket.host = None;
+        }
+    }
+
     fn sockets_of(&mut self, host: HostId) -> impl Iterator<Item = &mut Socket> {
         let all =
             self.connections.values_mut().flat_map(|both| [&mut both.client, &mut both.server]);
@@ -176,8 +186,16 @@ impl Tcp {
             if let (Some(host), None) = (client.host, server.host) {
                 server.host = wire.network.hosts.locate(host, server.addr);
             }
-            wire.transmit(id, client, server);
-            wire.transmit(id, server, client);
+            let is_reset =
+                client.host.zip(server.host).is_some_and(|link| self.resets.contains(&link));
+            if !is_reset || client.state != State::Connecting {
+                wire.transmit(id, client, server);
+                wire.transmit(id, server, client);
+            }
+            if is_reset {
+                client.receive(Segment::Reset);
+                server.receive(Segment::Reset);
+            }
             !client.is_finished() || !server.is_finished()
         });
     }
