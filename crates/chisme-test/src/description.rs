@@ -19,12 +19,13 @@ use crate::world::{HostSpec, Role};
 pub(crate) type Main = Rc<dyn Fn(Process) -> Pin<Box<dyn Future<Output = Result>>>>;
 
 /// The user's function that fills in a [`Simulation`].
-pub(crate) type Describe<'a> = &'a dyn Fn(&mut Simulation);
+pub(crate) type Describe<'a> = &'a (dyn Fn(&mut Simulation) + Sync);
 
 /// The processes of a service under test. See [`Search`](crate::Search) for an example.
 ///
 /// You fill this in with a function that is called anew for each run. So state that you create in
-/// that function survives restarts like a disk, and does not leak into the next run.
+/// that function survives restarts like a disk, and does not leak into the next run. Each
+/// run has a new thread, so the function must be `Sync`. The state that it creates need not be.
 ///
 /// A run fails if any task panics, or if a process's main function returns an error. The exception
 /// is an instance of a [`service`](Self::service) under faults. As with `#[tokio::main]`, all tasks

@@ -4,6 +4,8 @@ use std::fmt;
 use std::panic::Location;
 use std::time::Duration;
 
+use crate::escape::Escape;
+
 /// The result of a simulated process, or of one round of a check.
 pub type Result<T = (), E = Error> = std::result::Result<T, E>;
 
@@ -56,6 +58,7 @@ pub(crate) enum Cause {
     },
     /// A process does not become idle, so simulated time cannot advance.
     Stuck,
+    Escape(Escape),
 }
 
 impl Cause {
@@ -63,7 +66,7 @@ impl Cause {
     pub(crate) fn advice(&self) -> Option<&'static str> {
         match self {
             Self::Panic(error) if error.message.contains("IO is disabled") => Some(
-                "Real sockets would bypass the faults. Use those of `chisme_test::net`. reqwest and sqlx cannot run in a simulation.",
+                "Real sockets would bypass the faults. On Linux with glibc, add the dev-dependency chisme-libc, and `use chisme_libc as _;` to the test file. Elsewhere, use the sockets of `chisme_test::net`.",
             ),
             Self::Panic(error) if error.message.contains("no signal driver") => {
                 Some("A simulated process gets its signal from `chisme::shutdown_signal`.")
@@ -71,11 +74,15 @@ impl Cause {
             Self::Panic(error) if error.message.contains("global default") => Some(
                 "All processes share one program, so set up logging outside of the code under test.",
             ),
+            Self::Panic(error) if error.message.contains("multi-threaded runtime") => {
+                Some("A simulated process has a current-thread runtime. Use `spawn_blocking`.")
+            }
+            Self::Escape(escape) => Some(escape.advice()),
             Self::CheckHangs { .. } | Self::ClientHangs { .. } => Some(
                 "A dead host does not close its connections, so each call needs a timeout. A killed process does not release a lock that it shares with others. If the wait is intended, raise `Simulation::recover_within`.",
             ),
             Self::Stuck => Some(
-                "Look for a loop that does not wait, or a `spawn_blocking` task that does not return.",
+                "Look for a loop that does not wait, a deadlock, a blocking call, or a `spawn_blocking` task that does not return.",
             ),
             _ => None,
         }
@@ -100,6 +107,7 @@ impl fmt::Display for Cause {
                 write!(f, "has not returned after {limit:.1?} to recover")
             }
             Self::Stuck => write!(f, "stays busy, so simulated time cannot advance"),
+            Self::Escape(escape) => escape.fmt(f),
         }
     }
 }

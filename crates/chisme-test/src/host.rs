@@ -20,10 +20,7 @@ use crate::memory::port;
 use crate::memory::state::SharedState;
 use crate::process::Process;
 use crate::world::leases::Holder;
-use crate::world::lock;
-
-/// The wall-clock time at which every simulation starts, as a Unix timestamp.
-const EPOCH: Duration = Duration::from_secs(1_800_000_000);
+use crate::world::{EPOCH, lock};
 
 /// How long a simulated node takes to start. The delay ensures that consecutive nodes have distinct
 /// start times, and lets a dropped node release its port before a successor binds it.

@@ -45,7 +45,12 @@
 //!
 //! The random seed determines the node's datagrams, events and sessions, the order of
 //! [`instances`](chisme::Cluster::instances), and the choices of
-//! [`select::weighted`](chisme::select::weighted). Your own code must not add nondeterminism:
+//! [`select::weighted`](chisme::select::weighted). The simulated wall clock starts at 2027-01-15
+//! 08:00 UTC.
+//!
+//! On Linux, `use chisme_libc as _;` extends that to the sockets, clocks and random numbers of
+//! ordinary code in a [`Simulation`]. Without that crate, and with a [`Network`], your own code
+//! must not add nondeterminism:
 //!
 //! - Use one thread, and [`cookie`] instead of `Cookie::random()`.
 //! - Write `biased;` in `tokio::select!`, which otherwise polls its branches in random order.
@@ -53,8 +58,7 @@
 //!   several tasks.
 //! - Name hosts with [`Builder::seed`](chisme::Builder::seed). A seed file is read from the real
 //!   disk, outside simulated time.
-//! - Read the time from `tokio::time::Instant`. For simulated nodes, the wall clock starts at
-//!   2027-01-15 08:00 UTC.
+//! - Read the time from `tokio::time::Instant`.
 //!
 //! # Features
 //!
@@ -67,26 +71,34 @@
 // layers, as enforced by `tests/architecture`.
 
 // Layer 1: values, and the network of the nodes.
-mod error; // why a run has failed
+mod escape; // what a process may not do, or does outside of the simulation
 mod fault; // what can go wrong, where and when
 mod memory; // hosts, datagrams and lifelines
 
-// Layer 2: the state that the processes of a run share.
+// Layer 2: why a run has failed.
+mod error;
+
+// Layer 3: the state that the processes of a run share.
 mod world; // time, TCP, leases, recovery and the timeline
 
-// Layer 3: the handle of a process.
+// Layer 4: the handle of a process.
 mod process;
 
-// Layer 4: what the user's code sees.
+// Layer 5: what the user's code sees.
 mod description; // the processes of a service
 mod host; // the platform on which a node runs
-pub mod net; // TCP
+pub mod net; // TCP without chisme-libc
 
-// Layer 5: the two engines.
+// Layer 6: what the user's code sees through libc.
+mod kernel;
+
+// Layer 7: the two engines, and the interface for chisme-libc.
+#[doc(hidden)]
+pub mod internal;
 mod network; // only nodes, on the runtime of the test
 mod run; // whole processes, each on its own runtime
 
-// Layer 6: many runs.
+// Layer 8: many runs.
 mod search; // draws faults, shrinks them, and reports
 
 use chisme::Cookie;

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::fmt;
 use std::future::pending;
+use std::io;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
@@ -14,6 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use crate::error::{Cause, Result};
+use crate::escape::Escape;
 use crate::fault::Fault;
 use crate::memory::hosts::HostId;
 use crate::world::recovery::Streak;
@@ -59,7 +61,7 @@ pub(crate) struct Entered;
 impl Process {
     /// Returns the process that runs the calling code, or `None` outside of a simulation.
     pub fn current() -> Option<Self> {
-        CURRENT.try_with(|current| current.borrow().clone()).ok()?
+        CURRENT.try_with(|current| current.try_borrow().ok()?.clone()).ok()?
     }
 
     /// Returns the name of the process's host, such as `shop-0`. It stays the same after a restart.
@@ -74,7 +76,8 @@ impl Process {
 
     /// Returns the time since the start of the run, in steps of 5 ms.
     ///
-    /// All processes agree on this time. Their `tokio::time::Instant`s cannot be compared.
+    /// All processes agree on this time. Without `chisme-libc`, their `tokio::time::Instant`s cannot
+    /// be compared.
     pub fn elapsed(&self) -> Duration {
         self.world.now()
     }
@@ -185,6 +188,12 @@ impl Process {
     pub(crate) fn enter(&self) -> Entered {
         CURRENT.set(Some(self.clone()));
         Entered
+    }
+
+    /// Fails the run, and returns the error for the call that would leave the simulation.
+    pub(crate) fn refuse(&self, escape: Escape) -> io::Error {
+        self.world.fail(self.id, Cause::Escape(escape));
+        io::ErrorKind::PermissionDenied.into()
     }
 
     /// Sends SIGTERM. Returns false if the process has no handler.

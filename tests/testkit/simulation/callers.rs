@@ -2,10 +2,8 @@
 //!
 //! `tests/bench/callers.py` measures the same on real processes, and adds a deadlock.
 
-use std::cell::Cell;
 use std::ops::RangeInclusive;
-use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chisme::{Cluster, Instance, select};
@@ -92,18 +90,18 @@ fn last_failure(
     bound: usize,
     seed: u64,
     faults: &[Fault],
-    script: impl AsyncFn(&Process) + Clone + 'static,
+    script: impl AsyncFn(&Process) + Clone + Sync + 'static,
 ) -> Option<Duration> {
-    let last_failure = Rc::new(Cell::new(None));
+    let last_failure = Arc::new(Mutex::new(None));
     replay(
         |sim| {
             add_instances(sim, instances, bound);
             let script = script.clone();
-            let last_failure = Rc::clone(&last_failure);
+            let last_failure = Arc::clone(&last_failure);
             sim.client("caller", async move |process| {
                 let cluster = join(&process, SERVICE).await?;
                 sleep(millis(process.random(4_000..6_000))).await;
-                spawn_local(send_requests(cluster, Rc::clone(&last_failure)));
+                spawn_local(send_requests(cluster, Arc::clone(&last_failure)));
                 script(&process).await;
                 // Let the last requests time out.
                 sleep(secs(1)).await;
@@ -113,7 +111,7 @@ fn last_failure(
         seed,
         faults,
     );
-    last_failure.get()
+    *last_failure.lock().expect("no task panics")
 }
 
 fn add_instances(sim: &mut Simulation, instances: usize, bound: usize) {
@@ -125,16 +123,17 @@ fn add_instances(sim: &mut Simulation, instances: usize, bound: usize) {
     });
 }
 
-async fn send_requests(cluster: Cluster, last_failure: Rc<Cell<Option<Duration>>>) {
+async fn send_requests(cluster: Cluster, last_failure: Arc<Mutex<Option<Duration>>>) {
     let start = Instant::now();
     loop {
         let sent = start.elapsed();
         let addr = select::weighted(&cluster.instances(SERVICE)).and_then(Instance::addr);
         let addr = addr.expect("an instance is offered");
-        let last_failure = Rc::clone(&last_failure);
+        let last_failure = Arc::clone(&last_failure);
         spawn_local(async move {
             if service::call(addr, "LIMIT ada").await.is_err() {
-                last_failure.set(last_failure.get().max(Some(sent)));
+                let mut last = last_failure.lock().expect("no task panics");
+                *last = last.max(Some(sent));
             }
         });
         sleep(REQUEST_INTERVAL).await;

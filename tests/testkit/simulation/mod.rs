@@ -12,6 +12,7 @@ mod replicas;
 mod restarts;
 mod search;
 mod tcp;
+mod tcp_script;
 mod wallet;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

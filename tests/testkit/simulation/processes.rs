@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::future::pending;
 use std::rc::Rc;
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use chisme::{Event, Leader};
 use chisme_sim::{millis, secs};
@@ -13,12 +14,16 @@ use super::{expect_panic, join};
 
 /// What processes have done, each entry with the second in which it happened.
 #[derive(Clone, Default)]
-struct Log(Rc<RefCell<Vec<String>>>);
+struct Log(Arc<Mutex<Vec<String>>>);
 
 impl Log {
     fn push(&self, text: &str) {
         let process = Process::current().expect("a process runs");
-        self.0.borrow_mut().push(format!("{} {text}", process.elapsed().as_secs()));
+        self.entries().push(format!("{} {text}", process.elapsed().as_secs()));
+    }
+
+    fn entries(&self) -> MutexGuard<'_, Vec<String>> {
+        self.0.lock().expect("no task panics")
     }
 }
 
@@ -34,7 +39,7 @@ impl Drop for FlushOnDrop {
 /// peer has seen of its node.
 fn story(
     fault: fn(&str) -> Fault,
-    main: impl AsyncFn(Process, Log) -> chisme_test::Result + Copy + 'static,
+    main: impl AsyncFn(Process, Log) -> chisme_test::Result + Copy + Sync + 'static,
 ) -> Vec<String> {
     let story = Log::default();
     replay(
@@ -56,14 +61,14 @@ fn story(
                         _ => {}
                     }
                 }
-                story.0.swap(&log.0);
+                story.entries().clone_from(&log.entries());
                 Ok(())
             });
         },
         1,
         &[fault("web-0").at(secs(10)).lasting(secs(10))],
     );
-    story.0.take()
+    story.entries().clone()
 }
 
 async fn leader(process: Process, log: Log) -> chisme_test::Result {
@@ -155,7 +160,10 @@ fn client_can_aim_a_fault_and_sees_the_lease_expire() {
 }
 
 #[track_caller]
-fn expect_failure(expected: &str, main: impl AsyncFn() -> chisme_test::Result + Copy + 'static) {
+fn expect_failure(
+    expected: &str,
+    main: impl AsyncFn() -> chisme_test::Result + Copy + Sync + 'static,
+) {
     expect_panic(expected, || replay(|sim| sim.client("a", async move |_| main().await), 1, &[]));
 }
 
@@ -192,7 +200,7 @@ fn tasks_end_with_the_main_function() {
 fn mistakes_are_explained() {
     expect_failure("exits with an error: no disk (", async || Err("no disk")?);
     expect_failure("has not returned", async || pending().await);
-    expect_failure("chisme_test::net", async || {
+    expect_failure("use chisme_libc as _;", async || {
         tokio::net::TcpListener::bind("127.0.0.1:0").await?;
         Ok(())
     });

@@ -1,10 +1,8 @@
 //! An in-memory replica set, which survives the loss of only one replica at a time.
 
-use std::cell::RefCell;
 use std::future::{pending, ready};
-use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chisme_sim::secs;
@@ -96,36 +94,39 @@ fn bug_of_a_rollout_is_found_with_one_fault_at_a_time() {
 }
 
 /// When each instance was stopped, and when it was ready again.
-type Outages = Rc<RefCell<Vec<(Duration, Duration)>>>;
+type Outages = Arc<Mutex<Vec<(Duration, Duration)>>>;
 
 /// A service whose instances take 20 s to become ready after a restart, as its check reports.
 fn slow_service(sim: &mut Simulation, outages: &Outages) {
-    let written = Rc::clone(outages);
+    let written = Arc::clone(outages);
     sim.service("web", 3, async move |process| {
         chisme::shutdown_signal().await;
-        written.borrow_mut().push((process.elapsed(), process.elapsed() + secs(20)));
+        written.lock()?.push((process.elapsed(), process.elapsed() + secs(20)));
         Ok(())
     });
-    let read = Rc::clone(outages);
+    let read = Arc::clone(outages);
     sim.client("client", async move |process| {
-        let is_ready = || read.borrow().iter().all(|&(_, ready)| process.elapsed() > ready);
-        process.check(async || Ok(is_ready().then_some(()).ok_or("not ready")?)).await;
+        let round = async || {
+            let is_ready = read.lock()?.iter().all(|&(_, ready)| process.elapsed() > ready);
+            if is_ready { Ok(()) } else { Err("not ready".into()) }
+        };
+        process.check(round).await;
         Ok(())
     });
 }
 
 /// Returns the pauses between the outages of each run.
 fn pauses(adjust: fn(Search<'_>) -> Search<'_>) -> Vec<Vec<Option<Duration>>> {
-    let runs = RefCell::new(Vec::new());
+    let runs = Mutex::new(Vec::new());
     let search = Search::new(|sim| {
         let outages = Outages::default();
         slow_service(sim, &outages);
-        runs.borrow_mut().push(outages);
+        runs.lock().expect("no run panics").push(outages);
     });
     adjust(search).run();
     let mut all = Vec::new();
-    for outages in runs.take() {
-        let outages = outages.borrow();
+    for outages in runs.into_inner().expect("no run panics") {
+        let outages = outages.lock().expect("no task panics");
         all.push(outages.windows(2).map(|pair| pair[1].0.checked_sub(pair[0].1)).collect());
     }
     all

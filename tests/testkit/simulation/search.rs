@@ -1,9 +1,11 @@
 //! Tests what a search finds, and how it reports a failure.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::fmt::Debug;
 use std::future::pending;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 
 use chisme::Quorum;
 use chisme_sim::{millis, secs};
@@ -18,7 +20,7 @@ const SCREEN: usize = 50;
 
 /// Searches with the default number of seeds, and checks the report if there is one. `service`
 /// describes the service with the bug, or with `None` the correct one.
-fn find<B: Copy, D: Fn(&mut Simulation)>(
+fn find<B: Copy, D: Fn(&mut Simulation) + Sync>(
     service: fn(Option<B>) -> D,
     (bug, symptom): (B, &str),
     first_seed: u64,
@@ -34,7 +36,7 @@ fn find<B: Copy, D: Fn(&mut Simulation)>(
 }
 
 /// Checks that nine of ten searches find each bug, and shrink it to one or two faults.
-pub(super) fn expect_found<B: Copy + Debug, D: Fn(&mut Simulation)>(
+pub(super) fn expect_found<B: Copy + Debug, D: Fn(&mut Simulation) + Sync>(
     service: fn(Option<B>) -> D,
     bugs: &[(B, &str)],
 ) {
@@ -127,23 +129,23 @@ fn late_failure_is_not_blamed_on_the_faults_that_have_prolonged_the_run() {
 #[ignore = "slow: a long simulation"]
 fn same_seed_repeats_every_step_of_the_processes() {
     fn steps(rng_seed: u64) -> Vec<String> {
-        let steps = Rc::new(RefCell::new(Vec::new()));
+        let steps = Arc::new(Mutex::new(Vec::new()));
         Search::new(|sim| {
             wallet(None)(sim);
-            let steps = Rc::clone(&steps);
+            let steps = Arc::clone(&steps);
             sim.dependency("observer", async move |process| {
                 let cluster = join(&process, "wallet").await?;
                 let mut events = cluster.events();
                 while let Some(event) = events.next().await {
                     let balance = call("db:80", "GET k0 0", secs(1)).await?;
-                    steps.borrow_mut().push(format!("{:?} {event:?} {balance}", process.elapsed()));
+                    steps.lock()?.push(format!("{:?} {event:?} {balance}", process.elapsed()));
                 }
                 Ok(())
             });
         })
         .rng_seeds(rng_seed..=rng_seed)
         .run();
-        steps.take()
+        steps.lock().expect("no task panics").clone()
     }
     let first = steps(4);
     assert!(first.len() > 10, "{first:?}");
@@ -181,9 +183,9 @@ fn faults_print_the_code_that_creates_them() {
 
 #[test]
 fn failure_that_does_not_repeat_is_reported_with_its_usual_causes() {
-    let runs = Cell::new(0);
+    let runs = AtomicU32::new(0);
     let search = Search::new(|sim| {
-        let run = runs.replace(runs.get() + 1);
+        let run = runs.fetch_add(1, Relaxed);
         sim.service("web", 1, async |_| pending().await);
         sim.client("client", async move |process| {
             assert!(run != 2, "only once");
@@ -270,7 +272,10 @@ fn seed_name_must_be_declared() {
 }
 
 /// Replays a fault that ends at 5 s, with a check that fails or hangs until `outage_end` seconds.
-fn recover_at(outage_end: u64, outage: impl AsyncFn() -> chisme_test::Result + Copy + 'static) {
+fn recover_at(
+    outage_end: u64,
+    outage: impl AsyncFn() -> chisme_test::Result + Copy + Sync + 'static,
+) {
     replay(
         |sim| {
             sim.recover_within(secs(10));

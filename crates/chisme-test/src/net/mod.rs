@@ -1,5 +1,8 @@
 //! TCP for simulated processes, with the names and the most common methods of `tokio::net`.
 //!
+//! These sockets work on every system. On Linux, the crate `chisme-libc` simulates those of
+//! `tokio::net` instead, in the same way, so that your code needs no changes.
+//!
 //! | fault | open connections | new connections |
 //! |---|---|---|
 //! | partition | hang, and deliver late, even if the sender has closed its end | hang |
@@ -9,14 +12,14 @@
 //! | power off | hang, and are reset when data reaches the restarted host | hang |
 //! | new address | hang, if they were still open | hang at the old address |
 //!
-//! A segment takes up to 5 ms. There is no TCP keepalive.
+//! A segment takes up to 5 ms. These sockets have no TCP keepalive.
 //!
 //! With the `http` feature, `axum::serve` accepts a [`TcpListener`], and `Connector`
 //! serves hyper clients. With the `tonic` feature, the module `tonic` has the same for gRPC.
 
 #[cfg(feature = "http")]
 mod http;
-mod resolve;
+pub(crate) mod resolve;
 mod sockets;
 #[cfg(feature = "tonic")]
 pub mod tonic;

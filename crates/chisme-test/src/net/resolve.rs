@@ -39,18 +39,30 @@ pub(super) fn resolve(text: &str) -> io::Result<Vec<SocketAddr>> {
         let why = format!("invalid address {text:?}: expected HOST:PORT");
         return Err(io::Error::new(ErrorKind::InvalidInput, why));
     };
-    if let Ok(ip) = host.trim_matches(['[', ']']).parse() {
-        return Ok(vec![SocketAddr::new(ip, port)]);
+    let ips = self::host(&current(), host.trim_matches(['[', ']']))?;
+    Ok(ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect())
+}
+
+/// Returns at least one address for a name, or for an address as text.
+pub(crate) fn host(process: &Process, host: &str) -> io::Result<Vec<IpAddr>> {
+    if let Ok(ip) = host.parse() {
+        return Ok(vec![ip]);
     }
-    let Process { world, id, .. } = current();
-    let ips = world.network.lock().hosts.resolve(host).unwrap_or_default();
+    let ips = process.world.network.lock().hosts.resolve(host).unwrap_or_default();
     if ips.is_empty() {
         let why = format!("unknown host {host:?}: add it with Simulation::dns_name");
         // The errors of hyper and tonic do not show their cause.
-        world.log(id, Source::User, &why);
+        process.world.log(process.id, Source::User, &why);
         return Err(io::Error::new(ErrorKind::NotFound, why));
     }
-    Ok(ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect())
+    Ok(ips)
+}
+
+/// Moves a random address to the front, so that clients spread over the instances.
+pub(crate) fn rotate<T>(process: &Process, addrs: &mut [T]) {
+    if addrs.len() > 1 {
+        addrs.rotate_left(process.random(0..addrs.len() as u64) as usize);
+    }
 }
 
 pub(super) fn current() -> Process {

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf, ReadHalf, WriteHalf};
 
-use super::resolve::{ToSocketAddrs, current, resolve};
+use super::resolve::{ToSocketAddrs, current, resolve, rotate};
 use crate::process::Process;
 use crate::world::lock;
 use crate::world::tcp::{SocketId, Tcp};
@@ -38,12 +38,7 @@ impl TcpListener {
     /// Panics outside of a simulated process.
     pub async fn bind(addr: impl ToSocketAddrs) -> io::Result<Self> {
         let process = current();
-        let mut addr = resolve(&addr.to_text())?[0];
-        if addr.port() == 0 {
-            addr.set_port(process.world.network.lock().hosts.dynamic_port());
-        }
-        lock(&process.world.tcp).listen(process.id, addr)?;
-        process.world.network.lock().hosts.take(process.id, addr);
+        let addr = process.world.listen(process.id, resolve(&addr.to_text())?[0])?;
         Ok(Self { process, addr })
     }
 
@@ -87,10 +82,7 @@ impl TcpStream {
     /// Panics outside of a simulated process.
     pub async fn connect(addr: impl ToSocketAddrs) -> io::Result<Self> {
         let mut addrs = resolve(&addr.to_text())?;
-        if addrs.len() > 1 {
-            let first = current().random(0..addrs.len() as u64);
-            addrs.rotate_left(first as usize);
-        }
+        rotate(&current(), &mut addrs);
         let last = addrs.pop().expect("a name has an address");
         for addr in addrs {
             if let Ok(stream) = Self::connect_to(addr).await {
@@ -102,13 +94,7 @@ impl TcpStream {
 
     async fn connect_to(addr: SocketAddr) -> io::Result<Self> {
         let process = current();
-        let world = &process.world;
-        let id = lock(&world.tcp).connect(
-            &mut world.network.lock().hosts,
-            process.id,
-            addr,
-            world.now(),
-        )?;
+        let id = process.world.connect(process.id, addr)?;
         let stream = Self { process, id };
         poll_fn(|cx| stream.tcp().socket(id)?.poll_writable(cx)).await?;
         Ok(stream)

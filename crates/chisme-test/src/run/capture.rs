@@ -58,12 +58,16 @@ fn describe(panic: &PanicHookInfo<'_>) -> Error {
     Error { message, location: panic.location().map(ToString::to_string).unwrap_or_default() }
 }
 
-/// Records this thread's `tracing` events from the level INFO on, until the guard is dropped.
-pub(crate) fn logs() -> DefaultGuard {
+/// Prepares the program for [`logs`].
+pub(crate) fn prepare() {
     // While only one dispatcher exists, tracing lets the first thread that reaches a log statement
     // decide whether it is enabled. That thread may run another test, without a subscriber.
     static SECOND: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(NoSubscriber::new()));
     LazyLock::force(&SECOND);
+}
+
+/// Records this thread's `tracing` events from the level INFO on, until the guard is dropped.
+pub(crate) fn logs() -> DefaultGuard {
     tracing::subscriber::set_default(
         tracing_subscriber::registry().with(ToTimeline).with(LevelFilter::INFO),
     )

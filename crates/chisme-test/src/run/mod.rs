@@ -6,10 +6,12 @@
 mod capture; // panics and logs
 pub(crate) mod schedule; // begins, aims and ends faults
 mod supervisor; // starts, freezes and kills the process of one host
+mod tasks; // the runtime of one process
 mod watchdog; // notices a process that keeps time from advancing
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::hash::RandomState;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use chisme::internal::platform::set_platform_hook;
@@ -17,16 +19,20 @@ use chisme_proto::Subject;
 
 use self::schedule::{Begun, Planned, Schedule};
 use self::supervisor::Supervisor;
-use self::watchdog::Watchdog;
 use crate::description::{Describe, Simulation};
 use crate::error::Cause;
+use crate::escape::Notice;
 use crate::host;
+use crate::kernel::thread::{self, Cpu};
 use crate::memory::hosts::HostId;
 use crate::world::leases::{Holder, title};
+use crate::world::lock;
 use crate::world::recovery::Streak;
 use crate::world::timeline::{Source, Timeline};
 use crate::world::{Checks, HostSpec, Role, World};
-use crate::world::{TICK, lock};
+
+/// The stack of a run. It holds main functions, which get as much on the main thread of a program.
+const STACK_BYTES: usize = 8 << 20;
 
 pub(crate) struct Outcome {
     pub(crate) rng_seed: u64,
@@ -34,6 +40,9 @@ pub(crate) struct Outcome {
     pub(crate) faults: Vec<Begun>,
     pub(crate) timeline: Timeline,
     pub(crate) profile: Profile,
+    /// What has happened outside of the simulation, and on which host first.
+    pub(crate) notices: BTreeMap<Notice, String>,
+    pub(crate) is_libc_replaced: bool,
 }
 
 /// What a run reveals about the service.
@@ -72,14 +81,42 @@ pub(crate) fn run(describe: Describe<'_>, rng_seed: u64, plan: Vec<Planned>) -> 
         tokio::runtime::Handle::try_current().is_err(),
         "a simulation has its own runtimes: use #[test] instead of #[tokio::test]"
     );
-    let mut simulation = Simulation::new(rng_seed);
-    describe(&mut simulation);
     set_platform_hook(host::current);
     #[cfg(feature = "tonic")]
     chisme_tonic::internal::set_connect_hook(crate::net::tonic::connect_if_simulated);
+    capture::prepare();
+
+    let (sender, watched) = mpsc::channel();
+    // A thread keeps the keys of its `HashMap`s and the state of `rand::rng()`, so each run needs a
+    // new one. The test's thread is the watchdog meanwhile.
+    let name = std::thread::current().name().unwrap_or("simulation").to_owned();
+    let result = std::thread::scope(|scope| {
+        let builder = std::thread::Builder::new().name(name).stack_size(STACK_BYTES);
+        let run = builder.spawn_scoped(scope, move || run_here(describe, rng_seed, plan, &sender));
+        let run = run.expect("a run needs a thread");
+        watchdog::watch(&watched);
+        run.join()
+    });
+    result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+fn run_here(
+    describe: Describe<'_>,
+    rng_seed: u64,
+    plan: Vec<Planned>,
+    watchdog: &mpsc::Sender<Arc<World>>,
+) -> Outcome {
+    thread::set_role(thread::Role::Run);
+    Cpu::new(Duration::ZERO, rng_seed).load();
+    // Draw the thread's keys now, so that they do not depend on which process needs them first.
+    _ = RandomState::new();
+
+    let mut simulation = Simulation::new(rng_seed);
+    describe(&mut simulation);
     capture::panics();
     let _logs = capture::logs();
     let mut run = Run::new(simulation, rng_seed, plan);
+    _ = watchdog.send(Arc::clone(&run.world));
     while !run.world.has_failed() && !run.is_complete() {
         run.tick();
     }
@@ -97,12 +134,10 @@ struct Run {
     schedule: Schedule,
     /// Indexed by [`HostId`].
     supervisors: Vec<Supervisor>,
-    watchdog: Watchdog,
     profile: Profile,
 }
 
 impl Run {
-    #[track_caller]
     fn new(simulation: Simulation, rng_seed: u64, plan: Vec<Planned>) -> Self {
         let Simulation { network, processes, recovery } = simulation;
         let hosts = processes.iter().map(|(spec, _)| spec.clone()).collect();
@@ -114,18 +149,13 @@ impl Run {
         for (index, (_, main)) in processes.into_iter().enumerate() {
             supervisors.push(Supervisor::new(Arc::clone(&world), HostId(index), main));
         }
-        let watchdog = Watchdog::start(Arc::clone(&world));
-        Self {
-            world,
-            schedule: Schedule::new(plan),
-            supervisors,
-            watchdog,
-            profile: Profile::default(),
-        }
+        Self { world, schedule: Schedule::new(plan), supervisors, profile: Profile::default() }
     }
 
     fn tick(&mut self) {
         let now = self.world.now();
+        thread::set_now(now);
+        thread::reset_spin_count();
         let gained = self.update_leases();
         self.schedule.update(&self.world, &gained);
         for (supervisor, host) in self.supervisors.iter_mut().zip(&self.world.hosts) {
@@ -142,14 +172,14 @@ impl Run {
             if self.world.has_failed() {
                 return;
             }
-            supervisor.advance(&self.schedule.effects_on(&host.name), &self.watchdog.alarm);
+            supervisor.advance(&self.schedule.effects_on(&host.name));
         }
         if let Some(limit) = lock(&self.world.recovery).clients_overdue(now)
             && let Some(client) = self.unfinished_client()
         {
             self.world.fail(client, Cause::ClientHangs { limit });
         }
-        *lock(&self.world.now) += TICK;
+        self.world.end_tick();
     }
 
     /// Logs who has lost or gained a lease in the last tick, and returns the gains.
@@ -192,6 +222,10 @@ impl Run {
         let Self { world, schedule, supervisors, .. } = self;
         // Take the timeline first, so that what the destructors do cannot change the outcome.
         let timeline = std::mem::take(&mut *lock(&world.timeline));
+        let mut notices = BTreeMap::new();
+        for (&notice, &host) in lock(&world.notices).iter() {
+            notices.insert(notice, world.name(host).to_owned());
+        }
         supervisors.into_iter().for_each(Supervisor::shut_down);
         // The sockets hold wakers, whose runtimes refer back to the world.
         let _sockets = std::mem::take(&mut *lock(&world.tcp));
@@ -201,6 +235,13 @@ impl Run {
             checks: *lock(&world.checks),
             ..self.profile
         };
-        Outcome { rng_seed: world.rng_seed, faults: schedule.history, timeline, profile }
+        Outcome {
+            rng_seed: world.rng_seed,
+            faults: schedule.history,
+            timeline,
+            profile,
+            notices,
+            is_libc_replaced: thread::is_libc_replaced(),
+        }
     }
 }

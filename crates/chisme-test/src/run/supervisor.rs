@@ -1,26 +1,19 @@
 //! Starts, runs, freezes and ends the process of one host.
 
-use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use rand::RngExt;
-use tokio::runtime::Runtime;
-use tokio::sync::Notify;
-use tokio::task::{JoinHandle, LocalSet};
 
-use super::capture;
+use super::tasks::{Tasks, Threads};
 use crate::description::Main;
-use crate::error::{Cause, Error};
+use crate::error::{Cause, Error, Result};
 use crate::fault::{Address, Effect};
 use crate::memory::hosts::HostId;
 use crate::memory::state::Power;
 use crate::process::Process;
 use crate::world::timeline::Source;
-use crate::world::{Role, World};
-use crate::world::{TICK, lock};
+use crate::world::{Role, TICK, World, lock};
 
 /// Dependencies start first, instances at random times within this span, and clients at its end.
 const START_SPAN: Duration = Duration::from_millis(100);
@@ -44,6 +37,8 @@ pub(crate) struct Supervisor {
     address: Address,
     /// The killed processes. Dropping them before the run is over would run their destructors.
     killed: Vec<Tasks>,
+    /// The processes that have exited. Their blocking threads must run no more code.
+    exited: Vec<Threads>,
 }
 
 enum State {
@@ -75,6 +70,7 @@ impl Supervisor {
             state: State::Down { until },
             address: Address::Same,
             killed: Vec::new(),
+            exited: Vec::new(),
         }
     }
 
@@ -111,7 +107,7 @@ impl Supervisor {
             State::Running(tasks) | State::Terminating { tasks, .. } if is_killed => {
                 self.kill(tasks)
             }
-            State::Running(tasks) if tasks.main.is_finished() => {
+            State::Running(tasks) if tasks.has_returned() => {
                 self.exit(tasks);
                 match self.world.role(self.host) {
                     Role::Service => State::Down { until: now + RESTART_DELAY },
@@ -123,9 +119,10 @@ impl Supervisor {
                     return State::Terminating { tasks, deadline: now + GRACE_PERIOD };
                 }
                 self.log("dies, because it has not called shutdown_signal");
+                tasks.explain_missing_handler();
                 self.kill(tasks)
             }
-            State::Terminating { tasks, .. } if tasks.main.is_finished() => {
+            State::Terminating { tasks, .. } if tasks.has_returned() => {
                 self.exit(tasks);
                 State::Down { until: now }
             }
@@ -138,7 +135,7 @@ impl Supervisor {
     }
 
     /// Lets one tick pass.
-    pub(crate) fn advance(&self, effects: &[Effect], alarm: &Notify) {
+    pub(crate) fn advance(&self, effects: &[Effect]) {
         // A test may have kept a handle of a killed node, whose lease must still expire.
         for tasks in &self.killed {
             tasks.skip_tick();
@@ -146,7 +143,7 @@ impl Supervisor {
         let (State::Running(tasks) | State::Terminating { tasks, .. }) = &self.state else {
             return;
         };
-        if effects.contains(&Effect::Freeze) { tasks.skip_tick() } else { tasks.run_tick(alarm) }
+        if effects.contains(&Effect::Freeze) { tasks.skip_tick() } else { tasks.run_tick() }
     }
 
     pub(crate) const fn is_terminating(&self) -> bool {
@@ -163,7 +160,12 @@ impl Supervisor {
         if let State::Running(tasks) | State::Terminating { tasks, .. } = self.state {
             self.killed.push(tasks);
         }
-        self.killed.into_iter().for_each(Tasks::shut_down);
+        for tasks in self.killed {
+            // A destructor may wait for a lock that one of the threads holds.
+            tasks.threads().release();
+            tasks.shut_down();
+        }
+        self.exited.iter().for_each(Threads::release);
     }
 
     const fn start_delay(&self) -> Duration {
@@ -183,7 +185,9 @@ impl Supervisor {
                 self.log(&format!("starts at the new address {}", hosts.ip(self.host)));
             }
         }
-        Tasks::spawn(Process::new(Arc::clone(&self.world), self.host), &self.main)
+        let process = Process::new(Arc::clone(&self.world), self.host);
+        let main = (self.main)(process.clone());
+        Tasks::spawn(process.clone(), async move { exit(&process, main.await) })
     }
 
     fn kill(&mut self, tasks: Tasks) -> State {
@@ -192,13 +196,14 @@ impl Supervisor {
         State::Down { until: self.world.now() }
     }
 
-    fn exit(&self, mut tasks: Tasks) {
+    fn exit(&mut self, mut tasks: Tasks) {
         // `resume_unwind` bypasses the panic hook.
-        if let Poll::Ready(Err(panic)) = poll_once(&mut tasks.main) {
+        if let Some(panic) = tasks.take_panic() {
             self.world.fail(self.host, Cause::Panic(panic.into()));
         }
         // Close the sockets first, because tokio drops tasks in an order that varies between runs.
         self.disconnect();
+        self.exited.push(tasks.threads());
         tasks.shut_down();
     }
 
@@ -210,6 +215,13 @@ impl Supervisor {
 
     fn log(&self, text: &str) {
         self.world.log(self.host, Source::Status, text);
+    }
+}
+
+fn exit(process: &Process, result: Result) {
+    match result {
+        Ok(()) => process.world.log(process.id, Source::Status, "exits"),
+        Err(error) => exit_with_error(&process.world, process.id, error),
     }
 }
 
@@ -225,70 +237,4 @@ fn exit_with_error(world: &World, host: HostId, error: Error) {
     }
     recovery.note_exit(now);
     world.log(host, Source::Status, format!("fails, and will be restarted: {}", error.message));
-}
-
-/// The tasks of one process, on a paused runtime.
-struct Tasks {
-    process: Process,
-    /// Holds the main function, which need not be `Send`.
-    local: LocalSet,
-    runtime: Runtime,
-    main: JoinHandle<()>,
-}
-
-impl Tasks {
-    fn spawn(process: Process, main: &Main) -> Self {
-        let mut builder = tokio::runtime::Builder::new_current_thread();
-        // The threads of `spawn_blocking` belong to the process too, so that their panics count.
-        let owner = process.clone();
-        builder.on_thread_start(move || std::mem::forget(owner.enter()));
-        let runtime = builder.enable_time().start_paused(true).build();
-        let runtime = runtime.expect("a runtime without I/O needs no resources");
-
-        let local = LocalSet::new();
-        let future = main(process.clone());
-        let Process { world, id, .. } = process.clone();
-        let main = local.spawn_local(async move {
-            match future.await {
-                Ok(()) => world.log(id, Source::Status, "exits"),
-                Err(error) => exit_with_error(&world, id, error),
-            }
-        });
-        Self { process, local, runtime, main }
-    }
-
-    fn run_tick(&self, alarm: &Notify) {
-        let _process = self.process.enter();
-        let mut tick = pin!(self.local.run_until(async {
-            if tokio::time::timeout(TICK, alarm.notified()).await.is_ok() {
-                self.process.world.fail(self.process.id, Cause::Stuck);
-            }
-        }));
-        self.runtime.block_on(poll_fn(|cx| {
-            let poll = tick.as_mut().poll(cx);
-            // Start-up code may just have set a panic hook.
-            capture::panics();
-            // Spawned tasks get no further turn once the main function has returned.
-            if self.main.is_finished() { Poll::Ready(()) } else { poll }
-        }));
-    }
-
-    /// Advances the clock without running any task.
-    fn skip_tick(&self) {
-        let _runtime = self.runtime.enter();
-        // `advance` moves the clock when it is first polled, and then only yields.
-        _ = poll_once(tokio::time::advance(TICK));
-    }
-
-    fn shut_down(self) {
-        let _process = self.process.enter();
-        let entered = self.runtime.enter();
-        drop(self.local);
-        drop(entered);
-        self.runtime.shutdown_background();
-    }
-}
-
-fn poll_once<F: Future>(future: F) -> Poll<F::Output> {
-    pin!(future).poll(&mut Context::from_waker(Waker::noop()))
 }

@@ -1,12 +1,9 @@
 //! Notices a process that does not become idle. Simulated time advances only when all tasks wait,
 //! so the test would otherwise hang without a word.
 
-use std::io::Write;
 use std::sync::Arc;
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
-
-use tokio::sync::Notify;
 
 use crate::world::World;
 
@@ -15,41 +12,21 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(crate) struct Watchdog {
-    /// Interrupts the process that is running.
-    pub(crate) alarm: Arc<Notify>,
-    /// Ends the thread when it is dropped.
-    _stop: mpsc::Sender<()>,
-}
-
-impl Watchdog {
-    pub(crate) fn start(world: Arc<World>) -> Self {
-        let (stop, stopped) = mpsc::channel();
-        let alarm = Arc::new(Notify::new());
-        let watchdog = Self { alarm: Arc::clone(&alarm), _stop: stop };
-        std::thread::spawn(move || watch(&world, &alarm, &stopped));
-        watchdog
-    }
-}
-
-fn watch(world: &World, alarm: &Notify, stopped: &mpsc::Receiver<()>) {
+/// Watches the run that sends its world, until it drops the sender.
+pub(crate) fn watch(run: &Receiver<Arc<World>>) {
+    let Ok(world) = run.recv() else { return };
     let mut tick = Duration::ZERO;
     // Count polls instead of reading a clock, so that a stop in a debugger raises no alarm.
     let mut waited = Duration::ZERO;
-    while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+    while matches!(run.recv_timeout(POLL_INTERVAL), Err(RecvTimeoutError::Timeout)) {
         waited = if world.now() == tick { waited + POLL_INTERVAL } else { Duration::ZERO };
         tick = world.now();
         if waited == PATIENCE {
-            alarm.notify_one();
+            world.interrupt();
         }
+        // A task that does not yield cannot be interrupted, and its thread borrows from the test.
         if waited == 2 * PATIENCE {
-            // A task that does not yield cannot be interrupted. Avoid `eprintln!`, whose output the
-            // test harness would hold back until the test ends.
-            _ = writeln!(
-                std::io::stderr(),
-                "the simulation with seed {} is stuck at {tick:?}: a task blocks its thread, or loops without an await",
-                world.rng_seed
-            );
+            std::process::exit(world.print_last_report());
         }
     }
 }

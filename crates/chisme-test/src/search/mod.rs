@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use self::draw::{Limits, Overlap, draw};
-use self::report::Failure;
+use self::report::{Failure, print_notices};
 use self::shrink::shrink;
 use crate::description::Simulation;
 use crate::error::Cause;
@@ -59,7 +59,7 @@ const REPLAYS: usize = 5;
 /// ```
 #[must_use = "a search does nothing until it is run"]
 pub struct Search<'a> {
-    describe: Box<dyn Fn(&mut Simulation) + 'a>,
+    describe: Box<dyn Fn(&mut Simulation) + Sync + 'a>,
     /// The name of the function `describe`, for the regression test.
     name: &'static str,
     rng_seeds: RangeInclusive<u64>,
@@ -73,15 +73,16 @@ pub struct Search<'a> {
 /// Panics with a timeline if the run fails. Also panics inside a tokio runtime, if a fault is
 /// invalid, or if a node's seed is a name that the simulation does not know.
 #[track_caller]
-pub fn replay(describe: impl Fn(&mut Simulation), rng_seed: u64, faults: &[Fault]) {
+pub fn replay(describe: impl Fn(&mut Simulation) + Sync, rng_seed: u64, faults: &[Fault]) {
     let plan = faults.iter().cloned().map(Planned::exactly).collect();
     let outcome = run(&describe, rng_seed, plan);
     assert!(outcome.cause().is_none(), "{}\n", Failure::new(&outcome));
+    print_notices(&outcome);
 }
 
 impl<'a> Search<'a> {
     /// Creates a search. `describe` adds the processes, and is called anew for each run.
-    pub fn new(describe: impl Fn(&mut Simulation) + 'a) -> Self {
+    pub fn new(describe: impl Fn(&mut Simulation) + Sync + 'a) -> Self {
         let name = function_name(std::any::type_name_of_val(&describe));
         Self {
             describe: Box::new(describe),
@@ -173,6 +174,7 @@ impl<'a> Search<'a> {
         if outcome.cause().is_some() {
             return Err(self.explain(outcome));
         }
+        print_notices(&outcome);
         assert!(
             outcome.profile.checks.completed > 0,
             "nothing was checked with seed {rng_seed}: add a Simulation::client that awaits Process::check"
@@ -211,7 +213,7 @@ impl<'a> Search<'a> {
     }
 
     /// Returns the user's description, with a minimum length for the run.
-    fn lasting(&self, run_for: Option<Duration>) -> impl Fn(&mut Simulation) {
+    fn lasting(&self, run_for: Option<Duration>) -> impl Fn(&mut Simulation) + Sync {
         move |sim| {
             (self.describe)(sim);
             sim.run_for(run_for.unwrap_or_default());

@@ -1,14 +1,17 @@
 //! The answer of a search: what fails under which faults, the timeline, and a regression test.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
 use crate::error::Cause;
+use crate::escape::Notice;
 use crate::fault::{Address, Fault};
 use crate::run::Outcome;
 use crate::run::schedule::Begun;
-use crate::world::Role;
 use crate::world::timeline::Breakdown;
+use crate::world::{Role, print_uncaptured};
 
 /// The environment variable that selects the full timeline.
 const TIMELINE_VARIABLE: &str = "CHISME_SIM_TIMELINE";
@@ -19,7 +22,12 @@ const MAX_MESSAGE_LINES: usize = 8;
 const CAUSES_OF_NONDETERMINISM: &str = "\
 The usual causes are `tokio::select!` without `biased;`, the order of a `HashMap`, random numbers
 that are not from `Process::random`, the clocks of `std::time`, threads, and state in a `static`.
-Libraries count too: axum's graceful shutdown, or a `watch` channel that wakes several tasks.";
+Libraries count too: axum's graceful shutdown, or a `watch` channel that wakes several tasks.
+On Linux, `use chisme_libc as _;` removes most of these causes.";
+
+const CAUSES_WITH_LIBC: &str = "\
+The usual cause is `tokio::select!`, also in libraries: set RUSTFLAGS=\"--cfg tokio_unstable\" to
+seed it. Other causes are state in a `static`, threads, files, fastrand, ahash and UUID version 7.";
 
 /// The faults that break a service. `Display` and `Debug` print the report.
 pub struct Failure {
@@ -44,6 +52,7 @@ impl Failure {
         let mut paragraphs = vec![headline(failed, breakdown)];
         paragraphs.extend(breakdown.cause.advice().map(str::to_owned));
         paragraphs.extend(advice_on_faults(failed, breakdown).map(str::to_owned));
+        paragraphs.extend(failed.notices.iter().map(|(notice, host)| note(host, *notice)));
         paragraphs.push(timeline(failed));
         let faults = failed.faults.iter().map(|begun| begun.fault.clone()).collect();
         Self { rng_seed: failed.rng_seed, faults, paragraphs }
@@ -55,8 +64,10 @@ impl Failure {
             return;
         }
         let similar = replays.iter().filter(|replay| replay.fails_like(failed)).count();
+        let causes =
+            if failed.is_libc_replaced { CAUSES_WITH_LIBC } else { CAUSES_OF_NONDETERMINISM };
         self.paragraphs.push(format!(
-            "This run does not repeat exactly. The failure has recurred in {similar} of {} replays.\n{CAUSES_OF_NONDETERMINISM}",
+            "This run does not repeat exactly. The failure has recurred in {similar} of {} replays.\n{causes}",
             replays.len()
         ));
     }
@@ -83,6 +94,20 @@ impl Failure {
         lines.push("    ]);\n}".to_owned());
         self.paragraphs.push(lines.join("\n"));
     }
+}
+
+/// Prints the notices of a run that has passed, once for each test.
+pub(crate) fn print_notices(outcome: &Outcome) {
+    thread_local!(static PRINTED: RefCell<BTreeSet<Notice>> = RefCell::default());
+    for (&notice, host) in &outcome.notices {
+        if PRINTED.with_borrow_mut(|printed| printed.insert(notice)) {
+            print_uncaptured(&note(host, notice));
+        }
+    }
+}
+
+fn note(host: &str, notice: Notice) -> String {
+    format!("Note: the simulated process {host} {notice}")
 }
 
 fn headline(failed: &Outcome, breakdown: &Breakdown) -> String {

@@ -5,20 +5,33 @@ pub(crate) mod recovery; // by when the service must work again
 pub(crate) mod tcp; // the kernels' side of TCP
 pub(crate) mod timeline; // what has happened, and the excerpt that a report shows
 
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use tokio::sync::Notify;
+
 use self::leases::Leases;
 use self::recovery::Recovery;
-use self::tcp::Tcp;
+use self::tcp::{SocketId, Tcp};
 use self::timeline::{Breakdown, Line, Source, Timeline};
 use crate::error::Cause;
+use crate::escape::Notice;
 use crate::fault::Fault;
 use crate::memory::hosts::HostId;
 use crate::memory::state::SharedState;
 
 /// How long a process runs before the next one gets its turn. TCP segments arrive between ticks.
 pub(crate) const TICK: Duration = Duration::from_millis(5);
+
+/// The wall-clock time at which every simulation starts, as a Unix timestamp.
+pub(crate) const EPOCH: Duration = Duration::from_secs(1_800_000_000);
+
+/// The exit status of a test program that has failed.
+const FAILURE_STATUS: i32 = 101;
 
 /// A run has only one thread. The locks exist because the user's tasks must be `Send`, and are
 /// separate so that a panic can be recorded while any other lock is held.
@@ -27,8 +40,13 @@ pub(crate) struct World {
     /// Indexed by [`HostId`].
     pub(crate) hosts: Vec<HostSpec>,
     pub(crate) network: SharedState,
-    /// The start of the current tick.
-    pub(crate) now: Mutex<Duration>,
+    /// How many ticks have passed.
+    ticks: AtomicU64,
+    /// The host whose process has had the latest turn.
+    running: AtomicUsize,
+    is_stuck: AtomicBool,
+    /// Ends the turn of a process that is stuck.
+    pub(crate) alarm: Notify,
     pub(crate) tcp: Mutex<Tcp>,
     pub(crate) leases: Mutex<Leases>,
     pub(crate) recovery: Mutex<Recovery>,
@@ -36,6 +54,8 @@ pub(crate) struct World {
     /// The faults that processes have injected in this tick.
     pub(crate) injected: Mutex<Vec<Fault>>,
     pub(crate) timeline: Mutex<Timeline>,
+    /// The first host that has caused each notice.
+    pub(crate) notices: Mutex<BTreeMap<Notice, HostId>>,
 }
 
 #[derive(Clone, Debug)]
@@ -87,18 +107,45 @@ impl World {
             rng_seed,
             hosts,
             network,
-            now: Mutex::default(),
+            ticks: AtomicU64::new(0),
+            running: AtomicUsize::new(0),
+            is_stuck: AtomicBool::new(false),
+            alarm: Notify::new(),
             tcp: Mutex::default(),
             leases: Mutex::default(),
             recovery: Mutex::new(recovery),
             checks: Mutex::default(),
             injected: Mutex::default(),
             timeline: Mutex::default(),
+            notices: Mutex::default(),
         }
     }
 
+    /// Returns the start of the current tick.
     pub(crate) fn now(&self) -> Duration {
-        *lock(&self.now)
+        Duration::from_millis(self.ticks.load(Relaxed) * TICK.as_millis() as u64)
+    }
+
+    pub(crate) fn end_tick(&self) {
+        self.ticks.fetch_add(1, Relaxed);
+    }
+
+    pub(crate) fn note_turn(&self, host: HostId) {
+        self.running.store(host.0, Relaxed);
+    }
+
+    /// Opens a listener, and returns its address. Port 0 selects a free port.
+    pub(crate) fn listen(&self, host: HostId, mut addr: SocketAddr) -> io::Result<SocketAddr> {
+        if addr.port() == 0 {
+            addr.set_port(self.network.lock().hosts.dynamic_port());
+        }
+        lock(&self.tcp).listen(host, addr)?;
+        self.network.lock().hosts.take(host, addr);
+        Ok(addr)
+    }
+
+    pub(crate) fn connect(&self, host: HostId, to: SocketAddr) -> io::Result<SocketId> {
+        lock(&self.tcp).connect(&mut self.network.lock().hosts, host, to, self.now())
     }
 
     pub(crate) fn name(&self, host: HostId) -> &str {
@@ -134,8 +181,40 @@ impl World {
     pub(crate) fn has_failed(&self) -> bool {
         lock(&self.timeline).breakdown.is_some()
     }
+
+    /// Fails the run because the running process keeps time from advancing, and interrupts it.
+    pub(crate) fn interrupt(&self) {
+        self.fail(HostId(self.running.load(Relaxed)), Cause::Stuck);
+        self.is_stuck.store(true, Relaxed);
+        self.alarm.notify_one();
+    }
+
+    pub(crate) fn is_stuck(&self) -> bool {
+        self.is_stuck.load(Relaxed)
+    }
+
+    /// Reports a failed run that cannot return. Returns the status with which the program must end.
+    pub(crate) fn print_last_report(&self) -> i32 {
+        let timeline = lock(&self.timeline);
+        let mut lines = vec![format!(
+            "\nThe simulation with seed {} cannot go on, so the test program ends.",
+            self.rng_seed
+        )];
+        if let Some(Breakdown { host, cause, .. }) = &timeline.breakdown {
+            lines.push(format!("{host} {cause}"));
+            lines.extend(cause.advice().map(str::to_owned));
+        }
+        lines.extend(timeline.excerpt());
+        print_uncaptured(&lines.join("\n"));
+        FAILURE_STATUS
+    }
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Like `eprintln!`, whose output the test harness shows only after a test has failed.
+pub(crate) fn print_uncaptured(text: &str) {
+    _ = writeln!(io::stderr(), "{text}");
 }

@@ -77,6 +77,7 @@ impl Breakdown {
             | (Cause::NoRecovery { error: one, .. }, Cause::NoRecovery { error: other, .. }) => {
                 one.location == other.location && wording(&one.message) == wording(&other.message)
             }
+            (Cause::Escape(one), Cause::Escape(other)) => one == other,
             (ours, theirs) => discriminant(ours) == discriminant(theirs) && self.host == other.host,
         }
     }

@@ -12,6 +12,7 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use self::socket::{Queued, Segment, Socket, State};
+pub use self::socket::{Readiness, Settings};
 use super::TICK;
 use crate::memory::hosts::{HostId, Hosts};
 use crate::memory::state::State as Network;
@@ -191,6 +192,8 @@ impl Tcp {
             if !is_reset || client.state != State::Connecting {
                 wire.transmit(id, client, server);
                 wire.transmit(id, server, client);
+                wire.keep_alive(client, server);
+                wire.keep_alive(server, client);
             }
             if is_reset {
                 client.receive(Segment::Reset);
@@ -255,9 +258,28 @@ impl Wire<'_> {
                 break;
             }
             receiver.receive(sender.take_delivered().expect("a segment is due"));
+            receiver.note_life_sign(self.now);
+            if is_answered {
+                sender.note_life_sign(self.now);
+            }
         }
         if !is_answered {
             sender.outbox.push_front(Queued { segment: Segment::Duplicate, written: self.now });
+        }
+    }
+
+    /// Sends a keepalive probe if one is due. The peer's kernel answers it at once.
+    fn keep_alive(&mut self, socket: &mut Socket, peer: &Socket) {
+        if !socket.take_keepalive_probe(self.now) {
+            return;
+        }
+        let Some((from, to)) = socket.host.zip(peer.host) else { return };
+        if !self.network.delivers(from, to) || !self.network.delivers(to, from) {
+            return;
+        }
+        socket.note_life_sign(self.now);
+        if peer.has_reset() {
+            socket.receive(Segment::Reset);
         }
     }
 
@@ -287,6 +309,7 @@ impl Wire<'_> {
         let Some((_, listener)) = found else { return server.reset(self.now) };
         if listener.backlog.len() < BACKLOG {
             server.state = State::Open;
+            server.note_life_sign(self.now);
             server.send(Segment::SynAck, self.now);
             listener.backlog.push_back(id);
             listener.waiting.drain(..).for_each(Waker::wake);

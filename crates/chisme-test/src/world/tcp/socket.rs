@@ -1,7 +1,7 @@
 //! One end of a simulated TCP connection. Timeouts and retry counts are the defaults of Linux.
 
 use std::collections::VecDeque;
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -22,6 +22,49 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(120);
 const SYN_RETRIES: u32 = 6;
 const ORPHAN_RETRIES: u32 = 8;
 const DATA_RETRIES: u32 = 15;
+
+/// The socket options of tcp(7) and socket(7) that matter under faults.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    /// `SO_KEEPALIVE`
+    pub has_keepalive: bool,
+    /// `TCP_KEEPIDLE`
+    pub keepalive_idle: Duration,
+    /// `TCP_KEEPINTVL`
+    pub keepalive_interval: Duration,
+    /// `TCP_KEEPCNT`
+    pub keepalive_probes: u32,
+    /// `TCP_USER_TIMEOUT`
+    pub user_timeout: Option<Duration>,
+    /// `SO_LINGER` with a time of zero.
+    pub resets_on_close: bool,
+}
+
+/// What a socket is ready for.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Readiness {
+    /// A read would return data, EOF or an error.
+    pub is_readable: bool,
+    /// A write would take data, or return an error.
+    pub is_writable: bool,
+    /// The peer will send no more.
+    pub has_eof: bool,
+    /// The connection has broken.
+    pub error: Option<ErrorKind>,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            has_keepalive: false,
+            keepalive_idle: Duration::from_secs(7_200),
+            keepalive_interval: Duration::from_secs(75),
+            keepalive_probes: 9,
+            user_timeout: None,
+            resets_on_close: false,
+        }
+    }
+}
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Segment {
@@ -63,17 +106,24 @@ pub(crate) struct Socket {
     /// What the peer has not acknowledged yet.
     pub(super) outbox: VecDeque<Queued>,
     outbox_bytes: usize,
-    /// How often the first segment of the outbox was lost, and when it is sent again.
+    /// How often the first segment of the outbox was lost, since when, and when it is sent again.
     losses: u32,
+    first_loss: Duration,
     pub(super) retry_at: Duration,
     received: VecDeque<u8>,
     has_received_fin: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
+    /// Is woken by every change of the readiness.
+    pub(crate) watcher: Option<Waker>,
+    pub(crate) settings: Settings,
+    /// When the peer last sent or acknowledged anything, and the keepalive probes since then.
+    last_life_sign: Duration,
+    keepalive_probes: u32,
 }
 
 impl Socket {
-    pub(super) const fn new(host: Option<HostId>, addr: SocketAddr, state: State) -> Self {
+    pub(super) fn new(host: Option<HostId>, addr: SocketAddr, state: State) -> Self {
         Self {
             host,
             addr,
@@ -81,11 +131,16 @@ impl Socket {
             outbox: VecDeque::new(),
             outbox_bytes: 0,
             losses: 0,
+            first_loss: Duration::ZERO,
             retry_at: Duration::ZERO,
             received: VecDeque::new(),
             has_received_fin: false,
             reader: None,
             writer: None,
+            watcher: None,
+            settings: Settings::default(),
+            last_life_sign: Duration::ZERO,
+            keepalive_probes: 0,
         }
     }
 
@@ -94,17 +149,40 @@ impl Socket {
         cx: &Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        let Poll::Ready(bytes) = self.peek(buffer.remaining())? else {
+            self.reader = Some(cx.waker().clone());
+            return Poll::Pending;
+        };
+        buffer.put_slice(&bytes);
+        self.consume(bytes.len());
+        Poll::Ready(Ok(()))
+    }
+
+    /// Returns up to `limit` of the received bytes. None stand for EOF.
+    pub(crate) fn peek(&mut self, limit: usize) -> Poll<io::Result<Vec<u8>>> {
         if !self.received.is_empty() || self.has_received_fin {
-            let len = buffer.remaining().min(self.received.len());
-            self.received.read_exact(buffer.initialize_unfilled_to(len))?;
-            buffer.advance(len);
-            return Poll::Ready(Ok(()));
+            let len = limit.min(self.received.len());
+            return Poll::Ready(Ok(self.received.make_contiguous()[..len].to_vec()));
         }
-        if let State::Failed(error) = self.state {
-            return Poll::Ready(Err(error.into()));
+        match self.state {
+            State::Failed(error) => Poll::Ready(Err(error.into())),
+            _ => Poll::Pending,
         }
-        self.reader = Some(cx.waker().clone());
-        Poll::Pending
+    }
+
+    pub(crate) fn consume(&mut self, len: usize) {
+        self.received.drain(..len);
+    }
+
+    pub(crate) fn readiness(&self) -> Readiness {
+        let error = if let State::Failed(error) = self.state { Some(error) } else { None };
+        let has_eof = self.has_received_fin || error.is_some();
+        let is_writable = match self.state {
+            State::Connecting => false,
+            State::Open => self.outbox_bytes < BUFFER_BYTES,
+            _ => true,
+        };
+        Readiness { is_readable: has_eof || !self.received.is_empty(), is_writable, has_eof, error }
     }
 
     /// Waits until the connection is open, and returns the free space in the send buffer.
@@ -139,7 +217,9 @@ impl Socket {
     /// Closes the socket. Unread data turns the FIN into a reset (RFC 2525, section 2.17).
     pub(crate) fn close(&mut self, now: Duration) {
         match self.state {
-            State::Open | State::HalfClosed if self.received.is_empty() => {
+            State::Open | State::HalfClosed
+                if self.received.is_empty() && !self.settings.resets_on_close =>
+            {
                 self.shut_down(now);
                 self.state = State::Orphaned;
             }
@@ -220,11 +300,14 @@ impl Socket {
     /// Removes the first segment of the outbox, which has arrived.
     pub(super) fn take_delivered(&mut self) -> Option<Segment> {
         let Queued { segment, .. } = self.outbox.pop_front()?;
+        // Only a full buffer keeps a writer waiting.
+        if self.outbox_bytes >= BUFFER_BYTES {
+            self.wake();
+        }
         if let Segment::Data(bytes) = &segment {
             self.outbox_bytes -= bytes.len();
         }
         self.losses = 0;
-        self.wake();
         Some(segment)
     }
 
@@ -236,11 +319,45 @@ impl Socket {
             State::Orphaned => (MIN_TIMEOUT, ORPHAN_RETRIES),
             State::Failed(_) | State::Absent => return self.clear_and_enter(self.state),
         };
-        if self.losses > retries {
+        if self.losses == 0 {
+            self.first_loss = now;
+        }
+        let deadline = self.settings.user_timeout.map(|timeout| self.first_loss + timeout);
+        if deadline.map_or(self.losses > retries, |deadline| now >= deadline) {
             return self.fail(ErrorKind::TimedOut);
         }
-        self.retry_at = now + MAX_TIMEOUT.min(timeout * 2_u32.pow(self.losses));
+        let wait = MAX_TIMEOUT.min(timeout.saturating_mul(2_u32.saturating_pow(self.losses)));
+        self.retry_at = deadline.unwrap_or(Duration::MAX).min(now + wait);
         self.losses += 1;
+    }
+
+    pub(super) const fn note_life_sign(&mut self, now: Duration) {
+        self.last_life_sign = now;
+        self.keepalive_probes = 0;
+    }
+
+    /// Returns whether a keepalive probe is due, and counts it. Fails the connection instead if too
+    /// many probes have had no answer.
+    pub(super) fn take_keepalive_probe(&mut self, now: Duration) -> bool {
+        let settings = &self.settings;
+        let is_open = matches!(self.state, State::Open | State::HalfClosed);
+        if !settings.has_keepalive || !is_open || !self.outbox.is_empty() {
+            return false;
+        }
+        let silence = now.saturating_sub(self.last_life_sign);
+        if silence < settings.keepalive_idle + settings.keepalive_interval * self.keepalive_probes {
+            return false;
+        }
+        let has_expired = match settings.user_timeout {
+            Some(timeout) => self.keepalive_probes > 0 && silence >= timeout,
+            None => self.keepalive_probes >= settings.keepalive_probes,
+        };
+        if has_expired {
+            self.fail(ErrorKind::TimedOut);
+            return false;
+        }
+        self.keepalive_probes += 1;
+        true
     }
 
     /// Returns whether neither the process nor the kernel has any more use for the socket.
@@ -259,6 +376,9 @@ impl Socket {
     fn wake(&mut self) {
         for waker in [self.reader.take(), self.writer.take()].into_iter().flatten() {
             waker.wake();
+        }
+        if let Some(watcher) = &self.watcher {
+            watcher.wake_by_ref();
         }
     }
 }

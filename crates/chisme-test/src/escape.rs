@@ -1,0 +1,104 @@
+//! The ways in which a process can leave the simulation, and what to tell the user about each.
+
+use std::fmt;
+
+/// A call that would bypass the faults. It is refused, and fails the run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Escape {
+    /// A UDP socket.
+    Udp,
+    /// A socket that is neither TCP nor UDP.
+    OtherSocket,
+    /// A call on a socket in blocking mode that would have to wait.
+    BlockingSocket,
+    /// A socket on a thread that the process has started.
+    SocketOnThread,
+    /// A socket of another process or run.
+    ForeignSocket,
+    /// A copy of a socket's descriptor.
+    DuplicateSocket,
+    /// An event loop other than the process's runtime.
+    EventLoop,
+    /// The end of the whole program.
+    Exit,
+}
+
+/// Something that a process does outside of the simulation. The run goes on, and says so.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Notice {
+    /// A thread other than those of `spawn_blocking`.
+    Thread,
+    /// A handler for a signal that ends a process.
+    Signal,
+    /// A child process.
+    Child,
+    /// A real descriptor in the runtime, such as a pipe.
+    Descriptor,
+    /// The list of network interfaces.
+    Interfaces,
+}
+
+impl Escape {
+    pub(crate) const fn advice(self) -> &'static str {
+        match self {
+            Self::Udp => {
+                "Only TCP and chisme's own datagrams are simulated. Turn off what uses UDP in the test, such as StatsD or a DNS resolver other than the system's."
+            }
+            Self::OtherSocket => {
+                "It would reach this machine and bypass the faults. Connect over TCP in the test."
+            }
+            Self::BlockingSocket => {
+                "Only the sockets of `tokio::net` can wait in a simulation. Use an async client, or call `set_nonblocking(true)` and `from_std`."
+            }
+            Self::SocketOnThread | Self::EventLoop => {
+                "Only the process's own tokio runtime is simulated. Pass the async function that your `main` calls, and use async clients."
+            }
+            Self::ForeignSocket => {
+                "All processes and runs share one program. Create each client inside the process that uses it, and not in a `static`."
+            }
+            Self::DuplicateSocket => "Use `into_split` or an `Arc` instead of `try_clone`.",
+            Self::Exit => {
+                "All processes share one program. Return an error from the main function instead."
+            }
+        }
+    }
+}
+
+/// Continues a sentence that begins with the process's name.
+impl fmt::Display for Escape {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Udp => "opens a UDP socket",
+            Self::OtherSocket => "opens a Unix or raw socket",
+            Self::BlockingSocket => "waits on a blocking socket",
+            Self::SocketOnThread => "uses a socket on a thread of its own",
+            Self::ForeignSocket => "uses a socket of another process or run",
+            Self::DuplicateSocket => "duplicates a socket",
+            Self::EventLoop => "runs a second runtime or event loop",
+            Self::Exit => "calls `std::process::exit`",
+        })
+    }
+}
+
+/// Continues a sentence that begins with the process's name.
+impl fmt::Display for Notice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Thread => {
+                "starts a thread. It runs in real time, faults do not affect it, and runs may not repeat. Use an async task or `spawn_blocking`."
+            }
+            Self::Signal => {
+                "may wait for `tokio::signal`, which gets no signal in a simulation. So `terminate` kills the process at once. To test its graceful shutdown, wait for `chisme::shutdown_signal`."
+            }
+            Self::Child => {
+                "starts a child process. It runs in real time, with the real network, and faults do not affect it."
+            }
+            Self::Descriptor => {
+                "waits for a real descriptor, such as a pipe. Simulated time does not wait for it, so timeouts may expire early, and runs may not repeat."
+            }
+            Self::Interfaces => {
+                "lists the network interfaces, and gets those of this machine. To find the address of its simulated host, resolve its host name."
+            }
+        })
+    }
+}

@@ -1,0 +1,423 @@
+//! The operating system of a simulated process, for when `chisme-libc` is linked.
+//!
+//! That crate turns the calls of libc into calls of a [`Kernel`]. The process's tokio runtime is
+//! then an ordinary one. It reads a simulated clock, and when it has nothing to do, it tells
+//! `epoll_wait` how long it would sleep. The kernel moves the clock by that time, or ends the
+//! process's turn. So a run can skip an idle process.
+
+mod blocking; // the threads of `spawn_blocking`, which take turns with the runtime
+pub(crate) mod sockets; // descriptors for the simulated TCP
+pub(crate) mod thread; // the clock and the random numbers of the calling thread
+
+use std::cell::RefCell;
+use std::io;
+use std::net::IpAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::task::{Wake, Waker};
+use std::time::Duration;
+
+use self::blocking::BlockingThreads;
+pub use self::blocking::{HasChanged, Waited};
+use self::sockets::{Event, Sockets};
+use self::thread::{Cpu, Role};
+use crate::error::Cause;
+use crate::escape::{Escape, Notice};
+use crate::net::resolve;
+use crate::process::Process;
+use crate::world::{TICK, lock};
+
+/// How long the runtime's thread waits for a lock in real time before it lets the blocking threads
+/// run. Another test may hold a global lock for a moment, which must not change the run.
+const LOCK_PATIENCE: Duration = Duration::from_millis(100);
+
+/// Whether a simulated process has tried to handle a signal. tokio tries only once in a program.
+static HAS_SIGNAL_HANDLER: AtomicBool = AtomicBool::new(false);
+
+thread_local! {
+    static CURRENT: RefCell<Option<Arc<Kernel>>> = const { RefCell::new(None) };
+}
+
+/// The kernel of one process. A restart creates a new one.
+pub struct Kernel {
+    process: Process,
+    turn: Mutex<Turn>,
+    main: Arc<MainWaker>,
+    sockets: Sockets,
+    blocking: BlockingThreads,
+}
+
+struct Turn {
+    phase: Phase,
+    /// The clock and the random numbers, between two turns.
+    cpu: Cpu,
+    /// When the next timer is due.
+    next_due: Duration,
+    /// The descriptors of the runtime's epoll instance.
+    epoll: Vec<i32>,
+    has_real_descriptors: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// The runtime is being built.
+    Building,
+    /// The turn has begun, and the real descriptors have not been polled yet.
+    Begun,
+    Running,
+    Over,
+}
+
+/// Wakes the process's main function, and remembers that it has not run since.
+#[derive(Default)]
+struct MainWaker {
+    is_woken: AtomicBool,
+    runtime: OnceLock<Waker>,
+}
+
+/// What `epoll_wait` does for a process.
+#[derive(Debug)]
+pub enum Polled {
+    /// Returns these events, which may be none.
+    Events(Vec<Event>),
+    /// Polls the real descriptors, without waiting.
+    RealDescriptors,
+    /// Does what it would do outside of a simulation.
+    Unchanged,
+}
+
+/// Makes a kernel the one of this thread, until it is dropped.
+pub(crate) struct Entered<'a> {
+    kernel: &'a Kernel,
+    previous: Cpu,
+}
+
+/// Calls the kernel of this thread's process. Within `call`, all functions of libc are the real
+/// ones.
+///
+/// Returns `None` if the thread belongs to no process, or is in its kernel already. A panic in
+/// `call` fails the run, and becomes an error.
+pub fn system_call<T>(call: impl FnOnce(&Arc<Kernel>) -> io::Result<T>) -> Option<io::Result<T>> {
+    // Check this first, because the first use of `CURRENT` on a thread allocates.
+    if thread::role() == Role::Real {
+        return None;
+    }
+    let _in_kernel = thread::enter_kernel()?;
+    let Ok(kernel) = CURRENT.try_with(|current| current.try_borrow().ok()?.clone()) else {
+        // The thread is ending. Its destructors must not reach the real network.
+        return Some(Err(io::ErrorKind::PermissionDenied.into()));
+    };
+    let kernel = kernel?;
+    let result = catch_unwind(AssertUnwindSafe(|| call(&kernel)));
+    Some(result.unwrap_or_else(|_| Err(io::ErrorKind::Other.into())))
+}
+
+/// Waits for a futex, on a thread with a simulated clock. The wait may end spuriously.
+///
+/// `has_changed` is called from other threads too, but never after this function has returned.
+/// `wait_really` does the real wait, for at most the given time.
+pub fn wait_for_futex(
+    has_changed: HasChanged,
+    timeout: Option<Duration>,
+    wait_really: impl FnOnce(Duration) -> Waited,
+) -> Waited {
+    let until = timeout.map(|timeout| thread::now().saturating_add(timeout));
+    if thread::role() == Role::Blocking {
+        let waited = system_call(|kernel| Ok(kernel.blocking.wait(Some(has_changed), until)));
+        return waited.and_then(Result::ok).unwrap_or(Waited::Woken);
+    }
+    let slice = LOCK_PATIENCE.min(timeout.unwrap_or(Duration::MAX));
+    if wait_really(slice) == Waited::Woken {
+        return Waited::Woken;
+    }
+    if until.is_some() {
+        thread::advance_to(thread::now() + slice);
+    }
+    system_call(|kernel| {
+        kernel.blocking.run_until(&has_changed, until);
+        Ok(())
+    });
+    let is_late = until.is_some_and(|until| thread::now() >= until);
+    if is_late && !has_changed() { Waited::TimedOut } else { Waited::Woken }
+}
+
+/// Sleeps in simulated time. Returns `None` if the caller must sleep in real time.
+pub fn sleep(time: Duration) -> Option<()> {
+    thread::has_simulated_clock().then_some(())?;
+    let until = thread::now().saturating_add(time);
+    if thread::role() == Role::Blocking {
+        return system_call(|kernel| Ok(kernel.blocking.wait(None, Some(until)))).map(drop);
+    }
+    // The process gets its next turn when the run has caught up with its clock.
+    thread::advance_to(until);
+    // The description of a service may be waiting for something real.
+    Process::current().map(drop)
+}
+
+/// The calls of the run.
+impl Kernel {
+    pub(crate) fn new(process: Process, rng_seed: u64) -> Arc<Self> {
+        let turn = Turn {
+            phase: Phase::Building,
+            cpu: Cpu::new(process.elapsed(), rng_seed),
+            next_due: Duration::ZERO,
+            epoll: Vec::new(),
+            has_real_descriptors: false,
+        };
+        Arc::new(Self {
+            turn: Mutex::new(turn),
+            main: Arc::default(),
+            sockets: Sockets::new(process.clone()),
+            blocking: BlockingThreads::new(Arc::clone(&process.world)),
+            process,
+        })
+    }
+
+    pub(crate) fn enter(self: &Arc<Self>) -> Entered<'_> {
+        let previous = Cpu::save();
+        lock(&self.turn).cpu.load();
+        thread::advance_to(self.process.elapsed());
+        CURRENT.set(Some(Arc::clone(self)));
+        Entered { kernel: self, previous }
+    }
+
+    /// Returns whether the process can do anything in this tick. `has_tasks` is whether other
+    /// processes have woken any of its spawned tasks.
+    pub(crate) fn is_due(&self, has_tasks: bool) -> bool {
+        let now = self.process.elapsed();
+        let turn = lock(&self.turn);
+        if turn.cpu.now >= now + TICK {
+            return false;
+        }
+        has_tasks
+            || turn.next_due < now + TICK
+            || turn.has_real_descriptors
+            || self.main.is_woken.load(Relaxed)
+            || self.sockets.has_events()
+            || self.blocking.is_runnable(now)
+    }
+
+    pub(crate) fn begin_turn(&self) {
+        lock(&self.turn).phase = Phase::Begun;
+    }
+
+    /// Returns the waker with which to poll the main function, or `None` if the turn is over.
+    pub(crate) fn main_waker(&self, runtime: &Waker) -> Option<Waker> {
+        if lock(&self.turn).phase == Phase::Over {
+            return None;
+        }
+        self.main.runtime.get_or_init(|| runtime.clone());
+        self.main.is_woken.store(false, Relaxed);
+        Some(Arc::clone(&self.main).into())
+    }
+
+    /// Notes that the runtime is about to start a thread for `spawn_blocking`.
+    pub(crate) fn expect_blocking_thread(&self) {
+        self.blocking.expect_thread();
+    }
+
+    /// Waits for the first turn of a new thread of `spawn_blocking`.
+    pub(crate) fn start_blocking_thread(self: &Arc<Self>) {
+        CURRENT.set(Some(Arc::clone(self)));
+        self.blocking.start_thread();
+    }
+
+    pub(crate) fn stop_blocking_thread(&self) {
+        self.blocking.stop_thread();
+    }
+
+    /// Lets the threads of `spawn_blocking` go on in real time, so that they can end.
+    pub(crate) fn release_threads(&self) {
+        self.blocking.release();
+    }
+
+    /// Tells the user why SIGTERM has killed the process, if it may have expected the signal.
+    pub(crate) fn explain_missing_handler(&self) {
+        if HAS_SIGNAL_HANDLER.load(Relaxed) {
+            self.note(Notice::Signal);
+        }
+    }
+}
+
+/// The calls of `chisme-libc`.
+impl Kernel {
+    /// Returns the process's sockets.
+    ///
+    /// # Errors
+    /// Fails the run on a thread that does not take turns.
+    pub fn sockets(&self) -> io::Result<&Sockets> {
+        if thread::role() == Role::Own {
+            return Err(self.refuse(Escape::SocketOnThread));
+        }
+        Ok(&self.sockets)
+    }
+
+    /// Closes a socket. A thread that does not take turns leaves it open until the process ends.
+    pub fn close(&self, descriptor: i32) {
+        if thread::role() != Role::Own {
+            self.sockets.close(descriptor);
+        }
+    }
+
+    /// Returns the name of the process's host.
+    pub fn host_name(&self) -> &str {
+        self.process.name()
+    }
+
+    /// Resolves a name. The addresses begin with a random one, as from a round-robin DNS server.
+    pub fn resolve(&self, host: &str) -> io::Result<Vec<IpAddr>> {
+        let mut ips = resolve::host(&self.process, host)?;
+        resolve::rotate(&self.process, &mut ips);
+        Ok(ips)
+    }
+
+    /// Fails the run, and returns the error for the call.
+    pub fn refuse(&self, escape: Escape) -> io::Error {
+        self.process.refuse(escape)
+    }
+
+    /// Notes something that happens outside of the simulation.
+    pub fn note(&self, notice: Notice) {
+        if notice == Notice::Signal {
+            HAS_SIGNAL_HANDLER.store(true, Relaxed);
+        }
+        lock(&self.process.world.notices).entry(notice).or_insert(self.process.id);
+    }
+
+    /// Prints why the program ends. Returns its exit status.
+    pub fn explain_exit(&self) -> i32 {
+        self.process.world.fail(self.process.id, Cause::Escape(Escape::Exit));
+        self.process.world.print_last_report()
+    }
+
+    /// Handles the start of a thread. Returns `None` for a thread of `spawn_blocking`, and
+    /// otherwise a function that the new thread must call first.
+    pub fn adopt_thread(self: &Arc<Self>) -> Option<Box<dyn FnOnce() + Send>> {
+        if self.blocking.take_expected_thread() {
+            return None;
+        }
+        self.note(Notice::Thread);
+        let kernel = Arc::clone(self);
+        Some(Box::new(move || {
+            std::mem::forget(kernel.process.enter());
+            CURRENT.set(Some(kernel));
+            thread::set_role(Role::Own);
+        }))
+    }
+
+    /// Notes that a real descriptor is added to an epoll instance.
+    pub fn note_registration(&self, epoll: i32) {
+        let mut turn = lock(&self.turn);
+        if turn.phase == Phase::Building {
+            turn.epoll.push(epoll);
+        } else if turn.epoll.contains(&epoll) {
+            turn.has_real_descriptors = true;
+            self.note(Notice::Descriptor);
+        }
+    }
+
+    /// Notes that a real descriptor has been copied, as tokio does with its epoll instance.
+    pub fn note_duplicate(&self, original: i32, copy: i32) {
+        let mut turn = lock(&self.turn);
+        if turn.phase == Phase::Building && turn.epoll.contains(&original) {
+            turn.epoll.push(copy);
+        }
+    }
+
+    /// Sets the token for the events of a simulated socket, or stops them with `None`.
+    ///
+    /// # Errors
+    /// Fails the run unless `epoll` is that of the runtime, which takes a token for a pointer.
+    pub fn register(&self, epoll: i32, socket: i32, token: Option<u64>) -> io::Result<()> {
+        let sockets = self.sockets()?;
+        if !lock(&self.turn).epoll.contains(&epoll) {
+            return Err(self.refuse(Escape::EventLoop));
+        }
+        sockets.set_token(socket, token)
+    }
+
+    /// Handles `epoll_wait`, for at most `capacity` events. Without a `timeout`, no timer is set.
+    ///
+    /// # Errors
+    /// Fails the run if another event loop would block a thread that takes turns.
+    pub fn poll(
+        &self,
+        epoll: i32,
+        capacity: usize,
+        timeout: Option<Duration>,
+    ) -> io::Result<Polled> {
+        let is_runtime = thread::role() == Role::Run && lock(&self.turn).epoll.contains(&epoll);
+        if is_runtime {
+            return Ok(self.poll_runtime(capacity, timeout));
+        }
+        if thread::role() == Role::Own || timeout == Some(Duration::ZERO) {
+            return Ok(Polled::Unchanged);
+        }
+        Err(self.refuse(Escape::EventLoop))
+    }
+
+    fn poll_runtime(&self, capacity: usize, timeout: Option<Duration>) -> Polled {
+        let nothing = Polled::Events(Vec::new());
+        let tick_end = self.process.elapsed() + TICK;
+        thread::reset_spin_count();
+        // The process has slept or computed beyond this tick.
+        if thread::now() >= tick_end {
+            self.end_turn(thread::now());
+            return nothing;
+        }
+        if self.take_poll_of_real_descriptors() {
+            return Polled::RealDescriptors;
+        }
+        let events = self.sockets.take_events(capacity);
+        if !events.is_empty() {
+            return Polled::Events(events);
+        }
+        if self.blocking.run_next() {
+            return nothing;
+        }
+        if timeout == Some(Duration::ZERO) || self.main.is_woken.load(Relaxed) {
+            return nothing;
+        }
+        let timer = thread::now().saturating_add(timeout.unwrap_or(Duration::MAX));
+        let due = timer.min(self.blocking.next_timeout());
+        if due < tick_end {
+            thread::advance_to(due);
+        } else {
+            self.end_turn(due);
+        }
+        nothing
+    }
+
+    /// Returns true once in each turn, if the runtime has real descriptors.
+    fn take_poll_of_real_descriptors(&self) -> bool {
+        let mut turn = lock(&self.turn);
+        if turn.phase != Phase::Begun {
+            return false;
+        }
+        turn.phase = Phase::Running;
+        turn.has_real_descriptors
+    }
+
+    fn end_turn(&self, next_due: Duration) {
+        let mut turn = lock(&self.turn);
+        turn.phase = Phase::Over;
+        turn.next_due = next_due;
+        self.main.runtime.get().expect("the main function is polled first").wake_by_ref();
+    }
+}
+
+impl Wake for MainWaker {
+    fn wake(self: Arc<Self>) {
+        self.is_woken.store(true, Relaxed);
+        self.runtime.get().expect("the main function has been polled").wake_by_ref();
+    }
+}
+
+impl Drop for Entered<'_> {
+    fn drop(&mut self) {
+        CURRENT.take();
+        lock(&self.kernel.turn).cpu = Cpu::save();
+        self.previous.load();
+    }
+}
