@@ -15,8 +15,8 @@ pub enum Escape {
     SocketOnThread,
     /// A socket of another process or run.
     ForeignSocket,
-    /// A copy of a socket's descriptor.
-    DuplicateSocket,
+    /// This function of libc is not simulated for sockets.
+    SocketCall(&'static str),
     /// An event loop other than the process's runtime.
     EventLoop,
     /// The end of the whole program.
@@ -36,6 +36,8 @@ pub enum Notice {
     Descriptor,
     /// The list of network interfaces.
     Interfaces,
+    /// A task of `spawn_blocking` that does not return after its run.
+    EndlessTask,
 }
 
 impl Escape {
@@ -56,7 +58,9 @@ impl Escape {
             Self::ForeignSocket => {
                 "All processes and runs share one program. Create each client inside the process that uses it, and not in a `static`."
             }
-            Self::DuplicateSocket => "Use `into_split` or an `Arc` instead of `try_clone`.",
+            Self::SocketCall(_) => {
+                "Only the calls of `tokio::net` are simulated. Use `into_split` or an `Arc` instead of `try_clone`."
+            }
             Self::Exit => {
                 "All processes share one program. Return an error from the main function instead."
             }
@@ -73,7 +77,7 @@ impl fmt::Display for Escape {
             Self::BlockingSocket => "waits on a blocking socket",
             Self::SocketOnThread => "uses a socket on a thread of its own",
             Self::ForeignSocket => "uses a socket of another process or run",
-            Self::DuplicateSocket => "duplicates a socket",
+            Self::SocketCall(name) => return write!(f, "calls `{name}` on a socket"),
             Self::EventLoop => "runs a second runtime or event loop",
             Self::Exit => "calls `std::process::exit`",
         })
@@ -98,6 +102,9 @@ impl fmt::Display for Notice {
             }
             Self::Interfaces => {
                 "lists the network interfaces, and gets those of this machine. To find the address of its simulated host, resolve its host name."
+            }
+            Self::EndlessTask => {
+                "has a `spawn_blocking` task that never returns. Each start of the process leaks a thread and two file descriptors. End the task when a channel closes."
             }
         })
     }

@@ -49,7 +49,7 @@ pub enum FaultKind {
     PowerOff,
     /// See [`Fault::with_new_address`].
     NewAddress,
-    /// Any fault that begins before the service has first started up.
+    /// Any fault that begins before a check has first passed, and all jobs have had a leader.
     DuringStartup,
 }
 

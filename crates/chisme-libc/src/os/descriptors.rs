@@ -3,10 +3,10 @@
 use std::io;
 use std::time::Duration;
 
-use chisme_test::internal::{Event, Polled, is_simulated, system_call};
-use libc::{c_int, c_void, epoll_event, iovec, msghdr};
+use chisme_test::internal::{Escape, Event, Polled, is_simulated, system_call};
+use libc::{c_int, c_void, epoll_event, iovec, msghdr, nfds_t, pollfd, socklen_t};
 
-use super::ffi::{bytes, copy, on_socket, to_c};
+use super::ffi::{bytes, copy, on_socket, refuse, to_c};
 
 replace! {
     fn read(descriptor: c_int, buffer: *mut c_void, len: usize) -> isize {
@@ -43,6 +43,28 @@ replace! {
         is_simulated(socket).then_some(())?;
         // SAFETY: `message` is valid, and so are its buffers.
         unsafe { send_parts(socket, (*message).msg_iov, (*message).msg_iovlen) }
+    }
+
+    fn recvfrom(socket: c_int, buffer: *mut c_void, len: usize, flags: c_int, addr: *mut c_void, addr_len: *mut socklen_t) -> isize {
+        refuse(socket, Escape::SocketCall("recvfrom"))
+    }
+
+    fn recvmsg(socket: c_int, message: *mut msghdr, flags: c_int) -> isize {
+        refuse(socket, Escape::SocketCall("recvmsg"))
+    }
+
+    fn sendto(socket: c_int, buffer: *const c_void, len: usize, flags: c_int, addr: *const c_void, addr_len: socklen_t) -> isize {
+        refuse(socket, Escape::SocketCall("sendto"))
+    }
+
+    fn dup(descriptor: c_int) -> c_int {
+        refuse(descriptor, Escape::SocketCall("dup"))
+    }
+
+    fn poll(entries: *mut pollfd, count: nfds_t, millis: c_int) -> c_int {
+        // SAFETY: `entries` has `count` elements.
+        let entries = unsafe { to_slice(entries, usize::try_from(count).ok()?) };
+        refuse(entries.iter().map(|entry| entry.fd).max()?, Escape::BlockingSocket)
     }
 
     fn close(descriptor: c_int) -> c_int {
@@ -135,7 +157,7 @@ unsafe fn send_parts(socket: c_int, parts: *const iovec, count: usize) -> Option
 
 /// # Safety
 /// Unless `count` is zero, `parts` must have that many elements while the result is used.
-const unsafe fn to_slice<'a>(parts: *const iovec, count: usize) -> &'a [iovec] {
+const unsafe fn to_slice<'a, T>(parts: *const T, count: usize) -> &'a [T] {
     if count == 0 {
         return &[];
     }

@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicPtr, Ordering::Relaxed};
 
-use chisme_test::internal::{Sockets, is_simulated, system_call};
+use chisme_test::internal::{Escape, Sockets, is_simulated, system_call};
 use libc::{c_int, c_void, sockaddr, socklen_t};
 use socket2::SockAddr;
 
@@ -42,6 +42,14 @@ pub(super) fn on_socket<T: From<i8>>(
         return None;
     }
     system_call(|kernel| call(kernel.sockets()?)).map(to_c)
+}
+
+/// Fails the run, and returns -1. Returns `None` for a real descriptor.
+pub(super) fn refuse<T: From<i8>>(descriptor: c_int, escape: Escape) -> Option<T> {
+    if !is_simulated(descriptor) {
+        return None;
+    }
+    system_call(|kernel| Err(kernel.refuse(escape))).map(to_c)
 }
 
 /// Returns the value, or -1 with `errno` set.

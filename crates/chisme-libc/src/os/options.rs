@@ -7,7 +7,7 @@ use std::time::Duration;
 use chisme_test::internal::{Escape, Settings, is_simulated, system_call};
 use libc::{c_int, c_ulong, c_void, socklen_t};
 
-use super::ffi::{bytes, copy, errno_of, on_socket, to_c};
+use super::ffi::{bytes, copy, errno_of, on_socket, refuse};
 
 replace! {
     fn setsockopt(socket: c_int, level: c_int, name: c_int, value: *const c_void, len: socklen_t) -> c_int {
@@ -85,9 +85,7 @@ fn control(socket: c_int, command: c_int, argument: c_int) -> Option<c_int> {
             sockets.options(socket, |options| options.is_nonblocking = is_nonblocking)?;
             Ok(0)
         }),
-        libc::F_DUPFD | libc::F_DUPFD_CLOEXEC => {
-            system_call(|kernel| Err(kernel.refuse(Escape::DuplicateSocket))).map(to_c)
-        }
+        libc::F_DUPFD | libc::F_DUPFD_CLOEXEC => refuse(socket, Escape::SocketCall("dup")),
         _ => None,
     }
 }

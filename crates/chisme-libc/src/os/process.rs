@@ -36,7 +36,10 @@ replace! {
         if !ENDING_SIGNALS.contains(&signal) || handler == libc::SIG_DFL || handler == libc::SIG_IGN {
             return None;
         }
-        note(Notice::Signal)?;
+        _ = system_call(|kernel| {
+            kernel.note_signal_handler();
+            Ok(())
+        })?;
         // SAFETY: `previous` is null or valid. Without an action, the call only reads the handler.
         Some(unsafe { original::sigaction(signal, std::ptr::null(), previous) })
     }
@@ -59,13 +62,12 @@ replace! {
     }
 }
 
-/// Notes something for the run's report. Returns `None` outside of a simulated process.
-pub(super) fn note(notice: Notice) -> Option<()> {
-    let noted = system_call(|kernel| {
+/// Notes something for the run's report, if this is a simulated process.
+pub(super) fn note(notice: Notice) {
+    system_call(|kernel| {
         kernel.note(notice);
         Ok(())
     });
-    noted.map(drop)
 }
 
 /// # Safety

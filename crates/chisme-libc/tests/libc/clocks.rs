@@ -46,11 +46,11 @@ fn blocking_the_runtime_takes_simulated_time() {
         std::thread::sleep(secs(60));
         assert_eq!(start.elapsed(), secs(60));
         let (_sender, receiver) = std::sync::mpsc::channel::<()>();
-        assert!(receiver.recv_timeout(millis(20)).is_err());
-        while start.elapsed() < millis(60_021) {}
-        assert!(start.elapsed() < millis(60_021) + micros(10));
+        assert!(receiver.recv_timeout(secs(40)).is_err());
+        while start.elapsed() < millis(100_001) {}
+        assert!(start.elapsed() < millis(100_001) + micros(10));
         sleep(millis(1)).await;
-        assert_eq!(process.elapsed().as_secs(), 60);
+        assert_eq!(process.elapsed().as_secs(), 100);
         Ok(())
     });
 }

@@ -1,7 +1,9 @@
 //! Tests that nothing leaves a simulation in silence.
 
+use std::cell::Cell;
 use std::io::Read;
 use std::os::unix::process::ExitStatusExt;
+use std::rc::Rc;
 use std::sync::{Mutex, OnceLock};
 
 use chisme_sim::secs;
@@ -39,10 +41,10 @@ fn sockets_that_are_not_simulated_fail_the_run_even_if_the_error_is_ignored() {
     });
     expect_report("a waits on a blocking socket", async || {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        _ = std::net::TcpStream::connect_timeout(&listener.local_addr()?, secs(1))?.read(&mut [0]);
+        _ = std::net::TcpStream::connect_timeout(&listener.local_addr()?, secs(1));
         Ok(())
     });
-    expect_report("a duplicates a socket", async || {
+    expect_report("a calls `dup` on a socket", async || {
         _ = std::net::TcpListener::bind("0.0.0.0:80")?.try_clone();
         Ok(())
     });
@@ -91,17 +93,41 @@ fn socket_in_a_static_fails_the_next_run() {
 }
 
 #[test]
+fn process_may_drop_the_socket_of_another() {
+    replay(
+        |sim| {
+            let shared = Rc::new(Cell::new(None));
+            let taken = Rc::clone(&shared);
+            sim.dependency("owner", async move |_| {
+                shared.set(Some(TcpListener::bind("0.0.0.0:80").await?));
+                std::future::pending().await
+            });
+            sim.client("other", async move |_| Ok(drop(taken.take().ok_or("no listener")?)));
+        },
+        1,
+        &[],
+    );
+}
+
+#[test]
 fn what_runs_in_real_time_is_noted_although_the_test_passes() {
     let Some(mut program) = in_own_program() else {
         return simulate(1, async |_| {
             std::thread::spawn(|| {});
+            spawn_blocking(|| {
+                loop {
+                    std::thread::sleep(secs(1));
+                }
+            });
             assert_eq!(tokio::process::Command::new("echo").output().await?.stdout, b"\n");
             Ok(())
         });
     };
     let output = program.output().expect("run the test");
     let stderr = String::from_utf8_lossy(&output.stderr);
-    for note in ["a starts a thread", "a starts a child process", "a waits for a real descriptor"] {
+    for note in
+        ["starts a thread", "starts a child", "waits for a real descriptor", "never returns"]
+    {
         assert_eq!(stderr.matches(note).count(), 1, "{output:?}");
     }
 }

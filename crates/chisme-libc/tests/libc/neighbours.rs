@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-use crate::simulate;
+use crate::{in_own_program, simulate};
 
 async fn echo() -> io::Result<u8> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -60,6 +60,24 @@ fn other_tests_keep_the_real_functions_and_do_not_disturb_a_simulation() {
         assert!(one.len() == 1 && one == other, "{one:?} {other:?}");
     });
     ordinary_test().expect("the test's own thread is real after a simulation");
+}
+
+#[test]
+fn runs_leave_no_descriptor_open() {
+    if let Some(mut program) = in_own_program() {
+        let output = program.output().expect("run the test");
+        return assert!(output.status.success(), "{output:?}");
+    }
+    let count = || std::fs::read_dir("/proc/self/fd").expect("list the descriptors").count();
+    let before = count();
+    for _ in 0..100 {
+        simulate(1, async |_| {
+            tokio::task::spawn_blocking(|| std::thread::sleep(millis(60_000)));
+            Ok(echo().await?)
+        });
+    }
+    // tokio keeps a few, and the threads of the last runs may still be ending.
+    assert!(count() < before + 50);
 }
 
 #[test]

@@ -137,6 +137,29 @@ fn keepalive_notices_that_the_peer_has_rebooted() {
 }
 
 #[test]
+fn write_after_a_blocking_call_is_late_and_is_lost_in_a_crash() {
+    for (faults, expected) in [(vec![], 1), (vec![Fault::kill("server").at(secs(2))], 0)] {
+        replay(
+            |sim| {
+                sim.dependency("server", async |_| {
+                    let (mut stream, _) = TcpListener::bind("0.0.0.0:80").await?.accept().await?;
+                    std::thread::sleep(secs(5));
+                    Ok(stream.write_u8(7).await?)
+                });
+                sim.client("client", async move |process| {
+                    let mut stream = TcpStream::connect("server:80").await?;
+                    assert_eq!(stream.read(&mut [0]).await?, expected);
+                    assert!(expected == 0 || process.elapsed() > secs(5));
+                    Ok(())
+                });
+            },
+            1,
+            &faults,
+        );
+    }
+}
+
+#[test]
 fn large_transfer_arrives_whole() {
     with_server(async |lab| {
         let data: Vec<u8> = (0..251).cycle().take(1 << 20).collect();

@@ -8,11 +8,14 @@
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use super::thread::{self, Cpu, Role};
+use super::thread::{self, Cpu, ThreadKind};
 use crate::world::{World, lock};
 
 /// How often the runtime looks whether the watchdog has given up on a thread, in real time.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How many turns the threads of a process get to end, after its run.
+const MAX_FINAL_TURNS: usize = 2_000;
 
 /// Returns whether the value of a futex differs from the one that a thread waits on.
 pub type HasChanged = Box<dyn Fn() -> bool + Send>;
@@ -55,8 +58,6 @@ enum Turn {
         ticket: u64,
     },
     Thread,
-    /// The run is over.
-    Released,
 }
 
 struct Wait {
@@ -72,6 +73,8 @@ impl BlockingThreads {
         Self { world, state: Mutex::default(), turn_has_moved: Condvar::new() }
     }
 
+    /// Notes that tokio has chosen a name for a new thread. It calls `pthread_create` next, which
+    /// asks [`take_expected_thread`](Self::take_expected_thread).
     pub(super) fn expect_thread(&self) {
         let mut state = self.lock();
         state.expects_thread = true;
@@ -125,6 +128,7 @@ impl BlockingThreads {
             if self.run_next() {
                 continue;
             }
+            // Only sleeps count, because each idle thread waits for a futex with a timeout.
             let state = self.lock();
             let sleeps = state.waits.iter().filter(|wait| wait.has_changed.is_none());
             match sleeps.map(|wait| wait.until).min() {
@@ -134,11 +138,19 @@ impl BlockingThreads {
         }
     }
 
-    pub(super) fn release(&self) {
-        let mut state = self.lock();
-        state.turn = Turn::Released;
-        state.waits.clear();
-        self.turn_has_moved.notify_all();
+    /// Runs the threads until they have ended. Returns false if some have not, which then get no
+    /// more turns.
+    pub(super) fn finish(&self) -> bool {
+        for _ in 0..MAX_FINAL_TURNS {
+            if self.run_next() {
+                continue;
+            }
+            match self.next_timeout() {
+                Duration::MAX => break,
+                timeout => thread::advance_to(timeout),
+            }
+        }
+        self.lock().waits.is_empty()
     }
 
     /// Locks the state. A new thread may hold the lock for a moment, at any point in real time.
@@ -155,7 +167,7 @@ impl BlockingThreads {
     }
 
     pub(super) fn stop_thread(&self) {
-        thread::set_role(Role::Own);
+        thread::set_kind(ThreadKind::Own);
         self.give_turn_back(&mut self.lock());
     }
 
@@ -166,32 +178,24 @@ impl BlockingThreads {
         state.last_ticket += 1;
         let wait = Wait { ticket: state.last_ticket, has_changed, until };
         let offer = Turn::OfferedTo { ticket: wait.ticket };
-        if state.turn != Turn::Released {
-            state.waits.push(wait);
-        }
+        state.waits.push(wait);
         self.give_turn_back(&mut state);
         self.take_turn(state, offer);
         if thread::now() >= until { Waited::TimedOut } else { Waited::Woken }
     }
 
     fn give_turn_back(&self, state: &mut State) {
-        if state.turn == Turn::Thread {
-            state.turn = Turn::Runtime;
-            state.cpu = Cpu::save();
-            self.turn_has_moved.notify_all();
-        }
+        state.turn = Turn::Runtime;
+        state.cpu = Cpu::save();
+        self.turn_has_moved.notify_all();
     }
 
     fn take_turn(&self, state: MutexGuard<'_, State>, offer: Turn) {
-        let is_for_others = |state: &mut State| state.turn != offer && state.turn != Turn::Released;
-        let waited = self.turn_has_moved.wait_while(state, is_for_others);
+        let waited = self.turn_has_moved.wait_while(state, |state| state.turn != offer);
         let mut state = waited.unwrap_or_else(PoisonError::into_inner);
-        if state.turn == Turn::Released {
-            return thread::set_role(Role::Own);
-        }
         state.turn = Turn::Thread;
         state.cpu.load();
-        thread::set_role(Role::Blocking);
+        thread::set_kind(ThreadKind::Blocking);
     }
 }
 

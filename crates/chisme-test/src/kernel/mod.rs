@@ -4,6 +4,9 @@
 //! then an ordinary one. It reads a simulated clock, and when it has nothing to do, it tells
 //! `epoll_wait` how long it would sleep. The kernel moves the clock by that time, or ends the
 //! process's turn. So a run can skip an idle process.
+//!
+//! The run's clock moves in ticks. A process's clock moves within the tick, and gets ahead of the
+//! run's only if the process blocks its thread.
 
 mod blocking; // the threads of `spawn_blocking`, which take turns with the runtime
 pub(crate) mod sockets; // descriptors for the simulated TCP
@@ -14,14 +17,14 @@ use std::io;
 use std::net::IpAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::task::{Wake, Waker};
 use std::time::Duration;
 
 use self::blocking::BlockingThreads;
 pub use self::blocking::{HasChanged, Waited};
 use self::sockets::{Event, Sockets};
-use self::thread::{Cpu, Role};
+use self::thread::{Cpu, ThreadKind};
 use crate::error::Cause;
 use crate::escape::{Escape, Notice};
 use crate::net::resolve;
@@ -42,13 +45,13 @@ thread_local! {
 /// The kernel of one process. A restart creates a new one.
 pub struct Kernel {
     process: Process,
-    turn: Mutex<Turn>,
+    runtime: Mutex<RuntimeState>,
     main: Arc<MainWaker>,
     sockets: Sockets,
     blocking: BlockingThreads,
 }
 
-struct Turn {
+struct RuntimeState {
     phase: Phase,
     /// The clock and the random numbers, between two turns.
     cpu: Cpu,
@@ -73,7 +76,8 @@ enum Phase {
 #[derive(Default)]
 struct MainWaker {
     is_woken: AtomicBool,
-    runtime: OnceLock<Waker>,
+    /// The runtime refers to the kernel too, so this is cleared when the process ends.
+    runtime: Mutex<Option<Waker>>,
 }
 
 /// What `epoll_wait` does for a process.
@@ -100,7 +104,7 @@ pub(crate) struct Entered<'a> {
 /// `call` fails the run, and becomes an error.
 pub fn system_call<T>(call: impl FnOnce(&Arc<Kernel>) -> io::Result<T>) -> Option<io::Result<T>> {
     // Check this first, because the first use of `CURRENT` on a thread allocates.
-    if thread::role() == Role::Real {
+    if thread::kind() == ThreadKind::Real {
         return None;
     }
     let _in_kernel = thread::enter_kernel()?;
@@ -123,7 +127,7 @@ pub fn wait_for_futex(
     wait_really: impl FnOnce(Duration) -> Waited,
 ) -> Waited {
     let until = timeout.map(|timeout| thread::now().saturating_add(timeout));
-    if thread::role() == Role::Blocking {
+    if thread::kind() == ThreadKind::Blocking {
         let waited = system_call(|kernel| Ok(kernel.blocking.wait(Some(has_changed), until)));
         return waited.and_then(Result::ok).unwrap_or(Waited::Woken);
     }
@@ -131,22 +135,21 @@ pub fn wait_for_futex(
     if wait_really(slice) == Waited::Woken {
         return Waited::Woken;
     }
-    if until.is_some() {
-        thread::advance_to(thread::now() + slice);
+    let waited = system_call(|kernel| Ok(kernel.wait_on_runtime(&has_changed, until)));
+    if let Some(Ok(Some(waited))) = waited {
+        return waited;
     }
-    system_call(|kernel| {
-        kernel.blocking.run_until(&has_changed, until);
-        Ok(())
-    });
-    let is_late = until.is_some_and(|until| thread::now() >= until);
-    if is_late && !has_changed() { Waited::TimedOut } else { Waited::Woken }
+    // Something that runs in real time may end the wait, so both clocks run at the same speed.
+    let Some(until) = until else { return Waited::Woken };
+    thread::advance_to(thread::now() + slice);
+    if thread::now() >= until { Waited::TimedOut } else { Waited::Woken }
 }
 
 /// Sleeps in simulated time. Returns `None` if the caller must sleep in real time.
 pub fn sleep(time: Duration) -> Option<()> {
     thread::has_simulated_clock().then_some(())?;
     let until = thread::now().saturating_add(time);
-    if thread::role() == Role::Blocking {
+    if thread::kind() == ThreadKind::Blocking {
         return system_call(|kernel| Ok(kernel.blocking.wait(None, Some(until)))).map(drop);
     }
     // The process gets its next turn when the run has caught up with its clock.
@@ -158,7 +161,7 @@ pub fn sleep(time: Duration) -> Option<()> {
 /// The calls of the run.
 impl Kernel {
     pub(crate) fn new(process: Process, rng_seed: u64) -> Arc<Self> {
-        let turn = Turn {
+        let runtime = RuntimeState {
             phase: Phase::Building,
             cpu: Cpu::new(process.elapsed(), rng_seed),
             next_due: Duration::ZERO,
@@ -166,7 +169,7 @@ impl Kernel {
             has_real_descriptors: false,
         };
         Arc::new(Self {
-            turn: Mutex::new(turn),
+            runtime: Mutex::new(runtime),
             main: Arc::default(),
             sockets: Sockets::new(process.clone()),
             blocking: BlockingThreads::new(Arc::clone(&process.world)),
@@ -176,38 +179,43 @@ impl Kernel {
 
     pub(crate) fn enter(self: &Arc<Self>) -> Entered<'_> {
         let previous = Cpu::save();
-        lock(&self.turn).cpu.load();
+        lock(&self.runtime).cpu.load();
         thread::advance_to(self.process.elapsed());
         CURRENT.set(Some(Arc::clone(self)));
         Entered { kernel: self, previous }
     }
 
+    /// Returns whether the process has blocked its thread until after this tick.
+    pub(crate) fn is_ahead(&self) -> bool {
+        lock(&self.runtime).cpu.now >= self.process.elapsed() + TICK
+    }
+
     /// Returns whether the process can do anything in this tick. `has_tasks` is whether other
     /// processes have woken any of its spawned tasks.
     pub(crate) fn is_due(&self, has_tasks: bool) -> bool {
-        let now = self.process.elapsed();
-        let turn = lock(&self.turn);
-        if turn.cpu.now >= now + TICK {
+        if self.is_ahead() {
             return false;
         }
+        let now = self.process.elapsed();
+        let runtime = lock(&self.runtime);
         has_tasks
-            || turn.next_due < now + TICK
-            || turn.has_real_descriptors
+            || runtime.next_due < now + TICK
+            || runtime.has_real_descriptors
             || self.main.is_woken.load(Relaxed)
             || self.sockets.has_events()
             || self.blocking.is_runnable(now)
     }
 
     pub(crate) fn begin_turn(&self) {
-        lock(&self.turn).phase = Phase::Begun;
+        lock(&self.runtime).phase = Phase::Begun;
     }
 
     /// Returns the waker with which to poll the main function, or `None` if the turn is over.
     pub(crate) fn main_waker(&self, runtime: &Waker) -> Option<Waker> {
-        if lock(&self.turn).phase == Phase::Over {
+        if lock(&self.runtime).phase == Phase::Over {
             return None;
         }
-        self.main.runtime.get_or_init(|| runtime.clone());
+        lock(&self.main.runtime).get_or_insert_with(|| runtime.clone());
         self.main.is_woken.store(false, Relaxed);
         Some(Arc::clone(&self.main).into())
     }
@@ -227,9 +235,14 @@ impl Kernel {
         self.blocking.stop_thread();
     }
 
-    /// Lets the threads of `spawn_blocking` go on in real time, so that they can end.
-    pub(crate) fn release_threads(&self) {
-        self.blocking.release();
+    /// Lets the threads of `spawn_blocking` end, after the runtime has shut down. Their tasks
+    /// cannot be cancelled, so they run to their end now, in simulated time.
+    pub(crate) fn shut_down(self: &Arc<Self>) {
+        let _entered = self.enter();
+        if !self.blocking.finish() {
+            self.note(Notice::EndlessTask);
+        }
+        lock(&self.main.runtime).take();
     }
 
     /// Tells the user why SIGTERM has killed the process, if it may have expected the signal.
@@ -247,7 +260,7 @@ impl Kernel {
     /// # Errors
     /// Fails the run on a thread that does not take turns.
     pub fn sockets(&self) -> io::Result<&Sockets> {
-        if thread::role() == Role::Own {
+        if thread::kind() == ThreadKind::Own {
             return Err(self.refuse(Escape::SocketOnThread));
         }
         Ok(&self.sockets)
@@ -255,7 +268,7 @@ impl Kernel {
 
     /// Closes a socket. A thread that does not take turns leaves it open until the process ends.
     pub fn close(&self, descriptor: i32) {
-        if thread::role() != Role::Own {
+        if thread::kind() != ThreadKind::Own {
             self.sockets.close(descriptor);
         }
     }
@@ -279,10 +292,12 @@ impl Kernel {
 
     /// Notes something that happens outside of the simulation.
     pub fn note(&self, notice: Notice) {
-        if notice == Notice::Signal {
-            HAS_SIGNAL_HANDLER.store(true, Relaxed);
-        }
         lock(&self.process.world.notices).entry(notice).or_insert(self.process.id);
+    }
+
+    /// Notes that the process has asked for a signal that it will not get.
+    pub fn note_signal_handler(&self) {
+        HAS_SIGNAL_HANDLER.store(true, Relaxed);
     }
 
     /// Prints why the program ends. Returns its exit status.
@@ -302,26 +317,26 @@ impl Kernel {
         Some(Box::new(move || {
             std::mem::forget(kernel.process.enter());
             CURRENT.set(Some(kernel));
-            thread::set_role(Role::Own);
+            thread::set_kind(ThreadKind::Own);
         }))
     }
 
     /// Notes that a real descriptor is added to an epoll instance.
     pub fn note_registration(&self, epoll: i32) {
-        let mut turn = lock(&self.turn);
-        if turn.phase == Phase::Building {
-            turn.epoll.push(epoll);
-        } else if turn.epoll.contains(&epoll) {
-            turn.has_real_descriptors = true;
+        let mut runtime = lock(&self.runtime);
+        if runtime.phase == Phase::Building {
+            runtime.epoll.push(epoll);
+        } else if runtime.epoll.contains(&epoll) {
+            runtime.has_real_descriptors = true;
             self.note(Notice::Descriptor);
         }
     }
 
     /// Notes that a real descriptor has been copied, as tokio does with its epoll instance.
     pub fn note_duplicate(&self, original: i32, copy: i32) {
-        let mut turn = lock(&self.turn);
-        if turn.phase == Phase::Building && turn.epoll.contains(&original) {
-            turn.epoll.push(copy);
+        let mut runtime = lock(&self.runtime);
+        if runtime.phase == Phase::Building && runtime.epoll.contains(&original) {
+            runtime.epoll.push(copy);
         }
     }
 
@@ -331,10 +346,14 @@ impl Kernel {
     /// Fails the run unless `epoll` is that of the runtime, which takes a token for a pointer.
     pub fn register(&self, epoll: i32, socket: i32, token: Option<u64>) -> io::Result<()> {
         let sockets = self.sockets()?;
-        if !lock(&self.turn).epoll.contains(&epoll) {
-            return Err(self.refuse(Escape::EventLoop));
+        if lock(&self.runtime).epoll.contains(&epoll) {
+            return sockets.set_token(socket, token);
         }
-        sockets.set_token(socket, token)
+        match token {
+            Some(_) => Err(self.refuse(Escape::EventLoop)),
+            // The socket of another process is dropped. The error keeps its token valid.
+            None => Err(io::ErrorKind::InvalidInput.into()),
+        }
     }
 
     /// Handles `epoll_wait`, for at most `capacity` events. Without a `timeout`, no timer is set.
@@ -347,14 +366,28 @@ impl Kernel {
         capacity: usize,
         timeout: Option<Duration>,
     ) -> io::Result<Polled> {
-        let is_runtime = thread::role() == Role::Run && lock(&self.turn).epoll.contains(&epoll);
+        let is_runtime =
+            thread::kind() == ThreadKind::Run && lock(&self.runtime).epoll.contains(&epoll);
         if is_runtime {
             return Ok(self.poll_runtime(capacity, timeout));
         }
-        if thread::role() == Role::Own || timeout == Some(Duration::ZERO) {
+        if thread::kind() == ThreadKind::Own || timeout == Some(Duration::ZERO) {
             return Ok(Polled::Unchanged);
         }
         Err(self.refuse(Escape::EventLoop))
+    }
+
+    /// Ends a wait of the runtime's thread in simulated time. Returns `None` if it cannot.
+    fn wait_on_runtime(&self, has_changed: &HasChanged, until: Option<Duration>) -> Option<Waited> {
+        self.blocking.run_until(has_changed, until);
+        if has_changed() {
+            return Some(Waited::Woken);
+        }
+        if lock(&self.process.world.notices).contains_key(&Notice::Thread) {
+            return None;
+        }
+        thread::advance_to(until?);
+        Some(Waited::TimedOut)
     }
 
     fn poll_runtime(&self, capacity: usize, timeout: Option<Duration>) -> Polled {
@@ -391,33 +424,41 @@ impl Kernel {
 
     /// Returns true once in each turn, if the runtime has real descriptors.
     fn take_poll_of_real_descriptors(&self) -> bool {
-        let mut turn = lock(&self.turn);
-        if turn.phase != Phase::Begun {
+        let mut runtime = lock(&self.runtime);
+        if runtime.phase != Phase::Begun {
             return false;
         }
-        turn.phase = Phase::Running;
-        turn.has_real_descriptors
+        runtime.phase = Phase::Running;
+        runtime.has_real_descriptors
     }
 
     fn end_turn(&self, next_due: Duration) {
-        let mut turn = lock(&self.turn);
-        turn.phase = Phase::Over;
-        turn.next_due = next_due;
-        self.main.runtime.get().expect("the main function is polled first").wake_by_ref();
+        let mut runtime = lock(&self.runtime);
+        runtime.phase = Phase::Over;
+        runtime.next_due = next_due;
+        self.main.wake_runtime();
     }
 }
 
 impl Wake for MainWaker {
     fn wake(self: Arc<Self>) {
         self.is_woken.store(true, Relaxed);
-        self.runtime.get().expect("the main function has been polled").wake_by_ref();
+        self.wake_runtime();
+    }
+}
+
+impl MainWaker {
+    fn wake_runtime(&self) {
+        if let Some(runtime) = &*lock(&self.runtime) {
+            runtime.wake_by_ref();
+        }
     }
 }
 
 impl Drop for Entered<'_> {
     fn drop(&mut self) {
         CURRENT.take();
-        lock(&self.kernel.turn).cpu = Cpu::save();
+        lock(&self.kernel.runtime).cpu = Cpu::save();
         self.previous.load();
     }
 }

@@ -9,11 +9,13 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
 
+use super::thread;
 use crate::escape::Escape;
 use crate::process::Process;
-use crate::world::lock;
 use crate::world::tcp::{Readiness, Settings, SocketId};
+use crate::world::{TICK, lock};
 
 /// The lowest simulated descriptor. Linux allows a process at most 2^30 real ones by default.
 const FIRST_DESCRIPTOR: i32 = 1 << 30;
@@ -127,7 +129,8 @@ impl Sockets {
             if !own.options.is_nonblocking {
                 return Err(self.process.refuse(Escape::BlockingSocket));
             }
-            own.state = State::Stream(self.process.world.connect(self.process.id, addr)?);
+            own.state =
+                State::Stream(self.process.world.connect(self.process.id, addr, self.now())?);
             self.configure(own)
         })
     }
@@ -151,7 +154,7 @@ impl Sockets {
     pub fn send(&self, descriptor: i32, bytes: &[u8]) -> io::Result<usize> {
         self.with(descriptor, |own| {
             let cx = Context::from_waker(Waker::noop());
-            let now = self.process.elapsed();
+            let now = self.now();
             let poll = lock(&self.process.world.tcp).poll_write(own.stream()?, &cx, bytes, now);
             self.without_waiting(own, poll)
         })
@@ -159,7 +162,7 @@ impl Sockets {
 
     pub fn shut_down_writing(&self, descriptor: i32) -> io::Result<()> {
         let id = self.with(descriptor, |own| own.stream())?;
-        lock(&self.process.world.tcp).socket(id)?.shut_down(self.process.elapsed());
+        lock(&self.process.world.tcp).socket(id)?.shut_down(self.now());
         Ok(())
     }
 
@@ -169,12 +172,10 @@ impl Sockets {
         let mut tcp = lock(&self.process.world.tcp);
         match own.state {
             State::New(_) => {}
-            State::Listener(addr) => {
-                tcp.stop_listening(self.process.id, addr, self.process.elapsed())
-            }
+            State::Listener(addr) => tcp.stop_listening(self.process.id, addr, self.now()),
             State::Stream(id) => {
                 if let Ok(socket) = tcp.socket(id) {
-                    socket.close(self.process.elapsed());
+                    socket.close(self.now());
                 }
             }
         }
@@ -220,16 +221,11 @@ impl Sockets {
     }
 
     pub(super) fn set_token(&self, descriptor: i32, token: Option<u64>) -> io::Result<()> {
-        match lock(&self.open).get_mut(&descriptor) {
-            Some(own) => {
-                own.token = token;
-                own.waker.wake_by_ref();
-            }
-            // A process may drop a socket that it shares with another.
-            None if token.is_none() => {}
-            None => return Err(self.process.refuse(Escape::ForeignSocket)),
-        }
-        Ok(())
+        self.with(descriptor, |own| {
+            own.token = token;
+            own.waker.wake_by_ref();
+            Ok(())
+        })
     }
 
     pub(super) fn has_events(&self) -> bool {
@@ -243,6 +239,12 @@ impl Sockets {
             events.extend(lock(&self.open).get(&descriptor).and_then(|own| self.event(own)));
         }
         events
+    }
+
+    /// Returns when a segment leaves. A process that has blocked its thread writes in the future.
+    fn now(&self) -> Duration {
+        let tick = self.process.elapsed();
+        if thread::now() >= tick + TICK { thread::now() } else { tick }
     }
 
     fn event(&self, own: &Descriptor) -> Option<Event> {

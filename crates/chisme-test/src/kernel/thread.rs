@@ -25,7 +25,7 @@ const LENGTH_CLASSES: usize = 8;
 
 /// What a thread is to the simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum ThreadKind {
     /// It has nothing to do with a simulation.
     Real,
     /// It runs the description, the loop of a run, and the runtimes of all processes.
@@ -63,7 +63,7 @@ struct Random {
 pub(crate) struct InKernel(());
 
 thread_local! {
-    static ROLE: Cell<Role> = const { Cell::new(Role::Real) };
+    static KIND: Cell<ThreadKind> = const { Cell::new(ThreadKind::Real) };
     static IS_IN_KERNEL: Cell<bool> = const { Cell::new(false) };
     static NOW_NANOS: Cell<u64> = const { Cell::new(0) };
     static READINGS: Cell<u32> = const { Cell::new(0) };
@@ -96,7 +96,7 @@ pub fn random_bytes(len: usize) -> Option<impl Iterator<Item = u8>> {
 
 /// Returns whether the thread's clocks and random numbers are simulated at this moment.
 pub fn has_simulated_clock() -> bool {
-    matches!(ROLE.get(), Role::Run | Role::Blocking) && !IS_IN_KERNEL.get()
+    matches!(KIND.get(), ThreadKind::Run | ThreadKind::Blocking) && !IS_IN_KERNEL.get()
 }
 
 /// Returns whether `chisme-libc` is linked. Call this on the thread of a run.
@@ -106,12 +106,12 @@ pub(crate) fn is_libc_replaced() -> bool {
     READINGS.get() > 0
 }
 
-pub(crate) fn role() -> Role {
-    ROLE.get()
+pub(crate) fn kind() -> ThreadKind {
+    KIND.get()
 }
 
-pub(crate) fn set_role(role: Role) {
-    ROLE.set(role);
+pub(crate) fn set_kind(kind: ThreadKind) {
+    KIND.set(kind);
 }
 
 /// Returns `None` if the thread is in its kernel already.

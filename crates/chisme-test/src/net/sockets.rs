@@ -94,7 +94,7 @@ impl TcpStream {
 
     async fn connect_to(addr: SocketAddr) -> io::Result<Self> {
         let process = current();
-        let id = process.world.connect(process.id, addr)?;
+        let id = process.world.connect(process.id, addr, process.elapsed())?;
         let stream = Self { process, id };
         poll_fn(|cx| stream.tcp().socket(id)?.poll_writable(cx)).await?;
         Ok(stream)

@@ -14,6 +14,7 @@ use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::registry::LookupSpan;
 
 use crate::error::{Cause, Error};
+use crate::kernel::thread::{self, ThreadKind};
 use crate::memory::hosts::HostId;
 use crate::process::Process;
 use crate::world::lock;
@@ -42,9 +43,11 @@ pub(crate) fn panics() {
     LazyLock::force(&ORIGINAL);
     panic::set_hook(Box::new(move |panic| {
         let _installed = &installed;
-        match Process::current() {
-            Some(process) => process.world.fail(process.id, Cause::Panic(describe(panic))),
-            None => ORIGINAL(panic),
+        let Some(process) = Process::current() else { return ORIGINAL(panic) };
+        process.world.fail(process.id, Cause::Panic(describe(panic)));
+        // Such a thread may have outlived its run, and work for another test.
+        if thread::kind() == ThreadKind::Own {
+            ORIGINAL(panic);
         }
     }));
 }

@@ -23,7 +23,7 @@ use crate::description::{Describe, Simulation};
 use crate::error::Cause;
 use crate::escape::Notice;
 use crate::host;
-use crate::kernel::thread::{self, Cpu};
+use crate::kernel::thread::{self, Cpu, ThreadKind};
 use crate::memory::hosts::HostId;
 use crate::world::leases::{Holder, title};
 use crate::world::lock;
@@ -106,7 +106,7 @@ fn run_here(
     plan: Vec<Planned>,
     watchdog: &mpsc::Sender<Arc<World>>,
 ) -> Outcome {
-    thread::set_role(thread::Role::Run);
+    thread::set_kind(ThreadKind::Run);
     Cpu::new(Duration::ZERO, rng_seed).load();
     // Draw the thread's keys now, so that they do not depend on which process needs them first.
     _ = RandomState::new();
@@ -222,11 +222,11 @@ impl Run {
         let Self { world, schedule, supervisors, .. } = self;
         // Take the timeline first, so that what the destructors do cannot change the outcome.
         let timeline = std::mem::take(&mut *lock(&world.timeline));
+        supervisors.into_iter().for_each(Supervisor::shut_down);
         let mut notices = BTreeMap::new();
         for (&notice, &host) in lock(&world.notices).iter() {
             notices.insert(notice, world.name(host).to_owned());
         }
-        supervisors.into_iter().for_each(Supervisor::shut_down);
         // The sockets hold wakers, whose runtimes refer back to the world.
         let _sockets = std::mem::take(&mut *lock(&world.tcp));
         let profile = Profile {

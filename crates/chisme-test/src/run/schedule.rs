@@ -41,8 +41,9 @@ pub(crate) struct Aim {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Moment {
     Now,
-    /// The target connects or writes, to a process with the role `to` or to any. Calls take a tiny
-    /// share of the time, so a random instant would hardly ever interrupt one.
+    /// The target writes, to a process with the role `to` or to any. Calls take a tiny share of the
+    /// time, so a random instant would hardly ever interrupt one. A connect does not count, because
+    /// it has no effect that could be lost, repeated or late.
     Send {
         to: Option<Role>,
         skip: u32,

@@ -37,7 +37,7 @@ pub(crate) struct Supervisor {
     address: Address,
     /// The killed processes. Dropping them before the run is over would run their destructors.
     killed: Vec<Tasks>,
-    /// The processes that have exited. Their blocking threads must run no more code.
+    /// The processes that have exited. Their blocking threads get no turn until the run is over.
     exited: Vec<Threads>,
 }
 
@@ -160,12 +160,8 @@ impl Supervisor {
         if let State::Running(tasks) | State::Terminating { tasks, .. } = self.state {
             self.killed.push(tasks);
         }
-        for tasks in self.killed {
-            // A destructor may wait for a lock that one of the threads holds.
-            tasks.threads().release();
-            tasks.shut_down();
-        }
-        self.exited.iter().for_each(Threads::release);
+        self.exited.extend(self.killed.into_iter().map(Tasks::shut_down));
+        self.exited.into_iter().for_each(Threads::finish);
     }
 
     const fn start_delay(&self) -> Duration {
@@ -203,8 +199,7 @@ impl Supervisor {
         }
         // Close the sockets first, because tokio drops tasks in an order that varies between runs.
         self.disconnect();
-        self.exited.push(tasks.threads());
-        tasks.shut_down();
+        self.exited.push(tasks.shut_down());
     }
 
     fn disconnect(&self) {

@@ -54,7 +54,7 @@ impl Tasks {
     }
 
     pub(crate) fn has_returned(&self) -> bool {
-        self.main.is_finished()
+        self.main.is_finished() && !self.kernel.as_ref().is_some_and(|kernel| kernel.is_ahead())
     }
 
     pub(crate) fn take_panic(&mut self) -> Option<JoinError> {
@@ -100,7 +100,7 @@ impl Tasks {
             // Start-up code may just have set a panic hook.
             capture::panics();
             // Spawned tasks get no further turn once the main function has returned.
-            if self.has_returned() { Poll::Ready(()) } else { poll }
+            if self.main.is_finished() { Poll::Ready(()) } else { poll }
         }));
     }
 
@@ -119,11 +119,8 @@ impl Tasks {
         }
     }
 
-    pub(crate) fn threads(&self) -> Threads {
-        Threads(self.kernel.clone())
-    }
-
-    pub(crate) fn shut_down(self) {
+    /// Drops the tasks, and returns the threads, which cannot be dropped.
+    pub(crate) fn shut_down(self) -> Threads {
         let _kernel = self.kernel.as_ref().map(Kernel::enter);
         let _process = self.process.enter();
         self.process.world.note_turn(self.process.id);
@@ -131,14 +128,15 @@ impl Tasks {
         drop(self.local);
         drop(entered);
         self.runtime.shutdown_background();
+        Threads(self.kernel.clone())
     }
 }
 
 impl Threads {
-    /// Lets the threads go on in real time, so that they can end.
-    pub(crate) fn release(&self) {
-        if let Some(kernel) = &self.0 {
-            kernel.release_threads();
+    /// Lets the threads end. Call this when the run is over.
+    pub(crate) fn finish(self) {
+        if let Some(kernel) = self.0 {
+            kernel.shut_down();
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-use crate::world::World;
+use crate::world::{World, print_uncaptured};
 
 /// How much real time one tick may take.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -14,7 +14,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Watches the run that sends its world, until it drops the sender.
 pub(crate) fn watch(run: &Receiver<Arc<World>>) {
-    let Ok(world) = run.recv() else { return };
+    let Some(world) = wait_for_description(run) else { return };
     let mut tick = Duration::ZERO;
     // Count polls instead of reading a clock, so that a stop in a debugger raises no alarm.
     let mut waited = Duration::ZERO;
@@ -29,4 +29,16 @@ pub(crate) fn watch(run: &Receiver<Arc<World>>) {
             std::process::exit(world.print_last_report());
         }
     }
+}
+
+/// Returns `None` if the description panics. It may do slow work of its own, so it has no limit.
+fn wait_for_description(run: &Receiver<Arc<World>>) -> Option<Arc<World>> {
+    match run.recv_timeout(PATIENCE) {
+        Ok(world) => return Some(world),
+        Err(RecvTimeoutError::Disconnected) => return None,
+        Err(RecvTimeoutError::Timeout) => print_uncaptured(
+            "The function that describes a simulation has not returned. Simulated time does not advance in it, so do async work before the search, or in a process.",
+        ),
+    }
+    run.recv().ok()
 }

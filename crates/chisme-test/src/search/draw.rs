@@ -221,8 +221,12 @@ impl<'a> Draw<'a> {
         let Profile { time_scale, first_held, checks, .. } = self.profile;
         let last_election = first_held.values().max().copied();
         let works = last_election.max(checks.first_pass).unwrap_or_default();
+        let end = works + WINDOW_SCALES * *time_scale;
+        if self.limits.omitted.contains(&FaultKind::DuringStartup) {
+            return works..end;
+        }
         // A client may do other work long before its check, and that work needs faults too.
-        works.min(2 * *time_scale)..works + WINDOW_SCALES * *time_scale
+        works.min(2 * *time_scale)..end
     }
 
     fn length(&mut self) -> Duration {

@@ -208,7 +208,7 @@ impl<'a> Search<'a> {
             .resize_with(replays, || run(&self.lasting(run_for), failed.rng_seed, failed.plan()));
         let mut failure = Failure::new(failed);
         failure.compare_replays(failed, &outcomes);
-        failure.add_regression_test(self.name, run_for);
+        failure.add_regression_test(failed, self.name, run_for);
         failure
     }
 

@@ -73,7 +73,12 @@ impl Failure {
     }
 
     /// Adds the code that replays the failure. `describe` is the name of the user's function.
-    pub(crate) fn add_regression_test(&mut self, describe: &str, run_for: Option<Duration>) {
+    pub(crate) fn add_regression_test(
+        &mut self,
+        failed: &Outcome,
+        describe: &str,
+        run_for: Option<Duration>,
+    ) {
         let seed = self.rng_seed;
         let mut lines = vec![
             format!("To repeat the search, set CHISME_SIM_SEED={seed}. As a regression test:\n"),
@@ -82,6 +87,10 @@ impl Failure {
         ];
         if !self.faults.is_empty() {
             lines.push("    use {chisme_test::Fault, std::time::Duration};".to_owned());
+        }
+        // A `static` that holds a `HashMap` changes the order of all later maps of its first run.
+        if failed.is_libc_replaced && !self.faults.is_empty() {
+            lines.push(format!("    chisme_test::replay({describe}, 0, &[]); // fills the statics, as the search does"));
         }
         let system = match run_for.map(|time| time.as_secs()) {
             Some(secs) => format!(

@@ -144,8 +144,13 @@ impl World {
         Ok(addr)
     }
 
-    pub(crate) fn connect(&self, host: HostId, to: SocketAddr) -> io::Result<SocketId> {
-        lock(&self.tcp).connect(&mut self.network.lock().hosts, host, to, self.now())
+    pub(crate) fn connect(
+        &self,
+        host: HostId,
+        to: SocketAddr,
+        now: Duration,
+    ) -> io::Result<SocketId> {
+        lock(&self.tcp).connect(&mut self.network.lock().hosts, host, to, now)
     }
 
     pub(crate) fn name(&self, host: HostId) -> &str {

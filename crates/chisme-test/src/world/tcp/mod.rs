@@ -30,7 +30,7 @@ pub(crate) struct Tcp {
     listeners: BTreeMap<(HostId, SocketAddr), Listener>,
     /// Since when each frozen process has been frozen.
     pub(crate) frozen: BTreeMap<HostId, Duration>,
-    /// The links on which a process has connected or written since the last delivery.
+    /// The links on which a process has written since the last delivery.
     pub(crate) sends: BTreeSet<(HostId, HostId)>,
     /// The links whose connections are reset.
     pub(crate) resets: BTreeSet<(HostId, HostId)>,
@@ -110,7 +110,6 @@ impl Tcp {
         let mut client = Socket::new(Some(host), from, State::Connecting);
         let server = Socket::new(hosts.locate(host, to), to, State::Absent);
         client.send(Segment::Syn, now);
-        self.sends.extend(client.host.zip(server.host));
         let id = self.next_id;
         self.next_id.0 += 1;
         self.connections.insert(id, Connection { client, server });
@@ -149,11 +148,11 @@ impl Tcp {
         for addr in addrs {
             self.stop_listening(host, addr, now);
         }
-        let frozen = self.frozen.get(&host).copied();
+        // A process that is frozen, or has blocked its thread, has not made its last writes yet.
+        let unwritten =
+            self.frozen.get(&host).map_or(now + TICK, |since| since.saturating_sub(TICK));
         for socket in self.sockets_of(host) {
-            if let Some(since) = frozen {
-                socket.discard_writes_from(since.saturating_sub(TICK));
-            }
+            socket.discard_writes_from(unwritten);
             socket.close(now);
         }
     }

@@ -243,7 +243,7 @@ impl Socket {
         matches!(self.state, State::Absent | State::Failed(_))
     }
 
-    /// Takes back the writes that a frozen process has not made after all, because it is killed.
+    /// Takes back the writes that a process has not made after all, because it is killed.
     pub(super) fn discard_writes_from(&mut self, time: Duration) {
         self.outbox.retain(|queued| match &queued.segment {
             Segment::Data(bytes) if queued.written >= time => {
