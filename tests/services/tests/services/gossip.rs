@@ -76,7 +76,8 @@ async fn run(process: &Process, alive: &RefCell<[usize; NODES]>) -> Result<()> {
         catchup_callback: None,
         extra_liveness_predicate: None,
     };
-    let node = chitchat::spawn_chitchat(config, Vec::new(), &TcpTransport).await?.chitchat();
+    let handle = chitchat::spawn_chitchat(config, Vec::new(), &TcpTransport).await?;
+    let node = handle.chitchat();
     loop {
         sleep(millis(rand::random_range(0..4_000))).await;
         let mut node = node.lock().await;
