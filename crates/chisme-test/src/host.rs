@@ -26,8 +26,8 @@ use crate::world::{EPOCH, lock};
 /// start times, and lets a dropped node release its port before a successor binds it.
 const START_DELAY: Duration = Duration::from_millis(1);
 
-/// A simulated host, for [`Builder::run_on`](chisme::Builder::run_on). Clone it to run several nodes
-/// there.
+/// A simulated host, for [`Builder::run_on`](chisme::Builder::run_on). Clone it to run several
+/// nodes there.
 ///
 /// A host takes any address that its nodes bind or advertise, and its name works as a seed. Its
 /// nodes run as tasks on the tokio runtime in which the host was created.

@@ -76,8 +76,8 @@ impl Process {
 
     /// Returns the time since the start of the run, in steps of 5 ms.
     ///
-    /// All processes agree on this time. Without `chisme-libc`, their `tokio::time::Instant`s cannot
-    /// be compared.
+    /// All processes agree on this time. Without `chisme-libc`, their `tokio::time::Instant`s
+    /// cannot be compared.
     pub fn elapsed(&self) -> Duration {
         self.world.now()
     }

@@ -80,6 +80,22 @@ fn instance_that_keeps_failing_fails_the_run_although_the_checks_pass() {
 }
 
 #[test]
+fn slow_crash_loop_fails_the_run() {
+    let system = |sim: &mut Simulation| {
+        sim.dependency("db", listen);
+        sim.service("web", 1, async |_| {
+            sleep(secs(10)).await;
+            Err("out of memory".into())
+        });
+    };
+    let faults = [
+        Fault::kill("web-0").at(secs(1)).lasting(secs(1)),
+        Fault::reset(&["web-0"], &["db"]).at(secs(11)).lasting(secs(1)),
+    ];
+    expect_panic("web-0 exits with an error: out of memory", || replay(system, 1, &faults));
+}
+
+#[test]
 #[ignore = "slow: long simulations"]
 fn client_is_not_restarted_and_learns_how_to_avoid_faults_at_the_start() {
     let system = |sim: &mut Simulation| {

@@ -122,7 +122,7 @@ fn late_failure_is_not_blamed_on_the_faults_that_have_prolonged_the_run() {
     let failure = Search::new(expiring).try_run().expect_err("most runs last for 14 s");
     let report = failure.to_string();
     assert!(failure.faults().is_empty() && !report.contains("does not repeat"), "{report}");
-    assert!(report.contains("sim.run_for("), "{report}");
+    assert!(report.contains("sim.run_for(") && failure.run_for() == Some(secs(15)), "{report}");
 }
 
 #[test]

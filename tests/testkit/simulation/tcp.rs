@@ -3,10 +3,11 @@
 use std::io::{self, ErrorKind};
 
 use chisme_sim::millis;
-use chisme_test::{Fault, FaultKind, Process, net, replay};
+use chisme_test::{Fault, FaultKind, Process, Simulation, net, replay};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
+use super::expect_panic;
 use super::tcp_script::{FAULT_LENGTH, Lab, SERVER, error_of, hangs, inject, script, serve};
 
 impl Lab for Process {
@@ -81,6 +82,20 @@ fn name_leads_to_its_host_although_another_has_taken_the_automatic_address() {
         1,
         &[],
     );
+}
+
+#[test]
+fn report_explains_a_connection_that_a_loopback_address_has_prevented() {
+    for (bound, to) in [("127.0.0.1:80", "web:80"), ("0.0.0.0:80", "localhost:80")] {
+        let system = |sim: &mut Simulation| {
+            sim.dependency("web", async move |_| {
+                serve(net::TcpListener::bind(bound).await?).await;
+                Ok(())
+            });
+            sim.client("ada", async move |_| Ok(drop(net::TcpStream::connect(to).await?)));
+        };
+        expect_panic(&format!("web listens on {bound}"), || replay(system, 1, &[]));
+    }
 }
 
 #[test]

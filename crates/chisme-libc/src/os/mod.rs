@@ -1,7 +1,7 @@
 //! Defines functions of libc. The linker prefers a program's own definitions to those of glibc.
 //!
-//! Each function only converts its arguments for the safe code in `chisme_test::internal`, and calls
-//! the original unless the caller is part of a simulation.
+//! Each function only converts its arguments for the safe code in `chisme_test::internal`, and
+//! calls the original unless the caller is part of a simulation.
 //!
 //! # Safety
 //!
@@ -11,14 +11,14 @@
 //!   no more than the original would, and assumes no alignment of buffers.
 //! - **Panics.** `system_call` turns a panic into an error. Any other panic would abort the program
 //!   at the `extern "C"` boundary, so none unwinds into C.
-//! - **Signal handlers.** Clocks, random numbers and I/O on real descriptors take no lock and do not
-//!   allocate. The originals are looked up before `main`. A handler that interrupts a simulated call
-//!   gets the real functions.
-//! - **Destructors of threads.** The state for clocks and random numbers has no destructor. Once the
-//!   rest is gone, closing a simulated socket succeeds, and other socket calls fail.
-//! - **Variadic functions.** `syscall`, `fcntl` and `ioctl` are defined with fixed integer arguments.
-//!   Linux passes these in the same registers on both architectures, and a missing one is only
-//!   passed on.
+//! - **Signal handlers.** Clocks, random numbers and I/O on real descriptors take no lock and do
+//!   not allocate. The originals are looked up before `main`. A handler that interrupts a simulated
+//!   call gets the real functions.
+//! - **Destructors of threads.** The state for clocks and random numbers has no destructor. Once
+//!   the rest is gone, closing a simulated socket succeeds, and other socket calls fail.
+//! - **Variadic functions.** `syscall`, `fcntl` and `ioctl` are defined with fixed integer
+//!   arguments. Linux passes these in the same registers on both architectures, and a missing one
+//!   is only passed on.
 
 // A static program has no original to look up.
 #![cfg(all(

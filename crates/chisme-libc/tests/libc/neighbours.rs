@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-use crate::{in_own_program, simulate};
+use crate::{in_own_program, report_of, simulate};
 
 async fn echo() -> io::Result<u8> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -78,6 +78,20 @@ fn runs_leave_no_descriptor_open() {
     }
     // tokio keeps a few, and the threads of the last runs may still be ending.
     assert!(count() < before + 50);
+}
+
+#[test]
+fn lack_of_descriptors_fails_the_test_although_a_blocking_task_waits() {
+    if let Some(mut program) = in_own_program() {
+        let output = program.output().expect("run the test");
+        return assert!(output.status.success(), "{output:?}");
+    }
+    // SAFETY: The pointer is valid.
+    unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &libc::rlimit { rlim_cur: 40, rlim_max: 40 }) };
+    let service =
+        async |_| Ok(tokio::task::spawn_blocking(|| std::thread::sleep(millis(900))).await?);
+    let report = report_of(|| chisme_test::replay(|sim| sim.service("web", 40, service), 1, &[]));
+    assert!(report.contains("ulimit -n"), "{report}");
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! Runs the threads of `spawn_blocking` one at a time, so that runs repeat.
 //!
 //! The runtime hands the turn to a thread when it polls for I/O. The thread keeps the turn until it
-//! sleeps, waits for a futex, or ends. A futex is the base of Rust's locks and channels, and whoever
-//! wakes a waiter changes the futex's value first. So a waiter can go on when that value has
-//! changed, and wake-ups need no simulation.
+//! sleeps, waits for a futex, or ends. A futex is the base of Rust's locks and channels, and
+//! whoever wakes a waiter changes the futex's value first. So a waiter can go on when that value
+//! has changed, and wake-ups need no simulation.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

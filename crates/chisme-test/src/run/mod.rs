@@ -11,6 +11,7 @@ mod watchdog; // notices a process that keeps time from advancing
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::RandomState;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -97,7 +98,7 @@ pub(crate) fn run(describe: Describe<'_>, rng_seed: u64, plan: Vec<Planned>) -> 
         watchdog::watch(&watched);
         run.join()
     });
-    result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    result.unwrap_or_else(|panic| resume_unwind(panic))
 }
 
 fn run_here(
@@ -117,11 +118,15 @@ fn run_here(
     let _logs = capture::logs();
     let mut run = Run::new(simulation, rng_seed, plan);
     _ = watchdog.send(Arc::clone(&run.world));
-    while !run.world.has_failed() && !run.is_complete() {
-        run.tick();
-    }
+    // Shut down after a panic too, because dropping a runtime would wait for its threads.
+    let result = catch_unwind(AssertUnwindSafe(|| {
+        while !run.world.has_failed() && !run.is_complete() {
+            run.tick();
+        }
+    }));
     let unknown_seed = run.world.network.lock().unknown_seed();
     let outcome = run.finish();
+    result.unwrap_or_else(|panic| resume_unwind(panic));
     // Nodes that never meet could pass a test for the wrong reason.
     if let Some(name) = unknown_seed {
         panic!("the simulation does not know the seed {name:?}: add it with Simulation::dns_name");

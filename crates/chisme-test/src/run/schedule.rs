@@ -4,7 +4,8 @@
 //! call. So it plans a fault with an [`Aim`], and the schedule settles the host and the time during
 //! the run. The result is a plain [`Fault`] that replays without any aim.
 //!
-//! The unfenced leader of the tests' wallet fails about 1 run in 60, and 1 in 120 without aiming.
+//! The unfenced leader of the tests' wallet fails about 1 run in 50. Aiming at connects too made
+//! that 1 in 90.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;

@@ -183,7 +183,8 @@ impl Supervisor {
         }
         let process = Process::new(Arc::clone(&self.world), self.host);
         let main = (self.main)(process.clone());
-        Tasks::spawn(process.clone(), async move { exit(&process, main.await) })
+        let started = process.elapsed();
+        Tasks::spawn(process.clone(), async move { exit(&process, started, main.await) })
     }
 
     fn kill(&mut self, tasks: Tasks) -> State {
@@ -213,15 +214,15 @@ impl Supervisor {
     }
 }
 
-fn exit(process: &Process, result: Result) {
+fn exit(process: &Process, started: Duration, result: Result) {
     match result {
         Ok(()) => process.world.log(process.id, Source::Status, "exits"),
-        Err(error) => exit_with_error(&process.world, process.id, error),
+        Err(error) => exit_with_error(&process.world, process.id, started, error),
     }
 }
 
 /// Fails the run, unless a fault may have caused the error and a restart may mend it.
-fn exit_with_error(world: &World, host: HostId, error: Error) {
+fn exit_with_error(world: &World, host: HostId, started: Duration, error: Error) {
     let now = world.now();
     let mut recovery = lock(&world.recovery);
     if world.role(host) != Role::Service || !recovery.is_recovering(now) {
@@ -231,5 +232,10 @@ fn exit_with_error(world: &World, host: HostId, error: Error) {
         return world.fail(host, Cause::CrashLoop { error, limit: recovery.limit() });
     }
     recovery.note_exit(now);
+    // This may be a slow crash loop, so wait until the next process has outlived this one.
+    if started > START_SPAN {
+        let outlived = now + 2 * RESTART_DELAY + (now - started);
+        recovery.earliest_end = recovery.earliest_end.max(outlived);
+    }
     world.log(host, Source::Status, format!("fails, and will be restarted: {}", error.message));
 }

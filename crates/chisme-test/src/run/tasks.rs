@@ -47,7 +47,7 @@ impl Tasks {
             None => builder.start_paused(true).build(),
         };
         let runtime =
-            runtime.expect("each simulated process needs file descriptors: see ulimit -n");
+            runtime.expect("a simulated process needs file descriptors: raise `ulimit -n`");
         let local = LocalSet::new();
         let main = local.spawn_local(main);
         Self { process, kernel, local, runtime, main }

@@ -47,6 +47,11 @@ const ROLLING_SHARE: f64 = 0.05;
 const STARTUP_SHARE: f64 = 0.25;
 const NEW_ADDRESS_SHARE: f64 = 0.5;
 
+/// Of the faults that precede the start-up: the share that becomes a partition, and their length in
+/// time scales. Without these, a default search often missed a node that founds its own cluster.
+const STARTUP_PARTITION_SHARE: f64 = 0.5;
+const STARTUP_LENGTH: Range<f64> = 1.0..3.0;
+
 /// How long a rolling restart keeps an instance down, and waits for the next, in time scales.
 const ROLLING_STEP: Range<f64> = 0.05..0.5;
 
@@ -122,13 +127,19 @@ impl<'a> Draw<'a> {
         plan
     }
 
-    /// Half of these faults are in force before any process starts.
+    /// Half of these faults are in force before any process starts, and outlast its timeouts.
     fn move_into_startup(&mut self, planned: &mut Planned) {
         if self.rng.random() {
-            *planned = Planned::exactly(planned.fault.clone().at(Duration::ZERO));
-        } else {
             planned.fault.start = self.rng.random_range(Duration::ZERO..=self.window().start);
+            return;
         }
+        let mut fault = planned.fault.clone();
+        // At this time, all faults of a process are the same late start. Prefer a split.
+        if self.includes(FaultKind::Partition, STARTUP_PARTITION_SHARE) {
+            let victim = self.one_of(&self.hosts(&[Role::Service]));
+            fault = self.fault(FaultKind::Partition, victim);
+        }
+        *planned = Planned::exactly(fault.at(Duration::ZERO).lasting(self.time_in(STARTUP_LENGTH)));
     }
 
     /// Terminates the instances of one service in turn. Each waits until the checks pass again.

@@ -117,7 +117,8 @@ impl<'a> Search<'a> {
     }
 
     /// Lets each fault hit only one instance, and begin only after the service has recovered from
-    /// the previous fault. Use this if your service promises no more, like an in-memory replica set.
+    /// the previous fault. Use this if your service promises no more, like an in-memory replica
+    /// set.
     ///
     /// The service has recovered when all its [checks](crate::Process::check) have passed for twice
     /// the [time scale](Simulation::time_scale). If it needs longer to catch up, let a check return
@@ -194,10 +195,19 @@ impl<'a> Search<'a> {
         }
         // With fewer faults a run ends earlier, possibly before the failure has had time to show.
         let run_for = Some(Duration::from_secs(breakdown.at.as_secs() + 1));
+        let (rng_seed, plan) = (failed.rng_seed, failed.plan());
         let shrunk = shrink(&self.lasting(run_for), failed);
-        let short_run = run(&self.describe, shrunk.rng_seed, shrunk.plan());
+        let short_run = run(&self.describe, rng_seed, shrunk.plan());
         if short_run.fails_like(&shrunk) {
             return self.report(&short_run, None, REPLAYS);
+        }
+        // Prefer faults that replay by themselves, unless some of them only prolong the run.
+        let again = run(&self.describe, rng_seed, plan);
+        if again.fails_like(&shrunk) {
+            let plain = shrink(&self.describe, again);
+            if plain.faults.len() <= shrunk.faults.len() {
+                return self.report(&plain, None, REPLAYS);
+            }
         }
         self.report(&shrunk, run_for, REPLAYS)
     }

@@ -33,6 +33,7 @@ seed it. Other causes are state in a `static`, threads, files, fastrand, ahash a
 pub struct Failure {
     rng_seed: u64,
     faults: Vec<Fault>,
+    run_for: Option<Duration>,
     paragraphs: Vec<String>,
 }
 
@@ -47,6 +48,12 @@ impl Failure {
         &self.faults
     }
 
+    /// Returns the time that a replay must pass to [`run_for`](crate::Simulation::run_for), if the
+    /// failure shows only after a run with these faults would have ended.
+    pub const fn run_for(&self) -> Option<Duration> {
+        self.run_for
+    }
+
     pub(crate) fn new(failed: &Outcome) -> Self {
         let breakdown = failed.timeline.breakdown.as_ref().expect("the run has failed");
         let mut paragraphs = vec![headline(failed, breakdown)];
@@ -55,7 +62,7 @@ impl Failure {
         paragraphs.extend(failed.notices.iter().map(|(notice, host)| note(host, *notice)));
         paragraphs.push(timeline(failed));
         let faults = failed.faults.iter().map(|begun| begun.fault.clone()).collect();
-        Self { rng_seed: failed.rng_seed, faults, paragraphs }
+        Self { rng_seed: failed.rng_seed, faults, run_for: None, paragraphs }
     }
 
     /// Adds a warning unless all replays have failed exactly like the original.
@@ -79,6 +86,7 @@ impl Failure {
         describe: &str,
         run_for: Option<Duration>,
     ) {
+        self.run_for = run_for;
         let seed = self.rng_seed;
         let mut lines = vec![
             format!("To repeat the search, set CHISME_SIM_SEED={seed}. As a regression test:\n"),
@@ -138,6 +146,9 @@ fn headline(failed: &Outcome, breakdown: &Breakdown) -> String {
 
 /// Returns what to do if a failure may be due to a fault that the user has not expected.
 fn advice_on_faults(failed: &Outcome, breakdown: &Breakdown) -> Option<&'static str> {
+    if breakdown.cause == Cause::Stuck && !failed.faults.is_empty() {
+        return Some("The faults are not shrunk, because each attempt would take 30 s.");
+    }
     if failed.faults.iter().any(|begun| begun.fault.address == Address::New) {
         return Some(
             "If your instances keep their addresses, set them with `Simulation::address`, or leave out `FaultKind::NewAddress`.",

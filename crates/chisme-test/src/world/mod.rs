@@ -150,7 +150,15 @@ impl World {
         to: SocketAddr,
         now: Duration,
     ) -> io::Result<SocketId> {
-        lock(&self.tcp).connect(&mut self.network.lock().hosts, host, to, now)
+        let mut tcp = lock(&self.tcp);
+        let hosts = &mut self.network.lock().hosts;
+        if let Some((owner, bound)) = tcp.missed_listener(hosts.locate(host, to), to) {
+            let hint = "bind 0.0.0.0, and connect by name";
+            let text =
+                format!("cannot reach {to}: {} listens on {bound} ({hint})", self.name(owner));
+            self.log(host, Source::User, text);
+        }
+        tcp.connect(hosts, host, to, now)
     }
 
     pub(crate) fn name(&self, host: HostId) -> &str {

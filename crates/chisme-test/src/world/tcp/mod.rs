@@ -79,6 +79,27 @@ impl Tcp {
         }
     }
 
+    /// Returns the listener that a connection to `target` misses only because of a loopback
+    /// address.
+    pub(crate) fn missed_listener(
+        &self,
+        target: Option<HostId>,
+        to: SocketAddr,
+    ) -> Option<(HostId, SocketAddr)> {
+        let mut missed = None;
+        for &(owner, bound) in self.listeners.keys().filter(|(_, bound)| bound.port() == to.port())
+        {
+            let is_target = Some(owner) == target;
+            if is_target && accepts(bound, to) {
+                return None;
+            }
+            if to.ip().is_loopback() || (is_target && bound.ip().is_loopback()) {
+                missed = Some((owner, bound));
+            }
+        }
+        missed
+    }
+
     pub(crate) fn poll_accept(
         &mut self,
         host: HostId,
