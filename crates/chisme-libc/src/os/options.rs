@@ -4,7 +4,7 @@
 use std::io;
 use std::time::Duration;
 
-use chisme_test::internal::{Escape, Settings, is_simulated, system_call};
+use chisme_test::internal::{Escape, Settings, Sockets, is_simulated, system_call};
 use libc::{c_int, c_ulong, c_void, socklen_t};
 
 use super::ffi::{bytes, copy, errno_of, on_socket, refuse};
@@ -26,11 +26,7 @@ replace! {
         on_socket(socket, |sockets| {
             // SAFETY: `len` is valid.
             let capacity = unsafe { *len } as usize;
-            let answer = match (level, name) {
-                (libc::SOL_SOCKET, libc::SO_ERROR) => sockets.error(socket)?.map_or(0, errno_of).to_ne_bytes().into(),
-                (libc::SOL_SOCKET, libc::SO_TYPE) => libc::SOCK_STREAM.to_ne_bytes().into(),
-                key => sockets.options(socket, |options| options.values.get(&key).cloned())?.unwrap_or(vec![0; capacity]),
-            };
+            let answer = read_option(sockets, socket, (level, name))?.unwrap_or(vec![0; capacity]);
             // SAFETY: `value` has room for `*len` bytes.
             unsafe { *len = copy(&answer, value, capacity) as socklen_t };
             Ok(0)
@@ -69,6 +65,16 @@ replace! {
             Ok(0)
         })
     }
+}
+
+/// Returns `None` for an option that has not been set.
+fn read_option(sockets: &Sockets, socket: c_int, option: (c_int, c_int)) -> io::Result<Option<Vec<u8>>> {
+    let number = match option {
+        (libc::SOL_SOCKET, libc::SO_ERROR) => sockets.error(socket)?.map_or(0, errno_of),
+        (libc::SOL_SOCKET, libc::SO_TYPE) => libc::SOCK_STREAM,
+        _ => return sockets.options(socket, |options| options.values.get(&option).cloned()),
+    };
+    Ok(Some(number.to_ne_bytes().into()))
 }
 
 fn control(socket: c_int, command: c_int, argument: c_int) -> Option<c_int> {
