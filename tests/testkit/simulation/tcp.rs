@@ -92,7 +92,10 @@ fn report_explains_a_connection_that_a_loopback_address_has_prevented() {
                 serve(net::TcpListener::bind(bound).await?).await;
                 Ok(())
             });
-            sim.client("ada", async move |_| Ok(drop(net::TcpStream::connect(to).await?)));
+            sim.client("ada", async move |_| {
+                net::TcpStream::connect(to).await?;
+                Ok(())
+            });
         };
         expect_panic(&format!("web listens on {bound}"), || replay(system, 1, &[]));
     }

@@ -45,7 +45,14 @@ replace! {
         unsafe { send_parts(socket, (*message).msg_iov, (*message).msg_iovlen) }
     }
 
-    fn recvfrom(socket: c_int, buffer: *mut c_void, len: usize, flags: c_int, addr: *mut c_void, addr_len: *mut socklen_t) -> isize {
+    fn recvfrom(
+        socket: c_int,
+        buffer: *mut c_void,
+        len: usize,
+        flags: c_int,
+        addr: *mut c_void,
+        addr_len: *mut socklen_t,
+    ) -> isize {
         refuse(socket, Escape::SocketCall("recvfrom"))
     }
 
@@ -53,7 +60,14 @@ replace! {
         refuse(socket, Escape::SocketCall("recvmsg"))
     }
 
-    fn sendto(socket: c_int, buffer: *const c_void, len: usize, flags: c_int, addr: *const c_void, addr_len: socklen_t) -> isize {
+    fn sendto(
+        socket: c_int,
+        buffer: *const c_void,
+        len: usize,
+        flags: c_int,
+        addr: *const c_void,
+        addr_len: socklen_t,
+    ) -> isize {
         refuse(socket, Escape::SocketCall("sendto"))
     }
 
@@ -97,8 +111,10 @@ replace! {
         let timeout = u64::try_from(millis).ok().map(Duration::from_millis);
         match system_call(|kernel| kernel.poll(epoll, room, timeout))? {
             Ok(Polled::Unchanged) => None,
-            // SAFETY: The arguments are those of the caller.
-            Ok(Polled::RealDescriptors) => Some(unsafe { original::epoll_wait(epoll, events, capacity, 0) }),
+            Ok(Polled::RealDescriptors) => {
+                // SAFETY: The arguments are those of the caller.
+                Some(unsafe { original::epoll_wait(epoll, events, capacity, 0) })
+            }
             Ok(Polled::Events(ready)) => {
                 for (index, event) in ready.iter().take(room).enumerate() {
                     // SAFETY: `events` has room for `capacity` events. Each token was registered

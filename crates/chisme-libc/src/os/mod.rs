@@ -33,7 +33,7 @@
 /// Defines functions of libc, and the module `original` with the real ones. Where a body returns
 /// `None`, the original is called.
 macro_rules! replace {
-    ($(fn $name:ident($($arg:ident: $type:ty),*) -> $result:ty $body:block)*) => {
+    ($(fn $name:ident($($arg:ident: $type:ty),* $(,)?) -> $result:ty $body:block)*) => {
         $(
             #[unsafe(no_mangle)]
             unsafe extern "C" fn $name($($arg: $type),*) -> $result {
@@ -47,19 +47,25 @@ macro_rules! replace {
 
         #[allow(clippy::wildcard_imports)]
         mod original {
+            use std::mem::transmute;
+
             use super::*;
             use crate::os::ffi::Symbol;
 
             #[allow(non_upper_case_globals)]
             mod symbol {
-                $(pub(super) static $name: super::Symbol = super::Symbol::new(concat!(stringify!($name), "\0"));)*
+                $(
+                    pub(super) static $name: super::Symbol =
+                        super::Symbol::new(concat!(stringify!($name), "\0"));
+                )*
             }
 
             $(
                 pub(super) unsafe fn $name($($arg: $type),*) -> $result {
                     type Function = unsafe extern "C" fn($($type),*) -> $result;
+                    let address = symbol::$name.address();
                     // SAFETY: The symbol is the function of libc that has this signature.
-                    unsafe { std::mem::transmute::<*mut libc::c_void, Function>(symbol::$name.address())($($arg),*) }
+                    unsafe { transmute::<*mut libc::c_void, Function>(address)($($arg),*) }
                 }
             )*
 

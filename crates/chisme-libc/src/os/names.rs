@@ -10,7 +10,12 @@ use super::ffi::{copy, fail};
 use super::process::note;
 
 replace! {
-    fn getaddrinfo(host: *const c_char, port: *const c_char, hints: *const addrinfo, list: *mut *mut addrinfo) -> c_int {
+    fn getaddrinfo(
+        host: *const c_char,
+        port: *const c_char,
+        hints: *const addrinfo,
+        list: *mut *mut addrinfo,
+    ) -> c_int {
         // SAFETY: `host` is null, or a C string.
         let name = unsafe { CStr::from_ptr(host.as_ref()?) };
         let Ok(ips) = system_call(|kernel| kernel.resolve(&name.to_string_lossy()))? else {

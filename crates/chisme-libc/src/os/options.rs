@@ -10,7 +10,13 @@ use libc::{c_int, c_ulong, c_void, socklen_t};
 use super::ffi::{bytes, copy, errno_of, on_socket, refuse};
 
 replace! {
-    fn setsockopt(socket: c_int, level: c_int, name: c_int, value: *const c_void, len: socklen_t) -> c_int {
+    fn setsockopt(
+        socket: c_int,
+        level: c_int,
+        name: c_int,
+        value: *const c_void,
+        len: socklen_t,
+    ) -> c_int {
         on_socket(socket, |sockets| {
             // SAFETY: `value` has `len` bytes.
             let value = unsafe { bytes(value, len as usize) };
@@ -22,7 +28,13 @@ replace! {
         })
     }
 
-    fn getsockopt(socket: c_int, level: c_int, name: c_int, value: *mut c_void, len: *mut socklen_t) -> c_int {
+    fn getsockopt(
+        socket: c_int,
+        level: c_int,
+        name: c_int,
+        value: *mut c_void,
+        len: *mut socklen_t,
+    ) -> c_int {
         on_socket(socket, |sockets| {
             // SAFETY: `len` is valid.
             let capacity = unsafe { *len } as usize;
@@ -68,7 +80,11 @@ replace! {
 }
 
 /// Returns `None` for an option that has not been set.
-fn read_option(sockets: &Sockets, socket: c_int, option: (c_int, c_int)) -> io::Result<Option<Vec<u8>>> {
+fn read_option(
+    sockets: &Sockets,
+    socket: c_int,
+    option: (c_int, c_int),
+) -> io::Result<Option<Vec<u8>>> {
     let number = match option {
         (libc::SOL_SOCKET, libc::SO_ERROR) => sockets.error(socket)?.map_or(0, errno_of),
         (libc::SOL_SOCKET, libc::SO_TYPE) => libc::SOCK_STREAM,

@@ -17,7 +17,12 @@ struct Start {
 }
 
 replace! {
-    fn pthread_create(thread: *mut pthread_t, attributes: *const pthread_attr_t, routine: Routine, argument: *mut c_void) -> c_int {
+    fn pthread_create(
+        thread: *mut pthread_t,
+        attributes: *const pthread_attr_t,
+        routine: Routine,
+        argument: *mut c_void,
+    ) -> c_int {
         let adopt = system_call(|kernel| Ok(kernel.adopt_thread()))?.ok()??;
         let start = Box::into_raw(Box::new(Start { adopt, routine, argument }));
         // SAFETY: `start` belongs to the new thread, or is freed here if there is none.
@@ -30,10 +35,14 @@ replace! {
         }
     }
 
-    fn sigaction(signal: c_int, action: *const libc::sigaction, previous: *mut libc::sigaction) -> c_int {
+    fn sigaction(
+        signal: c_int,
+        action: *const libc::sigaction,
+        previous: *mut libc::sigaction,
+    ) -> c_int {
         // SAFETY: `action` is null or valid.
         let handler = unsafe { action.as_ref()? }.sa_sigaction;
-        if !ENDING_SIGNALS.contains(&signal) || handler == libc::SIG_DFL || handler == libc::SIG_IGN {
+        if !ENDING_SIGNALS.contains(&signal) || [libc::SIG_DFL, libc::SIG_IGN].contains(&handler) {
             return None;
         }
         _ = system_call(|kernel| {
@@ -49,7 +58,14 @@ replace! {
         None
     }
 
-    fn posix_spawnp(child: *mut pid_t, file: *const c_char, actions: *const c_void, attributes: *const c_void, arguments: *const c_void, environment: *const c_void) -> c_int {
+    fn posix_spawnp(
+        child: *mut pid_t,
+        file: *const c_char,
+        actions: *const c_void,
+        attributes: *const c_void,
+        arguments: *const c_void,
+        environment: *const c_void,
+    ) -> c_int {
         note(Notice::Child);
         None
     }

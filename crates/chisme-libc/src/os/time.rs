@@ -41,7 +41,12 @@ replace! {
         sleep(to_duration(unsafe { time.as_ref()? })?).map(|()| 0)
     }
 
-    fn clock_nanosleep(clock: clockid_t, flags: c_int, time: *const timespec, remainder: *mut timespec) -> c_int {
+    fn clock_nanosleep(
+        clock: clockid_t,
+        flags: c_int,
+        time: *const timespec,
+        remainder: *mut timespec,
+    ) -> c_int {
         let now = read_clock(to_clock(clock)?)?;
         // SAFETY: `time` is null or valid.
         let mut time = to_duration(unsafe { time.as_ref()? })?;
@@ -65,7 +70,15 @@ replace! {
         unsafe { fill(buffer, len) }.map(|_| 0)
     }
 
-    fn syscall(number: c_long, a: *mut c_void, b: usize, c: usize, d: *const timespec, e: usize, f: usize) -> c_long {
+    fn syscall(
+        number: c_long,
+        a: *mut c_void,
+        b: usize,
+        c: usize,
+        d: *const timespec,
+        e: usize,
+        f: usize,
+    ) -> c_long {
         has_simulated_clock().then_some(())?;
         match number {
             // SAFETY: The arguments are those of `getrandom`. Version 0.2 of that crate calls this.

@@ -102,7 +102,10 @@ fn process_may_drop_the_socket_of_another() {
                 shared.set(Some(TcpListener::bind("0.0.0.0:80").await?));
                 std::future::pending().await
             });
-            sim.client("other", async move |_| Ok(drop(taken.take().ok_or("no listener")?)));
+            sim.client("other", async move |_| {
+                drop(taken.take().ok_or("no listener")?);
+                Ok(())
+            });
         },
         1,
         &[],
