@@ -175,7 +175,11 @@ impl Quota {
                 self.merge(key, part, count.parse()?);
                 Ok("OK".to_owned())
             }
+            // An instance that has started in a partition may be a cluster of its own. Its messages
+            // then reach nobody, and it gets none. A majority rules that out.
+            ["LIMIT", key] if !self.owners.has_majority() => Ok(self.load_limit(key).to_string()),
             ["SETLIMIT", key, limit] => {
+                ensure!(self.owners.has_majority(), "this instance has no majority");
                 lock(&self.database).limits.insert(key.to_owned(), limit.parse()?);
                 self.cluster.publish("limits", key).await?;
                 Ok("OK".to_owned())

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 
-use chisme_sim::secs;
+use chisme_sim::{millis, secs};
 use chisme_test::net::lookup_host;
-use chisme_test::{Process, Search, Simulation};
+use chisme_test::{Fault, Process, Search, Simulation, replay};
 use tokio::time::sleep;
 
 use self::service::{Database, Quota};
@@ -101,6 +101,17 @@ async fn change_limits(process: &Process) -> chisme_test::Result {
         }
     }
     Ok(())
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn instance_that_has_started_alone_loses_no_invalidation() {
+    let others = ["quota-1", "quota-2", "quota-3", "quota-4"];
+    let faults = [
+        Fault::partition_oneway(&others, &["quota-0"]).lasting(secs(5)),
+        Fault::terminate("quota-0").at(millis(10_570)).lasting(millis(100)),
+    ];
+    replay(quota, 82, &faults);
 }
 
 #[test]
