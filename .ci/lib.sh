@@ -23,6 +23,7 @@ is_installed() {
         dnsmasq-base) has dnsmasq ;;
         dnsutils) has dig ;;
         e2fsprogs) has mkfs.ext4 ;;
+        postgresql) has initdb || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null ;;
         procps) has ps ;;
         python3-pip) python3 -m pip --version >/dev/null 2>&1 ;;
         systemd) has systemd-analyze ;;

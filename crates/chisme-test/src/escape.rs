@@ -38,6 +38,10 @@ pub enum Notice {
     Interfaces,
     /// A task of `spawn_blocking` that does not return after its run.
     EndlessTask,
+    /// A statement that reads the real clock of Postgres.
+    DatabaseClock,
+    /// Several sessions of Postgres that wait for locks. This matters only if the run fails.
+    LockRace,
 }
 
 impl Escape {
@@ -105,6 +109,12 @@ impl fmt::Display for Notice {
             }
             Self::EndlessTask => {
                 "has a `spawn_blocking` task that never returns. Each start of the process leaks a thread and two file descriptors. End the task when a channel closes."
+            }
+            Self::DatabaseClock => {
+                "runs SQL with 'now', 'today', CURRENT_TIME, LOCALTIME, timeofday(), or CURRENT_TIMESTAMP within a string. These read the real clock. Use now()."
+            }
+            Self::LockRace => {
+                "has had several sessions that wait for locks. Postgres decides in real time which goes on first, so this failure may replay only sometimes."
             }
         })
     }

@@ -64,6 +64,7 @@
 //!
 //! - `http`: axum servers and hyper clients accept the sockets of [`net`].
 //! - `tonic`: so do tonic servers and channels, and `chisme_tonic::channel` uses them by itself.
+//! - `postgres`: `Simulation::postgres` adds a host with a real Postgres. Not on Windows.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -96,6 +97,7 @@ mod kernel;
 #[doc(hidden)]
 pub mod internal;
 mod network; // only nodes, on the runtime of the test
+mod os; // the bridge to a real Postgres
 mod run; // whole processes, each on its own runtime
 
 // Layer 8: many runs.
@@ -107,6 +109,8 @@ pub use error::{Error, Result};
 pub use fault::{Fault, FaultKind};
 pub use host::Host;
 pub use network::Network;
+#[allow(unused_imports, reason = "the module is empty on some systems")]
+pub use os::*;
 pub use process::Process;
 pub use search::report::Failure;
 pub use search::{Search, replay};

@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use crate::error::{Cause, Result};
-use crate::escape::Escape;
+use crate::escape::{Escape, Notice};
 use crate::fault::Fault;
 use crate::memory::hosts::HostId;
 use crate::world::recovery::Streak;
@@ -188,6 +188,11 @@ impl Process {
     pub(crate) fn enter(&self) -> Entered {
         CURRENT.set(Some(self.clone()));
         Entered
+    }
+
+    /// Notes something that happens outside of the simulation.
+    pub(crate) fn note(&self, notice: Notice) {
+        lock(&self.world.notices).entry(notice).or_insert(self.id);
     }
 
     /// Fails the run, and returns the error for the call that would leave the simulation.

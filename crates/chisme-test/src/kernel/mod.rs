@@ -292,7 +292,7 @@ impl Kernel {
 
     /// Notes something that happens outside of the simulation.
     pub fn note(&self, notice: Notice) {
-        lock(&self.process.world.notices).entry(notice).or_insert(self.process.id);
+        self.process.note(notice);
     }
 
     /// Notes that the process has asked for a signal that it will not get.

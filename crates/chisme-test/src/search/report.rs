@@ -117,7 +117,7 @@ impl Failure {
 pub(crate) fn print_notices(outcome: &Outcome) {
     thread_local!(static PRINTED: RefCell<BTreeSet<Notice>> = RefCell::default());
     for (&notice, host) in &outcome.notices {
-        if PRINTED.with_borrow_mut(|printed| printed.insert(notice)) {
+        if notice != Notice::LockRace && PRINTED.with_borrow_mut(|printed| printed.insert(notice)) {
             print_uncaptured(&note(host, notice));
         }
     }

@@ -1,0 +1,319 @@
+//! The simulated process that forwards connections to the server, and runs the server's timers.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::io;
+use std::net::SocketAddr;
+use std::os::unix::net::UnixStream;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Buf;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::timeout;
+
+use super::control::Control;
+use super::server::{Blueprint, Lease};
+use super::session::{MAX_BUFFER_BYTES, Request, ServerError, Session, State};
+use super::sql::Usage;
+use crate::escape::Notice;
+use crate::kernel::thread;
+use crate::net::{TcpListener, TcpStream};
+use crate::process::Process;
+use crate::world::timeline::Source;
+use crate::world::{EPOCH, TICK};
+
+/// How long to wait for an answer, in real time, before asking whether it waits for a lock.
+const POLL_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 2_000_000 };
+
+/// The default of Postgres.
+const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
+
+const CANCELLED: ServerError = ("57014", "canceling statement due to user request");
+const STATEMENT_TIMEOUT: ServerError = ("57014", "canceling statement due to statement timeout");
+const LOCK_TIMEOUT: ServerError = ("55P03", "canceling statement due to lock timeout");
+const DEADLOCK: ServerError = ("40P01", "deadlock detected");
+const IDLE_IN_TRANSACTION: ServerError =
+    ("25P03", "terminating connection due to idle-in-transaction timeout");
+const IDLE: ServerError = ("57P05", "terminating connection due to idle-session timeout");
+
+pub(super) struct Bridge {
+    /// In the order in which they were accepted. The simulated TCP limits their number.
+    connections: Vec<(TcpStream, Session)>,
+    control: Control,
+    usage: Usage,
+    /// When the waits for locks last changed, unless they have been checked for a deadlock since.
+    unchecked_waits: Option<Duration>,
+    lease: Lease,
+}
+
+pub(super) async fn serve(
+    bridge: &RefCell<Bridge>,
+    process: &Process,
+    addr: SocketAddr,
+) -> io::Result<()> {
+    let listener = TcpListener::bind(addr).await?;
+    // After a restart of this process, the server rolls back the old sessions.
+    for (_, session) in &mut bridge.borrow_mut().connections {
+        session.from_client.clear();
+        session.has_client_closed = true;
+    }
+    loop {
+        let next_timer = bridge.borrow_mut().work(process)?;
+        let request = poll_fn(|cx| bridge.borrow_mut().poll_clients(&listener, cx));
+        let time_left = next_timer.saturating_sub(process.elapsed()).max(TICK);
+        timeout(time_left, request).await.unwrap_or(Ok(()))?;
+    }
+}
+
+impl Bridge {
+    pub(super) fn new(blueprint: &Blueprint) -> io::Result<Self> {
+        let lease = Lease::take(blueprint)?;
+        let control = lease.server().connect()?;
+        let usage = lease.server().usage;
+        Ok(Self { connections: Vec::new(), control, usage, unchecked_waits: None, lease })
+    }
+
+    /// Sends the answers. Is ready when a client has sent anything, or has closed its connection.
+    fn poll_clients(
+        &mut self,
+        listener: &TcpListener,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        while let Poll::Ready((client, _)) = listener.poll_accept(cx)? {
+            let _real_calls = thread::enter_kernel();
+            let server = UnixStream::connect(&self.lease.server().socket)?;
+            server.set_nonblocking(true)?;
+            self.connections.push((client, Session::new(server)));
+        }
+        let mut has_news = false;
+        for (client, session) in &mut self.connections {
+            write_answers(client, session, cx);
+            has_news |= read_requests(client, session, cx)?;
+        }
+        self.connections
+            .retain(|(_, session)| session.state != State::Closed || !session.to_client.is_empty());
+        if has_news { Poll::Ready(Ok(())) } else { Poll::Pending }
+    }
+
+    /// Lets the server do all that it can at this moment. Returns when the next timer is due.
+    fn work(&mut self, process: &Process) -> io::Result<Duration> {
+        let _real_calls = thread::enter_kernel();
+        while self.forward_request(process)? || self.fire_timer(process)? {
+            self.settle(process)?;
+        }
+        if self.usage.has_real_clock {
+            process.note(Notice::DatabaseClock);
+        }
+        let deadlock_check = self.unchecked_waits.map(|since| since + DEADLOCK_TIMEOUT);
+        let timers = self.sessions().filter_map(|session| Some(next_timer(session)?.0));
+        Ok(timers.chain(deadlock_check).min().unwrap_or(Duration::MAX))
+    }
+
+    /// Hands one request to the server. Returns false if there is none.
+    fn forward_request(&mut self, process: &Process) -> io::Result<bool> {
+        let now = process.elapsed();
+        for index in 0..self.connections.len() {
+            let (_, session) = &mut self.connections[index];
+            let Some(request) = session.take_request(&mut self.usage, now)? else { continue };
+            let start = session.transaction_start.unwrap_or(now);
+            self.set_clocks(start, now)?;
+            if let Request::Cancel(pid) = request {
+                self.cancel(pid, CANCELLED)?;
+            }
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
+    /// Ends one wait or session whose time is over. Returns false if there is none.
+    fn fire_timer(&mut self, process: &Process) -> io::Result<bool> {
+        let now = process.elapsed();
+        let expired = self.sessions().find_map(|session| {
+            let (_, error) = next_timer(session).filter(|(due, _)| *due <= now)?;
+            Some((session.pid, error))
+        });
+        let (pid, error) = match expired {
+            Some(expired) => expired,
+            None => match self.find_deadlock(now)? {
+                Some(pid) => (pid, DEADLOCK),
+                None => return Ok(false),
+            },
+        };
+        process.world.log(process.id, Source::User, error.1);
+        self.set_clocks(now, now)?;
+        match self.session(pid) {
+            Some(session) if session.state == State::Idle => {
+                session.send_error("FATAL", error);
+                session.close();
+            }
+            _ => self.cancel(pid, error)?,
+        }
+        Ok(true)
+    }
+
+    /// Returns the process that has waited longest in a cycle of locks.
+    fn find_deadlock(&mut self, now: Duration) -> io::Result<Option<i32>> {
+        if self.unchecked_waits.take_if(|since| now >= *since + DEADLOCK_TIMEOUT).is_none() {
+            return Ok(None);
+        }
+        let waiting = self.sessions().filter(|session| session.state == State::Busy);
+        let mut waiting: Vec<(Duration, i32)> = waiting.map(|one| (one.since, one.pid)).collect();
+        waiting.sort_by_key(|(since, _)| *since);
+        for (_, pid) in waiting {
+            let is_in_cycle = format!(
+                "{pid} in (with recursive blockers(pid) as (select unnest(pg_blocking_pids({pid}))
+                     union select unnest(pg_blocking_pids(pid)) from blockers) table blockers)"
+            );
+            if self.control.ask(&is_in_cycle)? {
+                return Ok(Some(pid));
+            }
+        }
+        Ok(None)
+    }
+
+    fn cancel(&mut self, pid: i32, error: ServerError) -> io::Result<()> {
+        let Some(session) = self.session(pid).filter(|one| one.state == State::Busy) else {
+            return Ok(());
+        };
+        session.state = State::Cancelled(error);
+        self.control.query(&format!("select pg_cancel_backend({pid})"))?;
+        Ok(())
+    }
+
+    /// Waits for the answers, and then for the timeouts and notifications that they have caused.
+    fn settle(&mut self, process: &Process) -> io::Result<()> {
+        let now = process.elapsed();
+        let was_busy: Vec<bool> = self.sessions().map(Session::is_answer_due).collect();
+        self.wait_for_answers(process)?;
+        for ((_, session), was_busy) in self.connections.iter_mut().zip(was_busy) {
+            if self.usage.has_listeners || (self.usage.has_timeouts && was_busy) {
+                session.refresh()?;
+            }
+        }
+        self.wait_for_answers(process)?;
+        let waiters = self.sessions().filter(|session| session.state == State::Busy).count();
+        if waiters > 1 {
+            process.note(Notice::LockRace);
+            self.unchecked_waits.get_or_insert(now);
+        }
+        Ok(())
+    }
+
+    /// Returns when each session has its answer, or waits for a lock. Asking the server, instead of
+    /// waiting for a fixed time, makes a slow query or a busy machine change nothing.
+    fn wait_for_answers(&mut self, process: &Process) -> io::Result<()> {
+        while self.sessions().any(Session::is_answer_due) && !process.world.is_stuck() {
+            let mut has_moved = false;
+            for (_, session) in self.connections.iter_mut().filter(|(_, one)| one.is_answer_due()) {
+                has_moved |= session.exchange(process.elapsed())?;
+            }
+            if has_moved {
+                continue;
+            }
+            // A request that has begun earlier is probably still blocked, so ask without a wait.
+            let now = process.elapsed();
+            let has_new_request =
+                self.sessions().any(|one| one.is_answer_due() && one.since == now);
+            if !has_new_request && self.are_all_blocked()? {
+                break;
+            }
+            if !self.wait_for_server() && self.are_all_blocked()? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns false if the server has done nothing within the [`POLL_INTERVAL`].
+    fn wait_for_server(&self) -> bool {
+        let mut sockets = Vec::new();
+        for session in self.sessions().filter(|session| session.is_answer_due()) {
+            let flags = if session.to_server.is_empty() {
+                PollFlags::IN
+            } else {
+                PollFlags::IN | PollFlags::OUT
+            };
+            sockets.push(PollFd::new(&session.server, flags));
+        }
+        poll(&mut sockets, Some(&POLL_INTERVAL)) != Ok(0)
+    }
+
+    fn are_all_blocked(&mut self) -> io::Result<bool> {
+        let mut conditions = Vec::new();
+        for session in self.sessions().filter(|session| session.is_answer_due()) {
+            if session.state != State::Busy {
+                return Ok(false);
+            }
+            conditions.push(format!("pg_blocking_pids({}) <> '{{}}'", session.pid));
+        }
+        // Ask twice, because a process may free another one just before it blocks itself.
+        let all = conditions.join(" and ");
+        self.control.ask(&format!("{all} and {all}"))
+    }
+
+    fn set_clocks(&mut self, transaction_start: Duration, now: Duration) -> io::Result<()> {
+        let [start, now] = [transaction_start, now].map(|time| (EPOCH + time).as_millis());
+        let sql = format!(
+            "select setval('chisme.transaction_start', {start}), setval('chisme.clock', {now})"
+        );
+        self.control.query(&sql).map(drop)
+    }
+
+    fn sessions(&self) -> impl Iterator<Item = &Session> {
+        self.connections.iter().map(|(_, session)| session)
+    }
+
+    fn session(&mut self, pid: i32) -> Option<&mut Session> {
+        self.connections.iter_mut().map(|(_, session)| session).find(|session| session.pid == pid)
+    }
+}
+
+/// Returns when a session's next timeout expires. A busy session waits for a lock.
+fn next_timer(session: &Session) -> Option<(Duration, ServerError)> {
+    let [statement, lock, idle_in_transaction, idle] = session.timeouts;
+    let timers = match session.state {
+        State::Busy => vec![(statement, STATEMENT_TIMEOUT), (lock, LOCK_TIMEOUT)],
+        State::Idle if session.transaction_start.is_some() => {
+            vec![(idle_in_transaction, IDLE_IN_TRANSACTION)]
+        }
+        State::Idle => vec![(idle, IDLE)],
+        _ => return None,
+    };
+    timers.into_iter().filter_map(|(time, error)| Some((session.since + time?, error))).min()
+}
+
+fn write_answers(client: &mut TcpStream, session: &mut Session, cx: &mut Context<'_>) {
+    while !session.to_client.is_empty() {
+        match Pin::new(&mut *client).poll_write(cx, &session.to_client) {
+            Poll::Ready(Ok(len)) => session.to_client.advance(len),
+            Poll::Ready(Err(_)) => session.to_client.clear(),
+            Poll::Pending => return,
+        }
+    }
+}
+
+/// Returns whether anything has arrived.
+fn read_requests(
+    client: &mut TcpStream,
+    session: &mut Session,
+    cx: &mut Context<'_>,
+) -> io::Result<bool> {
+    let mut has_news = false;
+    let mut buffer = [0; 4_096];
+    while !session.has_client_closed {
+        let mut bytes = ReadBuf::new(&mut buffer);
+        if Pin::new(&mut *client).poll_read(cx, &mut bytes).is_pending() {
+            break;
+        }
+        has_news = true;
+        session.has_client_closed = bytes.filled().is_empty();
+        session.from_client.extend_from_slice(bytes.filled());
+        if session.from_client.len() > MAX_BUFFER_BYTES {
+            return Err(io::Error::other("a request is larger than 64 MiB"));
+        }
+    }
+    Ok(has_news)
+}

@@ -1,0 +1,293 @@
+//! One forwarded connection. It knows whether the server owes it an answer.
+//!
+//! A request is everything up to a `Sync` or a simple query, and its answer ends with
+//! `ReadyForQuery`. See "Message Flow" in the manual of Postgres.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::Shutdown;
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, BytesMut};
+use postgres_protocol::message::backend::{Header, Message};
+use postgres_protocol::message::frontend;
+
+use super::control::first_column;
+use super::sql::{TIMEOUTS, Usage, parse_timeout};
+
+/// The codes that take the place of the protocol version in a first message.
+const CANCEL_REQUEST: u32 = 80_877_102;
+const ENCRYPTION_REQUESTS: [u32; 2] = [80_877_103, 80_877_104];
+
+/// The size of the largest request or answer.
+pub(super) const MAX_BUFFER_BYTES: usize = 64 << 20;
+
+pub(super) struct Session {
+    pub(super) server: UnixStream,
+    pub(super) from_client: BytesMut,
+    pub(super) to_client: BytesMut,
+    pub(super) has_client_closed: bool,
+    pub(super) to_server: BytesMut,
+    from_server: BytesMut,
+    pub(super) state: State,
+    /// When the state last changed, apart from the bridge's own requests.
+    pub(super) since: Duration,
+    /// The server's process, or 0 before the handshake.
+    pub(super) pid: i32,
+    pub(super) transaction_start: Option<Duration>,
+    is_aborted: bool,
+    /// The latest request that was no data of a `COPY`, by the tag of its last message.
+    last_tag: u8,
+    /// The values of [`TIMEOUTS`].
+    pub(super) timeouts: [Option<Duration>; 4],
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    New,
+    Idle,
+    /// The server waits for the data of a `COPY`.
+    Copying,
+    /// The server works on a request of the client, or waits for a lock.
+    Busy,
+    /// The request has been cancelled. Its error is replaced with this one.
+    Cancelled(ServerError),
+    /// The server answers a request of the bridge, and has sent this many rows.
+    Refreshing(usize),
+    Closing,
+    Closed,
+}
+
+/// The SQLSTATE and the message of an error.
+pub(super) type ServerError = (&'static str, &'static str);
+
+/// What a client has sent.
+pub(super) enum Request {
+    Forwarded,
+    /// The client wants to cancel the statement of this process.
+    Cancel(i32),
+}
+
+impl Session {
+    pub(super) fn new(server: UnixStream) -> Self {
+        Self {
+            server,
+            from_client: BytesMut::new(),
+            to_client: BytesMut::new(),
+            has_client_closed: false,
+            to_server: BytesMut::new(),
+            from_server: BytesMut::new(),
+            state: State::New,
+            since: Duration::ZERO,
+            pid: 0,
+            transaction_start: None,
+            is_aborted: false,
+            last_tag: 0,
+            timeouts: [None; 4],
+        }
+    }
+
+    pub(super) const fn is_answer_due(&self) -> bool {
+        !matches!(self.state, State::New | State::Idle | State::Copying | State::Closed)
+    }
+
+    /// Queues the client's next request for the server, if it is complete and the server is free.
+    pub(super) fn take_request(
+        &mut self,
+        usage: &mut Usage,
+        now: Duration,
+    ) -> io::Result<Option<Request>> {
+        let request = match self.state {
+            State::New => self.take_first_message(usage)?,
+            State::Idle | State::Copying => self.take_messages(usage)?,
+            _ => return Ok(None),
+        };
+        if request.is_none() && self.has_client_closed {
+            self.close();
+            return Ok(Some(Request::Forwarded));
+        }
+        if self.state == State::Busy {
+            self.since = now;
+            self.transaction_start.get_or_insert(now);
+        }
+        Ok(request)
+    }
+
+    fn take_first_message(&mut self, usage: &mut Usage) -> io::Result<Option<Request>> {
+        let Some(mut head) = self.from_client.get(..8) else { return Ok(None) };
+        let (len, code) = (head.get_u32() as usize, head.get_u32());
+        if self.from_client.len() < len {
+            return Ok(None);
+        }
+        let mut body = self.from_client.split_to(len.max(8)).split_off(8);
+        if ENCRYPTION_REQUESTS.contains(&code) {
+            self.to_client.put_u8(b'N');
+            return Ok(Some(Request::Forwarded));
+        }
+        if code == CANCEL_REQUEST {
+            self.close();
+            return Ok(Some(Request::Cancel(body.try_get_i32()?)));
+        }
+        let text = String::from_utf8_lossy(&body);
+        let words: Vec<&str> = text.split('\0').collect();
+        let mut parameters = Vec::new();
+        for pair in words.chunks_exact(2).take_while(|pair| !pair[0].is_empty()) {
+            let name = usage.rewrite(&format!("--{}", pair[0])).split_off(2);
+            parameters.push((name, usage.rewrite(pair[1])));
+        }
+        let parameters = parameters.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        frontend::startup_message(parameters, &mut self.to_server)?;
+        self.state = State::Busy;
+        Ok(Some(Request::Forwarded))
+    }
+
+    fn take_messages(&mut self, usage: &mut Usage) -> io::Result<Option<Request>> {
+        let Some(len) = self.request_len()? else { return Ok(None) };
+        let mut request = self.from_client.split_to(len);
+        while let Some((tag, message)) = take_message(&mut request)? {
+            match tag {
+                b'P' | b'Q' => {
+                    put_message(&mut self.to_server, tag, &rewrite(tag, &message[5..], usage))
+                }
+                _ => self.to_server.extend_from_slice(&message),
+            }
+            self.last_tag = tag;
+        }
+        self.state = State::Busy;
+        Ok(Some(Request::Forwarded))
+    }
+
+    /// Returns the length of the first complete request of the client.
+    fn request_len(&self) -> io::Result<Option<usize>> {
+        let is_simple_copy = self.state == State::Copying && self.last_tag == b'Q';
+        let mut len = 0;
+        while let Some(header) = Header::parse(self.from_client.get(len..).unwrap_or_default())? {
+            len += 1 + header.len() as usize;
+            match header.tag() {
+                _ if len > self.from_client.len() => break,
+                b'Q' | b'S' | b'X' => return Ok(Some(len)),
+                b'c' | b'f' if is_simple_copy => return Ok(Some(len)),
+                b'H' if len == self.from_client.len() => {
+                    return Err(io::Error::other(
+                        "a request that ends with Flush is not supported",
+                    ));
+                }
+                _ => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// Asks for the timeouts, which also makes the server send its notifications. `SHOW` takes no
+    /// snapshot, and a named statement leaves the client's unnamed one alone.
+    pub(super) fn refresh(&mut self) -> io::Result<()> {
+        if self.state != State::Idle || self.is_aborted {
+            return Ok(());
+        }
+        for name in TIMEOUTS {
+            frontend::parse("chisme", &format!("show chisme.{name}"), [], &mut self.to_server)?;
+            // A `Bind` without formats or parameters.
+            put_message(&mut self.to_server, b'B', b"chisme\0chisme\0\0\0\0\0\0\0");
+            frontend::execute("chisme", 0, &mut self.to_server)?;
+            frontend::close(b'P', "chisme", &mut self.to_server)?;
+            frontend::close(b'S', "chisme", &mut self.to_server)?;
+        }
+        frontend::sync(&mut self.to_server);
+        self.state = State::Refreshing(0);
+        Ok(())
+    }
+
+    pub(super) fn close(&mut self) {
+        _ = self.server.shutdown(Shutdown::Write);
+        self.state = State::Closing;
+    }
+
+    pub(super) fn send_error(&mut self, severity: &str, (code, text): ServerError) {
+        let fields = format!("S{severity}\0V{severity}\0C{code}\0M{text}\0\0");
+        put_message(&mut self.to_client, b'E', fields.as_bytes());
+    }
+
+    /// Writes to the server and reads from it, without waiting. Returns whether anything has moved.
+    pub(super) fn exchange(&mut self, now: Duration) -> io::Result<bool> {
+        // A closed connection shows in the read.
+        let written = if self.to_server.is_empty() {
+            0
+        } else {
+            self.server.write(&self.to_server).unwrap_or(0)
+        };
+        self.to_server.advance(written);
+        let mut buffer = [0; 16_384];
+        match self.server.read(&mut buffer) {
+            Ok(len @ 1..) => self.from_server.extend_from_slice(&buffer[..len]),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(written > 0),
+            _ => self.state = State::Closed,
+        }
+        while let Some((tag, message)) = take_message(&mut self.from_server)? {
+            self.handle_answer(tag, message, now)?;
+        }
+        if self.to_client.len() + self.from_server.len() > MAX_BUFFER_BYTES {
+            return Err(io::Error::other("an answer is larger than 64 MiB"));
+        }
+        Ok(true)
+    }
+
+    fn handle_answer(&mut self, tag: u8, mut message: BytesMut, now: Duration) -> io::Result<()> {
+        match (self.state, tag) {
+            // Notifications and notices may come at any time.
+            (_, b'A' | b'N' | b'S') => {}
+            (State::Refreshing(rows), _) => {
+                match Message::parse(&mut message)? {
+                    Some(Message::DataRow(row)) => {
+                        self.timeouts[rows] = parse_timeout(&first_column(&row)?);
+                        self.state = State::Refreshing(rows + 1);
+                    }
+                    Some(Message::ReadyForQuery(_)) => self.state = State::Idle,
+                    _ => {}
+                }
+                return Ok(());
+            }
+            (State::Cancelled(error), b'E') => {
+                self.send_error("ERROR", error);
+                self.state = State::Busy;
+                return Ok(());
+            }
+            (_, b'K') => self.pid = (&message[5..]).try_get_i32()?,
+            (_, b'G') => self.state = State::Copying,
+            (_, b'Z') => {
+                self.is_aborted = message.ends_with(b"E");
+                self.transaction_start.take_if(|_| message.ends_with(b"I"));
+                self.state = State::Idle;
+                self.since = now;
+            }
+            _ => {}
+        }
+        self.to_client.extend_from_slice(&message);
+        Ok(())
+    }
+}
+
+/// Removes the first message if it is complete. Both directions have the same framing.
+fn take_message(buffer: &mut BytesMut) -> io::Result<Option<(u8, BytesMut)>> {
+    let Some(header) = Header::parse(buffer)? else { return Ok(None) };
+    let len = 1 + header.len() as usize;
+    Ok((len <= buffer.len()).then(|| (header.tag(), buffer.split_to(len))))
+}
+
+fn put_message(buffer: &mut BytesMut, tag: u8, body: &[u8]) {
+    buffer.put_u8(tag);
+    buffer.put_u32(4 + body.len() as u32);
+    buffer.put_slice(body);
+}
+
+/// Rewrites the SQL in a `Query`, or in a `Parse`, where it follows the statement's name.
+fn rewrite(tag: u8, body: &[u8], usage: &mut Usage) -> Vec<u8> {
+    let index = usize::from(tag == b'P');
+    let mut fields: Vec<Vec<u8>> =
+        body.splitn(index + 2, |byte| *byte == 0).map(Vec::from).collect();
+    if let Some(field) = fields.get_mut(index)
+        && let Ok(sql) = str::from_utf8(field)
+    {
+        *field = usage.rewrite(sql).into_bytes();
+    }
+    fields.join(&0)
+}

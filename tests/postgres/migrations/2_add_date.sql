@@ -1,0 +1,1 @@
+alter table notes add created timestamptz default current_timestamp;

@@ -1,0 +1,233 @@
+//! Tests that the database behaves like Postgres, in simulated time.
+
+use std::pin::pin;
+use std::time::{Instant, SystemTime};
+
+use chisme_test::postgres::Schema;
+use chisme_test::{Fault, Process, Result, replay};
+use futures_util::{SinkExt, TryStreamExt};
+use sqlx::migrate::Migrator;
+use sqlx::postgres::PgListener;
+use sqlx::{PgPool, query_scalar};
+use tokio::time::{sleep, timeout};
+use tokio_postgres::error::SqlState;
+use tokio_postgres::{Client, NoTls};
+
+use crate::{URL, millis, report_of, secs};
+
+const ROWS: &str = "create table rows (id int primary key); insert into rows values (1), (2)";
+const LOCK_1: &str = "select from rows where id = 1 for update";
+const LOCK_2: &str = "select from rows where id = 2 for update";
+
+fn simulate(
+    schema: impl Into<Schema>,
+    main: impl AsyncFn(Process) -> Result + Copy + Sync + 'static,
+) {
+    let schema = schema.into();
+    replay(
+        |sim| {
+            sim.postgres(URL, schema.clone());
+            sim.client("a", main);
+        },
+        1,
+        &[],
+    );
+}
+
+async fn connect(parameters: &str) -> Result<Client> {
+    let (client, connection) =
+        tokio_postgres::connect(&format!("{URL}{parameters}"), NoTls).await?;
+    tokio::spawn(connection);
+    Ok(client)
+}
+
+async fn begin_with(sql: &str) -> Result<Client> {
+    let client = connect("").await?;
+    client.batch_execute(&format!("begin; {sql}")).await?;
+    Ok(client)
+}
+
+/// Returns the error of a statement, and after how many whole seconds it came.
+async fn failure(client: &Client, sql: &str) -> (SqlState, u64) {
+    let start = Instant::now();
+    let error = client.batch_execute(sql).await.expect_err("the statement fails");
+    (error.code().expect("an error of the server").clone(), start.elapsed().as_secs())
+}
+
+#[test]
+fn each_run_begins_with_the_migrations_and_has_the_names_of_the_url() {
+    for _ in 0..2 {
+        simulate(Schema::migrations("migrations"), async |_| {
+            let pool = PgPool::connect(URL).await?;
+            let add = "insert into notes default values returning concat(id, current_user, current_database())";
+            assert_eq!(query_scalar::<_, String>(add).fetch_one(&pool).await?, "2appshop");
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn instances_can_migrate_by_themselves() {
+    simulate("", async |_| {
+        let migrate = async || {
+            let migrator = Migrator::new(std::path::Path::new("migrations")).await?;
+            anyhow::Ok(migrator.run(&PgPool::connect(URL).await?).await?)
+        };
+        tokio::try_join!(migrate(), migrate())?;
+        assert_eq!(connect("").await?.query("table notes", &[]).await?.len(), 1);
+        Ok(())
+    });
+}
+
+#[test]
+fn clocks_follow_simulated_time() {
+    simulate(Schema::migrations("migrations"), async |_| {
+        let client = begin_with("").await?;
+        sleep(secs(100)).await;
+        let sql = "insert into notes default values returning now(), created, clock_timestamp()";
+        let row = client.query_one(sql, &[]).await?;
+        let ages =
+            [0, 1, 2].map(|index| row.get::<_, SystemTime>(index).elapsed().expect("the past"));
+        assert_eq!(ages.map(|age| age.as_secs()), [100, 100, 0]);
+        client.batch_execute("commit").await?;
+        let row = client.query_one("select current_timestamp(3), 'current_date'", &[]).await?;
+        assert!(row.get::<_, SystemTime>(0).elapsed()? < millis(20));
+        assert_eq!(row.get::<_, &str>(1), "current_date");
+        Ok(())
+    });
+}
+
+#[test]
+fn report_names_the_real_clock() {
+    let main = async |_| {
+        connect("").await?.batch_execute("select 'now'::timestamptz").await?;
+        Err("wrong".into())
+    };
+    let report = report_of(|| simulate("", main));
+    assert!(report.contains("These read the real clock"), "{report}");
+}
+
+#[test]
+fn slow_query_takes_no_simulated_time() {
+    simulate("alter database shop set statement_timeout = 50", async |_| {
+        timeout(millis(20), connect("").await?.batch_execute("select pg_sleep(0.5)")).await??;
+        Ok(())
+    });
+}
+
+#[test]
+fn waits_for_locks_time_out_in_simulated_time() {
+    simulate(ROWS, async |_| {
+        let holder = begin_with(LOCK_1).await?;
+        let waiter = begin_with("set local lock_timeout = '1min'").await?;
+        assert_eq!(failure(&waiter, LOCK_1).await, (SqlState::LOCK_NOT_AVAILABLE, 60));
+        waiter.batch_execute("rollback").await?;
+        let impatient = connect("?options=-c%20statement_timeout%3D3000").await?;
+        assert_eq!(failure(&impatient, LOCK_1).await, (SqlState::QUERY_CANCELED, 3));
+
+        // The local setting has ended with its transaction.
+        let mut wait = pin!(waiter.batch_execute(LOCK_1));
+        assert!(timeout(secs(100), &mut wait).await.is_err());
+        holder.batch_execute("commit").await?;
+        Ok(timeout(millis(20), wait).await??)
+    });
+}
+
+#[test]
+fn client_can_cancel_a_wait() {
+    simulate(ROWS, async |_| {
+        let _holder = begin_with(LOCK_1).await?;
+        let waiter = connect("").await?;
+        let cancel = async {
+            sleep(secs(2)).await;
+            waiter.cancel_token().cancel_query(NoTls).await
+        };
+        assert_eq!(tokio::join!(failure(&waiter, LOCK_1), cancel).0, (SqlState::QUERY_CANCELED, 2));
+        Ok(())
+    });
+}
+
+#[test]
+fn deadlock_is_detected_after_a_second() {
+    simulate(ROWS, async |_| {
+        let (one, other) = (begin_with(LOCK_1).await?, begin_with(LOCK_2).await?);
+        let (victim, survivor) = tokio::join!(failure(&one, LOCK_2), other.batch_execute(LOCK_1));
+        assert_eq!(victim, (SqlState::T_R_DEADLOCK_DETECTED, 1));
+        Ok(survivor?)
+    });
+}
+
+#[test]
+fn row_of_a_dead_host_is_locked_until_the_idle_timeout() {
+    for (fault, waits) in [(Fault::kill("web-0"), 0), (Fault::power_off("web-0"), 28)] {
+        replay(
+            |sim| {
+                let timeout = "alter role app set idle_in_transaction_session_timeout = '30s'";
+                sim.postgres(URL, format!("{ROWS}; {timeout}").as_str());
+                sim.service("web", 1, async |_| {
+                    let _holder = begin_with(LOCK_1).await?;
+                    std::future::pending().await
+                });
+                sim.client("a", async move |_| {
+                    sleep(millis(1_500)).await;
+                    let start = Instant::now();
+                    begin_with(LOCK_1).await?;
+                    assert_eq!(start.elapsed().as_secs(), waits);
+                    Ok(())
+                });
+            },
+            1,
+            &[fault.at(secs(1))],
+        );
+    }
+}
+
+#[test]
+fn copy_and_notifications_work() {
+    simulate(ROWS, async |_| {
+        let mut listener = PgListener::connect(URL).await?;
+        listener.listen("news").await?;
+        let client = connect("").await?;
+        let mut rows = pin!(client.copy_in("copy rows from stdin").await?);
+        for id in 3..50_000 {
+            rows.feed(std::io::Cursor::new(format!("{id}\n"))).await?;
+        }
+        assert_eq!(rows.finish().await?, 49_997);
+        let mut more = PgPool::connect(URL).await?.acquire().await?;
+        let mut copy = more.copy_in_raw("copy rows from stdin").await?;
+        copy.send(&b"0\n"[..]).await?;
+        copy.finish().await?;
+        let copied: Vec<_> = client.copy_out("copy rows to stdout").await?.try_collect().await?;
+        assert_eq!(copied.len(), 50_000);
+
+        client.batch_execute("notify news, 'hello'").await?;
+        assert_eq!(timeout(millis(20), listener.recv()).await??.payload(), "hello");
+        Ok(())
+    });
+}
+
+#[test]
+fn local_url_works_and_data_survives_a_restart_of_the_host() {
+    const LOCAL: &str = "postgresql://postgres@localhost/postgres";
+    replay(
+        |sim| {
+            sim.postgres(LOCAL, ROWS);
+            sim.client("a", async |process| {
+                let pool = PgPool::connect(LOCAL).await?;
+                sqlx::query("delete from rows where id = 1").execute(&pool).await?;
+                process.inject(Fault::kill("postgres").lasting(secs(1))).await;
+                assert_eq!(query_scalar::<_, i32>("table rows").fetch_all(&pool).await?, [2]);
+                Ok(())
+            });
+        },
+        1,
+        &[],
+    );
+}
+
+#[test]
+fn mistakes_are_explained() {
+    let report = report_of(|| simulate("create tabel x ()", async |_| Ok(())));
+    assert!(report.contains("the schema fails: syntax error"), "{report}");
+    assert!(report_of(|| drop(Schema::migrations("tests"))).contains("has no migration"));
+}
