@@ -1,7 +1,8 @@
-//! Runs the `calls` example in simulated processes, where faults affect both gRPC calls and gossip.
+//! Runs the `calls` example of chisme-tonic in simulated processes, where faults affect both gRPC
+//! calls and gossip.
 
 #[expect(dead_code, reason = "the test does not call `main`")]
-#[path = "../examples/calls.rs"]
+#[path = "../../../crates/chisme-tonic/examples/calls.rs"]
 mod calls;
 
 use std::time::Duration;
