@@ -28,7 +28,7 @@ pub enum Escape {
 pub enum Notice {
     /// A thread other than those of `spawn_blocking`.
     Thread,
-    /// A handler for a signal that ends a process.
+    /// A process that SIGTERM has killed, because it has no handler that the simulation can call.
     Signal,
     /// A child process.
     Child,
@@ -96,7 +96,7 @@ impl fmt::Display for Notice {
                 "starts a thread. It runs in real time, faults do not affect it, and runs may not repeat. Use an async task or `spawn_blocking`."
             }
             Self::Signal => {
-                "may wait for `tokio::signal`, which gets no signal in a simulation. So `terminate` kills the process at once. To test its graceful shutdown, wait for `chisme::shutdown_signal`."
+                "has not called `chisme::shutdown_signal`, so `terminate` kills it at once. `tokio::signal` gets no signal in a simulation."
             }
             Self::Child => {
                 "starts a child process. It runs in real time, with the real network, and faults do not affect it."

@@ -109,7 +109,7 @@ pub use error::{Error, Result};
 pub use fault::{Fault, FaultKind};
 pub use host::Host;
 pub use network::Network;
-#[allow(unused_imports, reason = "the module is empty on some systems")]
+#[allow(unused_imports, unreachable_pub, reason = "the module may be empty")]
 pub use os::*;
 pub use process::Process;
 pub use search::report::Failure;

@@ -87,12 +87,16 @@ async fn balanced_caller(process: Process) -> chisme_test::Result {
 /// Sends requests of up to 200 kB through tonic's own channel.
 async fn plain_caller(process: Process) -> chisme_test::Result {
     let endpoint = Endpoint::from_shared(format!("http://stock-0:{PORT}"))?;
-    let mut client = HealthClient::new(connect_lazy(endpoint));
+    let mut client = HealthClient::new(connect_lazy(endpoint.clone()));
     process
         .check(async || {
             let service = "x".repeat(if process.random(0..10) == 0 { 200_000 } else { 1 });
-            let answer =
-                timeout(CALL_TIMEOUT, client.check(HealthCheckRequest { service })).await?;
+            let call = timeout(CALL_TIMEOUT, client.check(HealthCheckRequest { service }));
+            let Ok(answer) = call.await else {
+                // If the host has moved, TCP would keep the dead connection for 15 minutes.
+                client = HealthClient::new(connect_lazy(endpoint.clone()));
+                return Err("no answer".into());
+            };
             let status = answer.expect_err("there is no such service");
             if status.code() == tonic::Code::NotFound { Ok(()) } else { Err(status.into()) }
         })

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use chisme_sim::secs;
+use chisme_sim::{millis, secs};
 use chisme_test::{FaultKind, Process, Search, Simulation};
 use tokio::time::sleep;
 
@@ -136,7 +136,9 @@ fn pauses(adjust: fn(Search<'_>) -> Search<'_>) -> Vec<Vec<Option<Duration>>> {
 #[ignore = "slow: long simulations"]
 fn next_fault_waits_until_the_checks_have_passed_for_8_s() {
     let pauses = pauses(|search| search.one_fault_at_a_time().rng_seeds(0..=19)).concat();
-    assert!(pauses.len() > 3 && pauses.iter().all(|pause| *pause > Some(secs(8))), "{pauses:?}");
+    // The last error is up to one round before the instance is ready.
+    let least = Some(secs(8) - millis(200));
+    assert!(pauses.len() > 3 && pauses.iter().all(|pause| *pause > least), "{pauses:?}");
 }
 
 #[test]

@@ -158,6 +158,11 @@ pub fn sleep(time: Duration) -> Option<()> {
     Process::current().map(drop)
 }
 
+/// Returns whether any simulated process of this program may be waiting for `tokio::signal`.
+pub(crate) fn has_signal_handler() -> bool {
+    HAS_SIGNAL_HANDLER.load(Relaxed)
+}
+
 /// The calls of the run.
 impl Kernel {
     pub(crate) fn new(process: Process, rng_seed: u64) -> Arc<Self> {
@@ -243,13 +248,6 @@ impl Kernel {
             self.note(Notice::EndlessTask);
         }
         lock(&self.main.runtime).take();
-    }
-
-    /// Tells the user why SIGTERM has killed the process, if it may have expected the signal.
-    pub(crate) fn explain_missing_handler(&self) {
-        if HAS_SIGNAL_HANDLER.load(Relaxed) {
-            self.note(Notice::Signal);
-        }
     }
 }
 

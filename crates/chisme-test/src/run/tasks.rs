@@ -11,6 +11,7 @@ use tokio::task::{JoinError, JoinHandle, LocalSet};
 use tracing::Dispatch;
 
 use super::capture;
+use crate::escape::Notice;
 use crate::kernel::{Kernel, thread};
 use crate::process::Process;
 use crate::world::TICK;
@@ -114,8 +115,9 @@ impl Tasks {
     }
 
     pub(crate) fn explain_missing_handler(&self) {
-        if let Some(kernel) = &self.kernel {
-            kernel.explain_missing_handler();
+        // Without a kernel, `tokio::signal` panics.
+        if self.kernel.is_some() {
+            self.process.note(Notice::Signal);
         }
     }
 

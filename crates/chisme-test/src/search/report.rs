@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::error::Cause;
 use crate::escape::Notice;
 use crate::fault::{Address, Fault};
+use crate::kernel::has_signal_handler;
 use crate::run::Outcome;
 use crate::run::schedule::Begun;
 use crate::world::timeline::Breakdown;
@@ -117,7 +118,12 @@ impl Failure {
 pub(crate) fn print_notices(outcome: &Outcome) {
     thread_local!(static PRINTED: RefCell<BTreeSet<Notice>> = RefCell::default());
     for (&notice, host) in &outcome.notices {
-        if notice != Notice::LockRace && PRINTED.with_borrow_mut(|printed| printed.insert(notice)) {
+        let is_relevant = match notice {
+            Notice::LockRace => false,
+            Notice::Signal => has_signal_handler(),
+            _ => true,
+        };
+        if is_relevant && PRINTED.with_borrow_mut(|printed| printed.insert(notice)) {
             print_uncaptured(&note(host, notice));
         }
     }
