@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use chisme_test::internal::{
-    Clock, Waited, has_simulated_clock, random_bytes, read_clock, sleep, wait_for_futex,
+    Clock, HasChanged, Waited, has_simulated_clock, random_bytes, read_clock, sleep, wait_for_futex,
 };
 use libc::{c_int, c_long, c_uint, c_void, clockid_t, time_t, timespec, timeval};
 
@@ -128,29 +128,29 @@ unsafe fn futex(
     // SAFETY: A futex is an aligned integer with only atomic accesses. It lives until this call
     // returns, and `wait_for_futex` does not use the reference after that.
     let value: &'static AtomicU32 = unsafe { AtomicU32::from_ptr(word) };
+    let has_changed: HasChanged = Box::new(move || value.load(Relaxed) != expected);
     let wait = libc::FUTEX_WAIT | (operation & libc::FUTEX_PRIVATE_FLAG);
-    let waited =
-        wait_for_futex(Box::new(move || value.load(Relaxed) != expected), timeout, |time| {
-            let time = to_timespec(time);
-            // SAFETY: The futex is the caller's, and `time` outlives the call.
-            let result = unsafe {
-                original::syscall(
-                    libc::SYS_futex,
-                    word.cast(),
-                    wait as usize,
-                    expected as usize,
-                    &time,
-                    0,
-                    0,
-                )
-            };
-            let error = io::Error::last_os_error().kind();
-            if result < 0 && error == io::ErrorKind::TimedOut {
-                Waited::TimedOut
-            } else {
-                Waited::Woken
-            }
-        });
+    let waited = wait_for_futex(has_changed, timeout, |time| {
+        let time = to_timespec(time);
+        // SAFETY: The futex is the caller's, and `time` outlives the call.
+        let result = unsafe {
+            original::syscall(
+                libc::SYS_futex,
+                word.cast(),
+                wait as usize,
+                expected as usize,
+                &time,
+                0,
+                0,
+            )
+        };
+        let error = io::Error::last_os_error().kind();
+        if result < 0 && error == io::ErrorKind::TimedOut {
+            Waited::TimedOut
+        } else {
+            Waited::Woken
+        }
+    });
     match waited {
         Waited::Woken => Some(0),
         Waited::TimedOut => Some(fail(libc::ETIMEDOUT)),

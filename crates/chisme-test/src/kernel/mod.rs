@@ -203,12 +203,14 @@ impl Kernel {
         }
         let now = self.process.elapsed();
         let runtime = lock(&self.runtime);
-        has_tasks
-            || runtime.next_due < now + TICK
-            || runtime.has_real_descriptors
-            || self.main.is_woken.load(Relaxed)
-            || self.sockets.has_events()
-            || self.blocking.is_runnable(now)
+        if has_tasks || self.main.is_woken.load(Relaxed) {
+            return true;
+        }
+        // Only a poll shows whether a real descriptor is ready.
+        if runtime.has_real_descriptors || self.sockets.has_events() {
+            return true;
+        }
+        runtime.next_due < now + TICK || self.blocking.is_runnable(now)
     }
 
     pub(crate) fn begin_turn(&self) {

@@ -131,17 +131,7 @@ impl Bridge {
     /// Ends one wait or session whose time is over. Returns false if there is none.
     fn fire_timer(&mut self, process: &Process) -> io::Result<bool> {
         let now = process.elapsed();
-        let expired = self.sessions().find_map(|session| {
-            let (_, error) = next_timer(session).filter(|(due, _)| *due <= now)?;
-            Some((session.pid, error))
-        });
-        let (pid, error) = match expired {
-            Some(expired) => expired,
-            None => match self.find_deadlock(now)? {
-                Some(pid) => (pid, DEADLOCK),
-                None => return Ok(false),
-            },
-        };
+        let Some((pid, error)) = self.find_expired(now)? else { return Ok(false) };
         process.world.log(process.id, Source::User, error.1);
         self.set_clocks(now, now)?;
         match self.session(pid) {
@@ -152,6 +142,18 @@ impl Bridge {
             _ => self.cancel(pid, error)?,
         }
         Ok(true)
+    }
+
+    /// Returns a process whose timeout has expired, or the victim of a deadlock, with its error.
+    fn find_expired(&mut self, now: Duration) -> io::Result<Option<(i32, ServerError)>> {
+        for session in self.sessions() {
+            if let Some((due, error)) = next_timer(session)
+                && due <= now
+            {
+                return Ok(Some((session.pid, error)));
+            }
+        }
+        Ok(self.find_deadlock(now)?.map(|pid| (pid, DEADLOCK)))
     }
 
     /// Returns the process that has waited longest in a cycle of locks.
