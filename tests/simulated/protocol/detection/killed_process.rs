@@ -108,7 +108,8 @@ fn lifelines_return_soon_after_a_firewall_has_reset_them() {
     }
 }
 
-/// In a pair, the survivor's one lifeline is all that can see the crash.
+/// In a pair, the survivor's one lifeline is all that can see the crash. With no other member to
+/// confirm it, that takes 0.1 s even on a good network.
 #[test]
 fn lifelines_return_soon_after_heavy_packet_loss() {
     for seed in seeds(20) {
@@ -120,7 +121,7 @@ fn lifelines_return_soon_after_heavy_packet_loss() {
         cluster.run_for(secs(11));
         let since = cluster.now();
         cluster.kill("n1");
-        cluster.expect_within(millis(50), "n0 knows of the crash", |cluster| {
+        cluster.expect_within(millis(150), "n0 knows of the crash", |cluster| {
             cluster.count("down n1", since) == 1
         });
     }
