@@ -133,6 +133,8 @@ async fn killed_process_closes_or_resets(lab: &mut impl Lab) -> chisme_test::Res
     assert!(hangs(unread.read_u8()).await);
     lab.begin(FaultKind::Kill).await;
     assert_eq!(error_of(unread.read_u8().await), ErrorKind::ConnectionReset);
+    assert_eq!(error_of(unread.read_u8().await), ErrorKind::UnexpectedEof);
+    assert_eq!(error_of(unread.write_u8(1).await), ErrorKind::BrokenPipe);
     assert_eq!(error_of(unaccepted.read_u8().await), ErrorKind::ConnectionReset);
     assert_eq!(error_of(lab.connect().await), ErrorKind::ConnectionRefused);
     assert_eq!(error_of(idle.read_u8().await), ErrorKind::UnexpectedEof);

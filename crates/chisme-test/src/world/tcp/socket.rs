@@ -112,6 +112,8 @@ pub(crate) struct Socket {
     pub(super) retry_at: Duration,
     received: VecDeque<u8>,
     has_received_fin: bool,
+    /// Linux returns the error of a broken connection once, and then EOF. sqlx reconnects on EOF.
+    has_reported_error: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
     /// Is woken by every change of the readiness.
@@ -135,6 +137,7 @@ impl Socket {
             retry_at: Duration::ZERO,
             received: VecDeque::new(),
             has_received_fin: false,
+            has_reported_error: false,
             reader: None,
             writer: None,
             watcher: None,
@@ -160,14 +163,19 @@ impl Socket {
 
     /// Returns up to `limit` of the received bytes. None stand for EOF.
     pub(crate) fn peek(&mut self, limit: usize) -> Poll<io::Result<Vec<u8>>> {
-        if !self.received.is_empty() || self.has_received_fin {
+        if !self.received.is_empty() || self.has_received_fin || self.has_reported_error {
             let len = limit.min(self.received.len());
             return Poll::Ready(Ok(self.received.make_contiguous()[..len].to_vec()));
         }
         match self.state {
-            State::Failed(error) => Poll::Ready(Err(error.into())),
+            State::Failed(error) => Poll::Ready(Err(self.report(error))),
             _ => Poll::Pending,
         }
+    }
+
+    fn report(&mut self, error: ErrorKind) -> io::Error {
+        self.has_reported_error = true;
+        error.into()
     }
 
     pub(crate) fn consume(&mut self, len: usize) {
@@ -195,7 +203,9 @@ impl Socket {
                 self.writer = Some(cx.waker().clone());
                 Poll::Pending
             }
-            State::Failed(error) if !self.has_received_fin => Poll::Ready(Err(error.into())),
+            State::Failed(error) if !self.has_received_fin && !self.has_reported_error => {
+                Poll::Ready(Err(self.report(error)))
+            }
             _ => Poll::Ready(Err(ErrorKind::BrokenPipe.into())),
         }
     }
