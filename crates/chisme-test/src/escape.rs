@@ -111,7 +111,7 @@ impl fmt::Display for Notice {
                 "has a `spawn_blocking` task that never returns. Each start of the process leaks a thread and two file descriptors. End the task when a channel closes."
             }
             Self::DatabaseClock => {
-                "runs SQL with 'now', 'today', CURRENT_TIME, LOCALTIME, timeofday(), or CURRENT_TIMESTAMP within a string. These read the real clock. Use now()."
+                "runs SQL with a literal like 'now' or 'today', CURRENT_TIME, LOCALTIME, timeofday(), age(x), moddatetime, pg_stat_activity, or CURRENT_TIMESTAMP within a string. These read the real clock. Use now()."
             }
             Self::LockRace => {
                 "has had several sessions that wait for locks. Postgres decides in real time which goes on first, so this failure may replay only sometimes."

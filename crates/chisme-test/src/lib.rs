@@ -64,7 +64,7 @@
 //!
 //! - `http`: axum servers and hyper clients accept the sockets of [`net`].
 //! - `tonic`: so do tonic servers and channels, and `chisme_tonic::channel` uses them by itself.
-//! - `postgres`: `Simulation::postgres` adds a host with a real Postgres. Not on Windows.
+//! - `postgres`: `Simulation::postgres` adds a host with a real Postgres. Its clients need Linux.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

@@ -99,12 +99,18 @@ fn clocks_follow_simulated_time() {
 
 #[test]
 fn report_names_the_real_clock() {
-    let main = async |_| {
-        connect("").await?.batch_execute("select 'now'::timestamptz").await?;
-        Err("wrong".into())
-    };
-    let report = report_of(|| simulate("", main));
-    assert!(report.contains("These read the real clock"), "{report}");
+    for (sql, is_real) in [
+        ("select 'now'::timestamptz", true),
+        ("select age(now())", true),
+        ("select age(now(), current_timestamp)", false),
+    ] {
+        let main = async move |_| {
+            connect("").await?.batch_execute(sql).await?;
+            Err("wrong".into())
+        };
+        let report = report_of(|| simulate("", main));
+        assert_eq!(report.contains("These read the real clock"), is_real, "{report}");
+    }
 }
 
 #[test]
@@ -148,13 +154,145 @@ fn client_can_cancel_a_wait() {
 }
 
 #[test]
-fn deadlock_is_detected_after_a_second() {
+fn deadlock_has_one_victim() {
     simulate(ROWS, async |_| {
         let (one, other) = (begin_with(LOCK_1).await?, begin_with(LOCK_2).await?);
-        let (victim, survivor) = tokio::join!(failure(&one, LOCK_2), other.batch_execute(LOCK_1));
-        assert_eq!(victim, (SqlState::T_R_DEADLOCK_DETECTED, 1));
-        Ok(survivor?)
+        let results = tokio::join!(one.batch_execute(LOCK_2), other.batch_execute(LOCK_1));
+        let ((Err(victim), Ok(())) | (Ok(()), Err(victim))) = results else {
+            panic!("{results:?}");
+        };
+        assert_eq!(victim.code(), Some(&SqlState::T_R_DEADLOCK_DETECTED));
+        Ok(())
     });
+}
+
+/// The cycle exists only through the order of the queue, which Postgres then changes.
+#[test]
+fn migration_under_traffic_is_no_deadlock() {
+    simulate(format!("{ROWS}; create table users ()").as_str(), async |_| {
+        let (reader, writer) = (begin_with("table users").await?, begin_with(LOCK_1).await?);
+        let migration = begin_with("").await?;
+        let after = async |seconds, client: &Client, sql| {
+            sleep(secs(seconds)).await;
+            client.batch_execute(&format!("{sql}; commit")).await
+        };
+        tokio::try_join!(
+            after(1, &migration, "lock users"),
+            after(2, &writer, "table users"),
+            after(3, &reader, LOCK_1)
+        )?;
+        Ok(())
+    });
+}
+
+/// Runs `wait` after 100 s, and ends the transaction of `holder` 10 s later.
+async fn wait_for<T>(holder: &Client, end: &str, wait: impl Future<Output = T>) -> Result<T> {
+    sleep(secs(100)).await;
+    let mut wait = pin!(wait);
+    assert!(timeout(secs(10), &mut wait).await.is_err(), "it waits");
+    holder.batch_execute(end).await?;
+    Ok(timeout(millis(50), wait).await?)
+}
+
+#[test]
+fn waiter_keeps_its_own_start_time() {
+    simulate("", async |_| {
+        let holder = begin_with("select pg_advisory_xact_lock(1)").await?;
+        let waiter = connect("").await?;
+        let wait = waiter.query_one("select now() from pg_advisory_xact_lock(1)", &[]);
+        let row = wait_for(&holder, "commit", wait).await??;
+        assert_eq!(row.get::<_, SystemTime>(0).elapsed()?.as_secs_f64().round(), 10.0);
+        Ok(())
+    });
+}
+
+#[test]
+fn wait_for_a_safe_snapshot_takes_simulated_time() {
+    simulate(ROWS, async |_| {
+        let serializable = "set transaction isolation level serializable";
+        let writer = begin_with(&format!("{serializable}; delete from rows")).await?;
+        let reader = begin_with(&format!("{serializable} read only deferrable")).await?;
+        Ok(wait_for(&writer, "commit", reader.batch_execute("table rows")).await??)
+    });
+}
+
+#[test]
+fn terminated_session_frees_its_locks() {
+    simulate(ROWS, async |_| {
+        let holder = begin_with(LOCK_1).await?;
+        let waiter = connect("").await?;
+        let terminate = "select pg_terminate_backend(pid) from pg_stat_activity
+            where datname = current_database() and state = 'idle in transaction'";
+        wait_for(&connect("").await?, terminate, waiter.batch_execute(LOCK_1)).await??;
+        assert!(holder.batch_execute("commit").await.is_err());
+        Ok(())
+    });
+}
+
+#[test]
+fn keepalive_frees_the_session_lock_of_a_dead_host() {
+    const LOCK: &str = "select pg_advisory_lock(1)";
+    replay(
+        |sim| {
+            sim.postgres(URL, "");
+            sim.service("web", 1, async |_| {
+                let holder = connect("?options=-c%20tcp_keepalives_idle%3D5").await?;
+                let settings = "set tcp_keepalives_interval = '2s'; set tcp_keepalives_count = 3";
+                holder.batch_execute(&format!("{settings}; {LOCK}")).await?;
+                std::future::pending().await
+            });
+            sim.client("a", async |process| {
+                sleep(secs(2)).await;
+                connect("").await?.batch_execute(LOCK).await?;
+                assert_eq!(process.elapsed().as_secs(), 11);
+                Ok(())
+            });
+        },
+        1,
+        &[Fault::power_off("web-0").at(secs(1))],
+    );
+}
+
+#[test]
+fn waiting_statement_dies_with_the_host() {
+    simulate(ROWS, async |process| {
+        let _holder = begin_with(LOCK_1).await?;
+        let waiter = connect("").await?;
+        assert!(timeout(secs(1), waiter.batch_execute("delete from rows")).await.is_err());
+        process.inject(Fault::kill("db.prod.svc").lasting(secs(1))).await;
+        sleep(secs(2)).await;
+        assert_eq!(connect("").await?.query("table rows", &[]).await?.len(), 2);
+        Ok(())
+    });
+}
+
+#[test]
+fn rewriting_keeps_the_meaning_of_statements() {
+    let dump = "\\restrict key\ncreate table queues (lock_timeout int);
+        alter table queues owner to postgres;\n\\unrestrict key\n";
+    simulate(dump, async |_| {
+        let client = connect("").await?;
+        client.batch_execute("update queues set lock_timeout = 30").await?;
+        let sql =
+            r"select E'it\'s current_date' || lower('É'), current_timestamp (3), current_date";
+        let row = client.query_one(sql, &[]).await?;
+        assert_eq!(row.get::<_, &str>(0), "it's current_dateé");
+        assert!(row.get::<_, SystemTime>("current_timestamp").elapsed()? < millis(20));
+        Ok(())
+    });
+}
+
+#[test]
+fn roles_begin_anew_in_each_run_and_can_give_up_their_privileges() {
+    for _ in 0..2 {
+        simulate("alter role app nosuperuser createrole", async |_| {
+            let client = connect("").await?;
+            client.batch_execute("create role reader; select now()").await?;
+            let denied = failure(&client, "table pg_authid").await;
+            assert_eq!(denied.0, SqlState::INSUFFICIENT_PRIVILEGE);
+            Ok(())
+        });
+    }
 }
 
 #[test]
@@ -208,7 +346,7 @@ fn copy_and_notifications_work() {
 
 #[test]
 fn local_url_works_and_data_survives_a_restart_of_the_host() {
-    const LOCAL: &str = "postgresql://postgres@localhost/postgres";
+    const LOCAL: &str = "postgresql://app%40eu@localhost/my%20shop";
     replay(
         |sim| {
             sim.postgres(LOCAL, ROWS);
@@ -229,5 +367,7 @@ fn local_url_works_and_data_survives_a_restart_of_the_host() {
 fn mistakes_are_explained() {
     let report = report_of(|| simulate("create tabel x ()", async |_| Ok(())));
     assert!(report.contains("the schema fails: syntax error"), "{report}");
+    let report = report_of(|| simulate("create table x (); copy x from stdin", async |_| Ok(())));
+    assert!(report.contains("pg_dump --inserts"), "{report}");
     assert!(report_of(|| drop(Schema::migrations("tests"))).contains("has no migration"));
 }

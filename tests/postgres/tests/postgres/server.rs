@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::Barrier;
 use std::time::Instant;
 
 use crate::{URL, millis, secs};
@@ -48,4 +49,28 @@ fn no_server_outlives_a_killed_test() {
         wait_until("all is gone", || servers().count() == 0 && !any_process_mentions(&folder));
     }
     fs::remove_dir(folder).expect("remove the folder");
+}
+
+#[test]
+fn parallel_runs_do_not_meet() {
+    let both_have_started = Barrier::new(2);
+    let run = || {
+        chisme_test::replay(
+            |sim| {
+                sim.postgres(URL, "create table once (id int primary key)");
+                both_have_started.wait();
+                sim.client("a", async |_| {
+                    let pool = sqlx::PgPool::connect(URL).await?;
+                    sqlx::query("insert into once values (1)").execute(&pool).await?;
+                    Ok(())
+                });
+            },
+            1,
+            &[],
+        );
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(run);
+        run();
+    });
 }

@@ -12,8 +12,8 @@ use crate::{URL, millis, report_of, secs};
 const SCHEMA: &str = "
     alter role app set idle_in_transaction_session_timeout = '5s';
     create table log (id serial, value bigint, request bigint unique);
-    create table fence (term bigint);
-    insert into fence values (0);
+    create table fences (job text primary key, term bigint not null);
+    insert into fences values ('invoices', 0);
     create table lease (holder bigint, epoch bigint, until timestamptz);
     insert into lease values (0, 0, '-infinity');
     create table jobs (id serial, done_at timestamptz);";
@@ -22,10 +22,10 @@ const RETRIED_INSERT: &str = "insert into log (value) values ($1)";
 const IDEMPOTENT_INSERT: &str =
     "insert into log (value, request) values ($1, $1) on conflict do nothing";
 
-const UNFENCED_WRITE: &str = "insert into log (value) values ($1)";
-const FENCED_WRITE: &str = "
-    with accepted as (update fence set term = $1 where term <= $1 returning term)
-    insert into log (value) select term from accepted";
+const WRITE: &str = "insert into log (value) values ($1)";
+
+/// The statement of the guide "Leaders and shards".
+const FENCE: &str = "update fences set term = $1 where job = 'invoices' and term <= $1";
 
 /// Takes or renews the lease, and writes under it.
 const LEASED_WRITE: &str = "
@@ -61,7 +61,7 @@ async fn retry_inserts(insert: &str) -> Result<()> {
     }
 }
 
-async fn lead(host: &str, write: &str) -> Result<()> {
+async fn lead(host: &str, write: impl AsyncFn(&PgPool, i64) -> Result<()>) -> Result<()> {
     let cluster =
         Cluster::builder(format!("app@{host}")).cookie(cookie()).seed("app").start().await?;
     let candidacy = cluster.candidacy("writer", 3).await?;
@@ -69,10 +69,18 @@ async fn lead(host: &str, write: &str) -> Result<()> {
     loop {
         let leader = candidacy.elected().await?;
         while leader.is_held() {
-            _ = execute(&pool, write, leader.term().get().try_into()?).await;
+            _ = timeout(secs(2), write(&pool, leader.term().get().try_into()?)).await;
             sleep(millis(200)).await;
         }
     }
+}
+
+async fn write_with_token(pool: &PgPool, term: i64) -> Result<()> {
+    let mut transaction = pool.begin().await?;
+    let fence = query(FENCE).bind(term).execute(&mut *transaction).await?;
+    anyhow::ensure!(fence.rows_affected() == 1, "a newer leader has written");
+    query(WRITE).bind(term).execute(&mut *transaction).await?;
+    Ok(transaction.commit().await?)
 }
 
 async fn hold_lease() -> Result<()> {
@@ -153,7 +161,7 @@ fn planted_bug_of_a_retried_insert_is_found() {
 #[test]
 fn planted_bug_of_a_leader_without_a_token_is_found() {
     expect_found(system(NO_STALE_WRITE, async |process| {
-        lead(process.name(), UNFENCED_WRITE).await
+        lead(process.name(), async |pool, term| execute(pool, WRITE, term).await).await
     }));
 }
 
@@ -164,8 +172,10 @@ fn idempotent_insert_raises_no_false_alarm() {
 
 #[test]
 fn fenced_leader_raises_no_false_alarm() {
-    Search::new(system(NO_STALE_WRITE, async |process| lead(process.name(), FENCED_WRITE).await))
-        .run();
+    Search::new(system(NO_STALE_WRITE, async |process| {
+        lead(process.name(), write_with_token).await
+    }))
+    .run();
 }
 
 #[test]

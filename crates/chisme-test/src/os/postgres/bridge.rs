@@ -17,24 +17,20 @@ use tokio::time::timeout;
 use super::control::Control;
 use super::server::{Blueprint, Lease};
 use super::session::{MAX_BUFFER_BYTES, Request, ServerError, Session, State};
-use super::sql::Usage;
 use crate::escape::Notice;
 use crate::kernel::thread;
 use crate::net::{TcpListener, TcpStream};
 use crate::process::Process;
+use crate::world::TICK;
+use crate::world::tcp::Settings;
 use crate::world::timeline::Source;
-use crate::world::{EPOCH, TICK};
 
 /// How long to wait for an answer, in real time, before asking whether it waits for a lock.
 const POLL_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 2_000_000 };
 
-/// The default of Postgres.
-const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
-
 const CANCELLED: ServerError = ("57014", "canceling statement due to user request");
 const STATEMENT_TIMEOUT: ServerError = ("57014", "canceling statement due to statement timeout");
 const LOCK_TIMEOUT: ServerError = ("55P03", "canceling statement due to lock timeout");
-const DEADLOCK: ServerError = ("40P01", "deadlock detected");
 const IDLE_IN_TRANSACTION: ServerError =
     ("25P03", "terminating connection due to idle-in-transaction timeout");
 const IDLE: ServerError = ("57P05", "terminating connection due to idle-session timeout");
@@ -43,9 +39,6 @@ pub(super) struct Bridge {
     /// In the order in which they were accepted. The simulated TCP limits their number.
     connections: Vec<(TcpStream, Session)>,
     control: Control,
-    usage: Usage,
-    /// When the waits for locks last changed, unless they have been checked for a deadlock since.
-    unchecked_waits: Option<Duration>,
     lease: Lease,
 }
 
@@ -55,11 +48,7 @@ pub(super) async fn serve(
     addr: SocketAddr,
 ) -> io::Result<()> {
     let listener = TcpListener::bind(addr).await?;
-    // After a restart of this process, the server rolls back the old sessions.
-    for (_, session) in &mut bridge.borrow_mut().connections {
-        session.from_client.clear();
-        session.has_client_closed = true;
-    }
+    bridge.borrow_mut().abort_sessions()?;
     loop {
         let next_timer = bridge.borrow_mut().work(process)?;
         let request = poll_fn(|cx| bridge.borrow_mut().poll_clients(&listener, cx));
@@ -72,8 +61,20 @@ impl Bridge {
     pub(super) fn new(blueprint: &Blueprint) -> io::Result<Self> {
         let lease = Lease::take(blueprint)?;
         let control = lease.server().connect()?;
-        let usage = lease.server().usage;
-        Ok(Self { connections: Vec::new(), control, usage, unchecked_waits: None, lease })
+        Ok(Self { connections: Vec::new(), control, lease })
+    }
+
+    /// Rolls back the sessions from before a restart of the simulated host.
+    fn abort_sessions(&mut self) -> io::Result<()> {
+        let _real_calls = thread::enter_kernel();
+        for index in 0..self.connections.len() {
+            let (_, session) = &mut self.connections[index];
+            session.from_client.clear();
+            session.has_client_closed = true;
+            let pid = session.pid;
+            self.cancel(pid, CANCELLED)?;
+        }
+        Ok(())
     }
 
     /// Sends the answers. Is ready when a client has sent anything, or has closed its connection.
@@ -84,7 +85,7 @@ impl Bridge {
     ) -> Poll<io::Result<()>> {
         while let Poll::Ready((client, _)) = listener.poll_accept(cx)? {
             let _real_calls = thread::enter_kernel();
-            let server = UnixStream::connect(&self.lease.server().socket)?;
+            let server = UnixStream::connect(self.lease.server().socket())?;
             server.set_nonblocking(true)?;
             self.connections.push((client, Session::new(server)));
         }
@@ -104,12 +105,15 @@ impl Bridge {
         while self.forward_request(process)? || self.fire_timer(process)? {
             self.settle(process)?;
         }
-        if self.usage.has_real_clock {
+        if self.lease.usage.has_real_clock {
             process.note(Notice::DatabaseClock);
         }
-        let deadlock_check = self.unchecked_waits.map(|since| since + DEADLOCK_TIMEOUT);
-        let timers = self.sessions().filter_map(|session| Some(next_timer(session)?.0));
-        Ok(timers.chain(deadlock_check).min().unwrap_or(Duration::MAX))
+        for (client, session) in &self.connections {
+            // A connection from before a restart has no socket any more.
+            _ = client.configure(keepalive(session));
+        }
+        let timers = self.sessions().filter_map(next_timer);
+        Ok(timers.min().map_or(Duration::MAX, |(due, _)| due))
     }
 
     /// Hands one request to the server. Returns false if there is none.
@@ -117,9 +121,8 @@ impl Bridge {
         let now = process.elapsed();
         for index in 0..self.connections.len() {
             let (_, session) = &mut self.connections[index];
-            let Some(request) = session.take_request(&mut self.usage, now)? else { continue };
-            let start = session.transaction_start.unwrap_or(now);
-            self.set_clocks(start, now)?;
+            let Some(request) = session.take_request(&mut self.lease.usage, now)? else { continue };
+            self.set_clocks(now)?;
             if let Request::Cancel(pid) = request {
                 self.cancel(pid, CANCELLED)?;
             }
@@ -131,49 +134,22 @@ impl Bridge {
     /// Ends one wait or session whose time is over. Returns false if there is none.
     fn fire_timer(&mut self, process: &Process) -> io::Result<bool> {
         let now = process.elapsed();
-        let Some((pid, error)) = self.find_expired(now)? else { return Ok(false) };
-        process.world.log(process.id, Source::User, error.1);
-        self.set_clocks(now, now)?;
-        match self.session(pid) {
-            Some(session) if session.state == State::Idle => {
+        for index in 0..self.connections.len() {
+            let timer = next_timer(&self.connections[index].1);
+            let Some((_, error)) = timer.filter(|(due, _)| *due <= now) else { continue };
+            process.world.log(process.id, Source::User, error.1);
+            self.set_clocks(now)?;
+            let (_, session) = &mut self.connections[index];
+            if session.state == State::Idle {
                 session.send_error("FATAL", error);
                 session.close();
+            } else {
+                let pid = session.pid;
+                self.cancel(pid, error)?;
             }
-            _ => self.cancel(pid, error)?,
+            return Ok(true);
         }
-        Ok(true)
-    }
-
-    /// Returns a process whose timeout has expired, or the victim of a deadlock, with its error.
-    fn find_expired(&mut self, now: Duration) -> io::Result<Option<(i32, ServerError)>> {
-        for session in self.sessions() {
-            if let Some((due, error)) = next_timer(session)
-                && due <= now
-            {
-                return Ok(Some((session.pid, error)));
-            }
-        }
-        Ok(self.find_deadlock(now)?.map(|pid| (pid, DEADLOCK)))
-    }
-
-    /// Returns the process that has waited longest in a cycle of locks.
-    fn find_deadlock(&mut self, now: Duration) -> io::Result<Option<i32>> {
-        if self.unchecked_waits.take_if(|since| now >= *since + DEADLOCK_TIMEOUT).is_none() {
-            return Ok(None);
-        }
-        let waiting = self.sessions().filter(|session| session.state == State::Busy);
-        let mut waiting: Vec<(Duration, i32)> = waiting.map(|one| (one.since, one.pid)).collect();
-        waiting.sort_by_key(|(since, _)| *since);
-        for (_, pid) in waiting {
-            let is_in_cycle = format!(
-                "{pid} in (with recursive blockers(pid) as (select unnest(pg_blocking_pids({pid}))
-                     union select unnest(pg_blocking_pids(pid)) from blockers) table blockers)"
-            );
-            if self.control.ask(&is_in_cycle)? {
-                return Ok(Some(pid));
-            }
-        }
-        Ok(None)
+        Ok(false)
     }
 
     fn cancel(&mut self, pid: i32, error: ServerError) -> io::Result<()> {
@@ -187,11 +163,11 @@ impl Bridge {
 
     /// Waits for the answers, and then for the timeouts and notifications that they have caused.
     fn settle(&mut self, process: &Process) -> io::Result<()> {
-        let now = process.elapsed();
+        let usage = self.lease.usage;
         let was_busy: Vec<bool> = self.sessions().map(Session::is_answer_due).collect();
         self.wait_for_answers(process)?;
         for ((_, session), was_busy) in self.connections.iter_mut().zip(was_busy) {
-            if self.usage.has_listeners || (self.usage.has_timeouts && was_busy) {
+            if usage.has_signals || (usage.has_timeouts && was_busy) {
                 session.refresh()?;
             }
         }
@@ -199,7 +175,6 @@ impl Bridge {
         let waiters = self.sessions().filter(|session| session.state == State::Busy).count();
         if waiters > 1 {
             process.note(Notice::LockRace);
-            self.unchecked_waits.get_or_insert(now);
         }
         Ok(())
     }
@@ -243,25 +218,31 @@ impl Bridge {
         poll(&mut sockets, Some(&POLL_INTERVAL)) != Ok(0)
     }
 
+    /// Returns whether all open requests wait for a lock. In a cycle, they are not done: the server
+    /// is about to report a deadlock, or to reorder the waiters.
     fn are_all_blocked(&mut self) -> io::Result<bool> {
-        let mut conditions = Vec::new();
+        let mut pids = Vec::new();
         for session in self.sessions().filter(|session| session.is_answer_due()) {
             if session.state != State::Busy {
                 return Ok(false);
             }
-            conditions.push(format!("pg_blocking_pids({}) <> '{{}}'", session.pid));
+            pids.push(session.pid);
         }
+        let question = format!(
+            "with recursive waits(waiter, blocker) as (
+                 select pid, unnest(pg_blocking_pids(pid) || pg_safe_snapshot_blocking_pids(pid))
+                 from unnest(array{pids:?}) as pid
+                 union select waiter, unnest(pg_blocking_pids(blocker)) from waits
+             ) select count(distinct waiter) = {} and bool_and(waiter <> blocker) from waits;",
+            pids.len()
+        );
         // Ask twice, because a process may free another one just before it blocks itself.
-        let all = conditions.join(" and ");
-        self.control.ask(&format!("{all} and {all}"))
+        Ok(self.control.query(&question.repeat(2))? == ["t", "t"])
     }
 
-    fn set_clocks(&mut self, transaction_start: Duration, now: Duration) -> io::Result<()> {
-        let [start, now] = [transaction_start, now].map(|time| (EPOCH + time).as_millis());
-        let sql = format!(
-            "select setval('chisme.transaction_start', {start}), setval('chisme.clock', {now})"
-        );
-        self.control.query(&sql).map(drop)
+    fn set_clocks(&self, now: Duration) -> io::Result<()> {
+        let starts = self.sessions().filter_map(|one| Some((one.pid, one.transaction_start?)));
+        self.lease.server().set_clocks(now, &starts.collect::<Vec<_>>())
     }
 
     fn sessions(&self) -> impl Iterator<Item = &Session> {
@@ -275,7 +256,7 @@ impl Bridge {
 
 /// Returns when a session's next timeout expires. A busy session waits for a lock.
 fn next_timer(session: &Session) -> Option<(Duration, ServerError)> {
-    let [statement, lock, idle_in_transaction, idle] = session.timeouts;
+    let [statement, lock, idle_in_transaction, idle, ..] = session.timeouts;
     let timers = match session.state {
         State::Busy => vec![(statement, STATEMENT_TIMEOUT), (lock, LOCK_TIMEOUT)],
         State::Idle if session.transaction_start.is_some() => {
@@ -285,6 +266,20 @@ fn next_timer(session: &Session) -> Option<(Duration, ServerError)> {
         _ => return None,
     };
     timers.into_iter().filter_map(|(time, error)| Some((session.since + time?, error))).min()
+}
+
+/// Returns the options of the server's socket, with which it notices that a client has vanished.
+fn keepalive(session: &Session) -> Settings {
+    let [.., idle, interval, count, user_timeout] = session.timeouts;
+    let default = Settings::default();
+    Settings {
+        has_keepalive: true,
+        keepalive_idle: idle.unwrap_or(default.keepalive_idle),
+        keepalive_interval: interval.unwrap_or(default.keepalive_interval),
+        keepalive_probes: count.map_or(default.keepalive_probes, |count| count.as_secs() as u32),
+        user_timeout,
+        ..default
+    }
 }
 
 fn write_answers(client: &mut TcpStream, session: &mut Session, cx: &mut Context<'_>) {

@@ -30,11 +30,6 @@ impl Control {
         self.exchange(&request)
     }
 
-    /// Returns whether a Boolean expression is true.
-    pub(super) fn ask(&mut self, expression: &str) -> io::Result<bool> {
-        Ok(self.query(&format!("select {expression}"))? == ["t"])
-    }
-
     fn exchange(&mut self, request: &[u8]) -> io::Result<Vec<String>> {
         self.stream.write_all(request)?;
         let mut values = Vec::new();
@@ -43,6 +38,9 @@ impl Control {
                 Some(Message::DataRow(row)) => values.push(first_column(&row)?),
                 Some(Message::ErrorResponse(error)) => return Err(to_error(&error)?),
                 Some(Message::ReadyForQuery(_)) => return Ok(values),
+                Some(Message::CopyInResponse(_)) => {
+                    return Err(io::Error::other("COPY needs psql: use `pg_dump --inserts`"));
+                }
                 Some(_) => {}
                 None => self.receive()?,
             }

@@ -13,12 +13,15 @@ use std::cell::RefCell;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
+use percent_encoding::percent_decode_str;
+
 use self::bridge::Bridge;
 use self::server::Blueprint;
 use crate::description::Simulation;
 use crate::kernel::thread;
 
 const DEFAULT_PORT: u16 = 5432;
+const PSQL_COMMANDS: [&str; 2] = ["\\restrict ", "\\unrestrict "];
 
 /// The SQL that prepares a database: a string, or a folder of [migrations](Self::migrations).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +51,10 @@ impl Schema {
 
 impl From<&str> for Schema {
     fn from(sql: &str) -> Self {
-        Self { steps: vec![("the schema".to_owned(), sql.to_owned())] }
+        // pg_dump encloses its output in two commands that only psql knows.
+        let lines = sql.split_inclusive('\n');
+        let sql = lines.filter(|line| !PSQL_COMMANDS.iter().any(|name| line.starts_with(name)));
+        Self { steps: vec![("the schema".to_owned(), sql.collect())] }
     }
 }
 
@@ -100,15 +106,18 @@ impl Url {
         let rest = url.strip_prefix("postgres://").or(url.strip_prefix("postgresql://"))?;
         let (credentials, rest) = rest.split('?').next()?.rsplit_once('@')?;
         let user = credentials.split(':').next()?;
-        let (server, database) = rest.split_once('/').unwrap_or((rest, user));
+        let (server, database) = rest.split_once('/').unwrap_or((rest, ""));
+        let database = if database.is_empty() { user } else { database };
         let (host, port) = match server.rsplit_once(':') {
             Some((host, port)) if !port.ends_with(']') => (host, port.parse().ok()?),
             _ => (server, DEFAULT_PORT),
         };
-        if user.is_empty() || host.is_empty() || database.is_empty() {
+        if user.is_empty() || host.is_empty() {
             return None;
         }
-        Some(Self { user: user.into(), host: host.into(), port, database: database.into() })
+        let user = percent_decode_str(user).decode_utf8().ok()?.into();
+        let database = percent_decode_str(database).decode_utf8().ok()?.into();
+        Some(Self { user, host: host.into(), port, database })
     }
 }
 

@@ -1,19 +1,20 @@
 //! Starts throwaway servers, and lends each to one run at a time.
 
-use std::fs::Permissions;
+use std::fs::{File, Permissions};
 use std::io::{self, Read};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::Mutex;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use postgres_protocol::escape::{escape_identifier, escape_literal};
+use tempfile::TempDir;
 
 use super::control::Control;
 use super::sql::{TIMEOUTS, Usage};
-use crate::world::lock;
+use crate::world::{EPOCH, lock};
 
 /// How many servers wait for a further run. Beyond that, the one that has waited longest stops.
 const MAX_IDLE_SERVERS: usize = 8;
@@ -22,8 +23,12 @@ const MAX_IDLE_SERVERS: usize = 8;
 const NOBODY: u32 = 65_534;
 
 const START_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const START_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Nothing runs in the background, and the bridge detects deadlocks in simulated time.
+/// The superuser that `server.sh` creates.
+const ADMIN: &str = "postgres";
+
+/// Nothing runs in the background, and a deadlock is detected while simulated time stands still.
 const SETTINGS: [&str; 12] = [
     "listen_addresses=",
     "port=5432",
@@ -35,34 +40,9 @@ const SETTINGS: [&str; 12] = [
     "max_connections=500",
     "shared_buffers=32MB",
     "timezone=UTC",
-    "deadlock_timeout=1d",
+    "deadlock_timeout=1ms",
     "log_min_error_statement=panic",
 ];
-
-/// Makes the functions for the current time read two sequences, which no transaction hides. `now()`
-/// keeps its first value for the rest of a transaction.
-const CLOCKS: &str = "
-    create schema chisme;
-    create sequence chisme.clock;
-    create sequence chisme.transaction_start;
-    grant usage on schema chisme to public;
-    grant select on all sequences in schema chisme to public;
-    select setval('chisme.clock', 1800000000000), setval('chisme.transaction_start', 1800000000000);
-    alter function pg_catalog.now rename to real_now;
-    alter function pg_catalog.transaction_timestamp rename to real_transaction_timestamp;
-    alter function pg_catalog.statement_timestamp rename to real_statement_timestamp;
-    alter function pg_catalog.clock_timestamp rename to real_clock_timestamp;
-    create function pg_catalog.now() returns timestamptz stable language sql as $$
-        select to_timestamp(coalesce(
-            nullif(current_setting('chisme.now', true), ''),
-            set_config('chisme.now', (select last_value::text from chisme.transaction_start), true)
-        )::bigint / 1000.0) $$;
-    create function pg_catalog.transaction_timestamp() returns timestamptz stable language sql
-        as 'select now()';
-    create function pg_catalog.clock_timestamp() returns timestamptz language sql
-        as 'select to_timestamp(last_value / 1000.0) from chisme.clock';
-    create function pg_catalog.statement_timestamp() returns timestamptz stable language sql
-        as 'select clock_timestamp()';";
 
 static IDLE: Mutex<Vec<Server>> = Mutex::new(Vec::new());
 
@@ -75,15 +55,20 @@ pub(super) struct Blueprint {
 }
 
 /// A server that a run has to itself. Dropping this gives it back.
-pub(super) struct Lease(Option<Server>);
+pub(super) struct Lease {
+    server: Option<Server>,
+    /// What the schema and the run have used.
+    pub(super) usage: Usage,
+}
 
 pub(super) struct Server {
     blueprint: Blueprint,
-    /// What the schema uses.
-    pub(super) usage: Usage,
-    pub(super) socket: PathBuf,
+    schema_usage: Usage,
     /// Runs `server.sh`.
     script: Child,
+    /// The file that `clocks.sql` reads.
+    clocks: File,
+    folder: TempDir,
 }
 
 impl Lease {
@@ -95,18 +80,22 @@ impl Lease {
             None => Server::start(blueprint)?,
         };
         server.copy_template()?;
-        Ok(Self(Some(server)))
+        let usage = Usage { has_global_changes: false, ..server.schema_usage };
+        Ok(Self { server: Some(server), usage })
     }
 
     pub(super) fn server(&self) -> &Server {
-        self.0.as_ref().expect("only the destructor takes the server")
+        self.server.as_ref().expect("only the destructor takes the server")
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
+        if self.usage.has_global_changes {
+            return;
+        }
         let mut idle = lock(&IDLE);
-        idle.extend(self.0.take());
+        idle.extend(self.server.take());
         if idle.len() > MAX_IDLE_SERVERS {
             idle.remove(0);
         }
@@ -114,9 +103,24 @@ impl Drop for Lease {
 }
 
 impl Server {
-    /// Connects to the database of the run.
+    pub(super) fn socket(&self) -> PathBuf {
+        self.folder.path().join(".s.PGSQL.5432")
+    }
+
+    /// Connects as the superuser, outside the database of the run.
     pub(super) fn connect(&self) -> io::Result<Control> {
-        Control::connect(&self.socket, "chisme", &self.blueprint.database)
+        Control::connect(&self.socket(), ADMIN, "template1")
+    }
+
+    /// Sets the current time, and when the transactions of the server's processes have started.
+    pub(super) fn set_clocks(&self, now: Duration, starts: &[(i32, Duration)]) -> io::Result<()> {
+        let mut json = format!(r#"{{"now": {}"#, (EPOCH + now).as_millis());
+        for (pid, start) in starts {
+            json += &format!(r#", "{pid}": {}"#, (EPOCH + *start).as_millis());
+        }
+        json.push('}');
+        self.clocks.write_all_at(json.as_bytes(), 0)?;
+        self.clocks.set_len(json.len() as u64)
     }
 
     fn start(blueprint: &Blueprint) -> io::Result<Self> {
@@ -124,7 +128,9 @@ impl Server {
         let mut builder = tempfile::Builder::new();
         let folder =
             builder.prefix("chisme-").permissions(Permissions::from_mode(0o700)).tempdir()?;
-        let mut command = Command::new("sh");
+        let clocks = File::create(folder.path().join("clocks"))?;
+        clocks.set_permissions(Permissions::from_mode(0o644))?;
+        let mut command = Command::new("/bin/sh");
         command.args(["-c", include_str!("server.sh"), "sh"]).arg(folder.path()).arg(programs);
         command.args(SETTINGS.map(|setting| format!("--{setting}")));
         command.args(TIMEOUTS.map(|name| format!("--chisme.{name}=0")));
@@ -135,29 +141,26 @@ impl Server {
             command.uid(NOBODY).gid(NOBODY);
         }
         let script = command.spawn()?;
-        let socket = folder.keep().join(".s.PGSQL.5432");
-        let mut server =
-            Self { blueprint: blueprint.clone(), usage: Usage::default(), socket, script };
+        let blueprint = blueprint.clone();
+        let mut server = Self { blueprint, schema_usage: Usage::default(), script, clocks, folder };
+        server.set_clocks(Duration::ZERO, &[])?;
         server.create_template()?;
         Ok(server)
     }
 
     fn wait_until_ready(&mut self) -> io::Result<Control> {
-        loop {
-            if let Ok(control) = self.connect_for_maintenance() {
-                return Ok(control);
+        let deadline = Instant::now() + START_TIMEOUT;
+        while self.script.try_wait()?.is_none() {
+            match self.connect() {
+                Err(_) if Instant::now() < deadline => std::thread::sleep(START_POLL_INTERVAL),
+                result => return result,
             }
-            if self.script.try_wait()?.is_some() {
-                let mut log = String::new();
-                self.script.stdout.take().expect("it is piped").read_to_string(&mut log)?;
-                return Err(io::Error::other(format!("the server has not started:\n{log}")));
-            }
-            std::thread::sleep(START_POLL_INTERVAL);
         }
-    }
-
-    fn connect_for_maintenance(&self) -> io::Result<Control> {
-        Control::connect(&self.socket, "chisme", "template1")
+        let mut log = String::new();
+        self.script.stdout.take().expect("it is piped").read_to_string(&mut log)?;
+        Err(io::Error::other(format!(
+            "the server has not started:\n{log}Under root it runs as `nobody`, who needs access to the programs and to TMPDIR."
+        )))
     }
 
     /// Applies the schema under the database's own name, which the schema may mention.
@@ -165,15 +168,15 @@ impl Server {
         let mut control = self.wait_until_ready()?;
         let Blueprint { user, database, steps } = &self.blueprint;
         let (role, name) = (escape_identifier(user), escape_identifier(database));
-        if user != "chisme" {
+        if user != ADMIN {
             control.query(&format!("create role {role} login superuser"))?;
         }
         control.query("drop database postgres")?;
         control.query(&format!("create database {name} owner {role} template template0"))?;
-        let mut owner = Control::connect(&self.socket, user, database)?;
-        owner.query(CLOCKS)?;
+        Control::connect(&self.socket(), ADMIN, database)?.query(include_str!("clocks.sql"))?;
+        let mut owner = Control::connect(&self.socket(), user, database)?;
         for (step, sql) in steps {
-            let result = owner.query(&self.usage.rewrite(sql));
+            let result = owner.query(&self.schema_usage.rewrite(sql));
             result.map_err(|error| io::Error::other(format!("{step} fails: {error}")))?;
         }
         drop(owner);
@@ -184,7 +187,7 @@ impl Server {
     fn copy_template(&self) -> io::Result<()> {
         let Blueprint { user, database, .. } = &self.blueprint;
         let (role, name) = (escape_identifier(user), escape_identifier(database));
-        let mut control = self.connect_for_maintenance()?;
+        let mut control = self.connect()?;
         control.query(&format!("drop database if exists {name} with (force)"))?;
         control.query(&format!("create database {name} owner {role} template chisme_template"))?;
         // A copy lacks what `ALTER DATABASE ... SET` has set.
@@ -219,6 +222,6 @@ fn find_programs() -> io::Result<PathBuf> {
     let found =
         folders.find(|folder| folder.join("initdb").exists() && folder.join("postgres").exists());
     std::path::absolute(found.ok_or(io::Error::other(
-        "initdb and postgres are not in the PATH: install the package `postgresql` of Debian, conda-forge or Homebrew, version 13 or later",
+        "initdb and postgres are not in the PATH: install the package `postgresql` of Debian or conda-forge, version 14 or later",
     ))?)
 }

@@ -2,10 +2,11 @@
 # Arguments: an empty folder, the folder of the programs, and the server's options.
 folder=$1 programs=$2
 shift 2
-cd "$folder" || exit
+cd "$folder" 2>&1 || exit
+# Keep the pipes from and to the test as descriptors 3 and 4.
 exec 3<&0 4>&1 </dev/null >log 2>&1
 
-if "$programs/initdb" --auth=trust --username=chisme --encoding=UTF8 --locale=C --no-sync data; then
+if "$programs/initdb" --auth=trust --username=postgres --locale=C.UTF-8 --no-sync data; then
     "$programs/postgres" -D data -k "$folder" "$@" 3<&- 4>&- &
     server=$!
     # Repeat the signal, because a server that has only just started ignores it.

@@ -36,10 +36,10 @@ pub(super) struct Session {
     pub(super) pid: i32,
     pub(super) transaction_start: Option<Duration>,
     is_aborted: bool,
-    /// The latest request that was no data of a `COPY`, by the tag of its last message.
-    last_tag: u8,
+    /// Whether the latest statement came as a simple query, whose `COPY` needs no `Sync`.
+    is_simple: bool,
     /// The values of [`TIMEOUTS`].
-    pub(super) timeouts: [Option<Duration>; 4],
+    pub(super) timeouts: [Option<Duration>; TIMEOUTS.len()],
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +63,7 @@ pub(super) type ServerError = (&'static str, &'static str);
 
 /// What a client has sent.
 pub(super) enum Request {
-    Forwarded,
+    Handled,
     /// The client wants to cancel the statement of this process.
     Cancel(i32),
 }
@@ -82,8 +82,8 @@ impl Session {
             pid: 0,
             transaction_start: None,
             is_aborted: false,
-            last_tag: 0,
-            timeouts: [None; 4],
+            is_simple: false,
+            timeouts: [None; TIMEOUTS.len()],
         }
     }
 
@@ -104,7 +104,7 @@ impl Session {
         };
         if request.is_none() && self.has_client_closed {
             self.close();
-            return Ok(Some(Request::Forwarded));
+            return Ok(Some(Request::Handled));
         }
         if self.state == State::Busy {
             self.since = now;
@@ -122,7 +122,7 @@ impl Session {
         let mut body = self.from_client.split_to(len.max(8)).split_off(8);
         if ENCRYPTION_REQUESTS.contains(&code) {
             self.to_client.put_u8(b'N');
-            return Ok(Some(Request::Forwarded));
+            return Ok(Some(Request::Handled));
         }
         if code == CANCEL_REQUEST {
             self.close();
@@ -132,13 +132,12 @@ impl Session {
         let words: Vec<&str> = text.split('\0').collect();
         let mut parameters = Vec::new();
         for pair in words.chunks_exact(2).take_while(|pair| !pair[0].is_empty()) {
-            let name = usage.rewrite(&format!("--{}", pair[0])).split_off(2);
-            parameters.push((name, usage.rewrite(pair[1])));
+            parameters.push((usage.rewrite_parameter(pair[0]), usage.rewrite_parameter(pair[1])));
         }
         let parameters = parameters.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         frontend::startup_message(parameters, &mut self.to_server)?;
         self.state = State::Busy;
-        Ok(Some(Request::Forwarded))
+        Ok(Some(Request::Handled))
     }
 
     fn take_messages(&mut self, usage: &mut Usage) -> io::Result<Option<Request>> {
@@ -151,15 +150,17 @@ impl Session {
                 }
                 _ => self.to_server.extend_from_slice(&message),
             }
-            self.last_tag = tag;
+            if self.state != State::Copying {
+                self.is_simple = tag == b'Q';
+            }
         }
         self.state = State::Busy;
-        Ok(Some(Request::Forwarded))
+        Ok(Some(Request::Handled))
     }
 
     /// Returns the length of the first complete request of the client.
     fn request_len(&self) -> io::Result<Option<usize>> {
-        let is_simple_copy = self.state == State::Copying && self.last_tag == b'Q';
+        let is_simple_copy = self.state == State::Copying && self.is_simple;
         let mut len = 0;
         while let Some(header) = Header::parse(self.from_client.get(len..).unwrap_or_default())? {
             len += 1 + header.len() as usize;
@@ -238,7 +239,7 @@ impl Session {
             (State::Refreshing(rows), _) => {
                 match Message::parse(&mut message)? {
                     Some(Message::DataRow(row)) => {
-                        self.timeouts[rows] = parse_timeout(&first_column(&row)?);
+                        self.timeouts[rows] = parse_timeout(TIMEOUTS[rows], &first_column(&row)?);
                         self.state = State::Refreshing(rows + 1);
                     }
                     Some(Message::ReadyForQuery(_)) => self.state = State::Idle,
@@ -252,6 +253,8 @@ impl Session {
                 return Ok(());
             }
             (_, b'K') => self.pid = (&message[5..]).try_get_i32()?,
+            // With `COMMIT AND CHAIN`, the next transaction starts within the same request.
+            (_, b'C') if &message[5..] == b"COMMIT\0" => self.transaction_start = Some(now),
             (_, b'G') => self.state = State::Copying,
             (_, b'Z') => {
                 self.is_aborted = message.ends_with(b"E");

@@ -1,73 +1,109 @@
 //! Rewrites the parts of a statement that would use the server's real clock.
 
-use std::borrow::Cow;
 use std::sync::LazyLock;
 use std::time::Duration;
 
 use regex_lite::{Captures, Regex};
 
-/// The settings whose timers the bridge runs. The server stores each as `chisme.NAME`, which has
-/// the same scopes and no effect.
-pub(super) const TIMEOUTS: [&str; 4] = [
+/// The settings whose timers the kit runs. The server stores each as `chisme.NAME`, which has the
+/// same scopes and no effect.
+pub(super) const TIMEOUTS: [&str; 8] = [
     "statement_timeout",
     "lock_timeout",
     "idle_in_transaction_session_timeout",
     "idle_session_timeout",
+    "tcp_keepalives_idle",
+    "tcp_keepalives_interval",
+    "tcp_keepalives_count",
+    "tcp_user_timeout",
 ];
 
-/// A timeout's name in a statement, or in the `options` of a new connection.
+const COMMENT: &str = r"--[^\n]*|/\*.*?\*/";
+
+static TIMEOUT_NAME: LazyLock<Regex> =
+    LazyLock::new(|| regex(&format!(r"\b({})\b", TIMEOUTS.join("|"))));
+
+/// A comment or the `SET` of an `UPDATE`, which stay as they are, or the use of a timeout.
 static TIMEOUT: LazyLock<Regex> = LazyLock::new(|| {
+    let update = r"\bupdate\s[^;]*?\bset\s";
     let command = r"\b(?:set|local|session|show|reset)\s+";
     let function = r"(?:set_config|current_setting)\s*\(\s*'";
-    regex(&format!(r"(?i)({command}|{function}|-c\s*|--)({})\b", TIMEOUTS.join("|")))
+    regex(&format!(r"{COMMENT}|{update}|({command}|{function})({})\b", TIMEOUTS.join("|")))
 });
 
 /// Strings, quoted names and comments, which stay as they are, or a keyword for the current time.
 static CLOCK: LazyLock<Regex> = LazyLock::new(|| {
-    let opaque = r#"'[^']*'|"[^"]*"|--[^\n]*|/\*.*?\*/"#;
-    regex(&format!(r"(?is){opaque}|\b(current_timestamp|localtimestamp|current_date)\b(\(\d\))?"))
+    let quoted = r#"\be'(?:\\.|''|[^'\\])*'|'[^']*'|"[^"]*""#;
+    let keyword = r"\b(current_timestamp|localtimestamp|current_date)\b";
+    regex(&format!(r"{quoted}|{COMMENT}|{keyword}(\s*\(\s*\d\s*\))?"))
 });
 
 static REAL_CLOCK: LazyLock<Regex> = LazyLock::new(|| {
-    regex(r"(?i)'(now|today)'|\b(current_time(stamp)?|localtime(stamp)?|current_date|timeofday)\b")
+    let literal = "'(now|today|tomorrow|yesterday)'";
+    // A keyword that has been rewritten follows a dot.
+    let keyword = r"[^.]\b(current_time(stamp)?|localtime(stamp)?|current_date)\b";
+    let function = r"\b(timeofday|moddatetime|pg_stat_activity)\b|\bage\s*\(([^,()]|\([^()]*\))*\)";
+    regex(&format!("{literal}|{keyword}|{function}"))
 });
 
-static LISTEN: LazyLock<Regex> = LazyLock::new(|| regex(r"(?i)\blisten\b"));
+static SIGNAL: LazyLock<Regex> = LazyLock::new(|| regex(r"\b(listen|pg_terminate_backend)\b"));
+
+static GLOBAL_CHANGE: LazyLock<Regex> =
+    LazyLock::new(|| regex(r"\b(create|alter|drop)\s+(role|user|system|database)\b"));
 
 /// What the statements of a database have used so far.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Usage {
     pub(super) has_timeouts: bool,
-    pub(super) has_listeners: bool,
+    /// Whether one session may make the server send something to another one, which is idle.
+    pub(super) has_signals: bool,
     pub(super) has_real_clock: bool,
+    /// Whether something has changed that outlasts the database, such as a role.
+    pub(super) has_global_changes: bool,
 }
 
 impl Usage {
     pub(super) fn rewrite(&mut self, sql: &str) -> String {
-        let sql = TIMEOUT.replace_all(sql, "${1}chisme.$2");
-        self.has_timeouts |= matches!(sql, Cow::Owned(_));
-        let sql = CLOCK.replace_all(&sql, replace_clock).into_owned();
+        let renamed = TIMEOUT.replace_all(sql, replace_timeout);
+        self.has_timeouts |= renamed != sql;
+        let sql = CLOCK.replace_all(&renamed, replace_clock).into_owned();
         self.has_real_clock |= REAL_CLOCK.is_match(&sql);
-        self.has_listeners |= LISTEN.is_match(&sql);
+        self.has_signals |= SIGNAL.is_match(&sql);
+        self.has_global_changes |= GLOBAL_CHANGE.is_match(&sql);
         sql
+    }
+
+    /// Rewrites the name or the value of a new connection's parameter, such as `options`.
+    pub(super) fn rewrite_parameter(&mut self, text: &str) -> String {
+        self.has_timeouts |= TIMEOUT_NAME.is_match(text);
+        TIMEOUT_NAME.replace_all(text, "chisme.$1").into_owned()
     }
 }
 
-/// Replaces a keyword with a call of `now()`, which the kit has defined anew.
+fn replace_timeout(found: &Captures<'_>) -> String {
+    let Some(name) = found.get(2) else { return found[0].to_owned() };
+    format!("{}chisme.{}", &found[1], name.as_str())
+}
+
+/// Replaces a keyword with a call of the kit's function of that name, so a column keeps its name.
 fn replace_clock(found: &Captures<'_>) -> String {
     let Some(keyword) = found.get(1) else { return found[0].to_owned() };
+    let keyword = keyword.as_str().to_ascii_lowercase();
     let precision = found.get(2).map_or("", |precision| precision.as_str());
-    match keyword.as_str().to_ascii_lowercase().as_str() {
-        "current_timestamp" => format!("cast(now() as timestamptz{precision})"),
-        "localtimestamp" => format!("cast(now() as timestamp{precision})"),
-        _ => "cast(now() as date)".to_owned(),
-    }
+    let kind = match keyword.as_str() {
+        "current_timestamp" => "timestamptz",
+        "localtimestamp" => "timestamp",
+        _ => "date",
+    };
+    format!("cast(pg_catalog.{keyword}() as {kind}{precision})")
 }
 
 /// Parses the value of a timeout, such as `500` or `5s`. Returns `None` if it is off or invalid.
-pub(super) fn parse_timeout(value: &str) -> Option<Duration> {
+/// A plain number is in seconds for keepalive, and otherwise in milliseconds.
+pub(super) fn parse_timeout(name: &str, value: &str) -> Option<Duration> {
     let number = value.trim().trim_end_matches(char::is_alphabetic);
     let seconds = match &value.trim()[number.len()..] {
+        "" if name.starts_with("tcp_keepalives") => 1.0,
         "us" => 1e-6,
         "" | "ms" => 1e-3,
         "s" => 1.0,
@@ -81,5 +117,5 @@ pub(super) fn parse_timeout(value: &str) -> Option<Duration> {
 }
 
 fn regex(pattern: &str) -> Regex {
-    Regex::new(pattern).expect("the pattern is valid")
+    Regex::new(&format!("(?is){pattern}")).expect("the pattern is valid")
 }
