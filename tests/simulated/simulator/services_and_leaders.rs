@@ -35,6 +35,26 @@ fn cluster_without_faults_works_from_the_start() {
 }
 
 #[test]
+fn late_voter_or_election_does_not_disturb_the_quiet_phase() {
+    let staggered = "nodes = { count = 3, spread = '1500ms' }\nconfig.max_candidates = 3\n";
+    for lease in ["2500ms", "60s"] {
+        let outcome = outcome(staggered, &format!("config.lease = '{lease}'"));
+        assert_eq!(outcome.verdict, Verdict::Passed, "{lease}");
+    }
+    for fault in [
+        "power_off = 'leader'",
+        "restart = { nodes = 'leader' }",
+        "partition = { off = 'leader' }",
+        "stall = 'leader'",
+    ] {
+        for lease in ["20s", "60s"] {
+            let job = job(&format!("config.lease = '{lease}'\nfault = [{{ at = '1s', {fault} }}]"));
+            assert_eq!(job.gaps, 1, "{fault}, {lease}");
+        }
+    }
+}
+
+#[test]
 fn fault_at_the_leader_costs_about_one_lease() {
     for (fault, seconds) in [
         ("terminate = { nodes = 'leader' }", 0.0..0.3),

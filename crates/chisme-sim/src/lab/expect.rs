@@ -85,6 +85,7 @@ pub(super) fn describe_miss(line: &Expectation) -> String {
         ),
         None if *undetected => format!("{what}: no failure was ever detected"),
         Some(got) => format!("{what} is {}{unit}, expected at most {wanted}{unit}", short(got)),
+        None if what == "formed" => format!("the cluster has not formed within {wanted}{unit}"),
         None => format!("{what}: there was nothing to measure"),
     }
 }

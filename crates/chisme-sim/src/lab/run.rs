@@ -442,18 +442,29 @@ impl<'a> Run<'a> {
         }
         let took = seconds(self.cluster.now()) - seconds(faults_ended);
         figures(&mut self.cluster).converged = Some(took);
+        let has_waited = self.wait_for_election(faults_ended);
         if self.scenario.quiet.is_zero() {
             return Ok(());
+        }
+        if has_waited || !self.scenario.faults.is_empty() {
+            let settled = (self.cluster.now() + AFTER_VIEWS).max(faults_ended + AFTER_FAULTS);
+            self.cluster.run_for(settled - self.cluster.now());
         }
         self.stay_quiet(faults_ended)
     }
 
+    /// Waits for a late voter or a failover, which can take a whole lease. Both change records, and
+    /// a failover belongs in the figures. Returns whether there was anything to wait for.
+    fn wait_for_election(&mut self, faults_ended: Instant) -> bool {
+        let since = if self.scenario.faults.is_empty() { Instant::default() } else { faults_ended };
+        let start = self.cluster.now();
+        let limit = self.scenario.election_timeout();
+        self.cluster.run_until(limit, |cluster| cluster.world.is_election_over(since));
+        self.cluster.now() > start
+    }
+
     /// Checks that no view changes during the quiet phase and measures idle traffic.
     fn stay_quiet(&mut self, faults_ended: Instant) -> Result<(), Verdict> {
-        if !self.scenario.faults.is_empty() {
-            let settled = (self.cluster.now() + AFTER_VIEWS).max(faults_ended + AFTER_FAULTS);
-            self.cluster.run_for(settled - self.cluster.now());
-        }
         let change = self.first_change(faults_ended);
         self.quiet = Some(change.is_none());
         match change {

@@ -67,7 +67,7 @@ fn shrink_by(
     seed: u64,
     patience: &Patience,
     on_progress: impl FnMut(&str),
-    run: impl FnMut(&Scenario) -> Option<Outcome>,
+    mut run: impl FnMut(&Scenario) -> Option<Outcome>,
 ) -> Option<Shrunk> {
     let mut table = scenario.at(point).and_then(|here| here.drawn(seed)).ok()?.table;
     table.remove("grid");
@@ -76,9 +76,10 @@ fn shrink_by(
     table.remove("target");
     table.insert("seeds".to_owned(), Value::String(seed.to_string()));
     let name = format!("{}-shrunk", scenario.name);
-    let mut search = Search { name, table, patience, on_progress, run, runs: 0, best: None };
-    let table = search.table.clone();
-    search.best = Some(search.attempt(&table).filter(|(_, outcome)| outcome.is_failure())?);
+    let first = Scenario::parse(&name, &table.to_string()).ok()?;
+    let original = run(&first).filter(Outcome::is_failure)?;
+    let best = (first, original.clone());
+    let mut search = Search { name, table, patience, on_progress, run, runs: 1, original, best };
     loop {
         let before = search.table.clone();
         search.fewer("fault");
@@ -88,7 +89,7 @@ fn shrink_by(
         search.shorter();
         search.simpler();
         if search.table == before || search.runs >= patience.runs {
-            return search.end();
+            return Some(search.end());
         }
     }
 }
@@ -101,7 +102,8 @@ struct Search<'a, T, R> {
     on_progress: T,
     run: R,
     runs: usize,
-    best: Option<(Scenario, Outcome)>,
+    original: Outcome,
+    best: (Scenario, Outcome),
 }
 
 impl<T: FnMut(&str), R: FnMut(&Scenario) -> Option<Outcome>> Search<'_, T, R> {
@@ -125,11 +127,10 @@ impl<T: FnMut(&str), R: FnMut(&Scenario) -> Option<Outcome>> Search<'_, T, R> {
             return false;
         }
         let Some(smaller) = self.attempt(&table) else { return false };
-        let Some((_, before)) = &self.best else { return false };
-        if !fails_alike(&smaller.1, before) {
+        if !fails_alike(&smaller.1, &self.original) {
             return false;
         }
-        self.best = Some(smaller);
+        self.best = smaller;
         self.table = table;
         (self.on_progress)(what);
         true
@@ -227,24 +228,31 @@ impl<T: FnMut(&str), R: FnMut(&Scenario) -> Option<Outcome>> Search<'_, T, R> {
         });
     }
 
-    fn end(self) -> Option<Shrunk> {
-        let (scenario, outcome) = self.best?;
+    fn end(self) -> Shrunk {
+        let (scenario, outcome) = self.best;
         let cause = outcome.verdict.cause().unwrap_or_default().replace('\n', " ");
         let toml = format!("# With seed {}: {cause}\n\n{}", outcome.seed, self.table);
-        Some(Shrunk { scenario, toml, outcome })
+        Shrunk { scenario, toml, outcome }
     }
 }
 
 /// Returns whether two outcomes fail in the same way. Two `Unexpected` verdicts match only if both
 /// runs missed the same expectation for the same reason: either the value was too high or there was
-/// nothing to measure.
+/// nothing to measure. Other verdicts must have the same cause, apart from nodes and numbers.
 fn fails_alike(one: &Outcome, other: &Outcome) -> bool {
     match (&one.verdict, &other.verdict) {
         (Verdict::Unexpected(_), Verdict::Unexpected(_)) => {
             !missed(one).is_disjoint(&missed(other))
         }
-        (one, other) => one.severity() == other.severity(),
+        (one, other) => one.severity() == other.severity() && wording(one) == wording(other),
     }
+}
+
+/// Returns the words of a verdict's cause, without node names, numbers and units of time.
+fn wording(verdict: &Verdict) -> Vec<&str> {
+    let words = verdict.cause().unwrap_or_default().split(|char: char| !char.is_alphanumeric());
+    let words = words.filter(|word| !word.contains(char::is_numeric));
+    words.filter(|word| !["", "s", "ms"].contains(word)).collect()
 }
 
 /// Returns the key of each missed expectation, and whether a value was measured for it.
@@ -360,15 +368,22 @@ converged_within = "39s"
 
     #[test]
     fn other_kinds_of_failure_are_rejected() {
+        let unsafe_verdict = Verdict::Unsafe("n2 is gone".to_owned());
+        let not_quiet = Verdict::NotLive("not quiet: n0 reports \"updated n2\"".to_owned());
+        expect_crash_to_stay(&unsafe_verdict);
+        expect_crash_to_stay(&not_quiet);
+    }
+
+    fn expect_crash_to_stay(other_failure: &Verdict) {
         let scenario = Scenario::parse("large", LARGE).unwrap_or_else(|error| panic!("{error}"));
-        // Fake the verdict: report a panic as long as the scenario still crashes n2, and a
+        // Fake the verdict: report a failure as long as the scenario still crashes n2, and a
         // different failure otherwise.
         let run = |scenario: &Scenario| {
             let crash = |fault: &Fault| matches!(fault, Fault::PowerOff(_));
             let mut outcome = super::super::run(scenario, &Point::new(), 1);
             outcome.verdict = match scenario.faults.iter().any(|timed| crash(&timed.fault)) {
-                true => Verdict::Crashed("n2 is gone".to_owned()),
-                false => Verdict::Unsafe("something else".to_owned()),
+                true => Verdict::NotLive(format!("n{} is gone", scenario.nodes.count - 1)),
+                false => other_failure.clone(),
             };
             Some(outcome)
         };

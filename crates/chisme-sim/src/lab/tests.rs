@@ -361,5 +361,5 @@ terminate = { nodes = "node[1]+node[2]+node[3]+node[4]+node[5]+node[6]+node[7]+n
 #[test]
 fn formation_timeout_is_unexpected() {
     let outcome = run(&CALM.replace("count = 6", "count = 6\nformed_within = '2ms'"), &|_| ());
-    assert_verdict(&outcome, Verdict::Unexpected, "formed: there was nothing to measure");
+    assert_verdict(&outcome, Verdict::Unexpected, "the cluster has not formed within");
 }

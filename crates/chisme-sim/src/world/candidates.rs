@@ -108,6 +108,24 @@ impl World {
         self.working_leader().is_some_and(|(_, until)| self.now < until)
     }
 
+    /// Returns whether all working candidates vote, and one of them leads with votes that it has
+    /// got after `since`. Also true if there is no such candidate.
+    pub(crate) fn is_election_over(&self, since: Instant) -> bool {
+        let mut has_candidates = false;
+        for host in self.candidates().map(|index| &self.hosts[index]) {
+            let Some(process) = host.process.as_ref().filter(|_| !host.is_frozen()) else {
+                continue;
+            };
+            has_candidates = true;
+            if process.node.local().record.candidacies().values().any(|own| !own.is_voting) {
+                return false;
+            }
+        }
+        let Some((leader, until)) = self.working_leader() else { return !has_candidates };
+        let lease = self.hosts[leader].setup.lease;
+        self.now < until && until + lease.stop_time() >= since + lease.length()
+    }
+
     /// Returns the machine's term, unless it has expired.
     fn current_term(&self, index: usize) -> Option<HeldTerm> {
         let host = &self.hosts[index];
