@@ -39,9 +39,19 @@ fn page_shows_a_partition_while_it_lasts() {
         let members = browser.eval("document.getElementById('members').textContent");
         members.as_str().expect("a string").contains("down no response for ")
     });
+    assert!(!has_alert(&mut browser, "is ready"), "an alert begins with what is wrong");
+    let is_cut_off = "[...document.querySelectorAll('#members td')] \
+         .some(cell => cell.scrollWidth > cell.clientWidth)";
+    assert_eq!(browser.eval(is_cut_off), false);
     net.heal();
     browser.expect("this node is no longer cut off");
     until("the mark is gone", || !is_marked(&mut browser));
+    for (agent, name) in agents.iter().zip(["n1", "n2"]) {
+        agent
+            .run(&["run", "--leader", name, "--max-candidates", "1", "--", "sleep", "1"])
+            .expect_success();
+        browser.expect(&format!("{name}@chisme.test is the leader of the job {name}"));
+    }
     assert_eq!(browser.errors(), [Value::Null; 0]);
 }
 

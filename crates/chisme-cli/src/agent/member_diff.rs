@@ -4,10 +4,11 @@
 //! that snapshot, and ignores events that the snapshot already reflects.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use chisme::internal::MemberExt;
 use chisme::{DownCause, Event, Member, MemberState, NodeName, Reachability, Snapshot};
-use chisme_proto::Endpoints;
+use chisme_proto::{Endpoints, Record};
 
 use crate::api::events::{ChangeRow, EventKind};
 
@@ -15,6 +16,7 @@ use crate::api::events::{ChangeRow, EventKind};
 #[derive(Debug, Default)]
 pub(crate) struct MemberDiff {
     up: BTreeMap<NodeName, Member>,
+    local_record: Arc<Record>,
 }
 
 /// A change to one member.
@@ -50,7 +52,8 @@ impl MemberDiff {
             Event::Snapshot(snapshot) => self.replace(snapshot),
             // Report updates to the local node directly because `up` does not track it.
             Event::Updated(member, changes) if member.is_local => {
-                vec![self.updated(member, changes)]
+                let before = std::mem::replace(&mut self.local_record, Arc::clone(member.record()));
+                vec![self.updated(member, &before, changes)]
             }
             Event::Up(member)
             | Event::Updated(member, _)
@@ -67,6 +70,7 @@ impl MemberDiff {
     /// Replaces the view with `snapshot` and returns the changes.
     fn replace(&mut self, snapshot: &Snapshot) -> Vec<Change> {
         let mut changes = Vec::new();
+        self.local_record = Arc::clone(snapshot.local().record());
         let reported: Vec<Member> = self.up.values().cloned().collect();
         for member in reported {
             if snapshot.member(&member.name).is_some() {
@@ -100,7 +104,7 @@ impl MemberDiff {
             Some(before) => {
                 let differences = member.changes_since(&before);
                 if before.session != member.session || !differences.is_empty() {
-                    changes.push(self.updated(member, &differences));
+                    changes.push(self.updated(member, before.record(), &differences));
                 }
             }
         }
@@ -123,8 +127,9 @@ impl MemberDiff {
         changes
     }
 
-    fn updated(&self, member: &Member, changes: &[chisme::Change]) -> Change {
-        Change { changes: ChangeRow::list(changes), ..self.change(EventKind::Updated, member) }
+    fn updated(&self, member: &Member, before: &Record, changes: &[chisme::Change]) -> Change {
+        let changes = ChangeRow::list(changes, before, member.record());
+        Change { changes, ..self.change(EventKind::Updated, member) }
     }
 
     /// Removes a member that is down or has left, unless the member is already up again with a

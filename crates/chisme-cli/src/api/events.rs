@@ -2,6 +2,7 @@
 
 use crate::api::json::DownCause;
 use chisme::Change;
+use chisme_proto::{Participant, Record, Subject};
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of changes that an event lists.
@@ -46,9 +47,9 @@ pub(crate) struct EventLine {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Change))]
 pub(crate) struct ChangeRow {
-    /// `tag`, `service`, `addresses`, `other` or `more`. Later versions may add others.
+    /// `tag`, `service`, `addresses`, `leader`, `candidate`, `other` or `more`. The list may grow.
     pub(crate) kind: String,
-    /// The key of the tag, or the ID of the service.
+    /// The key of the tag, the ID of the service, or the name of the job.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) name: String,
     /// A human-readable description, such as `service web: running -> draining`.
@@ -56,27 +57,59 @@ pub(crate) struct ChangeRow {
 }
 
 impl ChangeRow {
-    pub(crate) fn list(changes: &[Change]) -> Vec<Self> {
+    /// Describes `changes`, which lead from the record `before` to the record `after`.
+    pub(crate) fn list(changes: &[Change], before: &Record, after: &Record) -> Vec<Self> {
         let mut rows = Vec::new();
-        for change in changes.iter().take(MAX_CHANGES) {
-            let (kind, name) = match change {
-                Change::Tag { key, .. } => ("tag", key.as_str()),
-                Change::Service { id, .. } => ("service", id.as_str()),
-                Change::Addresses => ("addresses", ""),
-                _ => ("other", ""),
-            };
-            rows.push(Self {
-                kind: kind.to_owned(),
-                name: name.to_owned(),
-                text: change.to_string(),
-            });
+        let mut elections = Self::elections(before, after);
+        for change in changes {
+            match change {
+                Change::Tag { key, .. } => rows.push(Self::new("tag", key, change)),
+                Change::Service { id, .. } => rows.push(Self::new("service", id, change)),
+                Change::Addresses => rows.push(Self::new("addresses", "", change)),
+                Change::Candidacies if !elections.is_empty() => rows.append(&mut elections),
+                _ => rows.push(Self::new("other", "", change)),
+            }
         }
-        if changes.len() > MAX_CHANGES {
-            let text = format!("{} more", changes.len() - MAX_CHANGES);
-            rows.push(Self { kind: "more".to_owned(), name: String::new(), text });
+        if rows.len() > MAX_CHANGES {
+            let more = rows.split_off(MAX_CHANGES).len();
+            rows.push(Self::new("more", "", format_args!("{more} more")));
         }
         rows
     }
+
+    fn elections(before: &Record, after: &Record) -> Vec<Self> {
+        let (before, after) = (before.candidacies(), after.candidacies());
+        let ended = before.keys().filter(|subject| !after.contains_key(subject));
+        let mut rows = Vec::new();
+        for subject in after.keys().chain(ended) {
+            if let Subject::Job(job) = subject
+                && let Some((kind, role)) = new_role(before.get(subject), after.get(subject))
+            {
+                rows.push(Self::new(kind, job, format_args!("{role} {subject}")));
+            }
+        }
+        rows
+    }
+
+    fn new(kind: &str, name: &str, text: impl std::fmt::Display) -> Self {
+        Self { kind: kind.to_owned(), name: name.to_owned(), text: text.to_string() }
+    }
+}
+
+/// Returns the kind and the wording of a change to a member's part in an election.
+fn new_role(
+    before: Option<&Participant>,
+    after: Option<&Participant>,
+) -> Option<(&'static str, &'static str)> {
+    let Some(after) = after else { return Some(("candidate", "is no longer a candidate for")) };
+    if after.term != before.and_then(|before| before.term) {
+        return Some(match after.term {
+            Some(_) => ("leader", "is the leader of"),
+            None => ("candidate", "is no longer the leader of"),
+        });
+    }
+    let Some(before) = before else { return Some(("candidate", "is a candidate for")) };
+    (after.is_voting && !before.is_voting).then_some(("candidate", "begins to vote on"))
 }
 
 /// The kind of an [`EventLine`].
