@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Renders the playground screenshot, simulations/playground.webp. Needs chromium."""
+"""Renders the screenshots of the playground and of a report. Needs chromium."""
 
 import base64
 import json
@@ -12,7 +12,7 @@ import time
 
 ROOT = pathlib.Path(__file__).parents[2]
 CHISME_SIM = os.environ.get("CHISME_SIM", ROOT / "target/release/chisme-sim")
-SIZE = {"width": 1280, "height": 900}
+SIZE = {"width": 1366, "height": 850}
 # The scene to show. The playground restores its state from the URL fragment.
 STATE = {
     "scenario": "", "nodes": 12, "seed": 7, "detectors": ["chisme", "down-1s"], "now": 5_750_000, "playing": False, "speed": 1,
@@ -32,7 +32,12 @@ def call(browser, method, session=None, **params):
             return answer["result"]
 
 
-with tempfile.TemporaryDirectory() as home:
+def save_screenshot(browser, session, path):
+    picture = call(browser, "Page.captureScreenshot", session, format="webp", quality=80)["data"]
+    (ROOT / path).write_bytes(base64.b64decode(picture))
+
+
+with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as home:
     server = subprocess.Popen([CHISME_SIM, "play", "--port", "0"], stdout=subprocess.PIPE, text=True)
     address = re.search(r"http://\S+", server.stdout.readline())[0]
     command = f"exec chromium --headless=new --no-sandbox --disable-gpu --user-data-dir={home} --remote-debugging-pipe 3<&0 4>&1 2>/dev/null"
@@ -46,12 +51,15 @@ with tempfile.TemporaryDirectory() as home:
         page = lambda script: call(browser, "Runtime.evaluate", session, expression=script)["result"].get("value")
         while not page("document.getElementById('story')?.innerText.includes('All others know that n7 is down')"):
             time.sleep(0.1)
-        page("[...document.querySelectorAll('#nodes button')].find((node) => node.innerText.startsWith('n5')).click()")
-        # Give the page a chance to redraw.
-        page("new Promise((done) => setTimeout(done, 200))")
-        picture = call(browser, "Page.captureScreenshot", session, format="webp", quality=80)["data"]
+        save_screenshot(browser, session, "simulations/playground.webp")
+
+        report = f"{home}/report.html"
+        subprocess.run([CHISME_SIM, "run", "pagerduty-2013", "--report", report], check=True)
+        call(browser, "Page.navigate", session, url=f"file://{report}")
+        while not page("document.querySelector('.saved .run') !== null"):
+            time.sleep(0.1)
+        save_screenshot(browser, session, "crates/chisme-book/src/how-to/report.webp")
     finally:
         browser.kill()
         server.kill()
         browser.wait()
-(ROOT / "simulations/playground.webp").write_bytes(base64.b64decode(picture))

@@ -139,3 +139,18 @@ fn table_has_only_the_columns_that_apply() {
         assert!(table.contains(&format!("FAILED  {column}")), "{table}");
     }
 }
+
+#[test]
+fn report_of_a_large_grid_keeps_the_worst_setting() {
+    let dir = ScenarioDir::with(
+        "seeds = '1'\nquiet = '0s'\nnodes = { count = 3 }
+         fault = [{ at = '1s', power_off = 'node[2]' }]
+         grid = { 'config.down_after' = ['2s', '3s', '4s', '5s', '20s', '1s'] }",
+    );
+    let page = dir.file("r.html");
+    dir.sim(&["run", "split", "--report", page.to_str().expect("valid UTF-8")]).expect_success();
+    let page = std::fs::read_to_string(&page).expect("a page");
+    for text in ["<h3>down_after = 1s", "Replay: down_after = 20s", "4 of 6 settings are shown"] {
+        assert!(page.contains(text), "{text}");
+    }
+}

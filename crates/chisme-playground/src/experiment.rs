@@ -7,13 +7,10 @@ use chisme_sim::{Point, millis, secs};
 use serde::{Deserialize, Serialize};
 use toml::Table;
 
-use crate::history::MAX_NODES;
+use crate::history::{DEFAULT_DETECTOR, MAX_NODES};
 
 /// The maximum number of faults that the user can add to an experiment.
 pub(crate) const MAX_FAULTS: usize = 500;
-
-/// How often the counters are sampled.
-pub(crate) const COUNTER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A failure detector configuration that the page can compare with others.
 pub(crate) struct Detector {
@@ -44,7 +41,7 @@ impl Detector {
 
 /// The available detectors. The page always runs the first and offers the rest for comparison.
 pub(crate) static DETECTORS: [Detector; 4] = [
-    Detector { name: "chisme", title: "chisme", down_after: None },
+    Detector { name: DEFAULT_DETECTOR, title: "chisme", down_after: None },
     Detector { name: "down-500ms", title: "down after 500 ms", down_after: Some(millis(500)) },
     Detector { name: "down-1s", title: "down after 1 s", down_after: Some(secs(1)) },
     Detector { name: "down-30s", title: "down after 30 s", down_after: Some(secs(30)) },

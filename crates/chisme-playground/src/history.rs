@@ -2,9 +2,10 @@
 //! the same clock as fault times.
 
 use std::collections::BTreeSet;
+use std::thread;
 use std::time::Duration;
 
-use chisme_sim::outcome::{Expected, ImpactKind, Truth, Verdict};
+use chisme_sim::outcome::{Expected, ImpactKind, Seen, Truth, Verdict};
 use chisme_sim::scenario::Scenario;
 use chisme_sim::{Counts, HistoryPart, Live, describe_cause};
 use serde::Serialize;
@@ -14,6 +15,15 @@ pub(crate) const MAX_NODES: usize = 64;
 
 /// The maximum number of datagrams per run in one response.
 const MAX_FLIGHTS: usize = 100_000;
+
+/// How often the counters are sampled.
+pub(crate) const COUNTER_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The target number of counter samples in the report for a long run.
+const MAX_COUNTS: u32 = 1_000;
+
+/// The name of the detector that has the scenario's own settings.
+pub(crate) const DEFAULT_DETECTOR: &str = "chisme";
 
 /// An experiment's results: one run per detector, all with the same faults.
 #[derive(Debug, Serialize)]
@@ -47,7 +57,7 @@ pub(crate) struct Fault {
     pub(crate) from: i64,
     /// When the fault ends. `None` if it is permanent, or its end is not known yet.
     pub(crate) to: Option<i64>,
-    kind: &'static str,
+    pub(crate) kind: &'static str,
     pub(crate) label: String,
     nodes: Vec<usize>,
 }
@@ -64,8 +74,10 @@ struct ExpectedViews {
 
 /// A moment at which the job or the service stopped or started working.
 #[derive(Debug, PartialEq, Serialize)]
-struct Impact {
-    at: i64,
+pub(crate) struct Impact {
+    pub(crate) at: i64,
+    #[serde(skip)]
+    pub(crate) kind: ImpactKind,
     /// `job` or `service`.
     about: &'static str,
     works: bool,
@@ -90,7 +102,10 @@ pub(crate) struct Part {
     /// `None`, the entry is a report of missed messages.
     receipts: Vec<(i64, usize, usize, Option<u64>)>,
     /// When the job or the service stopped or started working.
-    impacts: Vec<Impact>,
+    pub(crate) impacts: Vec<Impact>,
+    /// The times of the Down events, also of the nodes that are not shown.
+    #[serde(skip)]
+    pub(crate) downs: Vec<i64>,
     /// Counter samples, as `(time, counters)`.
     pub(crate) counts: Vec<(i64, Counts)>,
     /// Why the run ended early, if it did.
@@ -172,6 +187,26 @@ impl Settings {
     }
 }
 
+impl History {
+    /// Runs `live`, which has just started `scenario`, for `length`.
+    pub(crate) fn record(
+        scenario: &Scenario,
+        live: &mut Live,
+        length: Duration,
+        shown: &ShownNodes,
+    ) -> Self {
+        let interval = COUNTER_INTERVAL.max(length / MAX_COUNTS);
+        let part = Part::of(DEFAULT_DETECTOR, live, length, interval, shown);
+        Self {
+            network: Network::of(scenario),
+            settings: Settings::of(scenario),
+            zones: shown.zones(&scenario.nodes.zones),
+            faults: faults_of(live, shown),
+            runs: vec![part],
+        }
+    }
+}
+
 /// Returns the faults in `run` that are known so far.
 pub(crate) fn faults_of(run: &Live, shown: &ShownNodes) -> Vec<Fault> {
     let mut faults = Vec::new();
@@ -219,6 +254,9 @@ impl Part {
     /// Adds `events` to this part, skipping any event that involves a node that is not shown.
     fn add(&mut self, events: &HistoryPart, shown: &ShownNodes) {
         for change in &events.changes {
+            if change.to == Seen::Down && change.at >= 0.0 {
+                self.downs.push(seconds_to_micros(change.at));
+            }
             if let Some(observer) = shown.index_of(change.observer)
                 && let Some(subject) = shown.index_of(change.subject)
             {
@@ -245,7 +283,8 @@ impl Part {
                 ImpactKind::GoodAnswers => ("service", true, None),
             };
             let at = seconds_to_micros(impact.at);
-            self.impacts.push(Impact { at, about, works, leader, text: impact.text.clone() });
+            let text = impact.text.clone();
+            self.impacts.push(Impact { at, kind: impact.kind, about, works, leader, text });
         }
         for receipt in &events.receipts {
             if let Some(node) = shown.index_of(receipt.node)
@@ -275,6 +314,17 @@ impl Part {
         let (sent, ..) = self.flights.last()?;
         Some(Duration::from_micros(u64::try_from(*sent).unwrap_or(0)))
     }
+}
+
+/// Runs the jobs in parallel, or sequentially if threads are unavailable, as in a browser.
+pub(crate) fn run_all<T: Send>(jobs: Vec<impl FnMut() -> T + Send>) -> Vec<T> {
+    if thread::available_parallelism().is_err() {
+        return jobs.into_iter().map(|mut job| job()).collect();
+    }
+    thread::scope(|scope| {
+        let threads: Vec<_> = jobs.into_iter().map(|job| scope.spawn(job)).collect();
+        threads.into_iter().map(|thread| thread.join().expect("a run catches its panics")).collect()
+    })
 }
 
 pub(crate) fn micros(time: Duration) -> i64 {

@@ -3,7 +3,7 @@
 //!
 //! The page sends an experiment, and gets its history from [`Playground::respond`]. This crate is
 //! independent of the transport: `chisme-sim play` receives requests over HTTP, and the
-//! [`single_file`] passes them to a WebAssembly module. A [`report`] is the same page with an
+//! [`single_file`] passes them to a WebAssembly module. A [`Report`] is the same page with an
 //! embedded history, and needs no engine.
 
 // The modules are listed by layer, lowest first. A module may only import from lower layers, as
@@ -12,13 +12,15 @@
 // Layer 1: what the page receives.
 mod history; // the events recorded during a run
 
-// Layer 2: what the page sends.
+// Layer 2: what the page sends, and what a report begins with.
 mod experiment; // a cluster, its faults and the detectors; why an experiment is refused
+mod summary; // a report's figures and timeline
 
 // Layer 3: the page.
 mod page; // its HTML, style and scripts, as separate files and as a single file
 
 // Layer 4: the engine.
+mod report; // repeats the runs of a scenario, to compare and replay them
 mod simulations; // runs experiments, and pauses them between requests
 
 // Layer 5: request handling.
@@ -28,5 +30,6 @@ mod playground; // the page's startup data, and request routing
 #[cfg(target_family = "wasm")]
 mod wasm; // the exports of the WebAssembly module
 
-pub use page::{report, single_file};
+pub use page::single_file;
 pub use playground::{Playground, Response, Start, StartError};
+pub use report::Report;

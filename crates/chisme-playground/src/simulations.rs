@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::Duration;
 
 use chisme_sim::scenario::{Scenario, ScenarioError};
@@ -10,11 +9,13 @@ use chisme_sim::{Live, Point};
 use serde::Deserialize;
 use toml::{Table, Value};
 
-use crate::experiment::{
-    COUNTER_INTERVAL, DETECTORS, Detector, Experiment, MAX_FAULTS, RequestError,
+use crate::experiment::{DETECTORS, Detector, Experiment, MAX_FAULTS, RequestError};
+use crate::history::{
+    COUNTER_INTERVAL, History, MAX_NODES, Network, Part, Settings, ShownNodes, faults_of, micros,
+    run_all,
 };
-use crate::history::{History, MAX_NODES, Network, Part, Settings, ShownNodes, faults_of, micros};
-use crate::page::{self, Introduction, summary};
+use crate::page::{self, Replay};
+use crate::summary::{Judgement, Run, Summary, describe_cluster};
 
 /// The maximum length of an experiment, in virtual time.
 pub(crate) const MAX_DURATION: Duration = Duration::from_secs(60 * 60);
@@ -174,15 +175,39 @@ impl Simulations {
         let length = Duration::from_micros(request.to);
         let mut experiment = request.experiment.clone();
         let history = self.history(request)?;
-        let run = &history.runs[0];
-        let scenario = self.scenario(&experiment, &run.detector)?;
-        let mut paragraphs = Vec::from(summary::what_happened(&scenario, &history, length));
-        paragraphs.extend(run.ended.iter().map(|cause| format!("This run failed: {cause}.")));
-        let introduction = Introduction { paragraphs, details, has_failed: run.ended.is_some() };
+        let mut runs = Vec::new();
+        for part in &history.runs {
+            let mut setting = String::new();
+            if history.runs.len() > 1 {
+                setting += Detector::find(&part.detector)?.title;
+            }
+            let judgement = part.ended.as_ref().map(|cause| format!("Failed: {cause}."));
+            let judgement = judgement.map(Judgement::Failed);
+            runs.push(Run {
+                setting,
+                part,
+                faults: &history.faults,
+                length,
+                figures: None,
+                judgement,
+            });
+        }
+        let first = &history.runs[0];
+        let context = describe_cluster(&self.scenario(&experiment, &first.detector)?);
+        let name = experiment.scenario.clone();
+        let title = if name.is_empty() { "playground" } else { &name };
+        let summary = Summary { title, lead: "", context, runs, footnote: String::new(), details };
         // Drop the faults here because the report reads them from the history.
         experiment.faults.clear();
-        let names = (0..experiment.nodes).map(|node| format!("n{node}")).collect();
-        Ok(page::with_history(&introduction, &experiment, names, length, &history))
+        let replay = Replay {
+            caption: format!("seed {}", experiment.seed),
+            names: (0..experiment.nodes).map(|node| format!("n{node}")).collect(),
+            experiment,
+            length,
+            history: &history,
+            has_failed: first.ended.is_some(),
+        };
+        Ok(page::report(&summary, &replay))
     }
 }
 
@@ -220,17 +245,6 @@ impl Simulation {
             runs: parts,
         }
     }
-}
-
-/// Runs the jobs in parallel, or sequentially if threads are unavailable, as in a browser.
-fn run_all(jobs: Vec<impl FnMut() -> Part + Send>) -> Vec<Part> {
-    if thread::available_parallelism().is_err() {
-        return jobs.into_iter().map(|mut job| job()).collect();
-    }
-    thread::scope(|scope| {
-        let threads: Vec<_> = jobs.into_iter().map(|job| scope.spawn(job)).collect();
-        threads.into_iter().map(|thread| thread.join().expect("a run catches its panics")).collect()
-    })
 }
 
 #[cfg(test)]

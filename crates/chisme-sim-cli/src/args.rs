@@ -94,7 +94,7 @@ impl Overrides {
 /// The option that requests an HTML report in addition to the terminal output.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Report {
-    /// Write a self-contained HTML report with the results and the timeline of one run.
+    /// Write a self-contained HTML report with the figures, a timeline and a replay.
     #[arg(long = "report", value_name = "FILE")]
     pub(crate) path: Option<PathBuf>,
 }

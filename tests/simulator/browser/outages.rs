@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use serde_json::json;
 use tempfile::TempDir;
 
 use super::detection::{figure, seek};
@@ -18,7 +19,7 @@ const FIRST_ROW: &str = "(canvas => [...Array(9).keys()].map(column => { const s
 
 #[test]
 #[ignore = "needs Chromium"]
-fn report_begins_with_sentences_and_groups_nodes_by_zone() {
+fn report_begins_with_figures_and_groups_nodes_by_zone() {
     let files = TempDir::new().expect("create a temp dir");
     let path = files.path().join("report.html");
     let mut command = Command::new(chisme_sim());
@@ -28,10 +29,9 @@ fn report_begins_with_sentences_and_groups_nodes_by_zone() {
         .expect_success();
     let mut all = Playground { page: open_report(&path), _server: None };
     for text in [
-        "From 10 s, for 43 s: partition of zone a.",
-        "The job had no leader for ",
-        "lookups offered a dead or unreachable instance",
-        "It is one of 10 runs, which all passed.",
+        "partition of zone a, from 10 s for 43 s",
+        "% of all lookups",
+        "All 10 runs passed.",
         "All views are correct",
         "s without a leader.",
         "All answers are good again",
@@ -43,6 +43,43 @@ fn report_begins_with_sentences_and_groups_nodes_by_zone() {
     seek(&mut all, 10.0);
     all.page.expect("36 views are catching up");
     assert!(all.is("document.querySelector('#runs .bad') === null"));
+    all.finish();
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn first_screen_of_a_report_compares_the_settings() {
+    let files = TempDir::new().expect("create a temp dir");
+    let path = files.path().join("report.html");
+    let mut command = Command::new(chisme_sim());
+    clean(&mut command).args(["run", "pagerduty-2013", "--report"]).arg(&path);
+    Run::of(command.args(["--set", "fault.0.for=90s", "--set", "fault.1.for=90s"]))
+        .expect_success();
+    let mut all = Playground { page: open_report(&path), _server: None };
+    all.page.expect("Not checked: the time without a leader");
+    let cards = "[...document.querySelectorAll('.card')] \
+         .map(card => [card.querySelector('h3').innerText, card.querySelector('b').innerText.slice(0, 5)])";
+    assert_eq!(all.page.eval(cards), json!([["lease = 2500ms", "1 min"], ["lease = 10s", "0 s"]]));
+
+    let bounds = |id| format!("document.querySelector('{id}').getBoundingClientRect()");
+    assert!(all.is(&format!("{}.top === {}.top", bounds(".card"), bounds(".card + .card"))));
+    assert!(all.is(&format!("{}.bottom < innerHeight", bounds("#timeline"))));
+    // By the axis, the fault begins at 10 s, and the job loses its leader soon after.
+    let tick = bounds(".axis time:nth-child(2)");
+    let step =
+        all.page.eval("parseInt(document.querySelector('.axis time:nth-child(2)').innerText)");
+    let mut start_of = |bar| {
+        let zero = bounds(".axis");
+        let ticks = format!(
+            "({}.left - {zero}.left) / ({tick}.left + {tick}.width / 2 - {zero}.left)",
+            bounds(bar)
+        );
+        all.page.eval(&format!("{step} * {ticks}")).as_f64().expect("a number")
+    };
+    assert!((9.8..10.2).contains(&start_of(".fault")));
+    assert!((10.0..20.0).contains(&start_of(".broken")));
+    all.page.emulate_phone();
+    until("the page fits", || all.is("document.documentElement.scrollWidth <= 360"));
     all.finish();
 }
 
@@ -63,7 +100,6 @@ fn kill_and_power_off_differ_in_a_loaded_scenario() {
     assert!(figure(&mut all, "Kill detected") < 0.1);
     all.page.expect("The job has no leader.");
     all.press("Undo");
-    all.press("None");
     all.press("Zone b");
     all.page.expect("Selected: n1, n4, n7");
     all.press("Power off");

@@ -38,7 +38,13 @@ impl Playground {
         let mut playground = Self { page, _server: Some(server) };
         playground.page.expect("All views are correct");
         playground.set("speed", "5");
+        playground.show_options();
         playground
+    }
+
+    /// Unfolds the scenarios, the settings and the buttons for sharing.
+    pub(crate) fn show_options(&mut self) {
+        self.page.eval("document.getElementById('options').open = true");
     }
 
     /// Opens a 12-node simulation with these faults, paused at 25 s.
@@ -49,11 +55,13 @@ impl Playground {
         Self { page, _server: Some(server) }
     }
 
-    /// Presses the button labelled `text`.
+    /// Presses the visible button whose first line is `text`.
     #[track_caller]
     pub(crate) fn press(&mut self, text: &str) {
-        let found =
-            format!("[...document.querySelectorAll('button')].find(b => b.innerText === {text:?})");
+        let found = format!(
+            "[...document.querySelectorAll('button')] \
+             .find(b => b.checkVisibility() && b.innerText.split('\\n')[0] === {text:?})"
+        );
         assert_eq!(self.page.eval(&format!("{found}.disabled")), false, "{text}");
         self.page.eval(&format!("{found}.click()"));
     }

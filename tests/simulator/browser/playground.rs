@@ -62,6 +62,30 @@ fn playground_buttons_inject_faults() {
 
 #[test]
 #[ignore = "needs Chromium"]
+fn playground_opens_with_four_things_to_try() {
+    let mut all = Playground::open_at_25_seconds(&json!([]));
+    all.page.expect("All views are correct");
+    let controls = "[...document.querySelectorAll('button:not(.node), select, input')] \
+         .filter(one => one.checkVisibility()).map(one => one.dataset.try ?? one.id).join()";
+    assert_eq!(all.page.eval(controls), "kill,power_off,freeze,partition,play,step,speed,scrub");
+    let bounds = |id| format!("document.querySelector('{id}').getBoundingClientRect()");
+    assert!(all.is(&format!("{}.bottom <= {}.top", bounds("#time"), bounds("main"))));
+    all.press("Play");
+    for (button, effect) in [
+        ("Kill a process", "n1 is killed."),
+        ("Power off a host", "n2 is powered off."),
+        ("Freeze a process", "n3 is frozen."),
+        ("Split the cluster", "Partition of n0"),
+        ("Split the cluster", "Ended: partition of n0"),
+    ] {
+        all.press(button);
+        all.page.expect(effect);
+    }
+    all.finish();
+}
+
+#[test]
+#[ignore = "needs Chromium"]
 fn playground_explains_wrong_views() {
     let faults = json!([
         { "at": 5_000_000, "kind": "partition", "nodes": [1, 2] },
@@ -164,6 +188,7 @@ fn playground_supports_phones_and_dark_mode() {
     let mut all = Playground::open(&[]);
     let pressed = "document.querySelectorAll('.node[aria-pressed=true]').length";
     let kill = "document.querySelector('[data-act=kill]')";
+    all.press("n0");
     for (button, count) in [("Half", 4), ("All", 8), ("None", 0)] {
         all.press(button);
         assert_eq!(all.page.eval(pressed), count, "{button}");
@@ -187,6 +212,8 @@ fn playground_supports_phones_and_dark_mode() {
     all.set("count", "64");
     let count = "document.querySelectorAll('.node').length";
     until("the cluster has 64 nodes", || all.page.eval(count) == 64);
+    all.press("0");
+    all.page.eval("document.getElementById('cluster').scrollIntoView()");
     // Each button must be large enough to tap, and its centre must not be covered.
     let reachable = "(button => { const { left, top, width, height } = button.getBoundingClientRect(); \
          return width >= 24 && height >= 24 && button.contains(document.elementFromPoint(left + width / 2, top + height / 2)); })";
@@ -247,6 +274,7 @@ fn playground_supports_rewind_and_undo() {
     let page = Browser::open(Command::new("sh"), &address);
     all = Playground { page, _server: Some(server) };
     all.page.expect("n3 is killed.");
+    all.show_options();
     assert!((all.time() - paused).abs() < 0.01);
     assert_eq!(all.page.eval(shown), before);
     all.finish();
@@ -332,7 +360,7 @@ fn report_shows_the_history_of_a_run() {
     command.args(["--set", "nodes.count=66", "--set", "expect.downs=9999", "--report"]).arg(&path);
     Run::of(&mut command).expect_success();
     let mut page = open_report(&path);
-    page.expect("This run passed");
+    page.expect("Passed: invariants held");
     page.expect("64 of 66 nodes are shown");
     page.eval("document.querySelector('#results summary').click()");
     page.expect("chisme-sim replay split-half-heal --seed 1");
@@ -340,7 +368,7 @@ fn report_shows_the_history_of_a_run() {
     // A report is read-only: it has no fault controls and ignores their keyboard shortcuts.
     let controls = "[...document.querySelectorAll('button:not(.node), select')] \
          .filter(one => one.checkVisibility()).map(one => one.id).join()";
-    assert_eq!(page.eval(controls), ",play,step,speed");
+    assert_eq!(page.eval(controls), "play,step,speed");
     page.press_key("e");
     page.eval(
         "{ const scrub = document.getElementById('scrub'); scrub.value = 30e6; \
@@ -362,8 +390,8 @@ fn report_shows_the_history_of_a_run() {
 #[ignore = "needs Chromium"]
 fn playground_adds_faults_on_top_of_a_scenario() {
     let mut all = Playground::open(&[]);
-    all.press("Freeze n2");
-    all.page.expect("n2 is frozen.");
+    all.press("Freeze a process");
+    all.page.expect("n1 is frozen.");
     all.set("scenario", "split-half-heal");
     all.page.expect("Partition of half.");
     // An event log entry shows the time at which it was last updated. Here, that is the time of the

@@ -27,11 +27,11 @@ fn copied_link_repeats_a_partition_in_the_file_and_natively() {
     first.page.expect("All views are correct");
     first.set("seed", "7");
     first.set("speed", "5");
-    first.press("Half");
-    first.press("Partition");
+    first.press("Split the cluster");
     first.page.expect("(partitioned) down.");
     first.press("Pause");
     first.page.allow_clipboard();
+    first.show_options();
     first.press("Copy link");
     let clipboard = "navigator.clipboard.readText()";
     until("the link is copied", || first.page.eval(clipboard) != "");
@@ -139,6 +139,7 @@ fn wait_for_partition(playground: &mut Playground) -> Value {
 fn download_report(mut playground: Playground) -> String {
     let folder = TempDir::new().expect("create a temp dir");
     playground.page.save_files_in(folder.path());
+    playground.show_options();
     playground.press("Report");
     let report = saved(&folder.path().join("playground.html"));
     playground.finish();

@@ -237,9 +237,8 @@ function targetsOf(kind) {
 }
 
 /** Injects a fault into the selected nodes, or ends it if they all have it already. */
-function act(kind) {
+function act(kind, nodes) {
   discardFuture();
-  const nodes = targetsOf(kind);
   if (!nodes.length) return;
   let since = now;
   const affected = new Set(experiment.faults.filter((fault) => fault.kind === kind && isOpen(fault)).flatMap((fault) => fault.nodes));
@@ -384,7 +383,9 @@ function select(nodes) {
 
 function showSelection() {
   [...byId("nodes").children].forEach((button, node) => button.setAttribute("aria-pressed", selected.has(node)));
-  byId("selected").textContent = selected.size ? `Selected: ${names([...selected].sort((one, other) => one - other))}` : "Select nodes";
+  byId("selected").textContent = `Selected: ${names([...selected].sort((one, other) => one - other))}`;
+  byId("hint").hidden = selected.size > 0;
+  for (const id of ["selection", "actions"]) byId(id).hidden = selected.size === 0;
   showActions();
 }
 
@@ -423,7 +424,8 @@ function drawRuns() {
     if (detail.textContent !== words) detail.textContent = words;
     const title = card.querySelector("h2 button");
     title.setAttribute("aria-pressed", place === chosen);
-    title.disabled = histories.length === 1;
+    // A single detector needs no button to choose it.
+    title.parentNode.hidden = histories.length === 1;
     const counts = history.countsAt(now);
     const { what, took } = history.detectionAt(now);
     const traffic = history.trafficAt(now);
@@ -509,22 +511,23 @@ function describeLink({ loss, latency }) {
   return [loss && `${totalLoss(loss)} % loss`, latency && `${parseInt(latency, 10)} ms latency`].filter(Boolean).join(", ");
 }
 
-/** Returns buttons that inject example faults, for first-time users. */
-function examples() {
-  const half = layout.order.slice(0, Math.floor(experiment.nodes / 2));
-  return [["Kill n1", "kill", [1]], ["Freeze n2", "freeze", [2]], ["Power off n0", "power_off", [0]], ["Partition half", "partition", half]].map(([text, kind, nodes]) => {
-    const button = element("button", { type: "button" }, text);
-    button.addEventListener("click", () => {
-      select(nodes);
-      act(kind);
-    });
-    return button;
-  });
+/** Injects one of the faults with which the page opens, into nodes of its own choice. */
+function tryOut(kind) {
+  if (!layout.order.length) return;
+  if (kind === "partition") return act(kind, layout.order.slice(0, Math.floor(experiment.nodes / 2)));
+  const suspended = experiment.faults.filter((fault) => SUSPENDING.includes(fault.kind) && isOpen(fault)).flatMap((fault) => fault.nodes);
+  // The first node stays, so that there is someone to notice.
+  const [, node] = layout.order.filter((one) => isRunning(one) && !suspended.includes(one));
+  if (node === undefined) complain("Only one node still works. Undo a fault, or select a node and restart it.");
+  else act(kind, [node]);
 }
 
 function listFaults() {
   const list = byId("faults");
-  const hadFocus = list.contains(document.activeElement);
+  const hadFocus = list.parentNode.contains(document.activeElement);
+  const open = experiment.faults.filter(isOpen);
+  byId("end").hidden = !open.length;
+  document.querySelector("[data-try=partition]").ariaPressed = open.some(({ kind }) => kind === "partition");
   const rows = experiment.faults.map((fault) => {
     const { kind, nodes, is, at, lasts } = fault;
     const what = is ? `Network: ${describeLink(is)}` : `${names(nodes)} ${FAULTS[kind].words}`;
@@ -547,7 +550,7 @@ function listFaults() {
     row.append(undo);
     return row;
   });
-  list.replaceChildren(...(rows.length ? rows.reverse() : [element("li", { className: "row" }, "None yet. Try one:", ...examples())]));
+  list.replaceChildren(...(rows.length ? rows.reverse() : [element("li", {}, "None yet.")]));
   if (hadFocus) (list.querySelector("button") ?? byId("play")).focus();
 }
 
@@ -646,10 +649,6 @@ async function start() {
   listFaults();
   play(playing);
   listen();
-  const isWide = matchMedia("(min-width: 700px)");
-  const fit = () => { byId("options").open = isWide.matches; };
-  isWide.addEventListener("change", fit);
-  fit();
   requestAnimationFrame(frame);
 }
 
@@ -672,7 +671,8 @@ function listen() {
     chosen = 0;
     invalidateHistory(0);
   });
-  for (const button of document.querySelectorAll("[data-act]")) button.addEventListener("click", () => act(button.dataset.act));
+  for (const button of document.querySelectorAll("[data-act]")) button.addEventListener("click", () => act(button.dataset.act, targetsOf(button.dataset.act)));
+  for (const button of document.querySelectorAll("[data-try]")) button.addEventListener("click", () => tryOut(button.dataset.try));
   for (const button of document.querySelectorAll("[data-select]")) {
     button.addEventListener("click", () => {
       const count = { all: experiment.nodes, half: Math.floor(experiment.nodes / 2), none: 0 }[button.dataset.select];

@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use chisme_playground::Report;
 use chisme_sim::Sweep;
 use chisme_terminal::{complain, out_if_read};
 
@@ -33,6 +34,16 @@ pub(crate) fn replay(args: &ReplayArgs) -> anyhow::Result<ExitCode> {
     }
     let results = results::run(&outcome, &replay);
     out_if_read(&results)?;
-    report::write(&args.report, "", &results, &scenario, &outcome, &replay)?;
+    if let Some(path) = &args.report.path {
+        let report = Report {
+            scenario: &scenario,
+            replayed: &outcome,
+            compared: &[&outcome],
+            targets: &[],
+            context: "",
+            details: &results,
+        };
+        report::write(path, report, &replay)?;
+    }
     Ok(if outcome.is_failure() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use chisme_playground::Report;
 use chisme_sim::outcome::{Outcome, Verdict};
 use chisme_sim::scenario::Scenario;
 use chisme_sim::{Judged, Patience, Point, Results, Shrunk, Sweep};
@@ -122,16 +123,16 @@ fn print_results(
     } else if let Some(shrunk) = &shrunk {
         out_if_read(&format!("# seed {}\n{}\n", shrunk.outcome.seed, shrunk.toml.trim_end()))?;
     }
-    if args.report.path.is_some() {
+    if let Some(path) = &args.report.path {
         let results = results::table(&outcomes, false) + &notes + &failures;
-        write_report(args, batches, &results::overview(&outcomes, judged), &results, stop)?;
+        write_report(path, batches, &results::overview(&outcomes, judged), &results, stop)?;
     }
     Ok(())
 }
 
-/// Writes a report for the worst run.
+/// Writes a report for the scenario with the worst run.
 fn write_report(
-    args: &RunArgs,
+    path: &Path,
     batches: &[Batch],
     overview: &str,
     results: &str,
@@ -141,30 +142,32 @@ fn write_report(
         complain("interrupted: no report was written");
         return Ok(());
     }
-    let mut chosen = None;
-    let mut worst = Default::default();
-    for batch in batches {
-        for run in batch.runs() {
-            let severity = severity(run);
-            if chosen.is_none() || severity > worst {
-                chosen = Some((batch, run));
-                worst = severity;
-            }
-        }
+    let Some(replayed) = report::worst(batches.iter().flat_map(Batch::runs)) else { return Ok(()) };
+    let batch = batches.iter().find(|batch| batch.scenario.name == replayed.scenario);
+    let batch = batch.expect("each run belongs to a batch");
+    let targets = &batch.judged();
+    let compared = &report::compared(&batch.results, targets);
+    let mut context = overview.to_owned();
+    if batches.len() > 1 {
+        context += &format!(" This is the worst of {} scenarios.", batches.len());
     }
-    match chosen {
-        Some((batch, run)) => {
-            report::write(&args.report, overview, results, &batch.scenario, run, &batch.replay)
-        }
-        None => Ok(()),
+    if batch.runs().count() > batch.results.len() {
+        context += " The figures are those of the worst random seed.";
     }
-}
-
-/// Ranks a run by its verdict, then by how long it had no leader or gave bad answers.
-fn severity(run: &Outcome) -> (u8, f64) {
-    let without_leader = run.figures.job.unwrap_or_default().without_leader;
-    let bad_answers = run.figures.answers.unwrap_or_default().bad_millis as f64 / 1e3;
-    (run.verdict.severity(), without_leader + bad_answers)
+    if compared.len() < batch.results.len() {
+        let all = batch.results.len();
+        context +=
+            &format!(" {} of {all} settings are shown; the details list all.", compared.len());
+    }
+    let report = Report {
+        scenario: &batch.scenario,
+        replayed,
+        compared,
+        targets,
+        context: &context,
+        details: results,
+    };
+    report::write(path, report, &batch.replay)
 }
 
 /// Shrinks the first failed run's scenario and prints the command to replay it.

@@ -1,19 +1,24 @@
 //! Writes HTML reports: the playground page with the history of a run embedded.
 
+use std::cmp::Ordering;
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::path::Path;
 
 use anyhow::Context;
-use chisme_sim::outcome::Outcome;
-use chisme_sim::scenario::Scenario;
+use chisme_playground::Report;
+use chisme_sim::outcome::{Answers, Outcome, Verdict};
+use chisme_sim::{Judged, Results};
 use chisme_terminal::{UsageError, io_message};
 
-use crate::args::Report;
+use crate::args;
 use crate::scenarios::replay_command::ReplayCommand;
 
+/// The number of settings that fit side by side.
+const MAX_COMPARED: usize = 4;
+
 /// Checks that the requested report can be written. Called before the first run.
-pub(crate) fn check_writable(report: &Report) -> Result<(), UsageError> {
+pub(crate) fn check_writable(report: &args::Report) -> Result<(), UsageError> {
     let Some(path) = &report.path else { return Ok(()) };
     if path.as_os_str() == "-" {
         return Err(UsageError::new(
@@ -53,20 +58,49 @@ fn cannot_write(path: &Path, error: &io::Error) -> UsageError {
     UsageError::new(format!("cannot write {}: {why}; nothing was run", path.display()))
 }
 
-/// Writes the HTML report, if one was requested. This repeats the run to record its history.
-/// `context` says how the other runs went, and `results` is the terminal output.
-pub(crate) fn write(
-    report: &Report,
-    context: &str,
-    results: &str,
-    scenario: &Scenario,
-    run: &Outcome,
-    replay: &ReplayCommand,
-) -> anyhow::Result<()> {
-    let Some(path) = &report.path else { return Ok(()) };
-    let command = replay.for_run(&run.point, run);
-    let text = format!("{results}\nThe page shows this run: {command}\n");
-    write_file(path, &chisme_playground::report(scenario, run, context, &text)?)
+/// Writes the HTML report to `path`. Its details end with the replay command.
+pub(crate) fn write(path: &Path, report: Report<'_>, replay: &ReplayCommand) -> anyhow::Result<()> {
+    let command = replay.for_run(&report.replayed.point, report.replayed);
+    let details = &format!("{}\nThe page replays this run: {command}\n", report.details);
+    write_file(path, &Report { details, ..report }.to_html()?)
+}
+
+/// Returns the worst of `runs`, or the first of several that are equally bad.
+pub(crate) fn worst<'a>(runs: impl IntoIterator<Item = &'a Outcome>) -> Option<&'a Outcome> {
+    runs.into_iter().min_by(|one, other| compare_severity(other, one))
+}
+
+/// Returns the worst run of each setting, in the order of the grid. Of too many settings, it keeps
+/// the worst, those that have missed a target, the best, and then the first ones.
+pub(crate) fn compared<'a>(results: &'a [Results], targets: &[Judged]) -> Vec<&'a Outcome> {
+    let mut runs: Vec<&Outcome> = results.iter().filter_map(|point| worst(&point.runs)).collect();
+    let best = runs.iter().copied().rev().min_by(|one, other| compare_severity(one, other));
+    let missed = targets.iter().filter(|target| target.verdict() != Verdict::Passed);
+    let wanted = worst(runs.iter().copied()).map(|run| &run.point).into_iter();
+    let wanted = wanted.chain(missed.map(|target| &target.point));
+    let mut kept = Vec::new();
+    for point in wanted.chain(best.iter().chain(&runs).map(|&run| &run.point)) {
+        if kept.len() < MAX_COMPARED && !kept.contains(&point) {
+            kept.push(point);
+        }
+    }
+    runs.retain(|run| kept.contains(&&run.point));
+    runs
+}
+
+fn compare_severity(one: &Outcome, other: &Outcome) -> Ordering {
+    severity(one).partial_cmp(&severity(other)).unwrap_or(Ordering::Equal)
+}
+
+/// Ranks a run by its verdict, its outage, its false Downs, and its slowest detection or recovery.
+/// Bad answers count as an outage for their share of the run.
+fn severity(run: &Outcome) -> (u8, f64, u64, f64) {
+    let figures = &run.figures;
+    let bad_share = figures.answers.and_then(Answers::bad_share).unwrap_or(0.0);
+    let outage = figures.job.unwrap_or_default().without_leader + bad_share * run.virtual_seconds;
+    let detections = figures.last_detections.iter().map(|time| time.seconds());
+    let slowest = detections.chain(figures.converged).fold(0.0, f64::max);
+    (run.verdict.severity(), outage, figures.false_downs, slowest)
 }
 
 pub(crate) fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {

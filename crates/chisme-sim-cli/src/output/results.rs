@@ -192,8 +192,8 @@ pub(crate) fn overview(outcomes: &[Outcome], judged: &[Judged]) -> String {
     let runs = outcomes.len();
     let mut text = match outcomes.iter().filter(|run| run.is_failure()).count() {
         _ if runs == 1 => String::new(),
-        0 => format!("It is one of {runs} runs, which all passed."),
-        failed => format!("It is one of {runs} runs, of which {failed} failed."),
+        0 => format!("All {runs} runs passed."),
+        failed => format!("{failed} of {runs} runs failed."),
     };
     for verdict in judged.iter().map(Judged::verdict) {
         if let Some(cause) = verdict.cause() {

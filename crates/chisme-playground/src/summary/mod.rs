@@ -1,0 +1,65 @@
+//! A report's first screen, as plain HTML: the figures of each setting, and their timeline.
+
+mod figures; // the large figures of a run
+mod text; // durations for people, and HTML escapes
+mod timeline; // faults and their effects over one time axis
+mod verdict; // which limits a run has met
+
+use std::time::Duration;
+
+use chisme_sim::outcome::Figures;
+use chisme_sim::scenario::Scenario;
+
+pub(crate) use self::text::escape;
+pub(crate) use self::verdict::Judgement;
+use crate::history::{Fault, Part};
+
+pub(crate) struct Summary<'a> {
+    pub(crate) title: &'a str,
+    /// The paragraph above the figures.
+    pub(crate) lead: &'a str,
+    /// Says what was simulated, and which of the runs are shown.
+    pub(crate) context: String,
+    pub(crate) runs: Vec<Run<'a>>,
+    /// The paragraph below the timeline.
+    pub(crate) footnote: String,
+    /// Preformatted text, which the reader can expand.
+    pub(crate) details: String,
+}
+
+/// One of the runs that stand side by side.
+pub(crate) struct Run<'a> {
+    /// What sets this run apart from the others. May be empty.
+    pub(crate) setting: String,
+    pub(crate) part: &'a Part,
+    pub(crate) faults: &'a [Fault],
+    pub(crate) length: Duration,
+    /// `None` for a session in the playground, which has no end to judge.
+    pub(crate) figures: Option<&'a Figures>,
+    pub(crate) judgement: Option<Judgement>,
+}
+
+impl Summary<'_> {
+    pub(crate) fn to_html(&self) -> String {
+        let cards: String = self.runs.iter().map(figures::card).collect();
+        format!(
+            r#"<section id="results"><h2>{}</h2><p>{} <span class="notes">{}</span></p><div id="cards">{cards}</div>{}<p class="notes">{}</p>
+<details><summary>Details, and how to repeat this run</summary><pre tabindex="0">{}</pre></details></section>"#,
+            escape(self.title),
+            escape(self.lead),
+            escape(&self.context),
+            timeline::draw(&self.runs),
+            escape(&self.footnote),
+            escape(&self.details),
+        )
+    }
+}
+
+/// Says how large the simulated cluster is.
+pub(crate) fn describe_cluster(scenario: &Scenario) -> String {
+    let count = scenario.nodes.count;
+    match scenario.nodes.zones.len().min(count) {
+        0 | 1 => format!("Simulated with {count} nodes."),
+        zones => format!("Simulated with {count} nodes in {zones} zones."),
+    }
+}
