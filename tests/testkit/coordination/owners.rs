@@ -225,7 +225,8 @@ async fn each_owner_sends_about_700_bytes_a_second_to_each_other() {
     let first = node("a", network.host("a")).start().await.expect("start the node");
     let mut all = vec![first.own_keys(Service::new("carts", 80), MAX_OWNERS).await];
     for number in 1..MAX_OWNERS {
-        let host = format!("h{number}");
+        // The seeds are the hosts `a` and `b`.
+        let host = if number == 1 { "b".to_owned() } else { format!("h{number}") };
         let cluster = node(&host, network.host(&host)).start().await.expect("start the node");
         all.push(cluster.own_keys(Service::new("carts", 80), MAX_OWNERS).await);
     }
