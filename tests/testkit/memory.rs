@@ -39,6 +39,14 @@ async fn next_down(cluster: &Cluster) -> (DownReason, Duration) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn short_name_gets_the_simulated_host() {
+    let network = Network::new(1);
+    let builder = Cluster::builder("web").cookie(chisme_test::cookie());
+    let cluster = builder.run_on(network.host("db-1.test")).start().await.expect("start the node");
+    assert_eq!(cluster.name().as_str(), "web@db-1");
+}
+
+#[tokio::test(start_paused = true)]
 async fn partition_splits_the_cluster_until_it_heals() {
     let network = Network::new(1);
     let nodes = formed(&network).await;

@@ -24,18 +24,18 @@ pub struct Offer<'a> {
     pub weight: u16,
 }
 
-/// Returns the candidates that should get requests, in their original order. `distance` is lower
-/// for nearer candidates, and the same for all if the caller has no preference.
+/// Returns the targets that should get requests, in their original order. `distance` is lower
+/// for nearer targets, and the same for all if the caller has no preference.
 pub fn best<'a, C>(
-    candidates: &'a [C],
+    targets: &'a [C],
     offer: impl Fn(&'a C) -> Offer<'a>,
     distance: impl Fn(&'a C) -> usize,
 ) -> Vec<&'a C> {
-    let mut group = Vec::with_capacity(candidates.len());
+    let mut group = Vec::with_capacity(targets.len());
     let mut in_doubt = 0;
     // Only an isolated agent lists members that are down: they are its last known view.
     let mut last_view = Vec::new();
-    for one in candidates {
+    for one in targets {
         let offer = offer(one);
         if !offer.takes_requests() {
             continue;

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use serde::de::Error;
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use zeroize::Zeroizing;
 
 use crate::{
-    DownReason, Encryption, KeyId, MemberState, NodeName, NodeState, Reachability, ServiceStatus,
-    Session, Tags, Term,
+    Cookie, DownReason, Encryption, KeyId, MemberState, NodeName, NodeState, Reachability, Service,
+    ServiceStatus, Session, Tags, Term,
 };
 
 /// Implements serde's traits through `Display` and `FromStr`.
@@ -38,6 +39,67 @@ as_text!(
     Reachability,
     ServiceStatus
 );
+
+/// Reads a string. `Serialize` is not implemented, so that a configuration dump cannot leak the
+/// secret.
+impl<'de> Deserialize<'de> for Cookie {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = Zeroizing::new(String::deserialize(deserializer)?);
+        Self::new(&text).map_err(D::Error::custom)
+    }
+}
+
+/// All fields are written, so that binary formats work too.
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "Service", expecting = "a service with a name and a port")]
+struct StoredService {
+    name: String,
+    id: Option<String>,
+    port: u16,
+    address: Option<String>,
+    #[serde(default)]
+    tags: Vec<String>,
+    version: Option<String>,
+    #[serde(default)]
+    status: ServiceStatus,
+    weight: Option<u16>,
+    #[serde(default)]
+    metadata: Tags,
+}
+
+impl Serialize for Service {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let stored = StoredService {
+            name: self.name.clone(),
+            id: Some(self.id.clone()),
+            port: self.port,
+            address: self.address().map(str::to_owned),
+            tags: self.tags.clone(),
+            version: self.version().map(str::to_owned),
+            status: self.status,
+            weight: Some(self.weight),
+            metadata: self.metadata.clone(),
+        };
+        stored.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Service {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let stored = StoredService::deserialize(deserializer)?;
+        let default = Self::new(&stored.name, stored.port);
+        Ok(Self {
+            id: stored.id.unwrap_or(default.id),
+            address: stored.address.unwrap_or(default.address),
+            tags: stored.tags,
+            version: stored.version.unwrap_or(default.version),
+            status: stored.status,
+            weight: stored.weight.unwrap_or(default.weight),
+            metadata: stored.metadata,
+            ..default
+        })
+    }
+}
 
 impl Serialize for Tags {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

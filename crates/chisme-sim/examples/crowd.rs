@@ -123,7 +123,8 @@ fn configure(n: usize, setup: &mut Setup) {
 }
 
 fn service(node: usize, nth: usize, names: usize) -> Service {
-    Service::new(&format!("s{}", (node * SERVICES_PER_NODE + nth) % names), 8_000).tag("primary")
+    Service::new(&format!("s{}", (node * SERVICES_PER_NODE + nth) % names), 8_000)
+        .with_tag("primary")
 }
 
 fn register_services(cluster: &mut SimCluster, nodes: usize, names: usize) {
@@ -142,7 +143,7 @@ fn change_service(cluster: &mut SimCluster, node: usize, names: usize) -> Servic
     // Record changes are sent as deltas. Use a random-looking tag that shares no text with the old
     // record, so that it is sent verbatim and `report_sent` can find it.
     let unique = cluster.event_count().wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    changed.tags = vec![format!("{unique:016x}")];
+    changed = changed.with_tags([format!("{unique:016x}")]);
     cluster.edit_record(&format!("n{node}"), RecordEdit::Put(changed.clone()));
     changed
 }
@@ -150,8 +151,8 @@ fn change_service(cluster: &mut SimCluster, node: usize, names: usize) -> Servic
 /// Prints each pending change whose tag appears in `datagram`, and removes it from `unsent`.
 fn report_sent(unsent: &mut Vec<Service>, datagram: &Datagram) {
     let text = String::from_utf8_lossy(&datagram.bytes);
-    for sent in unsent.extract_if(.., |service| text.contains(&service.tags[0])) {
-        println!("{}.{}", sent.tags[0], sent.name);
+    for sent in unsent.extract_if(.., |service| text.contains(&service.tags()[0])) {
+        println!("{}.{}", sent.tags()[0], sent.name());
     }
 }
 

@@ -132,6 +132,10 @@ impl Platform for Simulated {
         SystemTime::UNIX_EPOCH + EPOCH + self.clock.elapsed()
     }
 
+    fn host_name(&self) -> String {
+        self.state.lock().hosts.name(self.id).to_owned()
+    }
+
     fn alarm(&self) -> Alarm {
         Alarm::of_runtime()
     }

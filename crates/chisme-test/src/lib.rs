@@ -11,6 +11,7 @@
 //!   that break it, and [`replay`] runs faults of your choice. They affect all tasks of a process,
 //!   and its TCP, HTTP and gRPC calls. See the book's tutorial "Find the fault that breaks your
 //!   service".
+//! - To test a function that takes members or instances, build them with [`fixtures`].
 //! - To test what nodes see, use a [`Network`] in `#[tokio::test(start_paused = true)]`.
 //!   Its faults affect only the nodes:
 //!
@@ -74,6 +75,7 @@
 // Layer 1: values, and the network of the nodes.
 mod escape; // what a process may not do, or does outside of the simulation
 mod fault; // what can go wrong, where and when
+pub mod fixtures; // members and snapshots without a node
 mod memory; // hosts, datagrams and lifelines
 
 // Layer 2: why a run has failed.

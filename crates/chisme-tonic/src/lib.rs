@@ -42,8 +42,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use chisme::select::{self, Candidate};
-use chisme::{Cluster, Instance, Member, NodeName, ServiceWatch};
+use chisme::{Cluster, Instance, NodeName, ServiceWatch, select};
 use hyper::body::{Bytes, Frame, SizeHint};
 use tonic::body::Body;
 use tonic::transport::{Channel, Endpoint, Error};
@@ -93,24 +92,17 @@ impl Route {
         Self::Key(key.as_ref().to_vec())
     }
 
-    /// Returns the targets that this route allows.
-    fn select<'a>(&self, all: &'a [Target]) -> Vec<&'a Target> {
-        let mut allowed = Vec::new();
+    /// Returns the instances that this route allows.
+    fn select<'a>(&self, mut instances: Vec<&'a Instance>) -> Vec<&'a Instance> {
         match self {
-            Self::Any => allowed.extend(all.iter().filter(|one| one.instance.addr().is_some())),
-            Self::Key(key) => allowed.extend(select::owner(all, key)),
-            Self::Member(name) => {
-                allowed.extend(all.iter().filter(|one| one.member().name == *name))
-            }
+            Self::Any => instances.retain(|one| one.addr().is_some()),
+            Self::Key(key) => return Vec::from_iter(select::owner(&instances, key).copied()),
+            Self::Member(name) => instances.retain(|one| one.member.name == *name),
             Self::Instance(name, id) => {
-                for target in all {
-                    if target.member().name == *name && target.instance.service.id == *id {
-                        allowed.push(target);
-                    }
-                }
+                instances.retain(|one| one.member.name == *name && one.service.id() == id);
             }
         }
-        allowed
+        instances
     }
 }
 
@@ -140,24 +132,6 @@ struct Target {
 impl Target {
     fn is_closed(&self) -> bool {
         self.connection.as_ref().is_ok_and(Connection::is_closed)
-    }
-}
-
-impl Candidate for Target {
-    fn member(&self) -> &Member {
-        &self.instance.member
-    }
-
-    fn weight(&self) -> u16 {
-        self.instance.service.weight
-    }
-
-    fn id(&self) -> &str {
-        self.instance.id()
-    }
-
-    fn service(&self) -> Option<&chisme::Service> {
-        Some(&self.instance.service)
     }
 }
 
@@ -300,7 +274,8 @@ impl ServiceChannel {
         let mut targets = self.targets.lock().unwrap_or_else(PoisonError::into_inner);
         let mut all = Vec::new();
         for Target { instance, .. } in targets.current() {
-            let route = Route::Instance(instance.member.name.clone(), instance.service.id.clone());
+            let route =
+                Route::Instance(instance.member.name.clone(), instance.service.id().to_owned());
             all.push((instance.clone(), self.route(route)));
         }
         Ok(all)
@@ -326,15 +301,17 @@ impl ServiceChannel {
     ) -> Option<(Instance, Result<Connection, Status>)> {
         let mut targets = self.targets.lock().unwrap_or_else(PoisonError::into_inner);
         let preference = targets.instances.preference();
-        let mut left = route.select(targets.current());
-        left.retain(|target| !refused.contains(&target.instance));
+        let all = targets.current();
+        let mut left = route.select(all.iter().map(|target| &target.instance).collect());
+        left.retain(|instance| !refused.contains(instance));
         let chosen = match route {
-            Route::Any => *select::weighted(&select::best(&left, &preference))?,
-            // Fall back to the first target, so that an explicit route can reach an instance with
+            Route::Any => **select::weighted(&select::best(&left, &preference))?,
+            // Fall back to the first instance, so that an explicit route can reach an instance with
             // weight 0.
-            _ => select::weighted(&left).or(left.first())?,
+            _ => *select::weighted(&left).or(left.first())?,
         };
-        Some((chosen.instance.clone(), chosen.connection.clone()))
+        let target = all.iter().find(|target| std::ptr::eq(&target.instance, chosen))?;
+        Some((target.instance.clone(), target.connection.clone()))
     }
 }
 

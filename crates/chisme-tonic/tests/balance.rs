@@ -3,7 +3,7 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
-use chisme::internal::ClusterExt;
+use chisme::internal::{BuilderExt, ClusterExt};
 use chisme::{Cluster, Cookie, Registration, Service, ServiceStatus};
 use chisme_tonic::{Route, ServiceChannel};
 use tokio::net::TcpListener;

@@ -38,7 +38,8 @@ pub(crate) async fn run(
 ) -> anyhow::Result<()> {
     let mut end = pin!(end);
     // Register as `Starting` so that peers see the service but do not use it yet.
-    let billing = Service::new("billing", port).version("2.3").status(ServiceStatus::Starting);
+    let billing =
+        Service::new("billing", port).with_version("2.3").with_status(ServiceStatus::Starting);
     let registered = cluster.register(billing).await?;
     // A real service would open its port and fill its caches here.
     registered.set_status(ServiceStatus::Running).await?;

@@ -13,7 +13,7 @@ use crate::{Cluster, Stopped};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Diagnostics {
-    /// The conditions that currently weaken failure detection. Empty if none is known.
+    /// The lasting conditions that currently weaken failure detection. Empty if none is known.
     pub warnings: Vec<Warning>,
     /// One entry per seed or seed source.
     pub seeds: Vec<SeedReport>,
@@ -36,6 +36,7 @@ pub struct SeedReport {
     pub findings: BTreeMap<SocketAddr, String>,
 }
 
+/// # Diagnostics
 impl Cluster {
     /// Returns warnings, counters and the last result of each seed. Cancel safe.
     ///

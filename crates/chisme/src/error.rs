@@ -1,16 +1,32 @@
-//! The errors of operations on a running node.
+//! The errors of the library.
 
 use std::fmt::Display;
 
-use chisme_proto::{CandidacyError, RecordError};
+use chisme_proto::{CandidacyError, NotReady, ParseError, PublishError, RecordError, Warning};
 
-/// An error from an operation on a running node. The message says what to do, and
-/// [`kind`](Self::kind) is for programs.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+/// The general error of this crate. The message says what to do, and [`kind`](Self::kind) is for
+/// programs.
+///
+/// `?` converts the errors of all methods into this type. Except for [`Stopped`], the original
+/// error is then the [`source`](std::error::Error::source), which you can downcast. The message is
+/// complete without the source.
+///
+/// ```no_run
+/// use chisme::Cluster;
+///
+/// async fn announce(cookie: &str) -> Result<(), chisme::Error> {
+///     let cluster = Cluster::builder("web").cookie(cookie.parse()?).start().await?;
+///     cluster.readiness()?;
+///     cluster.publish("deployments", "web has started").await?;
+///     Ok(())
+/// }
+/// ```
+#[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
     kind: ErrorKind,
     message: String,
+    source: Option<Box<dyn std::error::Error + Send + Sync>>,
 }
 
 /// The kinds of [`Error`].
@@ -23,7 +39,7 @@ pub enum ErrorKind {
     AlreadyExists,
     /// There is no such service or key.
     NotFound,
-    /// The node was not [ready](crate::Cluster::readiness) in time.
+    /// The node is not [ready](crate::Cluster::readiness), or was not ready in time.
     NotReady,
     /// The node is ready, but the members or services that it waited for did not appear in time.
     TimedOut,
@@ -36,6 +52,10 @@ pub enum ErrorKind {
     Stalled,
     /// The node is leaving, or has stopped.
     Stopped,
+    /// A message was sent, but no other member has confirmed it. It may have been delivered.
+    NotConfirmed,
+    /// The operating system has refused a resource, such as a port or a thread.
+    System,
 }
 
 /// The error of an operation that can only fail because the node has stopped.
@@ -51,7 +71,26 @@ impl Error {
     }
 
     pub(crate) fn new(kind: ErrorKind, message: impl Display) -> Self {
-        Self { kind, message: message.to_string() }
+        Self { kind, message: message.to_string(), source: None }
+    }
+
+    /// Creates an error with the message of `source`.
+    pub(crate) fn wrap(
+        kind: ErrorKind,
+        source: impl std::error::Error + Send + Sync + 'static,
+    ) -> Self {
+        Self::new(kind, &source).with_source(source)
+    }
+
+    pub(crate) fn with_source(
+        self,
+        source: impl std::error::Error + Send + Sync + 'static,
+    ) -> Self {
+        Self { source: Some(Box::new(source)), ..self }
+    }
+
+    pub(crate) fn stalled() -> Self {
+        Self::new(ErrorKind::Stalled, Warning::RuntimeStalled)
     }
 
     pub(crate) fn invalid(message: impl Display) -> Self {
@@ -78,5 +117,34 @@ impl Error {
 impl From<Stopped> for Error {
     fn from(stopped: Stopped) -> Self {
         Self::new(ErrorKind::Stopped, stopped)
+    }
+}
+
+impl From<ParseError> for Error {
+    fn from(error: ParseError) -> Self {
+        Self::wrap(ErrorKind::InvalidInput, error)
+    }
+}
+
+impl From<NotReady> for Error {
+    fn from(reason: NotReady) -> Self {
+        let kind =
+            if reason == NotReady::Stopped { ErrorKind::Stopped } else { ErrorKind::NotReady };
+        Self::wrap(kind, reason)
+    }
+}
+
+impl From<PublishError> for Error {
+    fn from(error: PublishError) -> Self {
+        let kind = match error {
+            PublishError::Topic | PublishError::TooLong(_) => ErrorKind::InvalidInput,
+            PublishError::Busy => ErrorKind::Busy,
+            PublishError::NotJoined => ErrorKind::NotReady,
+            PublishError::Stalled => ErrorKind::Stalled,
+            PublishError::Stopped => ErrorKind::Stopped,
+            // `NotConfirmed`. It is also the safe kind for a new variant: a retry may duplicate.
+            _ => ErrorKind::NotConfirmed,
+        };
+        Self::wrap(kind, error)
     }
 }

@@ -44,6 +44,17 @@
 //!
 //! The chisme book (`crates/chisme-book` in the repository) has the tutorial "Embed chisme in a
 //! Rust service". Its page "Guarantees" states what you can rely on, and under which conditions.
+//!
+//! # Cargo features
+//!
+//! - `dns` (default): resolves seeds with hickory, which adds SRV records and custom name servers.
+//!   Without it, the system resolver finds addresses, and chisme adds 40 crates to a build with
+//!   tokio's `full` feature instead of 104.
+//! - `serde`: serializes names, tags, services, members and instances, and deserializes a
+//!   [`Cookie`].
+//! - `metrics`: reports membership, traffic and round-trip times through the `metrics` crate.
+//! - `tower`: `Cluster::discover`, for tower's load balancers.
+//! - `test-util`: the hook for `chisme-test`, which enables it. It is not part of the stable API.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

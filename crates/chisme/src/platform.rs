@@ -80,6 +80,9 @@ pub trait Platform: Debug + Send + Sync {
     /// Returns the wall-clock time, which may jump.
     fn time_of_day(&self) -> SystemTime;
 
+    /// Returns the name of the host.
+    fn host_name(&self) -> String;
+
     /// Creates a timer. Must be called from the node's task.
     fn alarm(&self) -> Alarm;
 
@@ -162,6 +165,10 @@ impl Platform for OperatingSystem {
 
     fn time_of_day(&self) -> SystemTime {
         SystemTime::now()
+    }
+
+    fn host_name(&self) -> String {
+        crate::system::os::host_name()
     }
 
     fn alarm(&self) -> Alarm {

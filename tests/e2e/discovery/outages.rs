@@ -1,5 +1,7 @@
 //! Discovery results while the agent is joining or cut off, and after a member crashes.
 
+use std::time::{Duration, Instant};
+
 use serde_json::json;
 
 use super::fixtures::{health, put, resolve};
@@ -54,6 +56,24 @@ fn joining_agent_answers_with_errors() {
         api.get("/v1/health/service/web").body == "[]"
             && resolve(loopback.dns(2), "web.service", "A").0 == "NXDOMAIN"
     });
+}
+
+#[test]
+#[ignore = "slow: waits for real timeouts"]
+fn agent_that_gives_up_on_its_seeds_answers_with_empty_lists_and_says_why() {
+    let loopback = Loopback::new();
+    let http = loopback.http(2).to_string();
+    let spec = Spec::named("n2").bind(&loopback.at(2)).seeds(&[&loopback.at(1)]);
+    let begun = Instant::now();
+    let agent = spec.args(&["--http", &http]).start_ready();
+    let api = Api::Tcp(http);
+
+    until("the agent answers without an error", || api.get("/v1/health/service/web").status != 503);
+    assert!(begun.elapsed() >= Duration::from_secs(8), "{:?}", begun.elapsed());
+    assert_eq!(api.get("/v1/health/service/web").body, "[]");
+    let status = agent.status();
+    assert!(status["problems"].to_string().contains(&loopback.at(1)), "{status}");
+    agent.expect_log(&["WARN", "no seed answers", &loopback.at(1)]);
 }
 
 #[test]

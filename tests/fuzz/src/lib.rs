@@ -18,7 +18,7 @@ use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use chisme_proto::{
     ClusterName, Command, Config, Contact, Cookie, Encryption, Endpoints, Event, Greeting,
     Identity, Input, Instant, KeyRing, Kind, LifelineId, Node, NodeName, Output, ProbeId, Received,
-    RequestId, SeedPort, Session, StretchedCookie,
+    RequestId, SeedPort, Session, StretchedCookie, Warning,
 };
 use hkdf::Hkdf;
 use hmac::{Hmac, KeyInit, Mac};
@@ -218,7 +218,10 @@ impl Member {
         let before = self.node.members();
         self.node.handle_input(Input::Datagram { from: addr(1), bytes }, self.now);
         while let Some(output) = self.node.poll_output() {
-            assert!(matches!(output, Output::Event(Event::Rejected { .. })), "{output:?}");
+            assert!(
+                matches!(output, Output::Event(Event::Warning(Warning::Rejected { .. }))),
+                "{output:?}"
+            );
         }
         assert_eq!(self.node.members(), before);
     }

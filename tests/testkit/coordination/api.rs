@@ -176,7 +176,7 @@ async fn waits_end_when_the_node_stops() {
     let candidacy = cluster.candidacy("job", 3).await.expect("valid arguments");
     let (elected, ()) = tokio::join!(biased; candidacy.elected(), cluster.stop());
     assert_eq!(elected.err(), Some(Stopped));
-    assert_eq!(cluster.lead("other", 1).await.err(), Some(Stopped.into()));
+    assert_eq!(cluster.lead("other", 1).await.expect_err("stopped").kind(), ErrorKind::Stopped);
 }
 
 #[tokio::test(start_paused = true)]
@@ -184,7 +184,7 @@ async fn elections_and_services_have_separate_namespaces() {
     let cluster = single_node().await;
     let _leader = cluster.lead("job", 1).await.expect("a lone node is elected");
     assert!(cluster.snapshot().services().is_empty());
-    let fake = Service::new("leader/fake", 0).metadata("max_participants", "9");
+    let fake = Service::new("leader/fake", 0).with_metadata("max_participants", "9");
     let _registration = cluster.register(fake).await.expect("the name is not reserved");
     let jobs: Vec<String> = cluster.jobs().into_iter().map(|job| job.name).collect();
     assert_eq!(jobs, ["job"]);
@@ -197,7 +197,7 @@ async fn full_record_leaves_room_for_all_candidacies() {
     let peer = node("b", network.host("b")).start().await.expect("start the node");
     let mut registrations = Vec::new();
     for key in ["1", "2", "3", "4"] {
-        let service = Service::new(key, 1).metadata("filler", &"x".repeat(16_358));
+        let service = Service::new(key, 1).with_metadata("filler", &"x".repeat(16_358));
         registrations.push(cluster.register(service).await.expect("the service just fits"));
     }
     let mut candidacies = Vec::new();

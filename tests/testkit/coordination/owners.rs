@@ -21,7 +21,7 @@ async fn settled(seed: u64, count: usize, quorum: impl Into<Quorum>) -> Lab {
 #[tokio::test(start_paused = true)]
 async fn instances_and_clients_agree_on_key_owners() {
     let mut lab = settled(1, 2, 3).await;
-    let service = Some(Service::new("carts", 80).id("carts-c"));
+    let service = Some(Service::new("carts", 80).with_id("carts-c"));
     lab.start("c", &Spec { service, ..Spec::instance(3) }).await;
     sleep(secs(5)).await;
     let instances = lab.processes["a"].cluster.running_instances("carts");
@@ -88,7 +88,7 @@ async fn instance_in_any_status_has_a_majority_only_once_it_can_vote() {
     for status in [ServiceStatus::Starting, ServiceStatus::Running] {
         let mut lab = settled(1, 2, 3).await;
         let started = Instant::now();
-        let service = Some(Service::new("carts", 80).status(status));
+        let service = Some(Service::new("carts", 80).with_status(status));
         lab.start("c", &Spec { service, ..Spec::instance(3) }).await;
         let owners = lab.owners_on("c");
         while !owners.has_majority() {
@@ -128,7 +128,7 @@ async fn new_instance_interrupts_only_its_own_keys() {
 async fn instance_that_becomes_running_waits_for_its_keys() {
     for is_cut_off in [false, true] {
         let mut lab = settled(1, 2, 3).await;
-        let service = Some(Service::new("carts", 80).status(ServiceStatus::Starting));
+        let service = Some(Service::new("carts", 80).with_status(ServiceStatus::Starting));
         lab.start("c", &Spec { service, ..Spec::instance(3) }).await;
         sleep(secs(10)).await;
         let owns_keys = || (0..KEYS).any(|key| lab.owners_of(key) == ["c"]);

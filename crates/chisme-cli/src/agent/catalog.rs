@@ -308,8 +308,8 @@ impl FailingRecord {
     fn new(source: &Arc<Record>) -> Self {
         let mut record = Record::default().with_tags(source.tags.clone());
         for service in source.services.values() {
-            let failing = service.clone().status(ServiceStatus::Failing);
-            record.services.insert(failing.metadata(FAILURE_KEY, "its member is down"));
+            let failing = service.clone().with_status(ServiceStatus::Failing);
+            record.services.insert(failing.with_metadata(FAILURE_KEY, "its member is down"));
         }
         Self { source: Arc::clone(source), record: Arc::new(record) }
     }
@@ -358,7 +358,7 @@ mod tests {
     fn unknown_record_makes_only_unknown_services_unavailable() {
         let [me, mut known, mut unknown] =
             ["a@h", "b@h", "c@h"].map(|name| Member::started(name, 0));
-        let draining = Service::new("web", 80).status(ServiceStatus::Draining);
+        let draining = Service::new("web", 80).with_status(ServiceStatus::Draining);
         known.set_record(Record::default().with_service(draining).into());
         unknown.is_record_known = false;
         let snapshot = Arc::new(Snapshot::new(me, [known, unknown]));
@@ -395,7 +395,7 @@ mod tests {
         down.set_record(Record::default().with_service(Service::new("web", 81)).into());
         let changed = Arc::new(Snapshot::new(snapshot.local().clone(), [down]));
         let third = history.listing(changed, RETENTION, start);
-        assert_eq!(third.all_instances("web")[0].service.port, 81);
+        assert_eq!(third.all_instances("web")[0].service.port(), 81);
     }
 
     #[test]
@@ -417,7 +417,7 @@ mod tests {
         at: SystemTime,
     ) -> Option<ServiceStatus> {
         let listing = history.listing(Arc::clone(snapshot), RETENTION, at);
-        Some(listing.services().get("web")?[0].service.status)
+        Some(listing.services().get("web")?[0].service.status())
     }
 
     #[test]

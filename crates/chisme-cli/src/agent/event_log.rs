@@ -158,6 +158,7 @@ impl EventReader {
 
 #[cfg(test)]
 mod tests {
+    use chisme::internal::MemberExt;
     use chisme::{Member, MemberState};
 
     use super::*;

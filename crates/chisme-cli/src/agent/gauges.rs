@@ -20,8 +20,10 @@ pub(crate) fn render(report: &StatusReport, state: &DesiredState) -> String {
         describe_gauge!("chisme_local_services", "Instances on this node, by service and status");
         for service in state.record().services.values() {
             // Prometheus Operator would rename a label called `service`.
-            let labels =
-                [("service_name", service.name.clone()), ("status", service.status.to_string())];
+            let labels = [
+                ("service_name", service.name().to_owned()),
+                ("status", service.status().to_string()),
+            ];
             gauge!("chisme_local_services", &labels).increment(1);
         }
     });

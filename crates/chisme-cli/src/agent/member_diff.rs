@@ -169,6 +169,7 @@ mod tests {
     use std::time::Duration;
 
     use chisme::DownReason;
+    use chisme::internal::SnapshotExt;
 
     use super::*;
 
@@ -236,7 +237,8 @@ mod tests {
     #[test]
     fn down_has_its_cause_even_if_the_event_was_lost() {
         let mut down = member("a@x", 1, MemberState::Down);
-        down.down_cause = Some(DownCause::new(DownReason::Frozen, Duration::from_secs(10)));
+        down.down_cause =
+            Some(chisme_proto::variants::down_cause(DownReason::Frozen, Duration::from_secs(10)));
         let snapshot = Snapshot::new(Member::started("me@x", 1), [down.clone()]);
         for event in [Event::Down(down.clone()), Event::Snapshot(Arc::new(snapshot))] {
             let mut view = MemberDiff::default();

@@ -1,9 +1,10 @@
 //! Operator notices for `chisme status`: the latest of each kind, with a repeat count.
 
 use std::collections::VecDeque;
+use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
-use chisme::diagnostics::Rejection;
+use chisme::diagnostics::{Rejection, Warning};
 use chisme::{Event, NodeState};
 
 use crate::api::events::EventKind;
@@ -124,58 +125,66 @@ impl Notices {
 /// Describes an event for the operator. Returns `None` for events that need no notice, such as
 /// membership changes.
 pub(crate) fn describe(event: &Event) -> Option<NoticeText> {
-    let mut count = 1;
-    let mut rejection = None;
     let (kind, text) = match event {
-        Event::CutOff => (EventKind::CutOff, CUT_OFF_TEXT.to_owned()),
-        Event::Reconnected => (EventKind::Reconnected, "this node is no longer cut off".to_owned()),
-        Event::NameConflict { name, holder, claimant, ours, .. } => {
+        Event::CutOff => (EventKind::CutOff, CUT_OFF_TEXT),
+        Event::Reconnected => (EventKind::Reconnected, "this node is no longer cut off"),
+        Event::Warning(warning) => return describe_incident(warning),
+        _ => return None,
+    };
+    Some(NoticeText { kind, text: text.to_owned(), count: 1, rejection: None })
+}
+
+/// Returns `None` for a lasting condition, which the status lists as a problem instead.
+fn describe_incident(warning: &Warning) -> Option<NoticeText> {
+    let (kind, text) = match warning {
+        Warning::NameConflict { name, holder, claimant, ours, .. } => {
             let whose = if *ours { " (the name of this node)" } else { "" };
             (
                 EventKind::NameConflict,
                 format!("{name}{whose} is in use at both {holder} and {claimant}"),
             )
         }
-        Event::Refused { peer, by_peer: true, reason, .. } => {
-            (EventKind::Refused, format!("refused by {peer}: {reason}"))
-        }
-        Event::Refused { peer, by_peer: false, reason, .. } => {
-            (EventKind::Refused, format!("refused {peer}: {reason}"))
-        }
-        Event::Unreached { advertised, .. } => (
+        Warning::Refused { .. } => (EventKind::Refused, warning.to_string()),
+        Warning::Unreached { advertised, .. } => (
             EventKind::Unreached,
             format!(
                 "no member reaches this node at {advertised}, so clients cannot use its services: set --advertise to a reachable address of this host"
             ),
         ),
-        Event::HighLatency { peer, round_trip, suggested, .. } => (
+        Warning::HighLatency { peer, round_trip, suggested, .. } => (
             EventKind::HighLatency,
             format!(
                 "{peer} takes {} ms to answer, so running members may be reported down, and stay down: set --down-after {suggested:?} on all nodes",
                 round_trip.as_millis()
             ),
         ),
-        Event::Rejected { from, reason, count: rejected, .. } => {
-            count = *rejected;
-            let is_wrong_key = matches!(reason, Rejection::UnknownKey | Rejection::BadTag);
-            rejection = Some(*reason);
-            let ip = from.ip();
-            let text = if is_wrong_key {
-                format!("datagrams from {ip} failed authentication ({reason}): {WRONG_KEY_HINT}")
-            } else if *reason == Rejection::Unencrypted {
-                format!("datagrams from {ip} were dropped ({reason}): {UNENCRYPTED_HINT}")
-            } else if *reason == Rejection::KeyChangeRefused {
-                format!(
-                    "refused a key change from {ip}, which used an old cookie: if that is no member in an interrupted rotation, the cookie has leaked"
-                )
-            } else {
-                format!("datagrams from {ip} were dropped ({reason})")
-            };
-            (EventKind::Rejected, text)
+        &Warning::Rejected { from, reason, count, .. } => {
+            let text = describe_rejection(from.ip(), reason);
+            return Some(NoticeText {
+                kind: EventKind::Rejected,
+                text,
+                count,
+                rejection: Some(reason),
+            });
         }
         _ => return None,
     };
-    Some(NoticeText { kind, text, count, rejection })
+    Some(NoticeText { kind, text, count: 1, rejection: None })
+}
+
+fn describe_rejection(ip: IpAddr, reason: Rejection) -> String {
+    match reason {
+        Rejection::UnknownKey | Rejection::BadTag => {
+            format!("datagrams from {ip} failed authentication ({reason}): {WRONG_KEY_HINT}")
+        }
+        Rejection::Unencrypted => {
+            format!("datagrams from {ip} were dropped ({reason}): {UNENCRYPTED_HINT}")
+        }
+        Rejection::KeyChangeRefused => format!(
+            "refused a key change from {ip}, which used an old cookie: if that is no member in an interrupted rotation, the cookie has leaked"
+        ),
+        _ => format!("datagrams from {ip} were dropped ({reason})"),
+    }
 }
 
 #[cfg(test)]
@@ -185,7 +194,7 @@ mod tests {
     use super::*;
 
     fn rejected(ip: u8, reason: Rejection) -> Event {
-        variants::rejected(([10, 0, 0, ip], 4747).into(), reason, 3)
+        Event::Warning(variants::rejected(([10, 0, 0, ip], 4747).into(), reason, 3))
     }
 
     #[test]
@@ -223,7 +232,7 @@ mod tests {
             ([10, 0, 0, 1], 1).into(),
             ([10, 0, 0, 2], 1).into(),
         );
-        notices.add(&conflict, now);
+        notices.add(&Event::Warning(conflict), now);
         for ip in 0..100 {
             notices.add(&rejected(ip, Rejection::UnknownKey), now);
         }

@@ -8,8 +8,8 @@ const TRAEFIK_PREFIX: &str = "traefik.";
 
 /// Returns the tags of a service, as the Consul API lists them.
 pub(crate) fn tags(service: &Service) -> Vec<String> {
-    let mut tags = service.tags.clone();
-    for (key, value) in &service.metadata {
+    let mut tags = service.tags().to_vec();
+    for (key, value) in service.metadata() {
         if key.starts_with(TRAEFIK_PREFIX) {
             tags.push(format!("{key}={value}"));
         }
@@ -19,12 +19,12 @@ pub(crate) fn tags(service: &Service) -> Vec<String> {
 
 /// Returns whether `tag` matches one of the service's tags or its version, ignoring case.
 pub(crate) fn has_tag(service: &Service, tag: &str) -> bool {
-    if is_version(&service.version, tag) {
+    if service.version().is_some_and(|version| is_version(version, tag)) {
         return true;
     }
     // Tags derived from metadata have the form `key=value`, so build them only if `tag` contains
     // `=`.
-    let tags = if tag.contains('=') { &tags(service) } else { &service.tags };
+    let tags = if tag.contains('=') { &tags(service) } else { service.tags() };
     tags.iter().any(|own| own.eq_ignore_ascii_case(tag))
 }
 

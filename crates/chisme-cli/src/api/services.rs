@@ -77,15 +77,15 @@ impl ServiceSpec {
     /// Creates a registration request for `service`, with no lease or checks.
     pub(crate) fn of(service: &Service) -> Self {
         Self {
-            name: Some(service.name.clone()),
-            id: Some(service.id.clone()),
-            address: service.address.clone(),
-            tags: service.tags.clone(),
-            port: service.port,
-            version: service.version.clone(),
-            status: service.status,
-            weight: service.weight,
-            metadata: service.metadata.to_map(),
+            name: Some(service.name().to_owned()),
+            id: Some(service.id().to_owned()),
+            address: service.address().unwrap_or_default().to_owned(),
+            tags: service.tags().to_vec(),
+            port: service.port(),
+            version: service.version().unwrap_or_default().to_owned(),
+            status: service.status(),
+            weight: service.weight(),
+            metadata: service.metadata().to_map(),
             ttl: None,
             check: None,
             checks: Vec::new(),
@@ -100,13 +100,13 @@ impl ServiceSpec {
     /// Converts this request into a service. `name` is the default for both the name and the ID.
     pub(crate) fn service(&self, name: &str) -> Service {
         let mut service = Service::new(self.name.as_deref().unwrap_or(name), self.port)
-            .id(self.id.as_deref().unwrap_or(name))
-            .address(&self.address)
-            .version(&self.version)
-            .status(self.status)
-            .weight(self.weight);
-        service.tags.clone_from(&self.tags);
-        service.metadata = (&self.metadata).into();
+            .with_id(self.id.as_deref().unwrap_or(name))
+            .with_address(&self.address)
+            .with_version(&self.version)
+            .with_status(self.status)
+            .with_weight(self.weight)
+            .with_tags(&self.tags);
+        service.metadata_mut().extend(&self.metadata);
         service
     }
 }

@@ -25,7 +25,7 @@ const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Validates a service locally, before contacting the agent, and points out doubtful tags.
 pub(super) fn validate(service: &Service) -> Result<(), UsageError> {
     // Traefik's `key=value` tags often contain commas.
-    for tag in service.tags.iter().filter(|tag| tag.contains(',') && !tag.contains('=')) {
+    for tag in service.tags().iter().filter(|tag| tag.contains(',') && !tag.contains('=')) {
         chisme_terminal::complain(&format!(
             "note: {tag:?} is one tag: repeat --tag to set several"
         ));

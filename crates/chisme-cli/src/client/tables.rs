@@ -98,7 +98,7 @@ pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String
         } else if member.state == MemberState::Suspect {
             node += " (suspected)";
         } else if member.state == MemberState::Down {
-            node += if service.status.accepts_requests() { " (last known)" } else { " (down)" };
+            node += if service.status().accepts_requests() { " (last known)" } else { " (down)" };
         } else if member.is_in_doubt() {
             node += &format!(" ({})", member.reachability);
         }
@@ -107,21 +107,21 @@ pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String
             addrs.extend(instance.authority());
         }
         if member.is_out_of_reach(service) {
-            addrs.push(format!("{} (only on its host)", service.address));
+            addrs.push(format!("{} (only on its host)", service.address().unwrap_or_default()));
         }
-        let mut name = service.name.clone();
-        if service.id != service.name {
-            name += &format!(" ({})", service.id);
+        let mut name = service.name().to_owned();
+        if service.id() != service.name() {
+            name += &format!(" ({})", service.id());
         }
         table.add_row([
             name.into(),
             node.into(),
             or_dash(addrs.join(" ")).into(),
-            colours::state(service.status.as_str()),
-            or_dash(service.version.clone()).into(),
-            service.weight.to_string().into(),
-            or_dash(service.tags.join(",")).into(),
-            or_dash(pairs(&service.metadata).join(" ")).into(),
+            colours::state(service.status().as_str()),
+            or_dash(service.version().unwrap_or_default().to_owned()).into(),
+            service.weight().to_string().into(),
+            or_dash(service.tags().join(",")).into(),
+            or_dash(pairs(service.metadata()).join(" ")).into(),
         ]);
     }
     table.render()
@@ -129,7 +129,8 @@ pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String
 
 #[cfg(test)]
 mod tests {
-    use chisme::{DownCause, DownReason, Service};
+    use chisme::internal::InstanceExt;
+    use chisme::{DownReason, Service};
 
     use super::*;
 
@@ -166,7 +167,8 @@ mod tests {
         let text = member_table(&members, Tags::Hidden, SystemTime::UNIX_EPOCH, false);
         assert!(text.lines().next().is_some_and(|titles| titles.ends_with("RTT")), "{text}");
         members[1].state = MemberState::Down;
-        members[1].down_cause = Some(DownCause::new(DownReason::ProcessExited, Duration::ZERO));
+        members[1].down_cause =
+            Some(chisme_proto::variants::down_cause(DownReason::ProcessExited, Duration::ZERO));
         let text = member_table(&members, Tags::Hidden, SystemTime::UNIX_EPOCH, false);
         let column = text.find("REASON").expect("a title");
         let cells: Vec<&str> = text.lines().map(|line| &line[column..]).collect();

@@ -10,7 +10,6 @@ mod file;
 mod file_set;
 pub(crate) mod flags;
 pub(crate) mod host_address;
-mod node_name;
 pub(crate) mod seed_setting;
 pub(crate) mod settings;
 mod socket_address;

@@ -166,11 +166,12 @@ impl Directory {
 
 /// Shuffles `instances` so that an instance's chance of being first is proportional to its weight.
 fn shuffled(mut instances: Vec<&Instance>) -> Vec<&Instance> {
-    if instances.windows(2).all(|pair| pair[0].service.weight == pair[1].service.weight) {
+    if instances.windows(2).all(|pair| pair[0].service.weight() == pair[1].service.weight()) {
         instances.shuffle(&mut rand::rng());
         return instances;
     }
-    let mut drawn: Vec<_> = instances.iter().map(|&one| (draw(one.service.weight), one)).collect();
+    let mut drawn: Vec<_> =
+        instances.iter().map(|&one| (draw(one.service.weight()), one)).collect();
     drawn.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
     drawn.into_iter().map(|(_, instance)| instance).collect()
 }

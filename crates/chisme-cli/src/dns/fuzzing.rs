@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chisme::internal::MemberExt;
+use chisme::internal::{MemberExt, SnapshotExt};
 use chisme::{Member, MemberState, Service, Snapshot};
 use chisme_proto::Record;
 use hickory_proto::op::{Message, MessageType};
@@ -34,7 +34,7 @@ impl NameServer {
             member = member.with_addr(([0xfd00, 0, 0, 0, 0, 0, 0, 1], 1).into());
             let mut record = Record::default();
             for service in ["s", "s.t", "s/u"] {
-                record = record.with_service(Service::new(service, 80).version("v2"));
+                record = record.with_service(Service::new(service, 80).with_version("v2"));
             }
             member.set_record(record.into());
             members.push(member);

@@ -3,7 +3,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chisme::internal::MemberExt;
+use chisme::internal::{MemberExt, SnapshotExt};
 use chisme::{Member, MemberState, Service, ServiceStatus, Snapshot};
 use chisme_proto::Record;
 use hickory_proto::op::{Edns, Message, Query, ResponseCode};
@@ -51,16 +51,16 @@ fn responder_of(ttl: u64, snapshot: Snapshot) -> Responder {
 }
 
 fn cluster() -> Vec<Member> {
-    let billing = |version: &str| Service::new("billing", 9000).version(version);
-    let mail = Service::new("mail", 25).version("1").status(ServiceStatus::Draining);
+    let billing = |version: &str| Service::new("billing", 9000).with_version(version);
+    let mail = Service::new("mail", 25).with_version("1").with_status(ServiceStatus::Draining);
     let others = vec![
         Service::new("shop/api", 0),
         Service::new("a.b", 1),
-        Service::new("spare", 1).weight(0),
+        Service::new("spare", 1).with_weight(0),
     ];
     let mut dual_stack = member("n4@two", [10, 0, 0, 4], "eu-1", vec![billing("v2")]);
     dual_stack = dual_stack.with_addr("[fd00::4]:4747".parse().expect("an address"));
-    let primary = billing("1.9").tag("primary");
+    let primary = billing("1.9").with_tag("primary");
     vec![
         member("n1@one", [10, 0, 0, 1], "eu-1", vec![billing("2.3")]),
         member("n2@two", [10, 0, 0, 2], "eu-1", vec![billing("2.4.1")]),
@@ -228,7 +228,7 @@ fn answer_lists_only_preferred_instances() {
 fn in_zone_host_name_resolves_without_looping() {
     let mut members = crowd(2);
     let services = ["alias", "billing"]
-        .map(|name| Service::new(name, 9000).address("Billing.service.chisme.internal"));
+        .map(|name| Service::new(name, 9000).with_address("Billing.service.chisme.internal"));
     members.push(member("n9@host", [10, 0, 0, 9], "eu-1", services.into()));
     let responder = responder(0, members);
     for queried in [BILLING, "alias.service.chisme.internal."] {
@@ -241,7 +241,7 @@ fn in_zone_host_name_resolves_without_looping() {
 #[test]
 fn first_instance_follows_weights() {
     let mut members = crowd(2);
-    let heavy = Service::new("billing", 9000).weight(3);
+    let heavy = Service::new("billing", 9000).with_weight(3);
     members[1] = member("n1@host", [10, 0, 0, 1], "eu-1", vec![heavy]);
     let responder = responder(0, members);
     let mut first = 0;

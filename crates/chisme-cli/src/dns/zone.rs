@@ -207,7 +207,7 @@ impl Zone {
     /// Returns an instance's SRV target, or `None` if the instance has no port or no address.
     fn target(&self, instance: &Instance, resolve: Resolve<'_>) -> Option<Target> {
         let Instance { member, service, .. } = instance;
-        if service.port == 0 {
+        if service.port() == 0 {
             return None;
         }
         let addrs = ips(instance, resolve);
@@ -219,8 +219,8 @@ impl Zone {
             }
             None => format!("{}.addr.{}", names::of_ip(addrs[0]), self.domain),
         };
-        let weight = service.weight;
-        let port = service.port;
+        let weight = service.weight();
+        let port = service.port();
         Some(Target { priority: PRIORITY, weight, port, name, addrs })
     }
 }

@@ -62,7 +62,8 @@ fn answer(shared: &HandlerState, name: Option<&str>) -> Response {
     };
     let mut instances: Vec<_> =
         by_service(&snapshot, name).into_iter().flatten().cloned().collect();
-    instances.sort_by(|a, b| (&a.member.name, &a.service.id).cmp(&(&b.member.name, &b.service.id)));
+    instances
+        .sort_by(|a, b| (&a.member.name, a.service.id()).cmp(&(&b.member.name, b.service.id())));
     list(&shared.agent.cluster, snapshot, instances, |_, instance| TargetGroup::new(instance))
 }
 
@@ -73,19 +74,19 @@ impl TargetGroup {
         let addr = instance.authority()?;
         let Instance { member, service, .. } = instance;
         let mut labels = BTreeMap::from([
-            (format!("{LABEL_PREFIX}service"), service.name.clone()),
-            (format!("{LABEL_PREFIX}id"), service.id.clone()),
+            (format!("{LABEL_PREFIX}service"), service.name().to_owned()),
+            (format!("{LABEL_PREFIX}id"), service.id().to_owned()),
             // Wrap the list in commas, as Prometheus does for Consul tags, so that a regex such as
             // `,primary,` matches a tag in any position.
-            (format!("{LABEL_PREFIX}tags"), format!(",{},", service.tags.join(","))),
+            (format!("{LABEL_PREFIX}tags"), format!(",{},", service.tags().join(","))),
             (format!("{LABEL_PREFIX}node"), member.name.to_string()),
-            (format!("{LABEL_PREFIX}status"), service.status.to_string()),
-            (format!("{LABEL_PREFIX}version"), service.version.clone()),
+            (format!("{LABEL_PREFIX}status"), service.status().to_string()),
+            (format!("{LABEL_PREFIX}version"), service.version().unwrap_or_default().to_owned()),
         ]);
         for (key, value) in member.tags() {
             labels.insert(label("tag", key), value.to_owned());
         }
-        for (key, value) in &service.metadata {
+        for (key, value) in service.metadata() {
             labels.insert(label("metadata", key), value.to_owned());
         }
         Some(Self { targets: [addr], labels })
@@ -100,7 +101,7 @@ fn label(kind: &str, key: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use chisme::internal::MemberExt;
+    use chisme::internal::{InstanceExt, MemberExt};
     use chisme::{Member, Service};
     use chisme_proto::Record;
     use serde_json::json;
@@ -112,7 +113,10 @@ mod tests {
         let mut member = Member::started("n1@host", 1);
         member = member.with_addr(([10, 0, 0, 7], 4747).into());
         member.set_record(Record::default().with_tags([("rack.no-é", "b7")].into()).into());
-        let service = Service::new("web", 80).tag("a").version("2.3").metadata("proto", "grpc");
+        let service = Service::new("web", 80)
+            .with_tag("a")
+            .with_version("2.3")
+            .with_metadata("proto", "grpc");
         let group = TargetGroup::new(Instance::new(member.clone(), service));
         let expected = json!({
             "targets": ["10.0.0.7:80"],

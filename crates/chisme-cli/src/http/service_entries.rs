@@ -68,11 +68,11 @@ pub(super) fn passing<'a>(instances: &[&'a Instance], preference: &Preference) -
     // large a fraction of the service. `Warning` instances must count toward the total, so remove
     // them only after that call. The second call picks the nearest of the remaining instances.
     let mut passing = select::best(instances, &Preference::default());
-    passing.retain(|one| one.service.status == ServiceStatus::Running);
+    passing.retain(|one| one.service.status() == ServiceStatus::Running);
     if passing.is_empty() {
         // An instance with a warning displaces the last view, but this query cannot offer it.
         passing.extend(instances.iter().filter(|one| !one.member.state.is_up()));
-        passing.retain(|one| one.service.status == ServiceStatus::Running);
+        passing.retain(|one| one.service.status() == ServiceStatus::Running);
     }
     let nearest = select::best(&passing, preference);
     nearest.into_iter().map(|&&instance| Entry { instance, exclusion: None }).collect()
@@ -80,9 +80,9 @@ pub(super) fn passing<'a>(instances: &[&'a Instance], preference: &Preference) -
 
 /// Returns why an instance was not selected, or `None` if its status already explains that.
 fn exclusion(Instance { member, service, .. }: &Instance) -> Option<Exclusion> {
-    if !service.status.accepts_requests() {
+    if !service.status().accepts_requests() {
         None
-    } else if service.weight == 0 {
+    } else if service.weight() == 0 {
         Some(Exclusion::NoWeight)
     } else if member.state == MemberState::Suspect {
         Some(Exclusion::Suspected)
@@ -104,15 +104,15 @@ impl Hash for Entry<'_> {
         }
         member.tags().hash(state);
         member.state.is_up().hash(state);
-        service.name.hash(state);
-        service.id.hash(state);
-        service.address.hash(state);
-        service.tags.hash(state);
-        service.version.hash(state);
-        service.port.hash(state);
-        service.status.hash(state);
-        service.weight.hash(state);
-        service.metadata.hash(state);
+        service.name().hash(state);
+        service.id().hash(state);
+        service.address().hash(state);
+        service.tags().hash(state);
+        service.version().hash(state);
+        service.port().hash(state);
+        service.status().hash(state);
+        service.weight().hash(state);
+        service.metadata().hash(state);
     }
 }
 
@@ -137,8 +137,7 @@ mod tests {
         let snapshot = Snapshot::new(other, [me, suspect]);
         let mut all: Vec<_> = by_service(&snapshot, None).iter().flat_map(|one| all(one)).collect();
         all.retain(|entry| entry.exclusion == Some(Exclusion::Suspected));
-        let excluded: Vec<&str> =
-            all.iter().map(|entry| entry.instance.service.name.as_str()).collect();
+        let excluded: Vec<&str> = all.iter().map(|entry| entry.instance.service.name()).collect();
         assert_eq!(excluded, ["mail", "web"]);
 
         let web = passing(&by_service(&snapshot, Some("WEB"))[0], &Preference::default());
@@ -156,7 +155,9 @@ mod tests {
         ] {
             let [mut me, mut down] = ["a@h", "b@h"].map(|name| Member::started(name, 1));
             let web = Service::new("web", 80);
-            me.set_record(Record::default().with_service(web.clone().status(own_status)).into());
+            me.set_record(
+                Record::default().with_service(web.clone().with_status(own_status)).into(),
+            );
             down.set_record(Record::default().with_service(web).into());
             down.state = MemberState::Down;
             let alone = Snapshot::new(me, []);

@@ -91,6 +91,7 @@ mod tests {
     use std::time::{Duration, Instant};
 
     use chisme::Member;
+    use chisme::internal::{MemberExt, SnapshotExt};
     use chisme_test::{Network, cookie};
 
     use super::*;

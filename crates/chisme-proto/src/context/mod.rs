@@ -17,7 +17,7 @@ use rand::rngs::ChaCha8Rng;
 use crate::membership::{Entry, LocalMember, Members, Peer, RunTime};
 use crate::types::{Digest, Digests, Id, is_allowed};
 use crate::wire::{Body, Proof};
-use crate::{Config, Counters, Endpoints, Event, Instant, Output, Session};
+use crate::{Config, Counters, Endpoints, Event, Instant, Output, Session, Warning};
 
 pub(crate) use action::{Action, Carrier, MtuSignal, Transmission};
 pub(crate) use timers::{LONG_STALL_THRESHOLD, Timer, Timers};
@@ -126,6 +126,10 @@ impl<'a> Context<'a> {
 
     pub(crate) fn event(&mut self, event: Event) {
         self.output(Output::Event(event));
+    }
+
+    pub(crate) fn warn(&mut self, warning: Warning) {
+        self.event(Event::Warning(warning));
     }
 
     /// Returns whether a peer address is within the allowed networks.

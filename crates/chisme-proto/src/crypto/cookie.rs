@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::num::NonZeroU32;
+use std::str::FromStr;
 use std::sync::Arc;
 
 use ring::pbkdf2;
@@ -95,6 +96,14 @@ impl Cookie {
             *byte = u8::try_from(high << 4 | low).expect("two hexadecimal digits are one byte");
         }
         Some(key)
+    }
+}
+
+impl FromStr for Cookie {
+    type Err = ParseError;
+
+    fn from_str(text: &str) -> Result<Self, ParseError> {
+        Self::new(text)
     }
 }
 

@@ -10,7 +10,7 @@ use rand::RngExt;
 use crate::context::{Context, Timer};
 use crate::membership::StatusChange;
 use crate::wire::{Body, Token};
-use crate::{Event, Instant};
+use crate::{Event, Instant, Warning};
 
 /// How long to wait for a member to reach the advertised address before warning the user.
 const UNREACHED_TIMEOUT: Duration = Duration::from_secs(10);
@@ -103,7 +103,7 @@ impl Isolation {
         }
         self.is_reach_known = true;
         if let Some(advertised) = cx.local.endpoints.all().next() {
-            cx.event(Event::Unreached { advertised, observed: cx.local.observed });
+            cx.warn(Warning::Unreached { advertised, observed: cx.local.observed });
         }
     }
 

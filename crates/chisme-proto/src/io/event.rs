@@ -1,15 +1,13 @@
 //! Events and status that a node reports about its members and itself.
 
-use std::convert::Infallible;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
-use super::Refusal;
+use super::Warning;
 use crate::types::numbered;
 use crate::{
     Change, Counters, DownCause, Encryption, Endpoints, Instant, KeyId, KeyStatus, MemberState,
-    NodeName, NodeState, NotReady, Reachability, Record, Rejection, Session,
+    NodeName, NodeState, NotReady, Reachability, Record, Session,
 };
 
 /// The maximum number of source addresses for which rejected datagrams are reported separately.
@@ -75,106 +73,39 @@ impl MemberView {
 }
 
 /// A membership change, or a condition that needs an operator's attention.
-///
-/// `M` is the type of a member, and `S` that of a snapshot. A [`Node`](crate::Node) reports neither
-/// `Snapshot`, `Lagged` nor `Stopped`: an event stream adds them for its reader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Event<M = MemberView, S = Infallible> {
-    /// The current view. Sent as the first event, and after every `Lagged`. No `Up` is sent for the
-    /// members in it.
-    Snapshot(S),
+pub enum Event {
     /// A member is up. The event includes its tags and services, unless `is_record_known` is false.
-    Up(M),
+    Up(MemberView),
     /// A member is suspected. It still counts as up.
-    Suspect(M),
-    /// A suspect member is busy: its host's kernel responds, but its process does not. It is likely
-    /// to recover, and gets extra time to refute the suspicion.
-    Busy(M),
+    Suspect(MemberView),
+    /// A suspect member is busy: its host's kernel responds, but its process does not.
+    Busy(MemberView),
     /// A member is no longer suspected.
-    Recovered(M),
-    /// A member has failed. The event includes its last known tags and services, and `down_cause`
-    /// gives the reason.
-    Down(M),
-    /// A member has left the cluster, or a user has removed a member that was down. The event
-    /// includes the member's last known tags and services.
-    Left(M),
+    Recovered(MemberView),
+    /// A member has failed.
+    Down(MemberView),
+    /// A member has left the cluster, or a user has removed a member that was down.
+    Left(MemberView),
     /// A member's addresses, tags or services have changed while it was up. The list has at least
-    /// one change. The member can be this node (`is_local`).
-    Updated(M, Vec<Change>),
-    /// A member with services is up, but this node cannot reach it at any of its addresses. Its
-    /// instances are in doubt.
-    Unreachable(M),
+    /// one change. The member can be this node.
+    Updated(MemberView, Vec<Change>),
+    /// A member with services is up, but this node cannot reach it at any of its addresses.
+    Unreachable(MemberView),
     /// An unreachable member is directly reachable again.
-    Reachable(M),
+    Reachable(MemberView),
     /// Members are missing and no peer responds, so this node may be isolated.
     CutOff,
-    /// This node is no longer isolated, because a member has responded or no members are missing
-    /// any more.
+    /// This node is no longer isolated.
     Reconnected,
-    /// Two live nodes have the same name.
-    #[non_exhaustive]
-    NameConflict {
-        /// The contested name.
-        name: NodeName,
-        /// The address of the node that has the name.
-        holder: SocketAddr,
-        /// The address of the node that is trying to claim the name.
-        claimant: SocketAddr,
-        /// Whether the contested name is this node's own.
-        ours: bool,
-    },
-    /// This node has refused a peer, or a peer has refused this node.
-    #[non_exhaustive]
-    Refused {
-        /// The peer's address.
-        peer: SocketAddr,
-        /// Whether the peer has refused this node.
-        by_peer: bool,
-        /// The reason.
-        reason: Refusal,
-    },
-    /// No member can reach this node at the address that it is configured to advertise. When this
-    /// node contacts a member, that member replies to the datagram's source address instead.
-    #[non_exhaustive]
-    Unreached {
-        /// The advertised address.
-        advertised: SocketAddr,
-        /// The address at which members see this node, if one has answered.
-        observed: Option<SocketAddr>,
-    },
-    /// A member consistently answers too slowly for the configured `down_after`, so it may be
-    /// reported as down while it is still running. The event is emitted again only if the suggested
-    /// value increases.
-    #[non_exhaustive]
-    HighLatency {
-        /// The slow member.
-        peer: NodeName,
-        /// The shortest round-trip time among the member's recent answers.
-        round_trip: Duration,
-        /// A `down_after` value that is long enough for this round-trip time.
-        suggested: Duration,
-    },
-    /// Incoming datagrams were dropped. This event is emitted at most once every ten seconds for
-    /// each source.
-    #[non_exhaustive]
-    Rejected {
-        /// The source address.
-        from: SocketAddr,
-        /// Why the last one was dropped.
-        reason: Rejection,
-        /// The number of dropped datagrams since the last such event for this source.
-        count: u64,
-    },
-    /// The reader has fallen behind and has lost this many events. A `Snapshot` follows.
-    Lagged(u64),
-    /// The node has stopped. This is the last event.
-    Stopped(StopReason),
+    /// An incident that needs an operator's attention. [`Node::warnings`](crate::Node::warnings)
+    /// returns the lasting conditions.
+    Warning(Warning),
 }
 
-impl<M, S> Event<M, S> {
+impl Event {
     /// Returns the member that the event is about, if any.
-    pub const fn member(&self) -> Option<&M> {
+    pub const fn member(&self) -> Option<&MemberView> {
         match self {
             Self::Up(member)
             | Self::Suspect(member)
@@ -185,45 +116,8 @@ impl<M, S> Event<M, S> {
             | Self::Updated(member, _)
             | Self::Unreachable(member)
             | Self::Reachable(member) => Some(member),
-            Self::Snapshot(_)
-            | Self::CutOff
-            | Self::Reconnected
-            | Self::NameConflict { .. }
-            | Self::Refused { .. }
-            | Self::Unreached { .. }
-            | Self::HighLatency { .. }
-            | Self::Rejected { .. }
-            | Self::Lagged(_)
-            | Self::Stopped(_) => None,
+            Self::CutOff | Self::Reconnected | Self::Warning(_) => None,
         }
-    }
-}
-
-/// Converts an event's member to another type.
-pub fn map_event<M, S>(event: Event, convert: &dyn Fn(MemberView) -> M) -> Event<M, S> {
-    match event {
-        Event::Up(member) => Event::Up(convert(member)),
-        Event::Suspect(member) => Event::Suspect(convert(member)),
-        Event::Busy(member) => Event::Busy(convert(member)),
-        Event::Recovered(member) => Event::Recovered(convert(member)),
-        Event::Down(member) => Event::Down(convert(member)),
-        Event::Left(member) => Event::Left(convert(member)),
-        Event::Updated(member, changes) => Event::Updated(convert(member), changes),
-        Event::Unreachable(member) => Event::Unreachable(convert(member)),
-        Event::Reachable(member) => Event::Reachable(convert(member)),
-        Event::CutOff => Event::CutOff,
-        Event::Reconnected => Event::Reconnected,
-        Event::NameConflict { name, holder, claimant, ours } => {
-            Event::NameConflict { name, holder, claimant, ours }
-        }
-        Event::Refused { peer, by_peer, reason } => Event::Refused { peer, by_peer, reason },
-        Event::Unreached { advertised, observed } => Event::Unreached { advertised, observed },
-        Event::HighLatency { peer, round_trip, suggested } => {
-            Event::HighLatency { peer, round_trip, suggested }
-        }
-        Event::Rejected { from, reason, count } => Event::Rejected { from, reason, count },
-        Event::Lagged(lost) => Event::Lagged(lost),
-        Event::Stopped(reason) => Event::Stopped(reason),
     }
 }
 

@@ -12,9 +12,7 @@ mod warning;
 
 pub use candidacy::{CandidacyCommand, CandidacyError, CandidacyId, Goal, Grant, OwnClaim, Right};
 pub use command::{Command, Contact, KeyChange, MAX_CONTACTS, Sibling};
-pub use event::{
-    Connectivity, Event, MAX_REJECTION_SOURCES, MemberView, NodeStatus, StopReason, map_event,
-};
+pub use event::{Connectivity, Event, MAX_REJECTION_SOURCES, MemberView, NodeStatus, StopReason};
 pub use input::{Input, MAX_DATAGRAM_AGE, MAX_SEEDS};
 pub use output::{LifelineId, Output, ProbeId};
 pub use reports::{ContactReport, ContactResult, MemberKeys, Refusal, SeedPort, unanswered_keys};

@@ -29,8 +29,9 @@ impl ProbeId {
 pub struct LifelineId(pub u64);
 
 /// An output of a node: something that the driver has to do.
+///
+/// The enum is exhaustive, so that the compiler tells a driver about a new output.
 #[derive(Debug)]
-#[non_exhaustive]
 #[allow(clippy::large_enum_variant, reason = "a box would cost an allocation for each event")]
 pub enum Output {
     /// Send a datagram.

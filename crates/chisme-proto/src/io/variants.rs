@@ -1,12 +1,13 @@
-//! Constructors for the non-exhaustive variants that drivers and their tests create.
+//! Constructors for the non-exhaustive types and variants that drivers and their tests create.
 //!
 //! They are free functions because methods would become part of the `chisme` crate's API.
 
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
-use super::{Event, Warning};
+use super::Warning;
 use crate::counters::Rejection;
-use crate::types::NodeName;
+use crate::types::{DownCause, DownReason, NodeName};
 
 /// Creates a [`Warning::SendFails`].
 pub const fn send_fails(to: SocketAddr, error: String) -> Warning {
@@ -28,16 +29,17 @@ pub const fn fault_injected(blocked: Vec<SocketAddr>) -> Warning {
     Warning::FaultInjected { blocked }
 }
 
-/// Creates an [`Event::Rejected`].
-pub const fn rejected<M, S>(from: SocketAddr, reason: Rejection, count: u64) -> Event<M, S> {
-    Event::Rejected { from, reason, count }
+/// Creates a [`Warning::Rejected`].
+pub const fn rejected(from: SocketAddr, reason: Rejection, count: u64) -> Warning {
+    Warning::Rejected { from, reason, count }
 }
 
-/// Creates an [`Event::NameConflict`] between two other nodes.
-pub const fn name_conflict<M, S>(
-    name: NodeName,
-    holder: SocketAddr,
-    claimant: SocketAddr,
-) -> Event<M, S> {
-    Event::NameConflict { name, holder, claimant, ours: false }
+/// Creates a [`Warning::NameConflict`] between two other nodes.
+pub const fn name_conflict(name: NodeName, holder: SocketAddr, claimant: SocketAddr) -> Warning {
+    Warning::NameConflict { name, holder, claimant, ours: false }
+}
+
+/// Creates the cause of a failure that this node has detected.
+pub const fn down_cause(reason: DownReason, silence: Duration) -> DownCause {
+    DownCause::new(reason, silence)
 }

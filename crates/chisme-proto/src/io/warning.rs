@@ -1,12 +1,72 @@
-//! Conditions under which the guarantees about failure detection do not hold.
+//! What needs an operator's attention.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
-/// A lasting condition that weakens failure detection. `Display` gives the effect and the remedy.
+use super::Refusal;
+use crate::{NodeName, Rejection};
+
+/// Something that needs an operator's attention. `Display` gives the effect and the remedy.
+///
+/// - The variants up to `Rejected` are *incidents*, which a node reports as events.
+/// - The others are *lasting conditions* that weaken failure detection. A node's diagnostics list
+///   them for as long as they last.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Warning {
+    /// Two live nodes have the same name.
+    #[non_exhaustive]
+    NameConflict {
+        /// The contested name.
+        name: NodeName,
+        /// The address of the node that has the name.
+        holder: SocketAddr,
+        /// The address of the node that is trying to claim the name.
+        claimant: SocketAddr,
+        /// Whether the contested name is this node's own.
+        ours: bool,
+    },
+    /// This node has refused a peer, or a peer has refused this node.
+    #[non_exhaustive]
+    Refused {
+        /// The peer's address.
+        peer: SocketAddr,
+        /// Whether the peer has refused this node.
+        by_peer: bool,
+        /// The reason.
+        reason: Refusal,
+    },
+    /// No member can reach this node at the address that it is configured to advertise. When this
+    /// node contacts a member, that member replies to the datagram's source address instead.
+    #[non_exhaustive]
+    Unreached {
+        /// The advertised address.
+        advertised: SocketAddr,
+        /// The address at which members see this node, if one has answered.
+        observed: Option<SocketAddr>,
+    },
+    /// A member consistently answers too slowly for the configured `down_after`, so it may be
+    /// reported as down while it is still running. Repeated only if the suggested value increases.
+    #[non_exhaustive]
+    HighLatency {
+        /// The slow member.
+        peer: NodeName,
+        /// The shortest round-trip time among the member's recent answers.
+        round_trip: Duration,
+        /// A `down_after` value that is long enough for this round-trip time.
+        suggested: Duration,
+    },
+    /// Incoming datagrams were dropped. Reported at most once every ten seconds for each source.
+    #[non_exhaustive]
+    Rejected {
+        /// The source address.
+        from: SocketAddr,
+        /// Why the last one was dropped.
+        reason: Rejection,
+        /// The number of dropped datagrams since the last such warning for this source.
+        count: u64,
+    },
     /// Lifelines are disabled on this node.
     LifelinesDisabled,
     /// This node could not open its TCP port.
@@ -56,6 +116,31 @@ pub enum Warning {
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::NameConflict { name, holder, claimant, ours } => {
+                let whose = if *ours { "this node's name" } else { "the same name" };
+                write!(
+                    f,
+                    "name conflict: two live nodes use {whose}, {name}, at {holder} and {claimant}: rename or stop one of them"
+                )
+            }
+            Self::Refused { peer, by_peer: true, reason } => write!(f, "refused by {peer}: {reason}"),
+            Self::Refused { peer, by_peer: false, reason } => write!(f, "refused {peer}: {reason}"),
+            Self::Unreached { advertised, observed } => {
+                write!(f, "no member reaches this node at {advertised}, its advertised address")?;
+                if let Some(observed) = observed {
+                    write!(f, " (peers see it at {observed})")?;
+                }
+                f.write_str(": advertise an address that peers can reach")
+            }
+            Self::HighLatency { peer, round_trip, suggested } => write!(
+                f,
+                "{peer} takes {} ms to answer, so running members may be reported down, and stay down: raise down_after to {suggested:?} on all nodes",
+                round_trip.as_millis()
+            ),
+            Self::Rejected { from, reason, count } => {
+                let noun = if *count == 1 { "datagram" } else { "datagrams" };
+                write!(f, "{count} {noun} from {}{}", from.ip(), explain(*reason))
+            }
             Self::LifelinesDisabled => f.write_str(
                 "lifelines are disabled, so a pause of this process looks like a dead host, and a crash takes seconds to detect: enable lifelines",
             ),
@@ -91,5 +176,23 @@ impl fmt::Display for Warning {
                 "cannot send to {to}: {error}. Members may be reported down: check this host's routes, firewall and neighbour table size"
             ),
         }
+    }
+}
+
+/// Returns the end of the sentence about rejected datagrams.
+const fn explain(reason: Rejection) -> &'static str {
+    match reason {
+        Rejection::UnknownKey | Rejection::BadTag => {
+            " failed authentication: different cookie or cluster name?"
+        }
+        Rejection::WrongVersion => " with an unsupported protocol version: upgrade the older node",
+        Rejection::NotAllowed => ", which is outside the allowed networks",
+        Rejection::Unencrypted => {
+            " without encryption, which this node requires: enable encryption on the sender"
+        }
+        Rejection::KeyChangeRefused => {
+            " tried to change the keys with an old cookie, and had no effect"
+        }
+        _ => " dropped: malformed, or not chisme traffic",
     }
 }

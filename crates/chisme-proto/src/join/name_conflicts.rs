@@ -21,7 +21,7 @@ use crate::membership::readiness::Evidence;
 use crate::membership::{Entry, Peer};
 use crate::types::{Id, NameHash};
 use crate::wire::{Body, Notice, Token, Update};
-use crate::{DownCause, Event, Instant, NodeName, Refusal, Session, Usage};
+use crate::{DownCause, Instant, NodeName, Refusal, Session, Usage, Warning};
 
 /// The number of probes sent to a name's current holder in one round. A round gives the holder
 /// about half a second to answer.
@@ -117,7 +117,7 @@ impl Conflicts {
         ]
     }
 
-    /// Emits a `NameConflict` event, at most once per [`REPORT_PERIOD`] for each name.
+    /// Emits a `NameConflict` warning, at most once per [`REPORT_PERIOD`] for each name.
     pub(super) fn report(
         &mut self,
         name: NodeName,
@@ -127,7 +127,7 @@ impl Conflicts {
     ) {
         if self.reported.allow(NameHash::of(&name), cx.now) {
             let ours = name == cx.local.name;
-            cx.event(Event::NameConflict { name, holder, claimant, ours });
+            cx.warn(Warning::NameConflict { name, holder, claimant, ours });
         }
     }
 

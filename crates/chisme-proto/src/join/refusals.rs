@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use crate::context::{Context, Newcomer};
 use crate::membership::Peer;
 use crate::wire::{Challenge, Nonce, RefusalBody};
-use crate::{Event, Refusal, VersionRange};
+use crate::{Refusal, VersionRange, Warning};
 
 /// Returns the reason to refuse `peer`, if any. Both sides of the handshake run this check.
 pub(super) fn incompatibility(
@@ -91,11 +91,11 @@ pub(super) fn report_refusal_sent(peer: SocketAddr, reason: Refusal, cx: &mut Co
     if matches!(reason, Refusal::Full { .. }) {
         cx.counters.members_turned_away += 1;
     }
-    cx.event(Event::Refused { peer, by_peer: false, reason });
+    cx.warn(Warning::Refused { peer, by_peer: false, reason });
 }
 
 /// Updates the counters and emits an event after a peer refuses this node.
 pub(super) fn report_refusal_received(peer: SocketAddr, reason: Refusal, cx: &mut Context<'_>) {
     cx.counters.refusals += 1;
-    cx.event(Event::Refused { peer, by_peer: true, reason });
+    cx.warn(Warning::Refused { peer, by_peer: true, reason });
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::Security;
 use crate::context::Context;
-use crate::{Event, Instant, MAX_REJECTION_SOURCES, Rejection, Usage};
+use crate::{Instant, MAX_REJECTION_SOURCES, Rejection, Usage, Warning};
 
 /// Per-source counts of rejected datagrams, used to throttle `Rejected` events.
 #[derive(Debug)]
@@ -63,7 +63,7 @@ impl Security {
     pub(crate) fn reject(&mut self, from: SocketAddr, reason: Rejection, cx: &mut Context<'_>) {
         cx.counters.reject(reason);
         if let Some(count) = self.rejections.note(from, reason, cx.now) {
-            cx.event(Event::Rejected { from, reason, count });
+            cx.warn(Warning::Rejected { from, reason, count });
         }
     }
 }

@@ -149,7 +149,7 @@ mod tests {
             .with_service(Service::new("new", 1))
             .with_service(Service::new("port", 2))
             .with_service(Service::new("same", 1))
-            .with_service(Service::new("web", 1).status(ServiceStatus::Draining));
+            .with_service(Service::new("web", 1).with_status(ServiceStatus::Draining));
         let texts: Vec<String> = new.changes_since(&old).iter().map(Change::to_string).collect();
         let expected = [
             &format!("tag long added: \"\\n{}\"...", "ä".repeat(39)),

@@ -46,7 +46,7 @@ pub struct DownCause {
 impl DownCause {
     /// Returns the cause of a failure that this node has detected. `silence` is rounded down to
     /// milliseconds.
-    pub const fn new(reason: DownReason, silence: Duration) -> Self {
+    pub(crate) const fn new(reason: DownReason, silence: Duration) -> Self {
         let silence = Duration::new(silence.as_secs(), silence.subsec_millis() * 1_000_000);
         Self { reason, silence, reported_by: None }
     }

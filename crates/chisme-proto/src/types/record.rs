@@ -135,7 +135,7 @@ impl Record {
             RecordEdit::SetStatus { name, status } => {
                 let service = self.services.remove(&name);
                 let service = service.ok_or(RecordError::NotRegistered(name))?;
-                self.services.insert(service.status(status));
+                self.services.insert(service.with_status(status));
             }
             RecordEdit::Deregister(name) => {
                 let removed = self.services.remove(&name);

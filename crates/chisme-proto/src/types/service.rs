@@ -10,35 +10,31 @@ use super::{
 };
 
 /// One service that a member offers.
+///
+/// Create it with [`new`](Self::new), and add details with the `with_` methods. The values are
+/// validated when the service is registered.
+///
+/// With the feature `serde`, only `name` and `port` are required: `{"name": "web", "port": 80}`.
+/// The other fields have the names of the methods that read them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[non_exhaustive]
 pub struct Service {
-    /// The name by which clients find it: ASCII letters, digits, `_`, `-`, `.`, `/` and `#`.
-    pub name: String,
-    /// The instance id, unique among the services of its member. Defaults to the name.
-    pub id: String,
-    /// An IP address or a host name. If empty, the service uses its member's addresses. `0.0.0.0`
-    /// and `::` select only the member's IPv4 or IPv6 addresses.
-    /// `::ffff:0.0.0.0` selects one address: IPv4 if the caller can reach it, and otherwise IPv6.
-    pub address: String,
-    /// Labels that select instances in DNS and in the Consul API, such as `primary`.
-    pub tags: Vec<String>,
-    /// Free text, such as `2.3.1`; may be empty.
-    pub version: String,
-    /// The port of the service, or 0 if it has none.
-    pub port: u16,
-    /// Whether the service accepts requests.
-    pub status: ServiceStatus,
-    /// The relative weight for weighted selection. An instance with weight 0 is not selected.
-    pub weight: u16,
-    /// Free-form key-value metadata.
-    pub metadata: Tags,
+    pub(crate) name: String,
+    pub(crate) id: String,
+    /// Empty if there is none, as on the wire.
+    pub(crate) address: String,
+    pub(crate) tags: Vec<String>,
+    /// Empty if there is none, as on the wire.
+    pub(crate) version: String,
+    pub(crate) port: u16,
+    pub(crate) status: ServiceStatus,
+    pub(crate) weight: u16,
+    pub(crate) metadata: Tags,
 }
 
 impl Service {
-    /// Creates a running service with weight 1, and without version and metadata. Port 0 means that
-    /// it has no port.
+    /// Creates a running service with weight 1. Port 0 means that the service has no port.
+    ///
+    /// The name has up to 128 ASCII letters, digits, `_`, `-`, `.`, `/` and `#`.
     pub fn new(name: &str, port: u16) -> Self {
         Self {
             name: name.to_owned(),
@@ -56,51 +52,130 @@ impl Service {
     /// Sets the id, so that one member can offer several instances of a service. It has no
     /// whitespace, and at most 128 bytes.
     #[must_use]
-    pub fn id(mut self, id: &str) -> Self {
+    pub fn with_id(mut self, id: &str) -> Self {
         id.clone_into(&mut self.id);
         self
     }
 
-    /// Sets an IP address or a host name, for a service that is not at the address of its member.
+    /// Sets the port.
     #[must_use]
-    pub fn address(mut self, address: &str) -> Self {
+    pub const fn with_port(mut self, port: u16) -> Self {
+        self.port = port;
+        self
+    }
+
+    /// Sets an IP address or a host name, for a service that is not at the address of its member.
+    /// An empty string removes the address.
+    ///
+    /// `0.0.0.0` and `::` select only the member's IPv4 or IPv6 addresses. `::ffff:0.0.0.0` selects
+    /// one address: IPv4 if the caller can reach it, and otherwise IPv6.
+    #[must_use]
+    pub fn with_address(mut self, address: &str) -> Self {
         address.clone_into(&mut self.address);
         self
     }
 
-    /// Adds a tag.
+    /// Adds a [tag](Self::tags).
     #[must_use]
-    pub fn tag(mut self, tag: &str) -> Self {
+    pub fn with_tag(mut self, tag: &str) -> Self {
         self.tags.push(tag.to_owned());
         self
     }
 
-    /// Sets the version, a free text of at most 128 bytes.
+    /// Replaces all [tags](Self::tags).
     #[must_use]
-    pub fn version(mut self, version: &str) -> Self {
+    pub fn with_tags(mut self, tags: impl IntoIterator<Item: Into<String>>) -> Self {
+        self.tags = tags.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Sets the version, a free text of at most 128 bytes. An empty string removes the version.
+    #[must_use]
+    pub fn with_version(mut self, version: &str) -> Self {
         version.clone_into(&mut self.version);
         self
     }
 
     /// Sets the status.
     #[must_use]
-    pub fn status(mut self, status: ServiceStatus) -> Self {
+    pub const fn with_status(mut self, status: ServiceStatus) -> Self {
         self.status = status;
         self
     }
 
-    /// Sets the weight. Weighted selection skips a service with weight 0.
+    /// Sets the [weight](Self::weight).
     #[must_use]
-    pub const fn weight(mut self, weight: u16) -> Self {
+    pub const fn with_weight(mut self, weight: u16) -> Self {
         self.weight = weight;
         self
     }
 
     /// Adds a metadata entry, or changes its value.
     #[must_use]
-    pub fn metadata(mut self, key: &str, value: &str) -> Self {
+    pub fn with_metadata(mut self, key: &str, value: &str) -> Self {
         self.metadata.insert(key, value);
         self
+    }
+
+    /// Returns the name by which clients find the service.
+    #[inline]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the instance id, which is unique among the services of its member. Defaults to the
+    /// name.
+    #[inline]
+    pub fn id(&self) -> &str {
+        &self.id
+    }
+
+    /// Returns the port, or 0 if the service has none.
+    #[inline]
+    pub const fn port(&self) -> u16 {
+        self.port
+    }
+
+    /// Returns the service's [own address](Self::with_address), or `None` if it uses its member's
+    /// addresses. To call the service, use `Instance::addr` instead.
+    #[inline]
+    pub fn address(&self) -> Option<&str> {
+        if self.address.is_empty() { None } else { Some(&self.address) }
+    }
+
+    /// Returns the labels that select instances in DNS and in the Consul API, such as `primary`.
+    #[inline]
+    pub fn tags(&self) -> &[String] {
+        &self.tags
+    }
+
+    /// Returns the version, such as `2.3.1`.
+    #[inline]
+    pub fn version(&self) -> Option<&str> {
+        if self.version.is_empty() { None } else { Some(&self.version) }
+    }
+
+    /// Returns the status, which decides whether the service gets requests.
+    #[inline]
+    pub const fn status(&self) -> ServiceStatus {
+        self.status
+    }
+
+    /// Returns the relative weight for load balancing. An instance with weight 0 is not selected.
+    #[inline]
+    pub const fn weight(&self) -> u16 {
+        self.weight
+    }
+
+    /// Returns the free-form key-value metadata.
+    #[inline]
+    pub const fn metadata(&self) -> &Tags {
+        &self.metadata
+    }
+
+    /// Returns the metadata, to replace or remove entries.
+    pub const fn metadata_mut(&mut self) -> &mut Tags {
+        &mut self.metadata
     }
 
     pub(super) fn check(&self) -> Result<(), RecordError> {

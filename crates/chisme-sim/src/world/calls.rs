@@ -73,6 +73,6 @@ fn offer_of(member: &MemberView) -> Offer<'_> {
         reachability: member.reachability,
         is_on_this_host: member.is_on_this_host,
         service,
-        weight: service.map_or(0, |service| service.weight),
+        weight: service.map_or(0, |service| service.weight()),
     }
 }

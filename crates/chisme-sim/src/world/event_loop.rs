@@ -303,7 +303,6 @@ impl World {
                 log.stopped = Some((now, reason));
                 self.end_process(index, ProcessState::Left);
             }
-            other => panic!("an output that the simulation does not know: {other:?}"),
         }
     }
 

@@ -14,7 +14,9 @@ use tokio::sync::watch;
 
 use super::cookie_cache::key_ring;
 use super::handle::Cluster;
+use super::node_name;
 use crate::driver::SaveCookie;
+use crate::error::{Error, ErrorKind};
 use crate::platform::{self, Platform};
 use crate::seed::{Resolver, ResolverSettings, Seed, SeedSource};
 
@@ -56,6 +58,18 @@ impl StartError {
     }
 }
 
+impl From<StartError> for Error {
+    fn from(error: StartError) -> Self {
+        let kind = match error {
+            StartError::InvalidSetting(_) => ErrorKind::InvalidInput,
+            StartError::Bind { .. } | StartError::NoFreePort { .. } | StartError::System(_) => {
+                ErrorKind::System
+            }
+        };
+        Self::wrap(kind, error)
+    }
+}
+
 /// Configures a node. [`start`](Self::start) validates the settings and starts it.
 #[must_use = "a builder does nothing until it is started"]
 pub struct Builder {
@@ -85,7 +99,7 @@ pub struct Builder {
     pub(super) prefer: Vec<String>,
     pub(super) lifelines: bool,
     pub(super) watch_runtime: bool,
-    pub(super) had_peers: bool,
+    pub(crate) had_peers: bool,
     pub(super) require_seeds: bool,
     pub(super) encryption: Encryption,
     pub(super) allowed: Vec<IpNet>,
@@ -100,8 +114,13 @@ impl fmt::Debug for Builder {
     }
 }
 
+/// # Starting a node
 impl Cluster {
-    /// Returns a builder for a node called `name`, which must have the form `name@host`.
+    /// Returns a builder for a node called `name`, which must be unique in its cluster.
+    ///
+    /// A full name is `name@host`. A name without `@` gets this host's name up to its first dot,
+    /// like the agent's `--sname`: on `db-1.example.com`, `web` becomes `web@db-1`. The host part
+    /// is only a label, and need not resolve.
     pub fn builder(name: impl AsRef<str>) -> Builder {
         Builder::new(name.as_ref())
     }
@@ -198,15 +217,6 @@ impl Builder {
     /// a warning and lists up to twice the limit.
     pub fn max_members(mut self, members: usize) -> Self {
         self.max_members = Some(members);
-        self
-    }
-
-    /// Sets whether this node had peers before it restarted. Default: false.
-    ///
-    /// If so, the node stays [joining](crate::NodeState::Joining) for up to 90 s even without
-    /// seeds, because its former peers will try to reconnect.
-    pub fn had_peers(mut self, had_peers: bool) -> Self {
-        self.had_peers = had_peers;
         self
     }
 
@@ -310,6 +320,18 @@ impl Builder {
         self
     }
 
+    /// Adds several [seeds](Self::seed). Surrounding whitespace and blank entries are ignored, so
+    /// you can pass `list.split(',')`.
+    pub fn seeds(mut self, seeds: impl IntoIterator<Item: AsRef<str>>) -> Self {
+        for seed in seeds {
+            let seed = seed.as_ref().trim();
+            if !seed.is_empty() {
+                self.seeds.push(seed.to_owned());
+            }
+        }
+        self
+    }
+
     /// Adds a file of seeds, which is read again at each lookup.
     ///
     /// Seeds are separated by whitespace, and a `#` starts a comment. The limit is 64 KiB.
@@ -350,7 +372,8 @@ impl Builder {
     ///
     /// This is the median time until all members know. A host may pause for 0.7 times as long.
     /// Below the default, idle traffic grows in proportion. Choose at least eight times the longest
-    /// round trip; otherwise the node reports [`HighLatency`](crate::Event::HighLatency).
+    /// round trip; otherwise the node reports
+    /// [`HighLatency`](crate::diagnostics::Warning::HighLatency).
     ///
     /// Use the same value on all nodes. While they differ, as in a rolling restart, the shortest
     /// value can get a member reported down everywhere. [`start`](Self::start) fails if the value
@@ -404,13 +427,17 @@ impl Builder {
     /// # Errors
     /// [`StartError`] if a setting is invalid.
     pub fn check(&self) -> Result<(), StartError> {
-        NodeName::parse(&self.name).map_err(StartError::invalid)?;
+        self.node_name()?;
         for seed in &self.seeds {
             seed.parse::<Seed>().map_err(StartError::invalid)?;
         }
         check_bind(&self.bind)?;
         self.config(&self.cluster()?)?;
         Ok(())
+    }
+
+    pub(super) fn node_name(&self) -> Result<NodeName, StartError> {
+        node_name::parse(&self.name, &*self.platform).map_err(StartError::invalid)
     }
 
     pub(super) fn cluster(&self) -> Result<ClusterName, StartError> {

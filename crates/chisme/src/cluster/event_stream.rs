@@ -13,6 +13,7 @@ use crate::view::published::Published;
 use crate::view::snapshot::Snapshot;
 use crate::view::{fanout, latest};
 
+/// # Events
 impl Cluster {
     /// Subscribes to membership events. The stream starts with an [`Event::Snapshot`] of the
     /// current view, followed by the changes to it.

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -16,7 +15,8 @@ use crate::driver::request_queue::RequestSender;
 use crate::driver::{Release, Request};
 use crate::error::{Error, ErrorKind, Stopped};
 use crate::platform::Platform;
-use crate::seed::{Resolver, Seed};
+use crate::seed::{Resolver, Seed, SeedError};
+use crate::system::executor::Executor;
 use crate::system::thread::NodeThread;
 use crate::view::clock::Clock;
 use crate::view::event::EventQueue;
@@ -46,8 +46,12 @@ const CONNECT_RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 ///
 /// # Runtime
 ///
-/// The node has its own thread, so most methods and all streams work on any executor. A method that
-/// needs a tokio runtime says so, and panics without one.
+/// The node has its own thread, so its methods and streams work on any executor, without tokio. The
+/// exceptions are leader election and key ownership: they renew their leases from the caller's
+/// tokio runtime, and panic without one.
+///
+/// Timeouts run on the node's thread, which also writes the node's log. So a log subscriber that
+/// blocks delays all calls, except for [`leave`](Self::leave) and [`stop`](Self::stop).
 ///
 /// While the runtime that started the node is stalled, the node acts as frozen.
 /// [`watch_runtime`](crate::Builder::watch_runtime) describes the effect on calls.
@@ -78,14 +82,14 @@ struct Inner {
 }
 
 /// A guard that stops the node and waits for its thread to exit when dropped. Field order matters:
-/// `stop` must be dropped before `_thread`.
+/// `stop` must be dropped before `thread`.
 #[derive(Debug)]
 pub(super) struct NodeTask {
     /// Publishing a value on this sender, or dropping it, stops the node.
     pub(super) stop: latest::Sender<()>,
     /// Closes once the node has released its sockets. No value is ever sent.
     pub(super) sockets: latest::Receiver<()>,
-    pub(super) _thread: Option<NodeThread>,
+    pub(super) thread: Option<NodeThread>,
 }
 
 /// The channels between the handles and the driver task.
@@ -155,6 +159,7 @@ impl ConnectReport {
     }
 }
 
+/// # This node and its members
 impl Cluster {
     pub(super) fn new(channels: Channels, fixed: FixedSettings, task: NodeTask) -> Self {
         Self(Arc::new(Inner { channels: Arc::new(channels), fixed, task }))
@@ -212,7 +217,10 @@ impl Cluster {
         let clock = &self.0.channels.clock;
         Some(clock.now().saturating_since(clock.last_heard()?))
     }
+}
 
+/// # Joining and leaving
+impl Cluster {
     /// Joins through `seed`: dials all of its addresses and returns the members found there.
     /// The [`seed`](crate::seed) module lists the formats.
     ///
@@ -224,7 +232,7 @@ impl Cluster {
     /// The call then waits up to three seconds until the node is ready and lists the joined
     /// members, with their tags and services.
     ///
-    /// Needs a tokio runtime with I/O and time enabled. Not cancel safe: the node may join anyway.
+    /// Not cancel safe: the node may join anyway.
     ///
     /// # Errors
     /// [`ErrorKind::Unreachable`] if no address led to a member, with the result for each address.
@@ -244,15 +252,14 @@ impl Cluster {
 
     pub(crate) async fn try_connect(&self, seed: &str) -> Result<ConnectReport, Error> {
         let parsed: Seed = seed.parse().map_err(Error::invalid)?;
-        let resolver = &self.0.fixed.resolver;
-        let contacts = resolver.contacts(&parsed).await;
-        let contacts = contacts.map_err(|error| {
-            Error::new(ErrorKind::Unreachable, format!("cannot resolve {seed}: {error}"))
+        let contacts = self.resolve(&parsed).await?.map_err(|error| {
+            let message = format!("cannot resolve {seed}: {error}");
+            Error::new(ErrorKind::Unreachable, message).with_source(error)
         })?;
         let mut report = ConnectReport { contacts: self.dial(contacts.clone()).await? };
         // A slow name server may have answered by now, with other addresses than its spare.
         if !report.joined()
-            && let Ok(mut late) = resolver.contacts(&parsed).await
+            && let Ok(mut late) = self.resolve(&parsed).await?
         {
             late.retain(|contact| !contacts.contains(contact));
             report.contacts.extend(self.dial(late).await?);
@@ -262,10 +269,16 @@ impl Cluster {
         }
         let mut snapshots = self.channels().snapshots.clone();
         let listed = snapshots.wait_until_ready(|snapshot| report.is_listed_in(snapshot));
-        if let Ok(None) = tokio::time::timeout(CONNECT_RECORD_TIMEOUT, listed).await {
+        if let Some(None) = self.executor().timeout(CONNECT_RECORD_TIMEOUT, listed).await {
             return Err(Stopped.into());
         }
         Ok(report)
+    }
+
+    async fn resolve(&self, seed: &Seed) -> Result<Result<Vec<Contact>, SeedError>, Stopped> {
+        let resolver = self.fixed().resolver.clone();
+        let seed = seed.clone();
+        self.executor().run(async move { resolver.contacts(&seed).await }).await.ok_or(Stopped)
     }
 
     async fn dial(&self, contacts: Vec<Contact>) -> Result<Vec<ContactReport>, Error> {
@@ -286,8 +299,7 @@ impl Cluster {
     /// As soon as the leave begins, the node drops out of its own member and instance lists, so it
     /// owns no keys, and its watches end.
     ///
-    /// Needs a tokio runtime with time enabled. Not cancel safe: once begun, the leave continues as
-    /// long as a handle exists.
+    /// Not cancel safe: once begun, the leave continues as long as a handle exists.
     pub async fn leave(&self) {
         let leave = async {
             // Wait even if the request fails, because a stopped node may not have closed its
@@ -303,7 +315,7 @@ impl Cluster {
     /// When the call returns, the port is released and the node has dropped out of its own member
     /// and instance lists.
     ///
-    /// Needs a tokio runtime with time enabled. Not cancel safe: the node may stop anyway.
+    /// Not cancel safe: the node may stop anyway.
     pub async fn stop(&self) {
         self.0.task.stop.modify(|()| ());
         self.wait_for_end(self.stopped()).await;
@@ -311,19 +323,21 @@ impl Cluster {
 
     /// Waits for `end`, but gives up with a warning if the node is stuck for [`STOP_TIMEOUT`].
     async fn wait_for_end(&self, end: impl Future<Output = StopReason>) {
-        let mut end = pin!(end);
-        // Measure the timeout on the node's clock. In a test, the caller's tokio clock may be
-        // paused, in which case its timers fire without any real time passing.
-        let platform = &self.fixed().platform;
-        let begun = platform.now();
-        let mut checked = begun;
-        while tokio::time::timeout(STOP_TIMEOUT, &mut end).await.is_err() {
-            let now = platform.now();
-            // Also give up if the clock has stopped, as it does in a killed simulated process.
-            if now - begun >= STOP_TIMEOUT || now == checked {
-                return tracing::warn!("the node did not stop in time and may still hold its port");
+        let Some(thread) = &self.0.task.thread else {
+            if Executor::Caller.timeout(STOP_TIMEOUT, end).await.is_none() {
+                warn_stuck();
             }
-            checked = now;
+            return;
+        };
+        // A timer on the node's thread would be stuck with the node.
+        let Some(watchdog) = thread.watchdog(STOP_TIMEOUT, warn_stuck) else {
+            end.await;
+            return;
+        };
+        tokio::select! {
+            biased;
+            _ = end => {}
+            () = watchdog => {}
         }
     }
 
@@ -332,7 +346,10 @@ impl Cluster {
         _ = self.0.task.sockets.changed().await;
         self.channels().snapshots.get().stopped.unwrap_or(StopReason::Crashed)
     }
+}
 
+/// # Operating on other members
+impl Cluster {
     /// Sends a ping to another member and returns the round-trip time. Cancel safe.
     ///
     /// # Errors
@@ -374,6 +391,10 @@ impl Cluster {
         Ok(true)
     }
 
+    pub(crate) fn executor(&self) -> Executor {
+        self.0.task.thread.as_ref().map_or(Executor::Caller, NodeThread::executor)
+    }
+
     pub(crate) fn fixed(&self) -> &FixedSettings {
         &self.0.fixed
     }
@@ -385,4 +406,8 @@ impl Cluster {
     pub(crate) async fn request(&self, request: Request) -> Result<(), Stopped> {
         self.0.channels.requests.send(request).await
     }
+}
+
+fn warn_stuck() {
+    tracing::warn!("the node did not stop in time and may still hold its port");
 }

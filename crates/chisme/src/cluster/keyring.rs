@@ -6,7 +6,6 @@ use chisme_proto::{
     Cookie, Encryption, KeyChange, KeyId, KeyRing, MAX_KEPT_KEYS, MemberKeys, MemberState,
 };
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep};
 
 use super::cookie_cache::{key_ring, stretch};
 use super::handle::Cluster;
@@ -45,6 +44,7 @@ pub(crate) enum AbsentMembers {
     Ignored,
 }
 
+/// # Key rotation
 impl Cluster {
     /// Returns the key management API, for example for zero-downtime key rotation.
     pub const fn keyring(&self) -> Keyring<'_> {
@@ -108,7 +108,7 @@ impl Keyring<'_> {
     /// Lists each member's keys. Waits up to 5 seconds for unresponsive members. Members that are
     /// down are listed without a report.
     ///
-    /// Needs a tokio runtime with time enabled. Cancel safe.
+    /// Cancel safe.
     pub async fn list(self) -> Result<Vec<MemberKeys>, Error> {
         self.change_keys(KeyChange::None).await
     }
@@ -118,7 +118,7 @@ impl Keyring<'_> {
     ///
     /// The cookie is encrypted in transit with the current key.
     ///
-    /// Needs a tokio runtime with time enabled. Not cancel safe.
+    /// Not cancel safe.
     ///
     /// # Errors
     /// [`Error`] if the key was revoked.
@@ -138,7 +138,7 @@ impl Keyring<'_> {
     /// Distributes an existing key and returns each member's keys. Use it to retry for members
     /// that [`add`](Self::add) did not reach.
     ///
-    /// Needs a tokio runtime with time enabled. Not cancel safe.
+    /// Not cancel safe.
     ///
     /// # Errors
     /// [`Error`] if this node does not accept the key.
@@ -149,7 +149,7 @@ impl Keyring<'_> {
 
     /// Makes all members seal with this key and returns each member's keys.
     ///
-    /// Needs a tokio runtime with time enabled. Not cancel safe.
+    /// Not cancel safe.
     ///
     /// # Errors
     /// - [`ErrorKind::Unreachable`] if a member does not answer.
@@ -168,7 +168,7 @@ impl Keyring<'_> {
     /// A member that goes down meanwhile catches up when it returns. If a concurrent
     /// change leaves a member sealing with a different key, no key is revoked.
     ///
-    /// Needs a tokio runtime with time enabled. Not cancel safe.
+    /// Not cancel safe.
     ///
     /// # Errors
     /// As [`use_key`](Self::use_key).
@@ -189,7 +189,7 @@ impl Keyring<'_> {
     /// Members then reject datagrams sealed with the key, so switch all members to another key
     /// first.
     ///
-    /// Needs a tokio runtime with time enabled. Not cancel safe.
+    /// Not cancel safe.
     ///
     /// # Errors
     /// [`Error`] if no member accepts the key, if a member still seals with it, or if a member does
@@ -220,11 +220,12 @@ impl Keyring<'_> {
     /// Requests a key change, retrying for up to [`BUSY_TIMEOUT`] while another change is in
     /// progress.
     async fn change_keys(self, change: KeyChange) -> Result<Vec<MemberKeys>, Error> {
-        let end = Instant::now() + BUSY_TIMEOUT;
+        let platform = &self.cluster.fixed().platform;
+        let end = platform.now() + BUSY_TIMEOUT;
         loop {
             match self.request_key_change(change.clone()).await {
-                Err(error) if error.kind() == ErrorKind::Busy && Instant::now() < end => {
-                    sleep(BUSY_RETRY_INTERVAL).await
+                Err(error) if error.kind() == ErrorKind::Busy && platform.now() < end => {
+                    self.cluster.executor().sleep(BUSY_RETRY_INTERVAL).await;
                 }
                 answer => return answer,
             }

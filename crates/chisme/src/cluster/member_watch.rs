@@ -9,6 +9,7 @@ use super::handle::Cluster;
 use super::list_watch::{ListChange, ListWatch, Update};
 use crate::view::member::Member;
 
+/// # Watching members
 impl Cluster {
     /// Watches the members that are up, including this node. [`MemberWatch::next`] returns whole
     /// lists, and [`MemberWatch::next_changes`] only what has changed.

@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::task::{self, Poll};
 use std::time::Duration;
 
-use chisme_proto::{PublishError, Received};
+use chisme_proto::{NodeState, PublishError, Received};
 use futures_core::Stream;
 use tokio::sync::oneshot;
-use tokio::time::timeout;
 
 use super::handle::Cluster;
 use super::stream_adapter::StreamAdapter;
@@ -22,7 +21,7 @@ pub(super) const MAX_IN_FLIGHT: usize = 64;
 /// How long a publish waits for one of the [`MAX_IN_FLIGHT`] slots.
 const SLOT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Methods for publishing and subscribing to broadcast messages.
+/// # Messages
 impl Cluster {
     /// Publishes a message to the subscribers of a topic on all members, including this node.
     ///
@@ -42,8 +41,7 @@ impl Cluster {
     /// Each message goes to every member. The whole cluster can publish about 400 kB/s; beyond
     /// that, subscribers get [`Received::Missed`].
     ///
-    /// Needs a tokio runtime with time enabled. Not cancel safe: the message may be delivered
-    /// anyway.
+    /// Not cancel safe: the message may be delivered anyway.
     ///
     /// ```no_run
     /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::PublishError> {
@@ -60,8 +58,12 @@ impl Cluster {
     /// waits for up to 5 s.
     pub async fn publish(&self, topic: &str, data: impl Into<Vec<u8>>) -> Result<(), PublishError> {
         let data = data.into();
-        let turn = timeout(SLOT_TIMEOUT, self.channels().publishing.acquire()).await;
-        let _turn = turn.map_err(|_| PublishError::Busy)?.map_err(|_| PublishError::Stopped)?;
+        let slot = self.channels().publishing.acquire();
+        let _slot = match self.executor().timeout(SLOT_TIMEOUT, slot).await {
+            Some(Ok(slot)) => slot,
+            None if self.state() != NodeState::Stopped => return Err(PublishError::Busy),
+            None | Some(Err(_)) => return Err(PublishError::Stopped),
+        };
         let (answer, result) = oneshot::channel();
         let request = Request::Publish { topic: topic.to_owned(), data, answer };
         self.request(request).await.map_err(|_| PublishError::Stopped)?;

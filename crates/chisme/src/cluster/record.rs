@@ -11,6 +11,7 @@ use crate::driver::{Request, TagTurn};
 use crate::error::{Error, Stopped};
 use crate::view::latest;
 
+/// # Tags
 impl Cluster {
     /// Edits the tags of this node atomically: peers see all of the changes, or none.
     ///

@@ -9,8 +9,9 @@ use crate::driver::Release;
 use crate::driver::service_guards::GuardId;
 use crate::error::{Error, Stopped};
 
-/// Service registration. A service is identified by its [id](Service::id), which defaults to its
-/// name.
+/// # Registering services
+///
+/// A service is identified by its [id](Service::id), which defaults to its name.
 impl Cluster {
     /// Registers a service until the returned guard is dropped.
     ///
@@ -21,7 +22,7 @@ impl Cluster {
     /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::Error> {
     /// use chisme::{Service, ServiceStatus};
     ///
-    /// let billing = Service::new("billing", 8080).version("2.3").status(ServiceStatus::Starting);
+    /// let billing = Service::new("billing", 8080).with_status(ServiceStatus::Starting);
     /// let registration = cluster.register(billing).await?;
     /// // ... when it can take work:
     /// registration.set_status(ServiceStatus::Running).await?;
@@ -35,7 +36,8 @@ impl Cluster {
     pub async fn register(&self, service: Service) -> Result<Registration, Error> {
         // Create the guard before sending the request: if the caller drops this future, the guard
         // deregisters the service.
-        let registration = Registration::new(Arc::downgrade(self.channels()), service.id.clone());
+        let registration =
+            Registration::new(Arc::downgrade(self.channels()), service.id().to_owned());
         registration.edit(RecordEdit::Register(service)).await?;
         Ok(registration)
     }
@@ -81,7 +83,7 @@ impl Registration {
     /// # Errors
     /// As [`set_status`](Self::set_status), or if the new service is invalid.
     pub async fn update(&self, service: Service) -> Result<(), Error> {
-        self.edit(RecordEdit::Put(service.id(&self.id))).await
+        self.edit(RecordEdit::Put(service.with_id(&self.id))).await
     }
 
     async fn edit(&self, edit: RecordEdit) -> Result<(), Error> {

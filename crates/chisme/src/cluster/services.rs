@@ -14,7 +14,9 @@ use crate::view::published::Published;
 use crate::view::select::Preference;
 use crate::{Cluster, Instance, NodeName, Session, Snapshot};
 
-/// Service discovery. When a member goes down or leaves, its services disappear too.
+/// # Service discovery
+///
+/// When a member goes down or leaves, its services disappear too.
 ///
 /// Watches wait until the node is [ready](Cluster::ready). The other methods do not: until then,
 /// their lists may lack the instances of any other member.
@@ -148,7 +150,7 @@ fn changes(before: &[Instance], now: &[Instance]) -> Vec<ListChange<Instance>> {
 /// Returns the key that identifies an instance across changes. It includes the session, so a
 /// restart yields a new instance.
 fn identity(instance: &Instance) -> (Session, &NodeName, &str) {
-    (instance.member.session, &instance.member.name, &instance.service.id)
+    (instance.member.session, &instance.member.name, instance.service.id())
 }
 
 #[cfg(test)]
@@ -158,7 +160,7 @@ mod tests {
     use super::*;
 
     fn instance(name: &str, started: u64, version: &str) -> Instance {
-        let service = chisme_proto::Service::new("billing", 80).version(version);
+        let service = chisme_proto::Service::new("billing", 80).with_version(version);
         Instance::new(crate::Member::started(name, started), service)
     }
 

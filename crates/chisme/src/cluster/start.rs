@@ -4,9 +4,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 
-use chisme_proto::{
-    Command, DEFAULT_PORT, Identity, Input, Node, NodeName, PORT_SPAN, Session, is_allowed,
-};
+use chisme_proto::{Command, DEFAULT_PORT, Identity, Input, Node, PORT_SPAN, Session, is_allowed};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tracing::Instrument;
@@ -15,7 +13,7 @@ use super::builder::{Builder, StartError, check_bind};
 use super::handle::{Channels, Cluster, FixedSettings, NodeTask};
 use super::messages::MAX_IN_FLIGHT;
 use crate::driver::request_queue::{self, RequestReceiver};
-use crate::driver::{Driver, Publisher, Release, RuntimeWatch, State};
+use crate::driver::{Driver, Inbox, Parts, Publisher, Release, RuntimeWatch};
 use crate::net::lifelines::Lifelines;
 use crate::net::transport::{Addresses, Transport};
 use crate::platform::Platform;
@@ -57,7 +55,7 @@ impl Builder {
         let watched = if self.watch_runtime { platform.application_runtime() } else { None };
         let node = Box::pin(self.run(session, watched, stop_signal, sender));
         let thread = platform.spawn(node, Box::new(on_end)).map_err(StartError::System)?;
-        let task = NodeTask { stop, sockets, _thread: thread };
+        let task = NodeTask { stop, sockets, thread };
         let Ok(opened) = opened.await else {
             return Err(StartError::System(io::Error::other("its event loop has exited")));
         };
@@ -75,9 +73,9 @@ impl Builder {
     ) {
         // Ignore errors from `send`, which only mean that the caller has cancelled `start`.
         match self.open(session, watched).await {
-            Ok((opened, driver)) => {
-                _ = sender.send(Ok(opened));
-                let span = crate::telemetry::log::span(driver.node.name());
+            Ok(((channels, fixed), driver)) => {
+                let span = crate::telemetry::log::span(&fixed.name);
+                _ = sender.send(Ok((channels, fixed)));
                 driver.run(stop).instrument(span).await;
             }
             Err(error) => _ = sender.send(Err(error)),
@@ -90,7 +88,7 @@ impl Builder {
         session: Session,
         watched: Option<Handle>,
     ) -> Result<(Opened, Driver), StartError> {
-        let name = NodeName::parse(&self.name).map_err(StartError::invalid)?;
+        let name = self.node_name()?;
         let cluster = self.cluster()?;
         let mut config = self.config(&cluster)?;
         self.platform.note_timeout(self.down_after);
@@ -157,22 +155,17 @@ impl Builder {
             allowed,
             platform: Arc::clone(&platform),
         };
-        let driver = Driver {
+        let driver = Driver::new(Parts {
             node,
-            alarm: platform.alarm(),
-            runtime_watch: watched.map(|runtime| RuntimeWatch::new(&runtime, platform.now())),
-            platform,
             clock,
             transport,
             lifelines,
-            requests,
-            releases,
-            siblings,
             seeds,
             save_cookie,
+            inbox: Inbox { requests, releases, siblings },
             publisher,
-            state: State::default(),
-        };
+            runtime_watch: watched.map(|runtime| RuntimeWatch::new(&runtime, platform.now())),
+        });
         Ok(((channels, fixed), driver))
     }
 }
@@ -188,8 +181,7 @@ fn connect(
     let (snapshots, snapshot_receiver) = latest::channel(Published::of(node, clock, 0, prefer));
     let (events, event_readers) = fanout::channel();
     let (messages, subscriptions) = fanout::channel();
-    let publisher =
-        Publisher { snapshots, events, messages, clock: clock.clone(), stop_reason: None };
+    let publisher = Publisher::new(snapshots, events, messages, clock.clone());
     let channels = Channels {
         requests: request_sender,
         releases,

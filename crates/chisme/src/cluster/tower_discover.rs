@@ -27,6 +27,7 @@ type Key = (NodeName, String);
 /// An instance's session and address. The endpoint is replaced when either changes.
 type Location = (Session, Option<String>);
 
+/// # Load balancing with tower
 impl Cluster {
     /// Tracks the [`instances`](Self::instances) that should get requests, as tower endpoints.
     /// The stream begins when the node is [ready](Self::ready). When the node leaves or stops, the
@@ -68,7 +69,7 @@ impl<S, F: FnMut(&Instance) -> S> Discovery<S, F> {
 }
 
 fn key(instance: &Instance) -> Key {
-    (instance.member.name.clone(), instance.service.id.clone())
+    (instance.member.name.clone(), instance.service.id().to_owned())
 }
 
 fn location(instance: &Instance) -> Location {

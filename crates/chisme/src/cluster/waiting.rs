@@ -7,11 +7,14 @@ use chisme_proto::NotReady;
 
 use super::handle::Cluster;
 use crate::error::{Error, ErrorKind, Stopped};
+use crate::system::executor::Executor;
 use crate::view::latest;
 use crate::view::published::Published;
 use crate::view::snapshot::Snapshot;
 
-/// Methods that wait, for example at startup. None of them succeeds before the node is ready.
+/// # Waiting at startup
+///
+/// None of these methods succeeds before the node is ready.
 impl Cluster {
     /// Waits until the node is [ready](Self::readiness), and returns that snapshot: the node has
     /// joined its cluster and knows the members, or it is the first node.
@@ -30,7 +33,7 @@ impl Cluster {
     /// Waits until `n` members are up, including this node, and returns that snapshot. The members
     /// have their tags and services, unless these are [unknown](crate::Member::is_record_known).
     ///
-    /// Needs a tokio runtime with time enabled. Cancel safe.
+    /// Cancel safe.
     ///
     /// # Errors
     /// [`ErrorKind::NotReady`] or [`ErrorKind::TimedOut`] after `timeout`, or if the node stops.
@@ -41,7 +44,8 @@ impl Cluster {
     ) -> Result<Arc<Snapshot>, Error> {
         let snapshots = self.channels().snapshots.clone();
         let snapshot =
-            wait_for(snapshots, timeout, |snapshot| snapshot.members().len() >= n).await?;
+            wait_for(self.executor(), snapshots, timeout, |snapshot| snapshot.members().len() >= n)
+                .await?;
         let up = snapshot.members().len();
         if up < n {
             let message = format!("{up} of {n} members are up after {timeout:?}");
@@ -53,7 +57,7 @@ impl Cluster {
     /// Waits until each of these services has an [instance](Self::instances) that takes requests,
     /// and returns that snapshot. Local instances count too.
     ///
-    /// Needs a tokio runtime with time enabled. Cancel safe.
+    /// Cancel safe.
     ///
     /// # Errors
     /// As [`wait_for_members`](Self::wait_for_members). The message names the missing services.
@@ -64,7 +68,8 @@ impl Cluster {
     ) -> Result<Arc<Snapshot>, Error> {
         let snapshots = self.channels().snapshots.clone();
         let snapshot =
-            wait_for(snapshots, timeout, |now| missing(now, services).is_empty()).await?;
+            wait_for(self.executor(), snapshots, timeout, |now| missing(now, services).is_empty())
+                .await?;
         let missing = missing(&snapshot, services);
         if !missing.is_empty() {
             let message =
@@ -78,22 +83,22 @@ impl Cluster {
 /// Waits until the node is ready and its snapshot satisfies `condition`. After `timeout`, a ready
 /// node returns its latest snapshot.
 pub(crate) async fn wait_for(
+    executor: Executor,
     mut snapshots: latest::Receiver<Published>,
     timeout: Duration,
     condition: impl Fn(&Snapshot) -> bool,
 ) -> Result<Arc<Snapshot>, Error> {
-    if let Ok(snapshot) = tokio::time::timeout(timeout, snapshots.wait_until_ready(condition)).await
-    {
+    if let Some(snapshot) = executor.timeout(timeout, snapshots.wait_until_ready(condition)).await {
         return Ok(snapshot.ok_or(Stopped)?);
     }
     let published = snapshots.get();
     match published.connectivity.not_ready {
         None => Ok(published.snapshot),
         Some(NotReady::Stopped) => Err(Stopped.into()),
-        Some(reason) => Err(Error::new(
-            ErrorKind::NotReady,
-            format!("the node is not ready after {timeout:?}: {reason}"),
-        )),
+        Some(reason) => {
+            let message = format!("the node is not ready after {timeout:?}: {reason}");
+            Err(Error::new(ErrorKind::NotReady, message).with_source(reason))
+        }
     }
 }
 

@@ -18,6 +18,7 @@ use crate::{Cluster, Error, Job, Stopped, Term};
 /// branch of its `select!` loop when the election is won.
 const UNCLAIMED_TERM_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// # Leader election
 impl Cluster {
     /// Makes this node a candidate for a job and waits until it is the leader.
     ///

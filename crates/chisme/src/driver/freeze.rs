@@ -13,14 +13,13 @@
 //! | leave, stop | ends the freeze |
 
 use std::collections::VecDeque;
-use std::mem::take;
 use std::time::Duration;
 
 use chisme_proto::{Instant, PublishError, Warning};
 
-use super::runtime_watch::Pong;
-use super::{Driver, Request, Wake};
-use crate::error::{Error, ErrorKind};
+use super::runtime_watch::{Pong, RuntimeWatch};
+use super::{Driver, Request, Step};
+use crate::error::Error;
 use crate::view::latest;
 
 /// How long a call waits for the end of a freeze. It cannot fail at once, because the caller may be
@@ -35,8 +34,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-#[derive(Default)]
 pub(super) struct Freeze {
+    runtime_watch: Option<RuntimeWatch>,
     /// While the node is frozen, the time at which the core's clock stands still. The core
     /// recognises a freeze by the gap between two inputs, which local changes must not fill.
     pub(super) core_time: Option<Instant>,
@@ -46,6 +45,16 @@ pub(super) struct Freeze {
 }
 
 impl Freeze {
+    pub(super) fn new(runtime_watch: Option<RuntimeWatch>) -> Self {
+        let next_warning = Instant::default();
+        Self { runtime_watch, core_time: None, deferred: VecDeque::new(), next_warning }
+    }
+
+    /// Returns the requests that have waited for the end of a freeze.
+    pub(super) fn take_deferred(&mut self) -> Vec<Request> {
+        self.deferred.drain(..).map(|(_, request)| request).collect()
+    }
+
     fn pop_overdue(&mut self, now: Instant) -> Option<Request> {
         let (deadline, _) = self.deferred.front()?;
         if now < *deadline {
@@ -57,145 +66,116 @@ impl Freeze {
 
 impl Driver {
     /// Freezes the node for as long as the runtime is stalled. Returns what the driver must handle
-    /// next in place of `wake`.
+    /// next in place of `woken_by`.
     pub(super) async fn freeze_if_stalled(
         &mut self,
-        wake: Wake,
+        woken_by: Option<Step>,
         stop: &latest::Receiver<()>,
-    ) -> Wake {
-        if self.state.is_leaving {
-            return wake;
+    ) -> Option<Step> {
+        if self.is_leaving {
+            return woken_by;
         }
-        let Some(watch) = &mut self.runtime_watch else { return wake };
-        let Some(pong) = watch.check(self.platform.now()) else { return wake };
+        let Some(watch) = &mut self.freeze.runtime_watch else { return woken_by };
+        let Some(pong) = watch.check(self.platform.now()) else { return woken_by };
 
-        self.state.freeze.core_time = Some(self.clock.now());
+        self.freeze.core_time = Some(self.clock.now());
         // A joining node would take a greeting that is followed by silence for a rejection.
         self.lifelines.withhold_greeting();
-        let next = self.stay_frozen(wake, pong, stop).await;
-        self.state.freeze.core_time = None;
+        let next = self.stay_frozen(woken_by, pong, stop).await;
+        self.freeze.core_time = None;
         self.lifelines.set_greeting(self.node.greeting());
 
-        if matches!(next, Wake::Request(Request::Leave)) {
+        if matches!(next, Some(Step::Request(Request::Leave))) {
             // Leave before reading the socket. Otherwise the node would refute its suspicion, and
             // get requests again.
-            self.handle_request(Request::Leave);
-            return Wake::Readable;
+            self.step(Step::Request(Request::Leave)).await;
+            return None;
         }
         next
-    }
-
-    /// Handles the requests that have waited for the end of a freeze.
-    pub(super) fn handle_deferred(&mut self) {
-        for (_, request) in take(&mut self.state.freeze.deferred) {
-            self.handle_request(request);
-        }
     }
 
     /// Serves local calls until the runtime answers, or the node has to leave or stop.
     async fn stay_frozen(
         &mut self,
-        mut wake: Wake,
+        mut woken_by: Option<Step>,
         mut pong: Pong,
         stop: &latest::Receiver<()>,
-    ) -> Wake {
+    ) -> Option<Step> {
         let since = self.clock.now();
-        let mut postponed = Wake::Readable;
+        let mut postponed = None;
         loop {
-            match wake {
-                Wake::Stop | Wake::Request(Request::Leave) => return wake,
-                Wake::Request(request) => self.handle_while_frozen(request),
-                Wake::Release(release) => self.handle_release(release),
-                Wake::Due => {}
+            match woken_by {
+                Some(Step::Stop | Step::Request(Request::Leave)) => return woken_by,
+                Some(Step::Request(request)) => self.handle_while_frozen(request).await,
+                Some(Step::Release(release)) => self.step(Step::Release(release)).await,
                 // Only the first wake-up can be of another kind.
-                _ => postponed = wake,
+                Some(step) => postponed = Some(step),
+                None => {}
             }
-            self.publish();
-            let due = self.check_deadlines(since);
-            wake = tokio::select! {
+            let due = self.check_deadlines(since).await;
+            woken_by = tokio::select! {
                 biased;
-                _ = stop.changed() => Wake::Stop,
+                _ = stop.changed() => Some(Step::Stop),
                 _ = &mut pong => return postponed,
-                Some(release) = self.releases.recv() => Wake::Release(release),
-                Some(request) = self.requests.recv() => Wake::Request(request),
-                () = self.alarm.wait(self.clock.to_tokio(due)) => Wake::Due,
+                Some(release) = self.inbox.releases.recv() => Some(Step::Release(release)),
+                Some(request) = self.inbox.requests.recv() => Some(Step::Request(request)),
+                () = self.timer.wait(Some(self.clock.to_tokio(due))) => None,
             };
         }
     }
 
-    fn handle_while_frozen(&mut self, request: Request) {
-        let now = self.clock.now();
+    async fn handle_while_frozen(&mut self, request: Request) {
         match request {
             Request::Connect { .. }
             | Request::Ping { .. }
             | Request::Publish { .. }
             | Request::ChangeKeys { .. }
             | Request::BeginCandidacy { .. } => {
-                if self.state.freeze.deferred.len() >= MAX_DEFERRED {
-                    return self.stop_deferring(request);
+                if self.freeze.deferred.len() >= MAX_DEFERRED {
+                    return self.stop_deferring(request).await;
                 }
-                self.state.freeze.deferred.push_back((now + MAX_DEFERRAL, request));
+                self.freeze.deferred.push_back((self.clock.now() + MAX_DEFERRAL, request));
             }
             Request::Candidacy(..) => {}
-            _ => self.handle_request(request),
+            _ => self.step(Step::Request(request)).await,
         }
     }
 
     /// Stands in for the core's timers: ends expired grants and fails overdue calls. Returns when
     /// to check again.
-    fn check_deadlines(&mut self, frozen_since: Instant) -> Instant {
+    async fn check_deadlines(&mut self, frozen_since: Instant) -> Instant {
         let now = self.clock.now();
-        self.state.grants.end_expired(now);
+        self.grants.end_expired(now);
         if now - frozen_since >= MAX_DEFERRAL {
-            self.fail_calls_in_flight();
+            self.answers.fail_as_stalled();
         }
-        while let Some(request) = self.state.freeze.pop_overdue(now) {
-            self.stop_deferring(request);
+        while let Some(request) = self.freeze.pop_overdue(now) {
+            self.stop_deferring(request).await;
         }
-        let freeze = &mut self.state.freeze;
-        if now >= freeze.next_warning {
-            freeze.next_warning = now + WARNING_INTERVAL;
-            tracing::warn!("{}", Warning::RuntimeStalled);
+        if now >= self.freeze.next_warning {
+            self.freeze.next_warning = now + WARNING_INTERVAL;
+            self.step(Step::Warn(Warning::RuntimeStalled)).await;
         }
         let next_check = now + CHECK_INTERVAL;
-        self.state.grants.next_expiry().map_or(next_check, |expiry| expiry.min(next_check))
+        self.grants.next_expiry().map_or(next_check, |expiry| expiry.min(next_check))
     }
 
     /// Answers a request that cannot wait for the end of the freeze any longer.
-    fn stop_deferring(&mut self, request: Request) {
+    async fn stop_deferring(&mut self, request: Request) {
         match request {
-            Request::Connect { answer, .. } => _ = answer.send(Err(stalled())),
-            Request::Ping { answer, .. } => _ = answer.send(Err(stalled())),
-            Request::ChangeKeys { answer, .. } => _ = answer.send(Err(stalled())),
+            Request::Connect { answer, .. } => _ = answer.send(Err(Error::stalled())),
+            Request::Ping { answer, .. } => _ = answer.send(Err(Error::stalled())),
+            Request::ChangeKeys { answer, .. } => _ = answer.send(Err(Error::stalled())),
             Request::Publish { answer, .. } => _ = answer.send(Err(PublishError::Stalled)),
             // An error would end the usual loop around `lead`, and often the service with it.
             Request::BeginCandidacy { ref answer, .. } if !answer.is_closed() => {
                 // The wait before the first vote is only safe if it counts from the true time. To
                 // the core, one freeze ends here and the next begins.
-                self.state.freeze.core_time = Some(self.clock.now());
-                self.handle_request(request);
+                self.freeze.core_time = Some(self.clock.now());
+                self.step(Step::Request(request)).await;
             }
+            // The candidacy was cancelled. No other request is deferred.
             _ => {}
         }
     }
-
-    /// Fails the calls that were already waiting for a peer when the node froze.
-    fn fail_calls_in_flight(&mut self) {
-        for answer in take(&mut self.state.connects).into_values() {
-            _ = answer.send(Err(stalled()));
-        }
-        for answer in take(&mut self.state.pings).into_values() {
-            _ = answer.send(Err(stalled()));
-        }
-        for answer in take(&mut self.state.key_changes).into_values() {
-            _ = answer.send(Err(stalled()));
-        }
-        for answer in take(&mut self.state.published).into_values() {
-            _ = answer.send(Err(PublishError::NotConfirmed));
-        }
-    }
-}
-
-fn stalled() -> Error {
-    Error::new(ErrorKind::Stalled, Warning::RuntimeStalled)
 }

@@ -1,12 +1,21 @@
 //! Publishes snapshots and events to the handles.
+//!
+//! Snapshots are expensive in large clusters, so the node's events are collected in a batch. The
+//! batch is published at the end of each step, or earlier if the application is about to see
+//! something that follows from it: an output that refers to the snapshot, or a change without an
+//! event.
 
+use std::mem::take;
 use std::sync::Arc;
 
-use chisme_proto::{Change, Event as NodeEvent, MemberState, NodeState, StopReason};
+use chisme_proto::{
+    Change, Connectivity, Event as NodeEvent, MemberState, NodeState, NotReady, StopReason,
+};
 
 use super::Driver;
+use super::strangers::Strangers;
 use crate::view::clock::Clock;
-use crate::view::event::{EventQueue, Queued};
+use crate::view::event::{Event, EventQueue, Queued};
 use crate::view::message_queue::MessageQueue;
 use crate::view::published::Published;
 use crate::view::snapshot::Snapshot;
@@ -16,16 +25,65 @@ use crate::view::{fanout, latest};
 /// exceeds this limit is published early.
 const MAX_BATCH_RECORD_MEMORY: usize = 4 << 20;
 
-/// The channels from the driver to the handles.
-#[derive(Debug)]
+/// The channels from the driver to the handles, and what has yet to be published on them.
 pub(crate) struct Publisher {
-    pub(crate) snapshots: latest::Sender<Published>,
-    pub(crate) events: fanout::Sender<EventQueue>,
-    pub(crate) messages: fanout::Sender<MessageQueue>,
-    pub(crate) clock: Clock,
+    pub(super) snapshots: latest::Sender<Published>,
+    events: fanout::Sender<EventQueue>,
+    pub(super) messages: fanout::Sender<MessageQueue>,
+    clock: Clock,
+    batch: Batch,
+    /// The number of published batches. The snapshot has that of the last batch about a member.
+    version: u64,
+    /// Whether the snapshot has outdated entries for departed members.
+    has_departed_changed: bool,
+    /// The node's state and readiness after the previous input, to detect changes.
+    state: NodeState,
+    pub(super) not_ready: Option<NotReady>,
+    strangers: Strangers,
     /// Why the node stopped. This is set before a clean shutdown, so if it is still `None` on drop,
     /// the node is reported as crashed.
-    pub(crate) stop_reason: Option<StopReason>,
+    pub(super) stop_reason: Option<StopReason>,
+}
+
+#[derive(Default)]
+struct Batch {
+    events: Vec<Queued>,
+    record_memory: usize,
+}
+
+impl Publisher {
+    pub(crate) fn new(
+        snapshots: latest::Sender<Published>,
+        events: fanout::Sender<EventQueue>,
+        messages: fanout::Sender<MessageQueue>,
+        clock: Clock,
+    ) -> Self {
+        Self {
+            snapshots,
+            events,
+            messages,
+            clock,
+            batch: Batch::default(),
+            version: 0,
+            has_departed_changed: false,
+            state: NodeState::default(),
+            not_ready: None,
+            strangers: Strangers::default(),
+            stop_reason: None,
+        }
+    }
+
+    pub(super) const fn version(&self) -> u64 {
+        self.version
+    }
+
+    pub(super) const fn is_batch_full(&self) -> bool {
+        self.batch.record_memory > MAX_BATCH_RECORD_MEMORY
+    }
+
+    pub(super) const fn note_departed_changed(&mut self) {
+        self.has_departed_changed = true;
+    }
 }
 
 /// Marks the final snapshot as stopped, even if the driver panics. This runs before the channels
@@ -46,23 +104,19 @@ impl Driver {
             self.clock.context.forget_rtt(member.session);
         }
         let record_memory = event.member().map_or(0, |member| member.record.memory_size());
-        let event = chisme_proto::map_event(event, &|view| self.clock.member(view));
-        self.state.events.push(Queued { event, version: self.state.version + 1, record_memory });
-        self.state.batch_record_memory += record_memory;
-        if self.state.batch_record_memory > MAX_BATCH_RECORD_MEMORY {
-            self.publish();
-        }
+        let event = Event::of(event, &self.clock);
+        let version = self.publisher.version + 1;
+        self.publisher.batch.events.push(Queued { event, version, record_memory });
+        self.publisher.batch.record_memory += record_memory;
     }
 
-    /// Publishes the queued events, and a single snapshot that reflects them all. Snapshots are
-    /// expensive in large clusters, so batching keeps a busy node from falling behind.
+    /// Publishes the batch of events, and a single snapshot that reflects them all.
     pub(super) fn publish(&mut self) {
-        let events = std::mem::take(&mut self.state.events);
+        let events = take(&mut self.publisher.batch).events;
         if events.is_empty() {
             return;
         }
-        self.state.batch_record_memory = 0;
-        self.state.version += 1;
+        self.publisher.version += 1;
         let members = events.iter().filter_map(|queued| queued.event.member());
         let changed: Vec<_> = members.map(|member| member.name.clone()).collect();
         let connectivity = self.node.reach();
@@ -70,15 +124,15 @@ impl Driver {
         // event finds the change already reflected in the snapshot.
         self.publisher.snapshots.modify(|published| {
             // Do not report the node as ready yet. More `Up` events may be pending, and the
-            // snapshot must include their members first. `publish_state` reports readiness once all
-            // outputs have been handled.
+            // snapshot must include their members first. `publish_eventless_changes` reports
+            // readiness once all outputs have been handled.
             let becomes_ready = published.connectivity.state == NodeState::Joining
                 && connectivity.not_ready.is_none();
             if !becomes_ready {
                 published.connectivity = connectivity;
             }
             if !changed.is_empty() {
-                published.version = self.state.version;
+                published.version = self.publisher.version;
                 published.update(&self.node, &self.clock, changed);
             }
         });
@@ -89,7 +143,9 @@ impl Driver {
             self.close_stale_lifelines();
         }
         for queued in events {
-            if !self.state.strangers.is_repeat(&queued.event) || connectivity.not_ready.is_some() {
+            if !self.publisher.strangers.is_repeat(&queued.event)
+                || connectivity.not_ready.is_some()
+            {
                 crate::telemetry::log::event(&queued.event);
             }
             #[cfg(feature = "metrics")]
@@ -98,20 +154,26 @@ impl Driver {
         }
     }
 
-    /// Publishes the node's state, which can change without an event. Call this only after draining
-    /// the node's outputs.
-    pub(super) fn publish_state(&mut self) {
+    /// Publishes the changes that have no event: those of the node's state, and of departed
+    /// members. Call this only after draining the node's outputs.
+    pub(super) fn publish_eventless_changes(&mut self, connectivity: Connectivity) {
+        let has_state_changed = connectivity.state != self.publisher.state
+            || connectivity.not_ready != self.publisher.not_ready;
+        let has_departed_changed = take(&mut self.publisher.has_departed_changed);
+        if !has_state_changed && !has_departed_changed {
+            return;
+        }
+        self.publisher.state = connectivity.state;
+        self.publisher.not_ready = connectivity.not_ready;
         self.publish();
-        self.publisher.snapshots.modify(|published| published.connectivity = self.node.reach());
-        self.report_gauges();
-    }
-
-    /// Refreshes the snapshot after departed members have changed without an event.
-    pub(super) fn publish_departed(&mut self) {
-        self.publish();
-        self.publisher
-            .snapshots
-            .modify(|published| published.update(&self.node, &self.clock, Vec::new()));
+        self.publisher.snapshots.modify(|published| {
+            if has_departed_changed {
+                published.update(&self.node, &self.clock, Vec::new());
+            }
+            if has_state_changed {
+                published.connectivity = self.node.reach();
+            }
+        });
         self.report_gauges();
     }
 
@@ -121,7 +183,7 @@ impl Driver {
 
     /// Returns whether the incrementally updated snapshot matches one built from scratch.
     pub(super) fn snapshot_is_complete(&self) -> bool {
-        let new = Published::of(&self.node, &self.clock, self.state.version, &[]);
+        let new = Published::of(&self.node, &self.clock, self.publisher.version, &[]);
         let published = self.publisher.snapshots.get();
         !published.is_member() || published.snapshot.members() == new.snapshot.members()
     }
@@ -134,21 +196,20 @@ impl Driver {
 
             let snapshot = self.snapshot();
             metrics::view(&snapshot, self.node.reach().state);
-            self.state.metrics.report_jobs(&snapshot, self.platform.time_of_day());
-            metrics::seed_contacts(
-                self.seeds.status().iter().map(|seed| seed.contacts.len()).sum(),
-            );
+            self.metrics.report_jobs(&snapshot, self.platform.time_of_day());
+            let seeds = self.seed_lookups.seeds.status();
+            metrics::seed_contacts(seeds.iter().map(|seed| seed.contacts.len()).sum());
         }
     }
 }
 
-fn affects_gauges(event: &crate::Event) -> bool {
+fn affects_gauges(event: &Event) -> bool {
     match event {
-        crate::Event::Updated(_, changes) => changes.contains(&Change::Candidacies),
+        Event::Updated(_, changes) => changes.contains(&Change::Candidacies),
         _ => true,
     }
 }
 
-const fn is_departure(event: &crate::Event) -> bool {
-    matches!(event, crate::Event::Down(_) | crate::Event::Left(_))
+const fn is_departure(event: &Event) -> bool {
+    matches!(event, Event::Down(_) | Event::Left(_))
 }

@@ -12,6 +12,7 @@ use chisme_proto::{
 use tokio::sync::oneshot;
 
 use super::Driver;
+use super::answers::Answer;
 use super::grants::{Granted, LivenessCheck};
 use crate::driver::service_guards::GuardId;
 use crate::error::Error;
@@ -105,14 +106,14 @@ impl Driver {
         // Handle releases first, so that dropping a guard takes effect before any request sent
         // afterwards.
         self.handle_releases();
-        let id = self.next_request_id();
+        let id = self.answers.next_id();
         let command = match request {
             Request::Connect { contacts, answer } => {
-                self.state.connects.insert(id, answer);
+                self.answers.insert(id, Answer::Connect(answer));
                 Command::Connect { request: id, contacts }
             }
             Request::Ping { name, answer } => {
-                self.state.pings.insert(id, answer);
+                self.answers.insert(id, Answer::Ping(answer));
                 Command::Ping { request: id, name }
             }
             Request::EditRecord { edit, guard, answer } => {
@@ -128,14 +129,14 @@ impl Driver {
                 return drop(turn);
             }
             Request::Publish { topic, data, answer } => {
-                self.state.published.insert(id, answer);
+                self.answers.insert(id, Answer::Publish(answer));
                 Command::Publish { request: id, topic, data }
             }
             // Skip the request if the caller has cancelled it. The matching withdrawal may already
             // have been handled, in which case a candidacy started now would never end.
             Request::BeginCandidacy { answer, .. } if answer.is_closed() => return,
             Request::BeginCandidacy { id, command, grants, liveness, answer } => {
-                self.state.grants.open(id, grants, liveness, answer);
+                self.grants.open(id, grants, liveness, answer);
                 Command::Candidacy(id, command)
             }
             Request::Candidacy(id, command) => {
@@ -149,13 +150,13 @@ impl Driver {
                 // Give up ownership locally before any peer learns of the leave and takes over.
                 let snapshots = &self.publisher.snapshots;
                 snapshots.modify(|published| published.withdraw(MemberState::Left, &self.clock));
-                self.state.grants.close_all();
-                self.state.is_leaving = true;
+                self.grants.close_all();
+                self.is_leaving = true;
                 Command::Leave
             }
             Request::SetAccepted(cookies) => Command::SetAccepted(cookies),
             Request::SetKeys(keys) => {
-                if self.save_cookie.is_some() {
+                if self.cookie_saver.is_enabled() {
                     // Mark the cookie as saved, because the caller loaded it from its own storage.
                     self.input(Input::Command(Command::SetSaved(keys.id())));
                 }
@@ -163,21 +164,21 @@ impl Driver {
             }
             Request::Encrypt(encryption) => Command::Encrypt(encryption),
             Request::ChangeKeys { change, answer } => {
-                self.state.key_changes.insert(id, answer);
+                self.answers.insert(id, Answer::ChangeKeys(answer));
                 Command::ChangeKeys { request: id, change }
             }
             Request::RefreshSeeds => Command::ResolveSeeds,
             Request::SetSeeds(seeds) => {
-                self.seeds = seeds;
+                self.seed_lookups.seeds = seeds;
                 Command::ResolveSeeds
             }
             Request::Advertise(addrs) => {
-                let Addresses { endpoints, all, .. } = self.transport.advertise(&addrs);
+                let Addresses { endpoints, all, .. } = self.socket.transport.advertise(&addrs);
                 Command::SetAddresses { endpoints, all }
             }
             Request::Block { addrs, answer } => {
-                self.state.blocked = addrs.into_iter().take(MAX_BLOCKED).collect();
-                self.state.warnings.set_blocked(self.state.blocked.iter().copied().collect());
+                self.socket.blocked = addrs.into_iter().take(MAX_BLOCKED).collect();
+                self.warnings.set_blocked(self.socket.blocked.iter().copied().collect());
                 let _ = answer.send(());
                 return;
             }
@@ -189,14 +190,9 @@ impl Driver {
         self.input(Input::Command(command));
     }
 
-    fn next_request_id(&mut self) -> RequestId {
-        self.state.last_request += 1;
-        RequestId(self.state.last_request)
-    }
-
     /// Handles all pending releases.
     pub(super) fn handle_releases(&mut self) {
-        while let Ok(release) = self.releases.try_recv() {
+        while let Ok(release) = self.inbox.releases.try_recv() {
             self.handle_release(release);
         }
     }
@@ -205,20 +201,20 @@ impl Driver {
         let command = match release {
             Release::Service(id, guard) => {
                 let edit = RecordEdit::Deregister(id);
-                if self.state.guards.lost(&edit, Some(guard)).is_some() {
+                if self.guards.lost(&edit, Some(guard)).is_some() {
                     return;
                 }
-                let request = self.next_request_id();
-                self.state.guards.begin_edit(request, &edit, Some(guard));
+                let request = self.answers.next_id();
+                self.guards.begin_edit(request, &edit, Some(guard));
                 Command::EditRecord { request, edit }
             }
             Release::Resign(id, term) => Command::Candidacy(id, CandidacyCommand::Resign(term)),
             Release::Abandon(id) => {
-                self.state.grants.close(id);
+                self.grants.close(id);
                 Command::Candidacy(id, CandidacyCommand::Abandon)
             }
             Release::Withdraw(id) => {
-                self.state.grants.close(id);
+                self.grants.close(id);
                 Command::Candidacy(id, CandidacyCommand::Withdraw)
             }
         };
@@ -234,7 +230,7 @@ impl Driver {
         guard: Option<GuardId>,
         answer: oneshot::Sender<Result<(), RecordError>>,
     ) -> bool {
-        if self.state.is_leaving {
+        if self.is_leaving {
             // Peers would not get the edit. Dropping `answer` reports that the node has stopped.
             return false;
         }
@@ -244,12 +240,12 @@ impl Driver {
             // dropped, so a service registered now might never be deregistered.
             return false;
         }
-        if let Some(name) = self.state.guards.lost(edit, guard) {
+        if let Some(name) = self.guards.lost(edit, guard) {
             let _ = answer.send(Err(RecordError::NotRegistered(name.to_owned())));
             return false;
         }
-        self.state.guards.begin_edit(id, edit, guard);
-        self.state.edits.insert(id, answer);
+        self.guards.begin_edit(id, edit, guard);
+        self.answers.insert(id, Answer::Edit(answer));
         true
     }
 
@@ -268,22 +264,22 @@ impl Driver {
         let snapshot = self.snapshot();
         // A seed that is a live member counts as responsive, even if it has not been dialled
         // recently.
-        self.seeds.mark_answering(self.platform.time_of_day(), |addr| {
+        self.seed_lookups.seeds.mark_answering(self.platform.time_of_day(), |addr| {
             snapshot.others().any(|member| member.endpoints.contains(addr))
         });
-        let mut warnings = self.state.warnings.current(&self.node, self.platform.now());
-        if self.state.freeze.core_time.is_some() {
+        let mut warnings = self.warnings.current(&self.node, self.platform.now());
+        if self.freeze.core_time.is_some() {
             warnings.push(Warning::RuntimeStalled);
         }
         Status {
             node,
-            seeds: self.seeds.status_with(&self.node.seed_findings()),
+            seeds: self.seed_lookups.seeds.status_with(&self.node.seed_findings()),
             keys,
             warnings,
-            stale: self.state.dropped_stale,
-            not_sent: self.state.not_sent,
-            not_received: self.state.not_received,
-            blocked: self.state.dropped_blocked,
+            stale: self.socket.lost.stale,
+            not_sent: self.socket.lost.not_sent,
+            not_received: self.socket.lost.not_received,
+            blocked: self.socket.lost.blocked,
         }
     }
 }

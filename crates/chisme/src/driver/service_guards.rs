@@ -37,7 +37,7 @@ impl ServiceGuards {
     pub(crate) fn lost<'a>(&self, edit: &'a RecordEdit, guard: Option<GuardId>) -> Option<&'a str> {
         let name = match edit {
             RecordEdit::SetStatus { name, .. } | RecordEdit::Deregister(name) => name,
-            RecordEdit::Put(service) => &service.id,
+            RecordEdit::Put(service) => service.id(),
             _ => return None,
         };
         let guard = guard?;
@@ -52,10 +52,10 @@ impl ServiceGuards {
     ) {
         let change = match (edit, guard) {
             (RecordEdit::Register(service) | RecordEdit::Put(service), Some(guard)) => {
-                Change::Claim(service.id.clone(), guard)
+                Change::Claim(service.id().to_owned(), guard)
             }
             (RecordEdit::Register(service) | RecordEdit::Put(service), None) => {
-                Change::Release(service.id.clone())
+                Change::Release(service.id().to_owned())
             }
             (RecordEdit::Deregister(name), _) => Change::Release(name.clone()),
             (RecordEdit::Replace(_), _) => Change::ReleaseAll,

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use chisme_proto::Rejection;
+use chisme_proto::{Rejection, Warning};
 
 use crate::Event;
 
@@ -21,7 +21,8 @@ pub(super) struct Strangers {
 impl Strangers {
     /// Returns whether `event` reports an unknown key from an address that was reported before.
     pub(super) fn is_repeat(&mut self, event: &Event) -> bool {
-        let Event::Rejected { from, reason: Rejection::UnknownKey, .. } = event else {
+        let Event::Warning(Warning::Rejected { from, reason: Rejection::UnknownKey, .. }) = event
+        else {
             return false;
         };
         self.seen.len() == MAX_STRANGERS || !self.seen.insert(from.ip())
@@ -43,7 +44,8 @@ mod tests {
             ("10.0.0.1:1", Rejection::BadTag, false),
             ("10.0.0.2:1", Rejection::UnknownKey, false),
         ] {
-            let event = variants::rejected(from.parse().expect("an address"), reason, 1);
+            let from = from.parse().expect("an address");
+            let event = Event::Warning(variants::rejected(from, reason, 1));
             assert_eq!(strangers.is_repeat(&event), is_repeat, "{event:?}");
         }
     }

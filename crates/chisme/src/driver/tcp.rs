@@ -19,7 +19,7 @@ impl Driver {
         match event {
             LifelineEvent::Ended { lifeline, connected } => {
                 if let Err(error) = &connected {
-                    self.state.warnings.socket_failed(error, now);
+                    self.warnings.socket_failed(error, now);
                 }
                 self.input(Input::LifelineEnded { lifeline, was_open: connected.is_ok() });
             }
@@ -30,8 +30,8 @@ impl Driver {
                 }
                 self.drain_outputs();
             }
-            LifelineEvent::Refused(from) => self.state.warnings.connection_refused(from, now),
-            LifelineEvent::AcceptFailed(error) => self.state.warnings.socket_failed(&error, now),
+            LifelineEvent::Refused(from) => self.warnings.connection_refused(from, now),
+            LifelineEvent::AcceptFailed(error) => self.warnings.socket_failed(&error, now),
         }
     }
 
@@ -43,11 +43,11 @@ impl Driver {
 
     pub(super) fn probe_host(&mut self, member: SocketAddr, probe: ProbeId) {
         // Skip blocked members so that they look like dead hosts.
-        if self.state.blocked.contains(&member) || !self.state.host_probes.has_room() {
+        if self.socket.blocked.contains(&member) || !self.probes.hosts.has_room() {
             return;
         }
-        let responds = self.transport.probe_host(member);
-        self.state.host_probes.spawn(member, async move { Some((probe, responds.await)) });
+        let responds = self.socket.transport.probe_host(member);
+        self.probes.hosts.spawn(member, async move { Some((probe, responds.await)) });
     }
 
     pub(super) fn handle_host_probe(&mut self, probe: ProbeId, result: io::Result<()>) {
@@ -56,14 +56,14 @@ impl Driver {
             Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
                 self.input(Input::HostReset(probe));
             }
-            Err(error) => self.state.warnings.socket_failed(&error, self.platform.now()),
+            Err(error) => self.warnings.socket_failed(&error, self.platform.now()),
         }
     }
 
     /// Probes an unresponsive seed over TCP, to find out whether a node is running there.
     pub(super) fn probe_seed(&mut self, addr: SocketAddr) {
-        let connecting = self.transport.connect(addr);
-        self.state.seed_probes.spawn(async move {
+        let connecting = self.socket.transport.connect(addr);
+        self.probes.seeds.spawn(async move {
             let port = tokio::time::timeout(SEED_PROBE_TIMEOUT, probe(connecting)).await;
             let port = port.unwrap_or(SeedPort::Silent);
             Input::SeedProbed { addr, port }

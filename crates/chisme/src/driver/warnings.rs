@@ -1,4 +1,4 @@
-//! Adds socket errors and injected faults to the node's [`Warning`]s, and logs each kind once.
+//! Adds socket errors and injected faults to the node's [`Warning`]s, and limits their repetition.
 
 use std::io;
 use std::mem::{Discriminant, discriminant};
@@ -17,8 +17,8 @@ const MIN_FAILURES: u64 = 5;
 /// How long after the last failure its warning ends.
 const FAILURE_MEMORY: Duration = Duration::from_secs(30);
 
-/// The minimum interval between log lines about one kind of warning.
-const LOG_INTERVAL: Duration = Duration::from_secs(3_600);
+/// The minimum interval between reports of one kind of warning.
+const REPORT_INTERVAL: Duration = Duration::from_secs(3_600);
 
 #[derive(Default)]
 pub(super) struct Warnings {
@@ -27,8 +27,8 @@ pub(super) struct Warnings {
     /// The warning, and when a socket last failed for this reason.
     out_of_descriptors: Option<(Warning, Instant)>,
     injected_fault: Option<Warning>,
-    /// When each kind was last logged.
-    logged: Vec<(Discriminant<Warning>, Instant)>,
+    /// When each kind was last reported.
+    reported: Vec<(Discriminant<Warning>, Instant)>,
 }
 
 /// A series of failures of one kind.
@@ -74,20 +74,23 @@ impl Warnings {
         warnings
     }
 
-    pub(super) fn log_new(&mut self, node: &Node, now: Instant) {
+    /// Returns the current warnings whose kind was not reported recently.
+    pub(super) fn take_new(&mut self, node: &Node, now: Instant) -> Vec<Warning> {
         self.recheck_descriptors(now);
-        self.logged.retain(|(_, at)| now - *at < LOG_INTERVAL);
+        self.reported.retain(|(_, at)| now - *at < REPORT_INTERVAL);
+        let mut new = Vec::new();
         for warning in self.current(node, now) {
             // The user has chosen the first, and the second is logged at startup, with its error.
             if matches!(warning, Warning::LifelinesDisabled | Warning::NotListening) {
                 continue;
             }
             let kind = discriminant(&warning);
-            if self.logged.iter().all(|(logged, _)| *logged != kind) {
-                self.logged.push((kind, now));
-                tracing::warn!("{warning}");
+            if self.reported.iter().all(|(reported, _)| *reported != kind) {
+                self.reported.push((kind, now));
+                new.push(warning);
             }
         }
+        new
     }
 
     /// Ends an old warning unless a new socket fails too. An idle node opens none by itself.

@@ -6,8 +6,8 @@ mod node;
 pub mod platform;
 mod views;
 
-pub use node::{BuilderExt, ClusterExt, wait_until_ready};
-pub use views::{MemberExt, SnapshotExt};
+pub use node::{BuilderExt, ClusterExt, parse_node_name, wait_until_ready};
+pub use views::{InstanceExt, MemberExt, SnapshotExt};
 
 pub use crate::cluster::handle::ConnectReport;
 pub use crate::coordination::proxy::{ProxyCandidacy, ProxyTerm};

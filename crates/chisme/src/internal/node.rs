@@ -14,8 +14,11 @@ use crate::cluster::keyring::{AbsentMembers, Keyring};
 use crate::cluster::waiting::wait_for;
 use crate::driver::Request;
 use crate::seed::{Resolver, SeedSource, Seeds, dns_sources};
+use crate::system::executor::Executor;
 use crate::view::status::Status;
-use crate::{Builder, Cluster, Error, NodeState, ServiceWatch, Session, Snapshot, Stopped};
+use crate::{
+    Builder, Cluster, Error, NodeName, NodeState, ServiceWatch, Session, Snapshot, Stopped,
+};
 
 /// The methods of [`Builder`] that only the agent and the tests need.
 pub trait BuilderExt {
@@ -25,6 +28,10 @@ pub trait BuilderExt {
     /// Sets the session of this node's previous process. The new session is higher, even if the
     /// clock was set back.
     fn previous_session(self, session: Session) -> Self;
+
+    /// Sets whether this node had peers before it restarted. If so, it stays joining for up to 90 s
+    /// even without seeds, because its former peers will try to reconnect.
+    fn had_peers(self, had_peers: bool) -> Self;
 
     /// Sets the list of other nodes on this host, which the channel's sender keeps up to date.
     ///
@@ -46,6 +53,11 @@ impl BuilderExt for Builder {
 
     fn previous_session(mut self, session: Session) -> Self {
         self.previous_session = Some(session);
+        self
+    }
+
+    fn had_peers(mut self, had_peers: bool) -> Self {
+        self.had_peers = had_peers;
         self
     }
 
@@ -188,10 +200,18 @@ impl ClusterExt for Cluster {
     }
 }
 
-/// Waits until the node of `watch` is ready, without borrowing the watch.
+/// Waits until the node of `watch` is ready, without borrowing the watch. Needs a tokio runtime.
 pub fn wait_until_ready(
     watch: &ServiceWatch,
     timeout: Duration,
 ) -> impl Future<Output = Result<Arc<Snapshot>, Error>> + use<> {
-    wait_for(watch.snapshots.clone(), timeout, |_| true)
+    wait_for(Executor::Caller, watch.snapshots.clone(), timeout, |_| true)
+}
+
+/// Parses a node name as [`Cluster::builder`] does.
+///
+/// # Errors
+/// A message for the user.
+pub fn parse_node_name(text: &str) -> Result<NodeName, String> {
+    crate::cluster::node_name::parse(text, &*crate::platform::current())
 }

@@ -1,6 +1,6 @@
 //! Further access to members and snapshots.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +10,21 @@ use crate::{Instance, Member, Service, Snapshot};
 
 /// The methods of [`Member`] that only the agent and the tests need.
 pub trait MemberExt {
+    /// Creates a member that comes from no node: alive, without an address, and started at the
+    /// given Unix time in milliseconds.
+    ///
+    /// # Panics
+    /// If `name` is not a full node name.
+    fn started(name: &str, unix_millis: u64) -> Self;
+
+    /// Sets the address of one IP family.
+    #[must_use]
+    fn with_addr(self, addr: SocketAddr) -> Self;
+
+    /// Adds a service.
+    #[must_use]
+    fn with_service(self, service: Service) -> Self;
+
     /// Returns the member's address families: `ipv4`, `ipv6`, `dual` or `none`.
     fn family(&self) -> &'static str;
 
@@ -42,6 +57,20 @@ pub trait MemberExt {
 }
 
 impl MemberExt for Member {
+    fn started(name: &str, unix_millis: u64) -> Self {
+        Self::started(name, unix_millis)
+    }
+
+    fn with_addr(mut self, addr: SocketAddr) -> Self {
+        self.endpoints.set(addr);
+        self
+    }
+
+    fn with_service(mut self, service: Service) -> Self {
+        Arc::make_mut(&mut self.record).services.insert(service);
+        self
+    }
+
     fn family(&self) -> &'static str {
         match (self.endpoints.v4.is_some(), self.endpoints.v6.is_some()) {
             (true, true) => "dual",
@@ -88,8 +117,27 @@ impl MemberExt for Member {
     }
 }
 
+/// The constructor of [`Instance`], which only the agent and the tests need.
+pub trait InstanceExt {
+    /// Creates an instance of `service` on `member`.
+    fn new(member: impl Into<Arc<Member>>, service: impl Into<Arc<Service>>) -> Self;
+}
+
+impl InstanceExt for Instance {
+    fn new(member: impl Into<Arc<Member>>, service: impl Into<Arc<Service>>) -> Self {
+        Self::new(member, service)
+    }
+}
+
 /// The methods of [`Snapshot`] that only the agent and the tests need.
 pub trait SnapshotExt {
+    /// Creates a snapshot from this node and the other known members.
+    fn new(local: Member, others: impl IntoIterator<Item = Member>) -> Self;
+
+    /// Sets the preference for nearby instances, as `Builder::prefer` does for a node.
+    #[must_use]
+    fn prefer(self, keys: impl IntoIterator<Item: Into<String>>) -> Self;
+
     /// Returns a copy that also lists the members in `down`, reusing the index of `previous`.
     fn with_listed(&self, down: Vec<Member>, previous: &Snapshot) -> Snapshot;
 
@@ -98,6 +146,14 @@ pub trait SnapshotExt {
 }
 
 impl SnapshotExt for Snapshot {
+    fn new(local: Member, others: impl IntoIterator<Item = Member>) -> Self {
+        Self::new(local, others)
+    }
+
+    fn prefer(self, keys: impl IntoIterator<Item: Into<String>>) -> Self {
+        Self::prefer(self, keys)
+    }
+
     fn with_listed(&self, down: Vec<Member>, previous: &Snapshot) -> Snapshot {
         Self::with_listed(self, down, previous)
     }

@@ -1,6 +1,7 @@
 //! Threads, timers, signals and all OS-specific code.
 
 pub(crate) mod alarm;
+pub(crate) mod executor;
 pub(crate) mod os;
 pub(crate) mod thread;
 

@@ -1,6 +1,6 @@
 //! Logs one tracing event per change, with stable names and fields, inside the node's span.
 
-use chisme_proto::{NodeName, Rejection, has_loopback_address};
+use chisme_proto::{NodeName, Warning, has_loopback_address};
 use tracing::Span;
 
 use crate::{Change, Event, Member, Service};
@@ -38,34 +38,25 @@ pub(crate) fn event(event: &Event) {
         }
         Event::CutOff => tracing::warn!("no member answers: this node may be isolated"),
         Event::Reconnected => tracing::info!("this node is no longer isolated"),
-        Event::NameConflict { name, holder, claimant, ours, .. } => {
-            let whose = if *ours { "this node's name" } else { "the same name" };
-            tracing::error!(%name, %holder, %claimant, "name conflict: two live nodes use {whose}");
+        Event::Warning(warning) => warn(warning),
+        // Only a reader's stream has these events.
+        Event::Snapshot(_) | Event::Lagged(_) | Event::Stopped(_) => {}
+    }
+}
+
+fn warn(warning: &Warning) {
+    match warning {
+        Warning::NameConflict { name, holder, claimant, .. } => {
+            tracing::error!(%name, %holder, %claimant, "{warning}");
         }
-        Event::Refused { peer, by_peer: true, reason, .. } => {
-            tracing::error!(%peer, "refused by {peer}: {reason}");
+        Warning::Refused { peer, by_peer: true, .. } => tracing::error!(%peer, "{warning}"),
+        Warning::Refused { peer, by_peer: false, .. } => tracing::warn!(%peer, "{warning}"),
+        Warning::HighLatency { peer, .. } => tracing::warn!(%peer, "{warning}"),
+        Warning::Unreached { advertised, .. } => tracing::warn!(%advertised, "{warning}"),
+        Warning::Rejected { from, reason, count, .. } => {
+            tracing::warn!(%from, %reason, count, "{warning}");
         }
-        Event::Refused { peer, by_peer: false, reason, .. } => {
-            tracing::warn!(%peer, "refused {peer}: {reason}");
-        }
-        Event::HighLatency { peer, round_trip, suggested, .. } => tracing::warn!(
-            %peer,
-            "{peer} takes {} ms to answer, so running members may be reported down, and stay down: raise down_after to {suggested:?} on all nodes",
-            round_trip.as_millis()
-        ),
-        Event::Unreached { advertised, observed, .. } => {
-            let seen = match observed {
-                Some(observed) => format!(" (peers see it at {observed})"),
-                None => String::new(),
-            };
-            tracing::warn!(
-                %advertised,
-                "no member reaches this node at {advertised}, its advertised address{seen}: advertise an address that peers can reach"
-            );
-        }
-        Event::Rejected { from, reason, count, .. } => rejected(*from, *reason, *count),
-        Event::Stopped(reason) => tracing::info!(?reason, "stopped"),
-        _ => {}
+        _ => tracing::warn!("{warning}"),
     }
 }
 
@@ -91,7 +82,7 @@ const fn is_about_membership(change: &Change) -> bool {
 fn check_service_addresses(local: &Member, changes: &[Change]) {
     for change in changes {
         if let Change::Service { old, new: Some(service), .. } = change
-            && old.as_ref().is_none_or(|old| old.address != service.address)
+            && old.as_ref().is_none_or(|old| old.address() != service.address())
         {
             warn_if_loopback(local, service);
         }
@@ -103,8 +94,8 @@ pub(crate) fn warn_if_loopback(local: &Member, service: &Service) {
     if has_loopback_address(service) && !local.service_ips().all(|ip| ip.is_loopback()) {
         tracing::warn!(
             "the service {} has the loopback address {}, so it is offered only on this host: omit the address to offer it to other hosts",
-            service.id,
-            service.address
+            service.id(),
+            service.address().unwrap_or_default()
         );
     }
 }
@@ -130,35 +121,4 @@ fn list(changes: &[Change]) -> String {
         shown.push(format!("{} more", changes.len() - MAX));
     }
     shown.join("; ")
-}
-
-fn rejected(from: std::net::SocketAddr, reason: Rejection, count: u64) {
-    let noun = if count == 1 { "datagram" } else { "datagrams" };
-    let ip = from.ip();
-    match reason {
-        Rejection::UnknownKey | Rejection::BadTag => tracing::warn!(
-            %from, %reason, count,
-            "{count} {noun} from {ip} failed authentication: different cookie or cluster name?"
-        ),
-        Rejection::WrongVersion => tracing::warn!(
-            %from, %reason, count,
-            "{count} {noun} from {ip} with an unsupported protocol version: upgrade the older node"
-        ),
-        Rejection::NotAllowed => tracing::warn!(
-            %from, %reason, count,
-            "{count} {noun} from {ip}, which is outside the allowed networks"
-        ),
-        Rejection::Unencrypted => tracing::warn!(
-            %from, %reason, count,
-            "{count} {noun} from {ip} without encryption, which this node requires: enable encryption on the sender"
-        ),
-        Rejection::KeyChangeRefused => tracing::warn!(
-            %from, %reason, count,
-            "{count} {noun} from {ip} tried to change the keys with an old cookie, and had no effect"
-        ),
-        _ => tracing::warn!(
-            %from, %reason, count,
-            "{count} {noun} from {ip} dropped: malformed, or not chisme traffic"
-        ),
-    }
 }

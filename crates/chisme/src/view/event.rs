@@ -3,6 +3,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use chisme_proto::{Change, Event as NodeEvent, StopReason, Warning};
+
+use super::clock::Clock;
 use super::fanout::Queue;
 use super::member::Member;
 use super::snapshot::Snapshot;
@@ -38,7 +41,92 @@ const MAX_QUEUED_RECORD_MEMORY: usize = 32 << 20;
 /// }
 /// # }
 /// ```
-pub type Event = chisme_proto::Event<Member, Arc<Snapshot>>;
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Event {
+    /// The current view. Sent as the first event, and after every `Lagged`. No `Up` is sent for the
+    /// members in it.
+    Snapshot(Arc<Snapshot>),
+    /// A member is up. The event includes its tags and services, unless they are
+    /// [unknown](Member::is_record_known).
+    Up(Member),
+    /// A member is suspected. It still counts as up.
+    Suspect(Member),
+    /// A suspect member is busy: its host's kernel responds, but its process does not. It is likely
+    /// to recover, and gets extra time to refute the suspicion.
+    Busy(Member),
+    /// A member is no longer suspected.
+    Recovered(Member),
+    /// A member has failed. The event includes its last known tags and services, and
+    /// [`down_cause`](Member::down_cause) gives the reason.
+    Down(Member),
+    /// A member has left the cluster, or a user has removed a member that was down. The event
+    /// includes the member's last known tags and services.
+    Left(Member),
+    /// A member's addresses, tags or services have changed while it was up. The list has at least
+    /// one change. The member can be [this node](Member::is_local).
+    Updated(Member, Vec<Change>),
+    /// A member with services is up, but this node cannot reach it at any of its addresses. Its
+    /// instances are in doubt.
+    Unreachable(Member),
+    /// An unreachable member is directly reachable again.
+    Reachable(Member),
+    /// Members are missing and no peer responds, so this node may be isolated.
+    CutOff,
+    /// This node is no longer isolated, because a member has responded or no members are missing
+    /// any more.
+    Reconnected,
+    /// Something needs an operator's attention.
+    ///
+    /// Each kind of lasting condition is reported at most once an hour, and a stalled runtime once
+    /// a minute. No event marks the end: [`Cluster::diagnostics`](crate::Cluster::diagnostics)
+    /// lists the current conditions, including those that the node has started with.
+    Warning(Warning),
+    /// The reader has fallen behind and has lost this many events. A `Snapshot` follows.
+    Lagged(u64),
+    /// The node has stopped. This is the last event.
+    Stopped(StopReason),
+}
+
+impl Event {
+    /// Returns the member that the event is about, if any.
+    pub const fn member(&self) -> Option<&Member> {
+        match self {
+            Self::Up(member)
+            | Self::Suspect(member)
+            | Self::Busy(member)
+            | Self::Recovered(member)
+            | Self::Down(member)
+            | Self::Left(member)
+            | Self::Updated(member, _)
+            | Self::Unreachable(member)
+            | Self::Reachable(member) => Some(member),
+            Self::Snapshot(_)
+            | Self::CutOff
+            | Self::Reconnected
+            | Self::Warning(_)
+            | Self::Lagged(_)
+            | Self::Stopped(_) => None,
+        }
+    }
+
+    pub(crate) fn of(event: NodeEvent, clock: &Clock) -> Self {
+        match event {
+            NodeEvent::Up(view) => Self::Up(clock.member(view)),
+            NodeEvent::Suspect(view) => Self::Suspect(clock.member(view)),
+            NodeEvent::Busy(view) => Self::Busy(clock.member(view)),
+            NodeEvent::Recovered(view) => Self::Recovered(clock.member(view)),
+            NodeEvent::Down(view) => Self::Down(clock.member(view)),
+            NodeEvent::Left(view) => Self::Left(clock.member(view)),
+            NodeEvent::Updated(view, changes) => Self::Updated(clock.member(view), changes),
+            NodeEvent::Unreachable(view) => Self::Unreachable(clock.member(view)),
+            NodeEvent::Reachable(view) => Self::Reachable(clock.member(view)),
+            NodeEvent::CutOff => Self::CutOff,
+            NodeEvent::Reconnected => Self::Reconnected,
+            NodeEvent::Warning(warning) => Self::Warning(warning),
+        }
+    }
+}
 
 /// An event queued for delivery to readers.
 #[derive(Debug)]

@@ -46,8 +46,7 @@ impl PartialEq for Instance {
 impl Eq for Instance {}
 
 impl Instance {
-    /// Creates an instance, for example for a test.
-    pub fn new(member: impl Into<Arc<Member>>, service: impl Into<Arc<Service>>) -> Self {
+    pub(crate) fn new(member: impl Into<Arc<Member>>, service: impl Into<Arc<Service>>) -> Self {
         Self { member: member.into(), service: service.into() }
     }
 
@@ -63,13 +62,12 @@ impl Instance {
         if self.member.is_out_of_reach(&self.service) {
             return None;
         }
-        let address = self.service.address.as_str();
-        if address.is_empty() || address.parse::<IpAddr>().is_ok() { None } else { Some(address) }
+        self.service.address().filter(|address| address.parse::<IpAddr>().is_err())
     }
 
     /// Returns [`ips`](Self::ips) with the port of the service. Empty if the service has no port.
     pub fn addrs(&self) -> impl Iterator<Item = SocketAddr> + use<> {
-        let port = self.service.port;
+        let port = self.service.port();
         let ips = if port == 0 { Vec::new() } else { self.ips() };
         ips.into_iter().map(move |ip| SocketAddr::new(ip, port))
     }
@@ -78,7 +76,9 @@ impl Instance {
     /// service has no port.
     pub fn authority(&self) -> Option<String> {
         match self.host_name() {
-            Some(host) if self.service.port != 0 => Some(format!("{host}:{}", self.service.port)),
+            Some(host) if self.service.port() != 0 => {
+                Some(format!("{host}:{}", self.service.port()))
+            }
             _ => self.addr().map(|addr| addr.to_string()),
         }
     }

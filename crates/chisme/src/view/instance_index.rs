@@ -52,7 +52,7 @@ impl InstanceIndex {
         for service in member.record.services.shared() {
             let instance = Instance::new(Arc::clone(&shared), Arc::clone(service));
             let hash_seed = select::instance_seed(&member.name, service);
-            let name = key(&service.name);
+            let name = key(service.name());
             match self.lists.get_mut(&*name) {
                 Some(list) => Arc::make_mut(list).insert(instance, hash_seed),
                 None => {
@@ -67,7 +67,7 @@ impl InstanceIndex {
     /// [`add`](Self::add).
     pub(super) fn remove(&mut self, member: &Member) {
         for service in member.record.services.values() {
-            let name = key(&service.name);
+            let name = key(service.name());
             let Some(list) = self.lists.get_mut(&*name) else { continue };
             Arc::make_mut(list).remove(&member.name);
             if list.instances.is_empty() {

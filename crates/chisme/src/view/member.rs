@@ -77,23 +77,9 @@ impl Member {
         }
     }
 
-    /// Creates a member for tests: alive, without an address, and started at the given Unix time in
-    /// milliseconds.
-    ///
-    /// ```
-    /// use chisme::{Member, Service, Snapshot};
-    ///
-    /// let me = Member::started("n1@host", 1);
-    /// let other = Member::started("n2@host", 1)
-    ///     .with_addr(([10, 0, 0, 7], 4747).into())
-    ///     .with_service(Service::new("billing", 8080));
-    /// let instances = Snapshot::new(me, [other]).instances("billing");
-    /// assert_eq!(instances[0].addr(), Some(([10, 0, 0, 7], 8080).into()));
-    /// ```
-    ///
-    /// # Panics
-    /// If `name` is not a node name.
-    pub fn started(name: &str, unix_millis: u64) -> Self {
+    /// Creates a member that comes from no node: alive, without an address, and started at the
+    /// given Unix time in milliseconds. Panics if `name` is not a node name.
+    pub(crate) fn started(name: &str, unix_millis: u64) -> Self {
         Self {
             name: NodeName::parse(name).unwrap_or_else(|error| panic!("{error}")),
             state: MemberState::Alive,
@@ -111,27 +97,6 @@ impl Member {
             is_record_known: true,
             context: NodeContext::new(unix_millis),
         }
-    }
-
-    /// Sets the address of one IP family, on a member for tests.
-    #[must_use]
-    pub fn with_addr(mut self, addr: SocketAddr) -> Self {
-        self.endpoints.set(addr);
-        self
-    }
-
-    /// Replaces the tags, on a member for tests.
-    #[must_use]
-    pub fn with_tags(mut self, tags: impl Into<Tags>) -> Self {
-        Arc::make_mut(&mut self.record).tags = tags.into();
-        self
-    }
-
-    /// Adds a service, on a member for tests.
-    #[must_use]
-    pub fn with_service(mut self, service: Service) -> Self {
-        Arc::make_mut(&mut self.record).services.insert(service);
-        self
     }
 
     /// Returns the member's gossip address: the first of [`addrs`](Self::addrs). To call one of its
@@ -208,7 +173,7 @@ impl Member {
             reachability: self.reachability,
             is_on_this_host: self.is_on_this_host,
             service,
-            weight: service.map_or(1, |service| service.weight),
+            weight: service.map_or(1, |service| service.weight()),
         }
     }
 
@@ -234,10 +199,8 @@ impl Member {
             return Vec::new();
         }
         let mut ips: Vec<IpAddr> = self.service_ips().collect();
-        if service.address.is_empty() {
-            return ips;
-        }
-        let Ok(own) = service.address.parse::<IpAddr>() else { return Vec::new() };
+        let Some(address) = service.address() else { return ips };
+        let Ok(own) = address.parse::<IpAddr>() else { return Vec::new() };
         if own == std::net::Ipv4Addr::UNSPECIFIED.to_ipv6_mapped() {
             ips.truncate(1);
             return ips;
@@ -256,7 +219,7 @@ mod tests {
 
     #[test]
     fn mapped_wildcard_prefers_ipv4_and_falls_back_to_ipv6() {
-        let service = Service::new("web", 80).address("::ffff:0.0.0.0");
+        let service = Service::new("web", 80).with_address("::ffff:0.0.0.0");
         let mut member = Member::started("a@h", 1);
         member.endpoints = Endpoints::default();
         for reachable in ["[fd00::1]:4747", "10.0.0.1:4747"] {

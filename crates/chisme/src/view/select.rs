@@ -8,13 +8,13 @@
 //! assign keys. Otherwise keys would move with each suspicion, and differ between zones.
 //!
 //! [`owner`] and [`ranked`] assign keys by rendezvous hashing (Thaler and Ravishankar, *Using
-//! name-based mappings to increase hit rates*, 1998). All nodes that see the same candidates choose
-//! the same owner, in whatever order the candidates are. If a candidate is added or removed, only
+//! name-based mappings to increase hit rates*, 1998). All nodes that see the same targets choose
+//! the same owner, in whatever order the targets are. If a target is added or removed, only
 //! its own keys move.
 //!
-//! The highest score wins. With `mix` as the SplitMix64 finalizer, a candidate's score for a key is
+//! The highest score wins. With `mix` as the SplitMix64 finalizer, a target's score for a key is
 //! `mix(seed ^ mix(fnv(key)))`, where `fnv` is FNV-1a with 64 bits. The seed is the FNV-1a hash of
-//! the candidate's id, starting from the first 64 bits of the SHA-256 of its node name. The
+//! the target's id, starting from the first 64 bits of the SHA-256 of its node name. The
 //! algorithm is stable across releases, because nodes of different versions must agree.
 
 use std::cmp::Reverse;
@@ -23,75 +23,59 @@ use chisme_proto::selection::{self, Offer};
 use chisme_proto::{NameHash, NodeName, Service};
 use rand::RngExt;
 
+use self::private::Sealed;
 use super::instance::Instance;
 use super::member::Member;
 pub use super::preference::Preference;
 
-/// A member or instance that can own keys or receive requests.
-pub trait Candidate {
-    /// Returns the member that hosts this candidate, or the candidate itself if it is a member.
+/// What the functions of this module select among: a [`Member`], an [`Instance`], or a reference to
+/// either. An instance has the weight of its service, and a member has weight 1.
+///
+/// This trait is sealed: other crates cannot implement it.
+pub trait Target: Sealed {
+    /// Returns the member that hosts the instance, or the member itself.
     fn member(&self) -> &Member;
 
-    /// Returns the candidate's relative weight. A candidate with a weight of zero gets no share of
-    /// the load.
-    fn weight(&self) -> u16;
+    /// Returns the service of an instance, or `None` for a member.
+    fn service(&self) -> Option<&Service>;
+}
 
-    /// Returns the id that distinguishes candidates on the same member. The default implementation
-    /// returns an empty string.
-    fn id(&self) -> &str {
-        ""
+mod private {
+    pub trait Sealed {}
+}
+
+impl Sealed for Member {}
+
+impl Target for Member {
+    fn member(&self) -> &Member {
+        self
     }
 
-    /// Returns the service if the candidate is an instance. The default implementation returns
-    /// `None`.
     fn service(&self) -> Option<&Service> {
         None
     }
 }
 
-/// Every member has weight 1.
-impl Candidate for Member {
-    fn member(&self) -> &Member {
-        self
-    }
+impl Sealed for Instance {}
 
-    fn weight(&self) -> u16 {
-        1
-    }
-}
-
-/// An instance has the weight of its service.
-impl Candidate for Instance {
+impl Target for Instance {
+    #[inline]
     fn member(&self) -> &Member {
         &self.member
     }
 
-    fn weight(&self) -> u16 {
-        self.service.weight
-    }
-
     #[inline]
-    fn id(&self) -> &str {
-        distinct_id(&self.service)
-    }
-
     fn service(&self) -> Option<&Service> {
         Some(&self.service)
     }
 }
 
+impl<T: Target> Sealed for &T {}
+
 /// Lets you pass the result of one selection function to another.
-impl<C: Candidate> Candidate for &C {
+impl<T: Target> Target for &T {
     fn member(&self) -> &Member {
         (*self).member()
-    }
-
-    fn weight(&self) -> u16 {
-        (*self).weight()
-    }
-
-    fn id(&self) -> &str {
-        (*self).id()
     }
 
     fn service(&self) -> Option<&Service> {
@@ -99,52 +83,61 @@ impl<C: Candidate> Candidate for &C {
     }
 }
 
-/// Returns the best non-empty group of candidates, preserving their order.
+fn weight(target: &impl Target) -> u16 {
+    target.service().map_or(1, Service::weight)
+}
+
+/// Returns the id that distinguishes targets on the same member.
+fn id(target: &impl Target) -> &str {
+    target.service().map_or("", distinct_id)
+}
+
+/// Returns the best non-empty group of targets, preserving their order.
 ///
-/// 1. Candidates that take no requests are excluded: those with weight 0, services that are not
+/// 1. Targets that take no requests are excluded: those with weight 0, services that are not
 ///    running, and services at a loopback address of another host.
-/// 2. Candidates on members that are down are excluded, unless no other candidate remains. The
+/// 2. Targets on members that are down are excluded, unless no other target remains. The
 ///    nearest of them are then the result. Only an isolated agent's last known view has them.
-/// 3. Candidates [in doubt](Instance::is_in_doubt) are excluded, unless they are the majority: the
+/// 3. Targets [in doubt](Instance::is_in_doubt) are excluded, unless they are the majority: the
 ///    fault is then more likely this node's (Envoy's panic threshold).
-/// 4. A candidate is excluded if a nearer candidate is not in doubt.
-pub fn best<'a, C: Candidate>(candidates: &'a [C], preference: &Preference) -> Vec<&'a C> {
-    selection::best(candidates, offer_of, |one| preference.distance(one.member()))
+/// 4. A target is excluded if a nearer target is not in doubt.
+pub fn best<'a, T: Target>(targets: &'a [T], preference: &Preference) -> Vec<&'a T> {
+    selection::best(targets, offer_of, |one| preference.distance(one.member()))
 }
 
-fn offer_of(candidate: &impl Candidate) -> Offer<'_> {
-    Offer { weight: candidate.weight(), ..candidate.member().offer(candidate.service()) }
+fn offer_of(target: &impl Target) -> Offer<'_> {
+    target.member().offer(target.service())
 }
 
-/// Returns the candidate whose process started first. All nodes that see the same candidates agree
+/// Returns the target whose process started first. All nodes that see the same targets agree
 /// on it. To elect a leader, use `Cluster::lead` instead, which also handles partitions.
-pub fn oldest<C: Candidate>(candidates: &[C]) -> Option<&C> {
-    candidates.iter().min_by_key(|&one| (one.member().session, &one.member().name, one.id()))
+pub fn oldest<T: Target>(targets: &[T]) -> Option<&T> {
+    targets.iter().min_by_key(|&one| (one.member().session, &one.member().name, id(one)))
 }
 
-/// Picks a random candidate from the [`best`] group, in proportion to the weights. Returns `None`
-/// if no candidate takes requests.
+/// Picks a random target from the [`best`] group, in proportion to the weights. Returns `None`
+/// if no target takes requests.
 ///
-/// The randomness comes from the node that produced the candidates, so simulations are
+/// The randomness comes from the node that produced the targets, so simulations are
 /// reproducible.
-pub fn weighted<C: Candidate>(candidates: &[C]) -> Option<&C> {
-    by_weight(&best(candidates, &Preference::default())).copied()
+pub fn weighted<T: Target>(targets: &[T]) -> Option<&T> {
+    by_weight(&best(targets, &Preference::default())).copied()
 }
 
-fn by_weight<C: Candidate>(candidates: &[C]) -> Option<&C> {
-    let total: u64 = candidates.iter().map(|one| u64::from(one.weight())).sum();
+fn by_weight<T: Target>(targets: &[T]) -> Option<&T> {
+    let total: u64 = targets.iter().map(|one| u64::from(weight(one))).sum();
     if total == 0 {
         return None;
     }
-    let at = candidates[0].member().context.rng().random_range(0..total);
-    at_weight(candidates, at)
+    let at = targets[0].member().context.rng().random_range(0..total);
+    at_weight(targets, at)
 }
 
-/// Returns the first candidate at which the running total of weights exceeds `at`.
-fn at_weight<C: Candidate>(candidates: &[C], at: u64) -> Option<&C> {
+/// Returns the first target at which the running total of weights exceeds `at`.
+fn at_weight<T: Target>(targets: &[T], at: u64) -> Option<&T> {
     let mut end = 0;
-    for one in candidates {
-        end += u64::from(one.weight());
+    for one in targets {
+        end += u64::from(weight(one));
         if at < end {
             return Some(one);
         }
@@ -152,46 +145,46 @@ fn at_weight<C: Candidate>(candidates: &[C], at: u64) -> Option<&C> {
     None
 }
 
-/// Returns the candidate that owns `key`: the first of [`ranked`].
-pub fn owner<C: Candidate>(candidates: &[C], key: impl AsRef<[u8]>) -> Option<&C> {
+/// Returns the target that owns `key`: the first of [`ranked`].
+pub fn owner<T: Target>(targets: &[T], key: impl AsRef<[u8]>) -> Option<&T> {
     let key = KeyHash::of(key.as_ref());
-    let able = candidates.iter().filter(|one| one.weight() > 0);
+    let able = targets.iter().filter(|one| weight(one) > 0);
     able.max_by_key(|one| rank(*one, key))
 }
 
-/// Ranks the candidates for `key`: the owner first, then the replicas in order.
+/// Ranks the targets for `key`: the owner first, then the replicas in order.
 ///
-/// If the owner fails, the next candidate owns the key. Candidates with weight 0 are omitted; other
+/// If the owner fails, the next target owns the key. Targets with weight 0 are omitted; other
 /// weights have no effect.
 ///
+/// ```no_run
+/// # fn run(cluster: chisme::Cluster) {
+/// let caches = cluster.running_instances("cache");
+/// for replica in chisme::select::ranked(&caches, "customer-4711").iter().take(2) {
+///     println!("store a copy on {}", replica.member.name);
+/// }
+/// # }
 /// ```
-/// use chisme::{Member, select};
-///
-/// let members = ["n1@h", "n2@h", "n3@h"].map(|name| Member::started(name, 1));
-/// let names: Vec<_> =
-///     select::ranked(&members, "customer-4711").iter().map(|m| m.name.local()).collect();
-/// assert_eq!(names, ["n3", "n2", "n1"]);
-/// ```
-pub fn ranked<C: Candidate>(candidates: &[C], key: impl AsRef<[u8]>) -> Vec<&C> {
+pub fn ranked<T: Target>(targets: &[T], key: impl AsRef<[u8]>) -> Vec<&T> {
     let key = KeyHash::of(key.as_ref());
-    let mut able: Vec<&C> = candidates.iter().filter(|one| one.weight() > 0).collect();
+    let mut able: Vec<&T> = targets.iter().filter(|one| weight(one) > 0).collect();
     able.sort_by_cached_key(|one| Reverse(rank(*one, key)));
     able
 }
 
-/// Like [`ranked`], but a candidate owns keys in proportion to its weight. The running time grows
+/// Like [`ranked`], but a target owns keys in proportion to its weight. The running time grows
 /// with the sum of the weights, so keep weights small.
 ///
-/// A candidate with weight *w* has *w* scores: the SplitMix64 finalizer of its base score plus *i*
+/// A target with weight *w* has *w* scores: the SplitMix64 finalizer of its base score plus *i*
 /// × 0x9e3779b97f4a7c15, for *i* from 0 to *w* − 1. The highest score counts.
-pub fn ranked_by_weight<C: Candidate>(candidates: &[C], key: impl AsRef<[u8]>) -> Vec<&C> {
+pub fn ranked_by_weight<T: Target>(targets: &[T], key: impl AsRef<[u8]>) -> Vec<&T> {
     const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
     let key = KeyHash::of(key.as_ref());
-    let mut able: Vec<&C> = candidates.iter().filter(|one| one.weight() > 0).collect();
+    let mut able: Vec<&T> = targets.iter().filter(|one| weight(one) > 0).collect();
     able.sort_by_cached_key(|one| {
         let (score, name) = rank(*one, key);
         let mut highest = 0;
-        for n in 0..u64::from(one.weight()) {
+        for n in 0..u64::from(weight(one)) {
             highest = highest.max(mix(score.wrapping_add(n.wrapping_mul(STEP))));
         }
         Reverse((highest, name))
@@ -199,10 +192,10 @@ pub fn ranked_by_weight<C: Candidate>(candidates: &[C], key: impl AsRef<[u8]>) -
     able
 }
 
-/// Returns a candidate's sort key: its score for `key`, with the node name as a tie-breaker.
-fn rank<C: Candidate>(candidate: &C, key: KeyHash) -> (u64, &NodeName) {
-    let name = &candidate.member().name;
-    (key.score(hash_seed(name, candidate.id())), name)
+/// Returns a target's sort key: its score for `key`, with the node name as a tie-breaker.
+fn rank<T: Target>(target: &T, key: KeyHash) -> (u64, &NodeName) {
+    let name = &target.member().name;
+    (key.score(hash_seed(name, id(target))), name)
 }
 
 /// Returns the part of an instance's scores that does not depend on the key.
@@ -213,7 +206,7 @@ pub(crate) fn instance_seed(member: &NodeName, service: &Service) -> u64 {
 /// Returns the service id, or an empty string if the id is the default (the service name).
 #[inline]
 fn distinct_id(service: &Service) -> &str {
-    if service.id == service.name { "" } else { &service.id }
+    if service.id() == service.name() { "" } else { service.id() }
 }
 
 #[inline]
@@ -222,7 +215,7 @@ fn hash_seed(member: &NodeName, id: &str) -> u64 {
     fnv(NameHash::of(member).high(), id.as_bytes())
 }
 
-/// The part of a key's scores that does not depend on the candidate.
+/// The part of a key's scores that does not depend on the target.
 #[derive(Clone, Copy)]
 pub(crate) struct KeyHash(u64);
 
@@ -232,7 +225,7 @@ impl KeyHash {
         Self(mix(fnv(OFFSET, key)))
     }
 
-    /// Returns the key's score for the candidate with the given [`instance_seed`].
+    /// Returns the key's score for the target with the given [`instance_seed`].
     #[inline]
     pub(crate) const fn score(self, hash_seed: u64) -> u64 {
         mix(hash_seed ^ self.0)
@@ -268,7 +261,7 @@ mod tests {
 
     fn instance(n: usize, weight: u16) -> Instance {
         let member = Member::started(&format!("n{n}@host"), 1);
-        Instance::new(member, Service::new("billing", 80).weight(weight))
+        Instance::new(member, Service::new("billing", 80).with_weight(weight))
     }
 
     fn name(instance: &Instance) -> &str {
@@ -295,7 +288,7 @@ mod tests {
         for _ in 0..100 {
             assert_eq!(name(weighted(&all).expect("an instance is picked")), "n1");
         }
-        Arc::make_mut(&mut all[1].service).weight = 0;
+        all[1].service = Service::new("billing", 80).with_weight(0).into();
         assert_eq!(weighted(&all), Some(&all[0]), "there is no other");
     }
 
@@ -328,13 +321,13 @@ mod tests {
             let mut all = Vec::new();
             for n in 0..INSTANCES {
                 let member = Member::started(&format!("web@10.0.0.{}", n % hosts), 1);
-                let service = Service::new("web", n as u16).id(&format!("web-{}", n / hosts));
+                let service = Service::new("web", n as u16).with_id(&format!("web-{}", n / hosts));
                 all.push(Instance::new(member, service));
             }
             let mut owned = [0_usize; INSTANCES];
             for key in 0..INSTANCES * SHARE {
                 let owner = owner(&all, format!("customer-{key}")).expect("the key has an owner");
-                owned[usize::from(owner.service.port)] += 1;
+                owned[usize::from(owner.service.port())] += 1;
             }
             let squares: usize = owned.iter().map(|keys| keys.abs_diff(SHARE).pow(2)).sum();
             assert!(squares / SHARE <= MAX_CHI_SQUARED, "{hosts} hosts: {owned:?}");
@@ -365,9 +358,12 @@ mod tests {
             "n1 n2 n0 n4 n3, n2 n0 n3 n1 n4",
         ];
         assert_eq!(found, expected);
+        let members = ["n1@h", "n2@h", "n3@h"].map(|name| Member::started(name, 1));
+        assert_eq!(ranked(&members, "customer-4711"), [&members[2], &members[1], &members[0]]);
         let (score, _) = rank(&all[0], KeyHash::of(b"a"));
         assert_eq!(format!("{score:016x}"), "a5f618a2c95b6ae4");
-        let with_id = Instance::new(Arc::clone(&all[0].member), Service::new("web", 80).id("w1"));
+        let with_id =
+            Instance::new(Arc::clone(&all[0].member), Service::new("web", 80).with_id("w1"));
         let (score, _) = rank(&with_id, KeyHash::of(b"a"));
         assert_eq!(format!("{score:016x}"), "fb119991aa8f85ac");
     }
@@ -453,7 +449,7 @@ mod tests {
             Arc::make_mut(&mut all[0].member).endpoints =
                 chisme_proto::Endpoints::one(([10, 0, 0, 1], 4747).into());
             Arc::make_mut(&mut all[0].member).reachability = Reachability::Unreachable;
-            Arc::make_mut(&mut all[0].service).address = address.to_owned();
+            all[0].service = Service::new("billing", 80).with_address(address).into();
             assert_eq!(best(&all, &Preference::default()).len(), offered, "{address}");
         }
     }
@@ -463,7 +459,7 @@ mod tests {
         for address in ["127.0.0.1", "127.1.2.3", "::1", "::ffff:127.0.0.1", "a.LocalHost."] {
             let mut all = [instance(0, 1), instance(1, 1)];
             for one in &mut all {
-                Arc::make_mut(&mut one.service).address = address.to_owned();
+                one.service = Service::new("billing", 80).with_address(address).into();
             }
             Arc::make_mut(&mut all[1].member).is_on_this_host = true;
             assert_eq!(best(&all, &Preference::default()), [&all[1]], "{address}");

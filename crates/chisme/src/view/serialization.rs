@@ -1,6 +1,7 @@
 //! Serde for [`Member`]. No field is skipped, so that binary formats work too.
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use chisme_proto::{DownCause, MemberState, NodeName, Reachability, Service, Session, Tags};
@@ -57,10 +58,12 @@ impl<'de> Deserialize<'de> for Member {
         let stored = Stored::deserialize(deserializer)?;
         let mut member = Self::started(stored.name.as_str(), stored.session.unix_millis());
         for addr in stored.addrs {
-            member = member.with_addr(addr);
+            member.endpoints.set(addr);
         }
+        let record = Arc::make_mut(&mut member.record);
+        record.tags = stored.tags;
         for service in stored.services {
-            member = member.with_service(service);
+            record.services.insert(service);
         }
         Ok(Self {
             state: stored.state,
@@ -74,7 +77,7 @@ impl<'de> Deserialize<'de> for Member {
             is_local: stored.is_local,
             is_on_this_host: stored.is_on_this_host,
             is_record_known: stored.is_record_known,
-            ..member.with_tags(stored.tags)
+            ..member
         })
     }
 }
@@ -83,6 +86,7 @@ impl<'de> Deserialize<'de> for Member {
 mod tests {
     use std::time::Duration;
 
+    use chisme_proto::{Record, variants};
     use serde_json::json;
 
     use super::*;
@@ -90,11 +94,13 @@ mod tests {
 
     #[test]
     fn instance_round_trips_through_text_and_binary_formats() {
-        let service = Service::new("web", 80).metadata("path", "/v1");
-        let member = Member::started("a@host", 7).with_addr(([10, 0, 0, 7], 4747).into());
-        let mut member = member.with_tags([("zone", "a")]).with_service(service.clone());
+        let service = Service::new("web", 80).with_metadata("path", "/v1");
+        let mut member = Member::started("a@host", 7);
+        member.endpoints.set(([10, 0, 0, 7], 4747).into());
+        let record = Record::default().with_tags([("zone", "a")].into());
+        member.record = record.with_service(service.clone()).into();
         member.state = MemberState::Down;
-        member.down_cause = Some(DownCause::new(DownReason::Frozen, Duration::from_secs(10)));
+        member.down_cause = Some(variants::down_cause(DownReason::Frozen, Duration::from_secs(10)));
         let instance = Instance::new(member, service);
 
         let text = serde_json::to_value(&instance).expect("serialize");
@@ -108,6 +114,40 @@ mod tests {
         for copy in copies {
             assert_eq!((&copy.member, &copy.service), (&instance.member, &instance.service));
         }
+    }
+
+    #[test]
+    fn service_needs_only_a_name_and_a_port() {
+        let service: Service = serde_json::from_str(r#"{"name":"web","port":80}"#).expect("valid");
+        assert_eq!(service, Service::new("web", 80));
+        assert_eq!((service.id(), service.address(), service.version()), ("web", None, None));
+        let error = serde_json::from_str::<Service>(r#"{"name":"web"}"#).expect_err("no port");
+        assert!(error.to_string().contains("`port`"), "{error}");
+    }
+
+    #[test]
+    fn service_keeps_all_its_details() {
+        let service = Service::new("web", 80)
+            .with_id("w1")
+            .with_address("10.0.0.7")
+            .with_tag("primary")
+            .with_version("2.3")
+            .with_status(crate::ServiceStatus::Draining)
+            .with_weight(0)
+            .with_metadata("path", "/v1");
+        let text = json!({
+            "name": "web", "id": "w1", "port": 80, "address": "10.0.0.7", "tags": ["primary"],
+            "version": "2.3", "status": "draining", "weight": 0, "metadata": { "path": "/v1" },
+        });
+        assert_eq!(serde_json::to_value(&service).expect("serialize"), text);
+        assert_eq!(serde_json::from_value::<Service>(text).expect("valid"), service);
+    }
+
+    #[test]
+    fn cookie_is_read_from_a_string() {
+        let cookie: crate::Cookie = serde_json::from_value(json!("secret\n")).expect("valid");
+        assert_eq!(Ok(cookie), "secret".parse());
+        assert!(serde_json::from_value::<crate::Cookie>(json!("")).is_err());
     }
 
     #[test]

@@ -26,7 +26,7 @@ pub struct Snapshot {
 
 impl Snapshot {
     /// Creates a snapshot from this node and the other known members.
-    pub fn new(local: Member, others: impl IntoIterator<Item = Member>) -> Self {
+    pub(crate) fn new(local: Member, others: impl IntoIterator<Item = Member>) -> Self {
         let local = Member { is_local: true, is_on_this_host: true, ..local };
         let mut all = vec![local.clone()];
         for other in others {
@@ -47,7 +47,7 @@ impl Snapshot {
     /// Sets the preference for nearby instances, as [`Builder::prefer`](crate::Builder::prefer)
     /// does for a node.
     #[must_use]
-    pub fn prefer(mut self, keys: impl IntoIterator<Item: Into<String>>) -> Self {
+    pub(crate) fn prefer(mut self, keys: impl IntoIterator<Item: Into<String>>) -> Self {
         self.prefer = keys.into_iter().map(Into::into).collect();
         self
     }
@@ -155,7 +155,7 @@ impl Snapshot {
     /// calls to all instances. The local instance comes first, then the others by name.
     pub fn running_instances(&self, service: &str) -> Vec<Instance> {
         let all = self.all_instances(service).iter();
-        local_first(all.filter(|one| one.service.status.accepts_requests()).collect())
+        local_first(all.filter(|one| one.service.status().accepts_requests()).collect())
     }
 
     /// Returns the instances of a service in any status, sorted by member name and then by id.
@@ -174,7 +174,7 @@ impl Snapshot {
 
     /// Returns the running instance whose [`select::instance_seed`] is `hash_seed`.
     pub(crate) fn running_instance(&self, service: &str, hash_seed: u64) -> Option<&Instance> {
-        self.index.find(service, hash_seed).filter(|one| one.service.status.accepts_requests())
+        self.index.find(service, hash_seed).filter(|one| one.service.status().accepts_requests())
     }
 
     /// Returns all services of members that are up, in any status. The instance on this node comes
@@ -183,7 +183,7 @@ impl Snapshot {
         let mut services: BTreeMap<String, Vec<Instance>> = BTreeMap::new();
         for (_, instances) in self.index.iter() {
             for instance in local_first(instances.iter().collect()) {
-                services.entry(instance.service.name.clone()).or_default().push(instance);
+                services.entry(instance.service.name().to_owned()).or_default().push(instance);
             }
         }
         services
@@ -236,7 +236,7 @@ mod tests {
         let mut record = Record::default();
         for id in 0..rng.random_range(0..4) {
             let name = ["web", "Web", "db"][rng.random_range(0..3)];
-            record = record.with_service(Service::new(name, rng.random()).id(&id.to_string()));
+            record = record.with_service(Service::new(name, rng.random()).with_id(&id.to_string()));
         }
         member.record = record.into();
         member

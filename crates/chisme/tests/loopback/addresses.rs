@@ -2,6 +2,7 @@
 
 use std::net::{SocketAddr, UdpSocket};
 
+use chisme::diagnostics::Warning;
 use chisme::internal::MemberExt;
 use chisme::{Event, StartError};
 use chisme_proto::ContactResult;
@@ -89,7 +90,8 @@ async fn unreached_advertised_address_is_reported() {
     join(&wrong, &a).await;
     let reported = async {
         loop {
-            if let Some(Event::Unreached { advertised, .. }) = events.next().await {
+            if let Some(Event::Warning(Warning::Unreached { advertised, .. })) = events.next().await
+            {
                 return advertised;
             }
         }

@@ -105,6 +105,16 @@ async fn deadlocked_service_is_down_despite_calls_from_other_threads_and_returns
 }
 
 #[tokio::test]
+async fn stall_is_reported_as_an_event() {
+    let server = Server::start(node("server@h", "127.0.0.1")).await;
+    let mut events = server.cluster.events();
+    let _deadlock = server.deadlock();
+    until(async || server.is_frozen().await).await;
+    let stalled = Event::Warning(Warning::RuntimeStalled);
+    in_time(async { while events.next().await.expect("the node runs") != stalled {} }).await;
+}
+
+#[tokio::test]
 #[ignore = "slow: waits for max_freeze"]
 async fn deadlocked_service_gets_no_requests_before_it_is_down_as_frozen() {
     let down_after = Duration::from_secs(4);

@@ -4,16 +4,14 @@ use std::net::UdpSocket;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use chisme::internal::ClusterExt;
-use chisme::{
-    Cluster, Cookie, ErrorKind, MemberState, Service, StartError, StopReason, Stopped, select,
-};
+use chisme::{Cluster, Cookie, ErrorKind, MemberState, Service, StartError, StopReason, select};
 use chisme_proto::ContactResult;
 
 use super::{TIMEOUT, cookie, impatient, join, node, node_at, not_joined, started};
 
 #[tokio::test]
 async fn start_rejects_invalid_settings() {
-    let no_name = Cluster::builder("nobody").cookie(cookie()).start().await;
+    let no_name = Cluster::builder("nobody@").cookie(cookie()).start().await;
     assert!(matches!(no_name, Err(StartError::InvalidSetting(_))));
     let no_cookie = Cluster::builder("a@h").start().await;
     assert!(matches!(no_cookie, Err(StartError::InvalidSetting(text)) if text.contains("cookie")));
@@ -172,7 +170,8 @@ async fn stopped_node_owns_no_keys() {
         assert!(select::owner(&a.members(), "key").is_none(), "{ending}");
         assert!(select::oldest(&a.members()).is_none() && a.readiness().is_err(), "{ending}");
         assert_eq!(watch.next().await, None);
-        assert_eq!(a.wait_for_members(1, TIMEOUT).await, Err(Stopped.into()));
+        let error = a.wait_for_members(1, TIMEOUT).await.expect_err("stopped");
+        assert_eq!(error.kind(), ErrorKind::Stopped);
     }
 }
 

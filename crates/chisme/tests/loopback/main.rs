@@ -1,8 +1,10 @@
 //! Integration tests that run nodes on real loopback sockets.
 
 mod addresses;
+mod builder;
 mod coexistence;
 mod crashes;
+mod errors;
 mod events;
 mod health;
 mod hung_runtime;
@@ -12,6 +14,7 @@ mod ports;
 mod services;
 mod tower_discover;
 mod turns;
+mod without_tokio;
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -42,7 +42,8 @@ async fn tags_reach_own_snapshot_and_peers() {
 async fn service_is_found_while_registered_and_running() {
     let (a, b) = (started("a@h").await, started("b@h").await);
     join(&b, &a).await;
-    let billing = Service::new("billing", 8080).version("2.3").status(ServiceStatus::Starting);
+    let billing =
+        Service::new("billing", 8080).with_version("2.3").with_status(ServiceStatus::Starting);
     let registration = a.register(billing).await.expect("a service");
     until(&b, |b| b.snapshot().services().contains_key("billing")).await;
     assert_eq!(nodes(&b, "billing"), [""; 0], "it is starting");
@@ -75,8 +76,8 @@ async fn stale_guard_does_not_affect_a_newer_registration() {
     // Use a tag change as a barrier. The node handles requests in order, so once this call returns,
     // it has also handled the request sent by dropping `old`.
     a.edit_tags(|tags| tags.insert("x", "y")).await.expect("a tag");
-    assert_eq!(a.instances("billing")[0].service.port, 9090);
-    assert_eq!(a.instances("billing")[0].service.status, ServiceStatus::Running);
+    assert_eq!(a.instances("billing")[0].service.port(), 9090);
+    assert_eq!(a.instances("billing")[0].service.status(), ServiceStatus::Running);
     drop(new);
     until(&a, |a| a.snapshot().services().is_empty()).await;
 }

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use chisme_proto::{Event, Instant, Received};
+use chisme_proto::{Event, Instant, Received, Warning};
 use chisme_sim::{SimCluster, describe, describe_cause, dissect, millis, secs};
 
 const REPORTS: &str = " reports: ";
@@ -118,8 +118,10 @@ impl Conversation {
             let events = self.cluster.log(label).events.iter().filter(|(at, _)| *at > since);
             for (_, event) in events {
                 let text = membership_change(event).or_else(|| match event {
-                    Event::NameConflict { .. } => Some("name conflict".to_owned()),
-                    Event::Refused { by_peer: true, reason, .. } => {
+                    Event::Warning(Warning::NameConflict { .. }) => {
+                        Some("name conflict".to_owned())
+                    }
+                    Event::Warning(Warning::Refused { by_peer: true, reason, .. }) => {
                         Some(format!("refused: {reason}"))
                     }
                     _ => None,

@@ -12,13 +12,13 @@ fn shop(host: usize, number: u16) -> Service {
     let route = format!("traefik.http.routers.{name}");
     let allocation = format!("{host:08x}-1111-2222-3333-{number:012x}");
     Service::new(&name, 20_000 + number)
-        .id(&format!("_nomad-task-{allocation}-group-{name}-{name}-http"))
-        .address("10.0.0.1")
-        .metadata("external-source", "nomad")
-        .tag("traefik.enable=true")
-        .tag(&format!("{route}.rule=Host(`{name}.example.com`)"))
-        .tag(&format!("{route}.entrypoints=websecure"))
-        .tag(&format!("{route}.tls.certresolver=letsencrypt"))
+        .with_id(&format!("_nomad-task-{allocation}-group-{name}-{name}-http"))
+        .with_address("10.0.0.1")
+        .with_metadata("external-source", "nomad")
+        .with_tag("traefik.enable=true")
+        .with_tag(&format!("{route}.rule=Host(`{name}.example.com`)"))
+        .with_tag(&format!("{route}.entrypoints=websecure"))
+        .with_tag(&format!("{route}.tls.certresolver=letsencrypt"))
 }
 
 fn host_record(host: usize, services: u16) -> Record {
@@ -63,7 +63,7 @@ fn change_tag(_: usize, round: u16) -> RecordEdit {
 
 fn drain_or_resume(host: usize, round: u16) -> RecordEdit {
     let status = [ServiceStatus::Draining, ServiceStatus::Running][usize::from(round % 2)];
-    RecordEdit::SetStatus { name: shop(host, 0).id, status }
+    RecordEdit::SetStatus { name: shop(host, 0).id().to_owned(), status }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use chisme_proto::{Detector, Event};
+use chisme_proto::{Detector, Event, Warning};
 use chisme_sim::{DownReason, SimCluster, few_seeds, millis, secs};
 
 fn detector(down_after: Duration) -> Detector {
@@ -28,7 +28,7 @@ fn suggestion(cluster: &SimCluster) -> Option<Duration> {
     let mut longest = None;
     for label in cluster.running() {
         for (_, event) in cluster.events_of(&label) {
-            if let Event::HighLatency { suggested, .. } = event {
+            if let Event::Warning(Warning::HighLatency { suggested, .. }) = event {
                 longest = longest.max(Some(*suggested));
             }
         }

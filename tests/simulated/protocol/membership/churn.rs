@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use chisme_proto::{Event, Instant, Record, Refusal};
+use chisme_proto::{Event, Instant, Record, Refusal, Warning};
 use chisme_sim::{SimCluster, millis, secs, seeds};
 
 fn labels(numbers: Range<usize>) -> Vec<String> {
@@ -107,7 +107,9 @@ fn member_table_is_capped_at_twice_the_limit() {
 
 fn reports_full(cluster: &SimCluster, label: &str) -> bool {
     let mut events = cluster.events_of(label).iter();
-    events.any(|(_, event)| matches!(event, Event::Refused { reason: Refusal::Full { .. }, .. }))
+    events.any(|(_, event)| {
+        matches!(event, Event::Warning(Warning::Refused { reason: Refusal::Full { .. }, .. }))
+    })
 }
 
 #[test]

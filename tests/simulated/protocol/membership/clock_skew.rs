@@ -1,6 +1,6 @@
 //! Wall clock skew. Membership uses the wall clock only for session ids.
 
-use chisme_proto::{Event, Refusal};
+use chisme_proto::{Event, Refusal, Warning};
 use chisme_sim::{SimCluster, few_seeds, secs};
 
 const HOUR: i64 = 3_600;
@@ -81,7 +81,7 @@ fn clock_far_ahead_is_rejected_with_reason() {
         assert!(cluster.up_view("future").is_empty());
         let is_reported = |label: &str, peer_refused: bool| {
             cluster.log(label).events.iter().any(|(_, event)| {
-                matches!(event, Event::Refused { by_peer, reason: Refusal::SessionTooFar { .. }, .. }
+                matches!(event, Event::Warning(Warning::Refused { by_peer, reason: Refusal::SessionTooFar { .. }, .. })
                     if *by_peer == peer_refused)
             })
         };

@@ -1,6 +1,6 @@
 //! A joining node is told if its protocol version or advertised address is unusable.
 
-use chisme_proto::{ContactResult, Event, Refusal, VersionRange};
+use chisme_proto::{ContactResult, Event, Refusal, VersionRange, Warning};
 use chisme_sim::{Setup, SimCluster, few_seeds, secs};
 
 use crate::protocol::fixtures::with_stranger;
@@ -22,7 +22,7 @@ fn assert_refused(seed: u64, change: impl Fn(&mut Setup), is_reason: impl Fn(&Re
         let events = &cluster.log(label).events;
         let reported = events
             .iter()
-            .any(|(_, event)| matches!(event, Event::Refused { reason, .. } if is_reason(reason)));
+            .any(|(_, event)| matches!(event, Event::Warning(Warning::Refused { reason, .. }) if is_reason(reason)));
         assert!(reported, "seed {seed}: {label} does not report the reason: {events:?}");
     }
     assert!(cluster.counters("n0").refusals > 0);
@@ -72,7 +72,9 @@ fn node_learns_that_nobody_reaches_its_advertised_address() {
         cluster.run_for(secs(30));
         cluster.assert_complete();
         let events = cluster.events_of("stranger");
-        let warnings = events.iter().filter(|(_, event)| matches!(event, Event::Unreached { .. }));
+        let warnings = events
+            .iter()
+            .filter(|(_, event)| matches!(event, Event::Warning(Warning::Unreached { .. })));
         assert_eq!(warnings.count(), 1, "seed {seed}");
         assert_eq!(cluster.count_kind("down", since), 0, "seed {seed}");
     }

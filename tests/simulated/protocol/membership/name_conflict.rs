@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use chisme_proto::{ContactResult, Event, NodeState, Refusal};
+use chisme_proto::{ContactResult, Event, NodeState, Refusal, Warning};
 use chisme_sim::outcome::Verdict;
 use chisme_sim::scenario::Scenario;
 use chisme_sim::{SimCluster, few_seeds, millis, run, secs};
 
 fn names(event: &Event) -> Option<&str> {
     match event {
-        Event::NameConflict { name, .. }
-        | Event::Refused { reason: Refusal::NameConflict { name, .. }, .. } => Some(name.as_str()),
+        Event::Warning(Warning::NameConflict { name, .. })
+        | Event::Warning(Warning::Refused { reason: Refusal::NameConflict { name, .. }, .. }) => {
+            Some(name.as_str())
+        }
         _ => None,
     }
 }
@@ -290,7 +292,9 @@ fn refusal_expires_60_s_after_the_last_one() {
 
         cluster.leave("n0");
         let mut events = cluster.events_of("second").iter();
-        let last = events.rfind(|(_, event)| matches!(event, Event::Refused { by_peer: true, .. }));
+        let last = events.rfind(|(_, event)| {
+            matches!(event, Event::Warning(Warning::Refused { by_peer: true, .. }))
+        });
         let expiry = last.expect("a refusal").0 + secs(60);
         cluster.run_for(expiry - cluster.now() - millis(1));
         assert!(has_given_way(&cluster, "second"));

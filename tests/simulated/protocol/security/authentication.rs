@@ -1,7 +1,7 @@
 //! A node with the wrong cookie or cluster name gets no answer, and an advertised address cannot be
 //! used for traffic amplification. A running cluster can turn encryption on or off.
 
-use chisme_proto::{Command, ContactResult, Encryption, Event, Rejection};
+use chisme_proto::{Command, ContactResult, Encryption, Event, Rejection, Warning};
 use chisme_sim::{Setup, SimCluster, few_seeds, keys, secs, seeds};
 
 use crate::protocol::fixtures::with_stranger;
@@ -26,7 +26,7 @@ fn assert_no_answer(seed: u64, change: impl Fn(&mut Setup)) {
     assert!(to_n0 > 0);
     assert_eq!(counted, to_n0, "each datagram of the stranger is counted");
     let reported = cluster.log("n0").events.iter().any(|(_, event)| {
-        matches!(event, Event::Rejected { from, reason: Rejection::UnknownKey, .. }
+        matches!(event, Event::Warning(Warning::Rejected { from, reason: Rejection::UnknownKey, .. })
             if *from == stranger)
     });
     assert!(reported, "n0 reports the address of the stranger");
@@ -38,7 +38,7 @@ fn reported_at_most_every_ten_seconds(cluster: &SimCluster) -> bool {
         .log("n0")
         .events
         .iter()
-        .filter(|(_, event)| matches!(event, Event::Rejected { .. }))
+        .filter(|(_, event)| matches!(event, Event::Warning(Warning::Rejected { .. })))
         .map(|(at, _)| *at)
         .collect();
     times.windows(2).all(|pair| pair[1] - pair[0] >= secs(10))

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use chisme_proto::{
     ClusterName, Command, ContactResult, Cookie, KeyChange, KeyId, KeyRing, KeyRole, MemberKeys,
-    Refusal, RequestId, StretchedCookie,
+    Refusal, RequestId, StretchedCookie, Warning,
 };
 use chisme_sim::{SimCluster, few_seeds, keys, micros, millis, secs, seeds};
 
@@ -394,7 +394,9 @@ fn cookie_that_is_only_accepted_cannot_change_keys() {
     for _ in 0..3_000 {
         cluster.run_for(chisme_sim::millis(10));
         let mut events = cluster.events_of("n0").iter();
-        if events.any(|(_, event)| matches!(event, chisme_proto::Event::Refused { .. })) {
+        if events.any(|(_, event)| {
+            matches!(event, chisme_proto::Event::Warning(Warning::Refused { .. }))
+        }) {
             break;
         }
         assert_eq!(keys_of(&cluster, "n0"), before);

@@ -5,7 +5,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use chisme::internal::MemberExt;
+use chisme::internal::{InstanceExt, MemberExt};
 use chisme::{Cluster, Instance, Service};
 use chisme_terminal::io_message;
 
@@ -48,7 +48,7 @@ impl PublishedPort {
         earlier: Option<Verified>,
         dialer: &Dialer,
     ) -> Result<Option<IpAddr>, Failure> {
-        if has_own_address(&self.service) || loopback_port(check) != Some(self.service.port) {
+        if has_own_address(&self.service) || loopback_port(check) != Some(self.service.port()) {
             return Ok(None);
         }
         let tested = self.instance().ips();
@@ -99,7 +99,7 @@ impl PublishedPort {
         failure: String,
         dialer: &Dialer,
     ) -> Result<Option<IpAddr>, Failure> {
-        let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, self.service.port));
+        let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, self.service.port()));
         if has_own_address(&self.service) || dialer.connect(&loopback.to_string()).await.is_err() {
             return Err(failure.into());
         }
@@ -113,12 +113,12 @@ impl PublishedPort {
     fn instance(&self) -> Instance {
         let member = self.cluster.snapshot().local().clone();
         let mut service = self.service.clone();
-        if let Some(published) = member.record().services.get(&service.id)
+        if let Some(published) = member.record().services.get(service.id())
             && let Some(advertised) = translated_address(&member)
-            && published.address == advertised.to_string()
+            && published.address() == Some(&advertised.to_string())
         {
             // Check the advertised address because the `location` module found the service there.
-            service.address.clone_from(&published.address);
+            service = service.with_address(&advertised.to_string());
         }
         Instance::new(member, service)
     }

@@ -24,7 +24,7 @@ impl CheckChanges {
                 if other.services.get(id).is_some_and(|other| has_same_checks(service, other)) {
                     continue;
                 }
-                let name = service.active().map(|active| &active.definition.name);
+                let name = service.active().map(|active| active.definition.name());
                 services.extend(name.map(|name| name.to_ascii_lowercase()));
             }
         }

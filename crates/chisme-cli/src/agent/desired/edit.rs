@@ -103,7 +103,7 @@ impl DesiredState {
     }
 
     fn register(&mut self, definition: Service, plans: Vec<CheckPlan>, step: Step) {
-        let id = definition.id.clone();
+        let id = definition.id().to_owned();
         let service = self.entry(&id);
         service.register(Registration::new(Source::Request, definition, plans, step), step);
         // Drop the placeholder for lost state because this registration supersedes what was lost.
@@ -117,14 +117,14 @@ impl DesiredState {
         others: OtherChecks,
         step: Step,
     ) {
-        let scope = Scope::Service(definition.id.clone());
+        let scope = Scope::Service(definition.id().to_owned());
         let maintenance_id = scope.maintenance_id();
         if others == OtherChecks::Remove {
-            self.entry(&definition.id).checks.retain(|id, _| {
+            self.entry(definition.id()).checks.retain(|id, _| {
                 *id == maintenance_id || checks.iter().any(|new| new.definition.id == *id)
             });
         }
-        let active = self.entry(&definition.id).active();
+        let active = self.entry(definition.id()).active();
         let has_moved = active.is_none_or(|old| endpoint(&old.definition) != endpoint(&definition));
         let new_probes = if has_moved { NewProbes::Starting } else { NewProbes::Presumed };
         let plans = match (active, others) {

@@ -51,7 +51,7 @@ impl DesiredState {
             let Some(active) = service.active() else { continue };
             let worst = worst(service.active_checks().chain(of_node));
             let status = status(active.wanted_status(), worst);
-            record.services.insert(active.definition.clone().status(status));
+            record.services.insert(active.definition.clone().with_status(status));
 
             if let Some(ip) = service.active_checks().find_map(|check| check.result.address) {
                 addresses.push((id, ip));
@@ -117,7 +117,7 @@ fn add_details(
             && let Some(rest) = room.checked_sub(address.len())
         {
             room = rest;
-            record.services.insert(service.clone().address(&address));
+            record.services.insert(service.clone().with_address(&address));
         }
     }
     for (id, reason) in reasons {
@@ -125,14 +125,15 @@ fn add_details(
             continue;
         };
         room = rest;
-        record.services.insert(record.services[id].clone().metadata(FAILURE_KEY, &reason));
+        record.services.insert(record.services[id].clone().with_metadata(FAILURE_KEY, &reason));
     }
 }
 
 /// Returns whether a service has an explicit address, rather than using its node's addresses.
 pub(crate) fn has_own_address(service: &Service) -> bool {
-    match service.address.parse::<IpAddr>() {
+    let Some(address) = service.address() else { return false };
+    match address.parse::<IpAddr>() {
         Ok(ip) => !ip.to_canonical().is_unspecified(),
-        Err(_) => !service.address.is_empty(),
+        Err(_) => true,
     }
 }

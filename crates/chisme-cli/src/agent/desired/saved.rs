@@ -218,7 +218,7 @@ fn has_runtime_override(service: &LocalService) -> bool {
     if service.active().is_some_and(|active| active.source == Source::Request) {
         return true;
     }
-    service.registrations.iter().any(|one| one.status != one.definition.status)
+    service.registrations.iter().any(|one| one.status != one.definition.status())
 }
 
 fn parse_line(line: &[u8]) -> Option<Entry> {

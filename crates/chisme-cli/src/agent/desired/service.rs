@@ -125,7 +125,7 @@ impl LocalService {
                 Some(configured) => configured.status,
                 // The previous configuration file did not define this service, so use the status
                 // that it was registered with at runtime.
-                None => old.definition.status,
+                None => old.definition.status(),
             };
             // Preserve a runtime status such as a drain, unless the file changes the status.
             if spec.status == status_before {
@@ -157,7 +157,7 @@ impl LocalService {
     /// Adds or renews a leased registration. Returns the revision at which the registration was
     /// created, so a plain renewal returns the same revision as before.
     pub(super) fn lease(&mut self, mut new: Registration, step: Step) -> Result<Revision, Refusal> {
-        let id = new.definition.id.clone();
+        let id = new.definition.id().to_owned();
         if let Some(active) = self.active() {
             if active.holder().is_none() {
                 return Err(Refusal::Permanent(id));
@@ -165,7 +165,7 @@ impl LocalService {
             // Refuse a second instance at a different address or port, because only one instance
             // per ID can be published.
             if endpoint(&active.definition) != endpoint(&new.definition) {
-                return Err(Refusal::Held { id, port: active.definition.port });
+                return Err(Refusal::Held { id, port: active.definition.port() });
             }
         }
         let own = self.registrations.iter_mut().find(|old| old.holder() == new.holder());
@@ -262,7 +262,7 @@ impl Registration {
         }
         Self {
             source,
-            status: definition.status,
+            status: definition.status(),
             definition,
             status_until_restart: None,
             checks,
@@ -336,5 +336,5 @@ impl Registration {
 
 /// Returns a service's address and port. Check results are valid only while both stay the same.
 pub(crate) fn endpoint(service: &Service) -> (String, u16) {
-    (service.address.clone(), service.port)
+    (service.address().unwrap_or_default().to_owned(), service.port())
 }

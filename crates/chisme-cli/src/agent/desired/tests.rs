@@ -92,8 +92,9 @@ impl Host {
     fn services(&self) -> Vec<String> {
         let mut lines = Vec::new();
         for service in self.state.record().services.values() {
-            let id = &service.id;
-            lines.push(format!("{id} {} {}", service.status, service.version).trim().to_owned());
+            let id = service.id();
+            let version = service.version().unwrap_or_default();
+            lines.push(format!("{id} {} {version}", service.status()).trim().to_owned());
         }
         lines
     }
@@ -334,7 +335,7 @@ fn reasons_never_make_the_record_too_large() {
     host.report("port", Health::Critical);
     let record = host.state.record();
     assert!((MAX_RECORD_BYTES / 2..MAX_RECORD_BYTES).contains(&record.encoded_len()));
-    assert!(record.services.values().all(|service| service.status == ServiceStatus::Starting));
+    assert!(record.services.values().all(|service| service.status() == ServiceStatus::Starting));
 }
 
 #[test]

@@ -46,12 +46,12 @@ impl Locations {
             return;
         }
         for service in record().services.values() {
-            if has_own_address(service) || service.port == 0 {
+            if has_own_address(service) || service.port() == 0 {
                 continue;
             }
-            let key = (service.id.clone(), service.port);
+            let key = (service.id().to_owned(), service.port());
             let mut location = old.remove(&key);
-            if !service.status.accepts_requests() {
+            if !service.status().accepts_requests() {
                 // Restart detection if it has finished, because an unavailable service may have
                 // moved out of the container.
                 location.take_if(|location| location.task.try_join_next().is_some());
@@ -76,11 +76,11 @@ impl Locations {
             let Some(address) = location.address.map(|ip| ip.to_string()) else { continue };
             if let Some(service) = record.services.get(id)
                 && !has_own_address(service)
-                && service.port == *port
+                && service.port() == *port
                 && let Some(rest) = room.checked_sub(address.len())
             {
                 room = rest;
-                record.services.insert(service.clone().address(&address));
+                record.services.insert(service.clone().with_address(&address));
             }
         }
         record

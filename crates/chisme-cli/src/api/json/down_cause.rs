@@ -28,7 +28,7 @@ impl DownCause {
     pub(super) fn parse(&self) -> Result<Option<chisme_proto::DownCause>, ParseError> {
         let Ok(reason) = self.reason.parse::<DownReason>() else { return Ok(None) };
         let mut cause =
-            chisme_proto::DownCause::new(reason, Duration::from_millis(self.silence_ms));
+            chisme_proto::variants::down_cause(reason, Duration::from_millis(self.silence_ms));
         if let Some(reporter) = &self.reported_by {
             cause.reported_by = Some(NodeName::parse(reporter)?);
         }

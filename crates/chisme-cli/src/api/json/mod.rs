@@ -9,7 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use chisme::internal::MemberExt;
+use chisme::internal::{InstanceExt, MemberExt};
 use chisme_proto::{MemberState, NodeName, Reachability, Record, RecordError, Session};
 use serde::{Deserialize, Serialize};
 
@@ -230,15 +230,15 @@ fn invalid(field: &str, error: impl std::fmt::Display) -> InvalidField {
 impl From<&chisme_proto::Service> for Service {
     fn from(service: &chisme_proto::Service) -> Self {
         Self {
-            name: service.name.clone(),
-            id: service.id.clone(),
-            address: service.address.clone(),
-            tags: service.tags.clone(),
-            version: service.version.clone(),
-            port: service.port,
-            status: service.status.to_string(),
-            weight: service.weight,
-            metadata: service.metadata.to_map(),
+            name: service.name().to_owned(),
+            id: service.id().to_owned(),
+            address: service.address().unwrap_or_default().to_owned(),
+            tags: service.tags().to_vec(),
+            version: service.version().unwrap_or_default().to_owned(),
+            port: service.port(),
+            status: service.status().to_string(),
+            weight: service.weight(),
+            metadata: service.metadata().to_map(),
         }
     }
 }
@@ -249,14 +249,14 @@ impl TryFrom<Service> for chisme_proto::Service {
     /// Fails if the status is not valid.
     fn try_from(json: Service) -> Result<Self, RecordError> {
         let mut service = Self::new(&json.name, json.port)
-            .version(&json.version)
-            .status(json.status.parse().map_err(RecordError::Status)?)
-            .weight(json.weight);
-        service.metadata = (&json.metadata).into();
-        service.address = json.address;
-        service.tags = json.tags;
+            .with_version(&json.version)
+            .with_status(json.status.parse().map_err(RecordError::Status)?)
+            .with_weight(json.weight)
+            .with_address(&json.address)
+            .with_tags(json.tags);
+        service.metadata_mut().extend(json.metadata);
         if !json.id.is_empty() {
-            service.id = json.id;
+            service = service.with_id(&json.id);
         }
         Ok(service)
     }
@@ -327,7 +327,7 @@ mod tests {
         let mut member = chisme::Member::started("n1@host", 1_795_132_800_000);
         member = member.with_addr(([10, 0, 0, 7], 4747).into());
         let record = Record::default().with_tags([("zone".to_owned(), "eu-1".to_owned())].into());
-        let billing = chisme_proto::Service::new("billing", 80).weight(3);
+        let billing = chisme_proto::Service::new("billing", 80).with_weight(3);
         member.set_record(Arc::new(record.with_service(billing.clone())));
         let json = to_json(&member);
         assert_eq!(
@@ -351,7 +351,8 @@ mod tests {
 
     #[test]
     fn down_cause_round_trips_through_json() {
-        let mut cause = chisme::DownCause::new(chisme::DownReason::Frozen, Duration::from_secs(10));
+        let mut cause =
+            chisme_proto::variants::down_cause(chisme::DownReason::Frozen, Duration::from_secs(10));
         cause.reported_by = Some("n2@host".parse().expect("valid"));
         let mut member = chisme::Member::started("n1@host", 1);
         member.state = MemberState::Down;

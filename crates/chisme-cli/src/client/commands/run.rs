@@ -100,7 +100,7 @@ fn spec(args: &RunArgs) -> anyhow::Result<Option<(String, ServiceSpec)>> {
         checks.push(CheckPlan::from(CheckTarget::Port));
     }
     let spec = ServiceSpec { ttl: Some(LEASE_TTL), checks, ..ServiceSpec::of(&service) };
-    Ok(Some((service.id, spec)))
+    Ok(Some((service.id().to_owned(), spec)))
 }
 
 struct Runner<'a> {

@@ -26,7 +26,7 @@ pub(crate) async fn list(agent: &Client, json: bool) -> anyhow::Result<ExitCode>
     let instances = agent.services().await?;
     print(&instances, json)?;
     if !json {
-        for note in dns::notes(instances.iter().map(|instance| instance.service.name.as_str())) {
+        for note in dns::notes(instances.iter().map(|instance| instance.service.name())) {
             out(&format!("{note}\n"))?;
         }
     }
@@ -36,16 +36,16 @@ pub(crate) async fn list(agent: &Client, json: bool) -> anyhow::Result<ExitCode>
 /// Runs `chisme services register`.
 pub(crate) async fn register(args: &RegisterArgs, target: &Target) -> anyhow::Result<ExitCode> {
     let service = args.instance.service(&args.name, args.port)?;
-    let service = service.status(args.status).weight(args.weight);
+    let service = service.with_status(args.status).with_weight(args.weight);
     validate(&service)?;
     let ttl = if args.hold { Some(LEASE_TTL) } else { None };
     let spec = ServiceSpec { ttl, checks: args.check.plans(), ..ServiceSpec::of(&service) };
-    let registration = Registration::new(&service.id, &spec, target);
+    let registration = Registration::new(service.id(), &spec, target);
     let registered = registration.renew().await?;
     if has_loopback_address(&service) {
         eprintln!(
             "note: {} is a loopback address, so the service is offered only on this host",
-            service.address
+            service.address().unwrap_or_default()
         );
     }
     if args.hold {
@@ -102,7 +102,7 @@ async fn follow(agent: &Client, name: &str, json: bool) -> anyhow::Result<()> {
         // Sort the instances so that the agent's random ordering is not mistaken for a change.
         instances.sort_by_key(|instance| {
             let member = &instance.member;
-            (!member.is_local, member.name.clone(), instance.service.id.clone())
+            (!member.is_local, member.name.clone(), instance.service.id().to_owned())
         });
         if printed.as_ref() != Some(&instances) {
             print(&instances, json)?;

@@ -14,7 +14,6 @@ use crate::api::cookie_text::CookieText;
 use crate::config::advertised::Advertised;
 use crate::config::dns_domain::Domain;
 use crate::config::host_address::HostAddress;
-use crate::config::node_name;
 use crate::config::seed_setting::SeedList;
 use crate::logging;
 
@@ -32,7 +31,7 @@ pub(crate) struct AgentArgs {
     // Name
     /// Short node name: node1 expands to node1@HOSTNAME, using the host name up to its first dot;
     /// node1@host is used as given.
-    #[arg(long, value_name = "NAME", value_parser = node_name::short, help_heading = "Name")]
+    #[arg(long, value_name = "NAME", value_parser = chisme::internal::parse_node_name, help_heading = "Name")]
     pub(crate) sname: Option<NodeName>,
     /// Full node name: name@host. The host may be a short or fully qualified host name, or an IP
     /// address.

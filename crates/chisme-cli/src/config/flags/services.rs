@@ -99,11 +99,11 @@ impl InstanceArgs {
     /// Builds the service that these flags describe, with the status `running`.
     pub(crate) fn service(&self, name: &str, port: u16) -> Result<Service, UsageError> {
         let mut service = Service::new(name, port)
-            .id(self.id.as_deref().unwrap_or(name))
-            .address(&self.address)
-            .version(&self.version);
-        service.tags.clone_from(&self.tag);
-        service.metadata = (&values::unique(self.meta.clone())?).into();
+            .with_id(self.id.as_deref().unwrap_or(name))
+            .with_address(&self.address)
+            .with_version(&self.version)
+            .with_tags(&self.tag);
+        service.metadata_mut().extend(values::unique(self.meta.clone())?);
         Ok(service)
     }
 }

@@ -123,7 +123,7 @@ pub(super) fn service_name(text: &str) -> Result<String, RecordError> {
 }
 
 pub(super) fn service_id(text: &str) -> Result<String, RecordError> {
-    Record::default().with_service(Service::new("service", 0).id(text)).check()?;
+    Record::default().with_service(Service::new("service", 0).with_id(text)).check()?;
     Ok(text.to_owned())
 }
 

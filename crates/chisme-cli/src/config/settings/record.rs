@@ -89,8 +89,11 @@ mod tests {
             ("tcp://localhost:81", 5)
         );
         assert_eq!(services["billing"].service("billing"), Service::new("billing", 80));
-        let mail = Service::new("mail", 25).status(ServiceStatus::Paused).weight(3).version("2");
-        assert_eq!(services["mail"].service("mail"), mail.metadata("proto", "smtp"));
+        let mail = Service::new("mail", 25)
+            .with_status(ServiceStatus::Paused)
+            .with_weight(3)
+            .with_version("2");
+        assert_eq!(services["mail"].service("mail"), mail.with_metadata("proto", "smtp"));
     }
 
     #[test]

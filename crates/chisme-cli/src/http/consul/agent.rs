@@ -8,6 +8,7 @@ use axum::extract::{Extension, Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use chisme::Instance;
+use chisme::internal::InstanceExt;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -124,7 +125,7 @@ fn own_services(agent: &AgentState) -> BTreeMap<String, ServiceRow> {
     let mut rows = BTreeMap::new();
     for service in agent.registry.state().record().services.values() {
         let instance = Instance::new(member.clone(), service.clone());
-        rows.insert(service.id.clone(), ServiceRow::new(&instance));
+        rows.insert(service.id().to_owned(), ServiceRow::new(&instance));
     }
     rows
 }

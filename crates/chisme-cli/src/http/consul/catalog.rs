@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use chisme::internal::MemberExt;
+use chisme::internal::{InstanceExt, MemberExt};
 use chisme::{Instance, Snapshot};
 use serde_json::json;
 
@@ -123,7 +123,7 @@ fn node_with_services(snapshot: &Snapshot, name: &str, cluster: &str) -> Option<
             continue;
         }
         let instance = Instance::new(member.clone(), service.clone());
-        services.insert(&service.id, ServiceRow::new(&instance));
+        services.insert(service.id(), ServiceRow::new(&instance));
     }
     Some(json!({ "Node": NodeRow::new(member, cluster), "Services": services }))
 }
@@ -135,7 +135,7 @@ fn tags_by_service<'a>(
     let mut services: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     for entry in query.select(snapshot, None) {
         let service = &entry.instance.service;
-        services.entry(&service.name).or_default().extend(tags(service));
+        services.entry(service.name()).or_default().extend(tags(service));
     }
     services
 }

@@ -186,16 +186,18 @@ impl ServiceDefinition {
         if weight == 0 {
             return Err("the Passing weight must be at least 1".to_owned());
         }
-        let mut service =
-            Service::new(&self.name, self.port).id(id).address(address).weight(weight);
-        service.tags = self.tags.into_iter().filter(|tag| !tag.is_empty()).collect();
-        service.metadata = (&self.meta).into();
+        let mut service = Service::new(&self.name, self.port)
+            .with_id(id)
+            .with_address(address)
+            .with_weight(weight)
+            .with_tags(self.tags.into_iter().filter(|tag| !tag.is_empty()));
+        service.metadata_mut().extend(&self.meta);
         if !self.tagged_addresses.is_empty() {
-            service =
-                service.metadata(TAGGED_ADDRESSES_KEY, &tagged_addresses(self.tagged_addresses));
+            service = service
+                .with_metadata(TAGGED_ADDRESSES_KEY, &tagged_addresses(self.tagged_addresses));
         }
         if self.enable_tag_override {
-            service = service.metadata(TAG_OVERRIDE_KEY, "");
+            service = service.with_metadata(TAG_OVERRIDE_KEY, "");
         }
 
         // Some clients send a blank `Check` if none is configured.
@@ -206,10 +208,10 @@ impl ServiceDefinition {
         for (number, mut definition) in (1..).zip(definitions) {
             if definition.id.is_empty() {
                 let suffix = if is_single { String::new() } else { format!(":{number}") };
-                definition.id = format!("service:{}{suffix}", service.id);
+                definition.id = format!("service:{}{suffix}", service.id());
             }
             if definition.name.is_empty() {
-                definition.name = format!("Service '{}' check", service.name);
+                definition.name = format!("Service '{}' check", service.name());
             }
             let (_, check) = definition.translate()?;
             // Reject duplicate IDs because one check would replace the other.
@@ -383,7 +385,10 @@ mod tests {
         .expect("valid");
         assert_eq!(
             service,
-            Service::new("web", 80).id("web-1").address(NODE_ADDRESS).metadata("Zone_A", "x")
+            Service::new("web", 80)
+                .with_id("web-1")
+                .with_address(NODE_ADDRESS)
+                .with_metadata("Zone_A", "x")
         );
         assert_eq!(
             [&checks[0].definition.id, &checks[1].definition.id],

@@ -72,12 +72,12 @@ fn service_index(view: &View, request: &BlockingQuery, name: &str) -> u64 {
     let entries = request.query.select(view.snapshot(), Some(name));
     let mut local_ids = BTreeSet::new();
     for entry in entries.iter().filter(|entry| entry.instance.member.is_local) {
-        local_ids.insert(&entry.instance.service.id);
+        local_ids.insert(entry.instance.service.id());
     }
     let mut registered = registered_for(view, request, name);
     registered.retain(|row| match row.service_id.as_str() {
         "" => !local_ids.is_empty(),
-        _ => local_ids.contains(&row.service_id),
+        _ => local_ids.contains(row.service_id.as_str()),
     });
     index_of(&(&entries, registered))
 }
@@ -98,7 +98,7 @@ fn service_rows(view: &View, request: &BlockingQuery, name: &str) -> LazyJson {
 fn registered_for(view: &View, request: &BlockingQuery, name: &str) -> Vec<CheckRow> {
     let node = &view.snapshot().local().name;
     CheckRow::registered(node, &view.local, request.reader, |service, _| {
-        service.is_none_or(|service| service.name.eq_ignore_ascii_case(name))
+        service.is_none_or(|service| service.name().eq_ignore_ascii_case(name))
     })
 }
 
@@ -180,12 +180,12 @@ fn checks_of(
     let Instance { member, service, .. } = instance;
     let mut rows = vec![CheckRow::of_member(member)];
     if member.is_local {
-        let own = registered.iter().filter(|row| row.applies_to(&service.id));
+        let own = registered.iter().filter(|row| row.applies_to(service.id()));
         rows.extend(own.cloned());
     }
     let status = CheckRow::of_instance(instance, exclusion);
     let is_unexplained = rows.iter().all(|row| row.status < status.status);
-    let has_own_checks = rows.iter().any(|row| row.service_id == service.id);
+    let has_own_checks = rows.iter().any(|row| row.service_id == service.id());
     if is_unexplained || !has_own_checks {
         rows.push(status);
     }
@@ -202,16 +202,17 @@ impl Selection {
         entries.retain(|entry| self.has_status(instance_health(entry.instance, entry.exclusion)));
         if self.service.is_none() && query.near(snapshot).is_none() {
             // Sort by node, as Consul does.
-            entries.sort_by_key(|entry| (&entry.instance.member.name, &entry.instance.service.id));
+            entries.sort_by_key(|entry| (&entry.instance.member.name, entry.instance.service.id()));
         }
 
         // A registered check hides its instance's synthetic check, even if it has another status.
         let checks = view.local.checks();
-        let checked: BTreeSet<_> = checks.iter().filter_map(|(one, _)| Some(&(*one)?.id)).collect();
+        let checked: BTreeSet<_> =
+            checks.iter().filter_map(|(one, _)| Some((*one)?.id())).collect();
         let mut instances = Vec::new();
         for entry in entries {
             let Instance { member, service, .. } = entry.instance;
-            let has_own_checks = member.is_local && checked.contains(&service.id);
+            let has_own_checks = member.is_local && checked.contains(service.id());
             instances.push((entry, entry.exclusion.is_some() || !has_own_checks));
         }
         Selected { members, instances, registered: self.registered(view, request) }
@@ -265,7 +266,7 @@ impl Selection {
         for &index in members {
             let member = &snapshot.members()[index];
             let services = member.services();
-            let names: BTreeSet<_> = services.map(|one| one.name.to_ascii_lowercase()).collect();
+            let names: BTreeSet<_> = services.map(|one| one.name().to_ascii_lowercase()).collect();
             for name in names {
                 // Select from all of the service's instances before filtering by member, because
                 // whether an instance is excluded depends on the other instances.
@@ -279,7 +280,7 @@ impl Selection {
 
     fn has_service(&self, service: Option<&Service>) -> bool {
         let Some(name) = &self.service else { return true };
-        service.is_some_and(|service| service.name.eq_ignore_ascii_case(name))
+        service.is_some_and(|service| service.name().eq_ignore_ascii_case(name))
     }
 
     fn has_status(&self, status: CheckStatus) -> bool {
@@ -289,7 +290,7 @@ impl Selection {
 
 #[cfg(test)]
 mod tests {
-    use chisme::internal::MemberExt;
+    use chisme::internal::{MemberExt, SnapshotExt};
     use chisme::{Member, MemberState};
     use chisme_proto::Record;
 
@@ -300,7 +301,7 @@ mod tests {
         let [me, mut suspect, other] = ["a@h", "b@h", "c@h"].map(|name| {
             let mut member = Member::started(name, 1);
             let record = Record::default().with_service(Service::new("web", 80));
-            member.set_record(record.with_service(Service::new("Web", 81).id("2")).into());
+            member.set_record(record.with_service(Service::new("Web", 81).with_id("2")).into());
             member
         });
         suspect.state = MemberState::Suspect;

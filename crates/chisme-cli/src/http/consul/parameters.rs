@@ -193,7 +193,7 @@ impl FromRequestParts<HandlerState> for ConsulQuery {
 
 #[cfg(test)]
 mod tests {
-    use chisme::internal::MemberExt;
+    use chisme::internal::{MemberExt, SnapshotExt};
     use chisme::{Reachability, Service, ServiceStatus};
     use chisme_proto::Record;
 
@@ -202,8 +202,8 @@ mod tests {
 
     #[test]
     fn passing_agrees_with_the_checks_of_the_full_list() {
-        let warning = Service::new("web", 80).status(ServiceStatus::Warning);
-        let services = [warning, Service::new("web", 80), Service::new("web", 80).weight(0)];
+        let warning = Service::new("web", 80).with_status(ServiceStatus::Warning);
+        let services = [warning, Service::new("web", 80), Service::new("web", 80).with_weight(0)];
         let mut members = Vec::new();
         for (number, service) in services.into_iter().enumerate() {
             let mut member = Member::started(&format!("n{number}@h"), 1);

@@ -228,19 +228,19 @@ impl ServiceRow {
             Some(ip) => ip.to_string(),
             None => instance.host_name().unwrap_or_default().to_owned(),
         };
-        let tagged = service.metadata.get(TAGGED_ADDRESSES_KEY);
+        let tagged = service.metadata().get(TAGGED_ADDRESSES_KEY);
         Self {
-            id: service.id.clone(),
-            service: service.name.clone(),
+            id: service.id().to_owned(),
+            service: service.name().to_owned(),
             tags: tags(service),
             meta: metadata(service),
             address,
             tagged_addresses: tagged
                 .and_then(|json| serde_json::from_str(json).ok())
                 .unwrap_or_default(),
-            enable_tag_override: service.metadata.contains_key(TAG_OVERRIDE_KEY),
-            port: service.port,
-            weights: Weights { passing: service.weight, warning: service.weight },
+            enable_tag_override: service.metadata().contains_key(TAG_OVERRIDE_KEY),
+            port: service.port(),
+            weights: Weights { passing: service.weight(), warning: service.weight() },
         }
     }
 }
@@ -248,13 +248,13 @@ impl ServiceRow {
 /// Returns a service's metadata plus its version. Internal keys are omitted. So is the failure
 /// reason, which appears in the check output instead.
 fn metadata(service: &Service) -> BTreeMap<String, String> {
-    let mut metadata = service.metadata.to_map();
+    let mut metadata = service.metadata().to_map();
     metadata.retain(|key, _| !key.starts_with(EXTRA_PREFIX));
-    if service.status != ServiceStatus::Running {
+    if service.status() != ServiceStatus::Running {
         metadata.remove(FAILURE_KEY);
     }
-    if !service.version.is_empty() {
-        metadata.entry("version".to_owned()).or_insert_with(|| service.version.clone());
+    if let Some(version) = service.version() {
+        metadata.entry("version".to_owned()).or_insert_with(|| version.to_owned());
     }
     metadata
 }
@@ -265,7 +265,7 @@ pub(super) fn serf_health(member: &Member) -> (CheckStatus, &'static str) {
     if member.state.is_up() {
         return (CheckStatus::Passing, "Agent alive and reachable");
     }
-    if member.services().any(|service| service.status.accepts_requests()) {
+    if member.services().any(|service| service.status().accepts_requests()) {
         return (CheckStatus::Passing, "Last known state: this agent is cut off");
     }
     (CheckStatus::Critical, "Agent not live or unreachable")
@@ -274,7 +274,7 @@ pub(super) fn serf_health(member: &Member) -> (CheckStatus, &'static str) {
 /// Returns the status of an instance's synthetic check. An excluded instance is critical, because
 /// proxies such as Traefik fetch all instances and filter them by check status.
 pub(super) fn instance_health(instance: &Instance, exclusion: Option<Exclusion>) -> CheckStatus {
-    match instance.service.status {
+    match instance.service.status() {
         _ if exclusion.is_some() => CheckStatus::Critical,
         ServiceStatus::Running => CheckStatus::Passing,
         ServiceStatus::Warning => CheckStatus::Warning,
@@ -300,17 +300,18 @@ impl CheckRow {
     pub(super) fn of_instance(instance: &Instance, exclusion: Option<Exclusion>) -> Self {
         let service = &instance.service;
         let status = instance_health(instance, exclusion);
-        let failure = service.metadata.get(FAILURE_KEY).filter(|_| status != CheckStatus::Passing);
+        let failure =
+            service.metadata().get(FAILURE_KEY).filter(|_| status != CheckStatus::Passing);
         let failure = exclusion.map(Exclusion::reason).or(failure);
         Self {
             node: host_name(&instance.member.name),
-            check_id: format!("service:{}", service.id),
+            check_id: format!("service:{}", service.id()),
             name: "status".to_owned(),
             status,
             notes: String::new(),
-            output: failure.map_or_else(|| service.status.to_string(), str::to_owned),
-            service_id: service.id.clone(),
-            service_name: service.name.clone(),
+            output: failure.map_or_else(|| service.status().to_string(), str::to_owned),
+            service_id: service.id().to_owned(),
+            service_name: service.name().to_owned(),
             service_tags: tags(service),
         }
     }
@@ -335,8 +336,8 @@ impl CheckRow {
                 status: check.result.health.into(),
                 notes: check.definition.notes.clone(),
                 output: check_output(check, reader),
-                service_id: service.map(|service| service.id.clone()).unwrap_or_default(),
-                service_name: service.map(|service| service.name.clone()).unwrap_or_default(),
+                service_id: service.map(|service| service.id().to_owned()).unwrap_or_default(),
+                service_name: service.map(|service| service.name().to_owned()).unwrap_or_default(),
                 service_tags: service.map(tags).unwrap_or_default(),
             });
         }

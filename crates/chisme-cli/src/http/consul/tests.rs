@@ -328,7 +328,9 @@ fn record() -> impl Strategy<Value = Record> {
     (option::weighted(0.8, service), zone).prop_map(|(service, zone)| {
         let record = Record::default().with_tags([("role", "app"), ("zone", zone)].into());
         let Some((status, weight, tag)) = service else { return record };
-        record.with_service(Service::new("web", 80).status(status).weight(weight).tag(tag))
+        record.with_service(
+            Service::new("web", 80).with_status(status).with_weight(weight).with_tag(tag),
+        )
     })
 }
 

@@ -8,7 +8,7 @@ use crate::config::MAX_ROUND_TRIP;
 use crate::context::Context;
 use crate::membership::RunTime;
 use crate::types::{Id, Index, ProbeToken};
-use crate::{Detector, Event};
+use crate::{Detector, Warning};
 
 /// The number of round trips that should fit within `down_after`. An answer counts as slow if its
 /// round-trip time multiplied by this value exceeds `down_after`.
@@ -77,7 +77,7 @@ impl LatencyCheck {
             && let Some(member) = cx.members.get(&id)
         {
             self.suggested = suggested;
-            cx.event(Event::HighLatency { peer: member.name.clone(), round_trip, suggested });
+            cx.warn(Warning::HighLatency { peer: member.name.clone(), round_trip, suggested });
         }
     }
 

@@ -1,4 +1,4 @@
-//! Tests that foca is used as documented under every kind of fault.
+//! Tests that foca gets only real packets and its own timers, under every kind of fault.
 //!
 //! The harness runs `boundary_checks` after each input. This scenario exercises every message and
 //! timer type, then checks that no timer was lost.

@@ -29,13 +29,13 @@ fn is_valid(items: Vec<Item>) -> bool {
 fn record_content() {
     let tags = [("zone", "eu-1")].into();
     let billing = Service::new("billing", 8080)
-        .id("b-1")
-        .address("db")
-        .tag("v")
-        .version("2.3")
-        .status(ServiceStatus::Draining)
-        .weight(7)
-        .metadata("proto", "grpc");
+        .with_id("b-1")
+        .with_address("db")
+        .with_tag("v")
+        .with_version("2.3")
+        .with_status(ServiceStatus::Draining)
+        .with_weight(7)
+        .with_metadata("proto", "grpc");
     let record = Record::default().with_tags(tags).with_service(billing);
     let bytes = record_to_bytes(&record);
     check(FIXTURE, "content", &hex(&bytes));
@@ -60,7 +60,7 @@ fn service_statuses() {
         ServiceStatus::Paused,
         ServiceStatus::Failing,
     ] {
-        let record = Record::default().with_service(Service::new("web", 80).status(status));
+        let record = Record::default().with_service(Service::new("web", 80).with_status(status));
         lines.push(hex(&record_to_bytes(&record)));
     }
     check(FIXTURE, "content: each service status", &lines.join("\n"));

@@ -27,7 +27,10 @@ fn a_record() -> impl Strategy<Value = Record> {
     ];
     let service = ("[a-z]{1,9}", ".{0,9}", any::<(u16, u16)>(), status, a_map()).prop_map(
         |(name, version, (port, weight), status, metadata)| {
-            let service = Service::new(&name, port).version(&version).status(status).weight(weight);
+            let service = Service::new(&name, port)
+                .with_version(&version)
+                .with_status(status)
+                .with_weight(weight);
             Service { metadata, ..service }
         },
     );
@@ -82,9 +85,9 @@ fn limit_errors_name_the_cause() {
     assert!(
         check(service(Service::new("b c", 1))).contains("\"b c\" is not a valid service name: ' '")
     );
-    let version = Service::new("b", 1).version(&"1".repeat(129));
+    let version = Service::new("b", 1).with_version(&"1".repeat(129));
     assert!(check(service(version)).contains("version of a service"));
-    assert!(check(service(Service::new("b", 1).metadata("x\n", ""))).contains("metadata key"));
+    assert!(check(service(Service::new("b", 1).with_metadata("x\n", ""))).contains("metadata key"));
 
     let many = (0..5).map(|n| (n.to_string(), "v".repeat(14_000))).collect();
     let error = Record::default().edited(RecordEdit::SetTags(many)).expect_err("too long");

@@ -26,7 +26,7 @@ impl ServiceDiscovery for Instances {
         let mut backends = BTreeSet::new();
         for instance in self.cluster.instances(&self.service) {
             if let Some(addr) = instance.addr() {
-                let weight = usize::from(instance.service.weight);
+                let weight = usize::from(instance.service.weight());
                 backends.insert(Backend::new_with_weight(&addr.to_string(), weight)?);
             }
         }

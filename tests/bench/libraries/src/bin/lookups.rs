@@ -56,7 +56,10 @@ async fn main() -> anyhow::Result<()> {
 }
 
 fn service(id: usize) -> Service {
-    Service::new(SERVICE, 8080).id(&format!("carts-{id}")).version("2.3").tag("primary")
+    Service::new(SERVICE, 8080)
+        .with_id(&format!("carts-{id}"))
+        .with_version("2.3")
+        .with_tag("primary")
 }
 
 fn copy_all(node: &Cluster) -> Vec<(Member, Service)> {

@@ -150,7 +150,7 @@ impl Agent {
     fn probe_result(&mut self, id: Id, health: Health) {
         let mut state = self.state.clone();
         for probe in self.state.probes() {
-            if probe.service.is_some_and(|service| service.id == id) {
+            if probe.service.is_some_and(|service| service.id() == id) {
                 state.report(probe.id, CheckResult::new(health, "a reason"), self.now);
             }
         }
@@ -297,7 +297,11 @@ impl Run {
         let record = self.agent.state.record();
         let mut found = Vec::new();
         for service in record.services.values() {
-            found.push((service.id.as_str(), service.version.clone(), service.status));
+            found.push((
+                service.id(),
+                service.version().unwrap_or_default().to_owned(),
+                service.status(),
+            ));
         }
         let mut expected = Vec::new();
         for (&id, service) in &self.model.services {
@@ -335,7 +339,7 @@ fn change(request: &Request) -> Change {
         }
         Request::Deregister(id) => Change::Deregister { id: id.to_owned(), holder: None },
         Request::RegisterWithTtl(id, version) => Change::RegisterWithChecks {
-            service: Service::new(id, 80).version(&version.to_string()),
+            service: Service::new(id, 80).with_version(&version.to_string()),
             checks: vec![ttl_check(id)],
             others: OtherChecks::Keep,
         },
@@ -359,9 +363,9 @@ fn change(request: &Request) -> Change {
 }
 
 fn spec(id: Id, definition: Definition) -> ServiceSpec {
-    let service = Service::new(id, 80).version(&definition.version.to_string());
+    let service = Service::new(id, 80).with_version(&definition.version.to_string());
     let check = definition.has_probe.then(|| CheckPlan::from(CheckTarget::Port));
-    ServiceSpec { check, ..ServiceSpec::of(&service.status(definition.status)) }
+    ServiceSpec { check, ..ServiceSpec::of(&service.with_status(definition.status)) }
 }
 
 fn scope(id: Id) -> Scope {

@@ -124,6 +124,8 @@ impl Roster {
 
 #[cfg(test)]
 mod tests {
+    use chisme::internal::MemberExt;
+
     use super::*;
 
     #[test]

@@ -1,0 +1,18 @@
+//! Tests the short forms of the builder's settings.
+
+use crate::{TIMEOUT, node, started};
+
+#[tokio::test]
+async fn list_of_seeds_may_have_spaces_and_blank_entries() {
+    let (a, b) = (started("a@h").await, started("b@h").await);
+    let list = format!("{}, {},", a.local_addrs()[0], b.local_addrs()[0]);
+    let c = node("c@h", "127.0.0.1").seeds(list.split(',')).start().await.expect("start the node");
+    c.wait_for_members(3, TIMEOUT).await.expect("the node joins both seeds");
+}
+
+#[tokio::test]
+async fn short_name_gets_a_host() {
+    let cluster = started("web").await;
+    assert_eq!(cluster.name().local(), "web");
+    assert!(!cluster.name().host().contains('.'));
+}

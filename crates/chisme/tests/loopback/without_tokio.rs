@@ -1,0 +1,120 @@
+//! Tests that a program needs no tokio runtime, and that calls are timed on the node's side.
+
+use std::io;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, mpsc};
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
+
+use chisme::{
+    Cluster, Cookie, ErrorKind, MemberState, PublishError, Received, Service, StopReason,
+};
+
+use crate::{TIMEOUT, node, port};
+
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}
+
+/// An executor without timers or I/O.
+fn block_on<F: Future>(future: F) -> F::Output {
+    let deadline = Instant::now() + TIMEOUT;
+    let waker = Waker::from(Arc::new(Unpark(thread::current())));
+    let mut future = pin!(future);
+    loop {
+        if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            return output;
+        }
+        thread::park_timeout(deadline.saturating_duration_since(Instant::now()));
+        assert!(Instant::now() < deadline, "the call does not return");
+    }
+}
+
+fn start(name: &str) -> Cluster {
+    block_on(node(name, "127.0.0.1").start()).expect("start the node")
+}
+
+#[test]
+fn synchronous_program_joins_publishes_and_leaves() {
+    let (a, b) = (start("a@h"), start("b@h"));
+    let _web = block_on(b.register(Service::new("web", 80))).expect("register");
+    block_on(a.connect(&format!("localhost:{}", port(&b)))).expect("join");
+    block_on(a.wait_for_services(&["web"], TIMEOUT)).expect("the service appears");
+    block_on(b.wait_for_members(2, TIMEOUT)).expect("the peer appears");
+
+    let mut messages = b.subscribe("jobs");
+    block_on(a.publish("jobs", "done")).expect("the peer confirms");
+    while !matches!(block_on(messages.next()).expect("the node runs"), Received::Message(_)) {}
+    let (_, members) = block_on(a.keyring().add(Cookie::random())).expect("add a key");
+    assert_eq!(members.len(), 2);
+
+    block_on(a.leave());
+    assert_eq!(a.snapshot().local().state, MemberState::Left);
+    block_on(b.stop());
+    assert_eq!(block_on(b.stopped()), StopReason::Stopped);
+}
+
+#[test]
+fn wait_times_out_while_the_callers_runtime_fires_no_timer() {
+    let cluster = start("a@h");
+    let idle = tokio::runtime::Builder::new_current_thread().enable_time().build();
+    let idle = idle.expect("a runtime");
+    let _context = idle.enter();
+    let error =
+        block_on(cluster.wait_for_members(2, Duration::from_millis(10))).expect_err("alone");
+    assert_eq!(error.kind(), ErrorKind::TimedOut);
+}
+
+#[test]
+fn calls_on_a_stopped_node_fail_at_once() {
+    let cluster = start("a@h");
+    block_on(cluster.stop());
+    block_on(cluster.leave());
+    assert_eq!(block_on(cluster.publish("jobs", "late")), Err(PublishError::Stopped));
+    let waited = block_on(cluster.wait_for_members(2, Duration::MAX)).expect_err("stopped");
+    let connected = block_on(cluster.connect("localhost")).expect_err("stopped");
+    assert_eq!([waited.kind(), connected.kind()], [ErrorKind::Stopped; 2]);
+}
+
+/// A log that blocks its writer, like a full pipe, from the first line that contains "member".
+struct BlockedLog {
+    blocked: mpsc::Sender<()>,
+    released: mpsc::Receiver<()>,
+}
+
+impl io::Write for BlockedLog {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        if String::from_utf8_lossy(line).contains("member") {
+            _ = self.blocked.send(());
+            _ = self.released.recv();
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[test]
+#[ignore = "slow: waits for calls to time out"]
+fn leave_and_stop_return_although_the_nodes_thread_is_stuck() {
+    let (blocked, is_blocked) = mpsc::channel();
+    let (_release, released) = mpsc::channel();
+    let log = tracing_subscriber::fmt().with_writer(Mutex::new(BlockedLog { blocked, released }));
+    let log = tracing::Dispatch::new(log.finish());
+    let stuck = tracing::dispatcher::with_default(&log, || start("stuck@h"));
+    let peer = node("peer@h", "127.0.0.1").seed(&stuck.local_addrs()[0].to_string());
+    let _peer = block_on(peer.start()).expect("start the node");
+    is_blocked.recv_timeout(TIMEOUT).expect("the node logs its peer");
+
+    // The caller shares the log, as with a global subscriber.
+    let _log = tracing::dispatcher::set_default(&log);
+    block_on(stuck.leave());
+    block_on(stuck.stop());
+}
