@@ -15,15 +15,16 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = [ROOT / "README.md", ROOT / "crates/chisme-book/src/explanation/benchmarks.md"]
 
-# The README has each system with its defaults and tuned. The book also has the agent.
-MAIN_SYSTEMS = [
+# The README has each system with its defaults. The book also has the tuned systems and the agent.
+MAIN_SYSTEMS = ["chisme", "kinship", "chitchat", "Serf", "Erlang"]
+SYSTEMS = [
     *["chisme", "chisme, tuned"],
     *["kinship", "kinship, tuned", "kinship, fast probes"],
     *["chitchat", "chitchat, tuned"],
     *["Serf", "Serf, tuned"],
     *["Erlang", "Erlang, tuned"],
+    "chisme agent",
 ]
-SYSTEMS = [*MAIN_SYSTEMS, "chisme agent"]
 
 DETECTION_HEADER = (
     "| System | Process crash | Dead host | Hung process (SIGSTOP)"
@@ -56,6 +57,12 @@ def callers(cells):
     return [row(f"{event}, {size} instances", cells) for size in [5, 2] for event in events]
 
 
+def callers_summary(size):
+    events = ["rolling restart", "crash", "dead host", "partition", "SIGSTOP", "deadlock"]
+    cells = [f"{{{event}, {size} instances last_failure}}" for event in events]
+    return f"| {size} | " + " | ".join(cells) + " |"
+
+
 def two_digits(number):
     return f"{float(f'{number:.2g}'):,g}"
 
@@ -70,6 +77,11 @@ ROUNDINGS = {"two_digits": two_digits, "timeout": timeout}
 # The lines of each table. `{NAME}` stands for the value of a figure, and `{NAME:ROUNDING}` rounds
 # it. Only the tables are rounded, so that targets are checked against the measured values.
 TABLES = {
+    "callers-summary": [
+        "| Instances | Rolling restart | Crash | Dead host | Partition | Frozen process | Deadlock |",
+        "|---|--:|--:|--:|--:|--:|--:|",
+        *[callers_summary(size) for size in [5, 2]],
+    ],
     "callers": [
         "| Event | Last failed request | In the worst run | Failed requests |",
         "|---|--:|--:|--:|",
