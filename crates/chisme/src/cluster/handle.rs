@@ -348,7 +348,7 @@ impl Cluster {
     }
 }
 
-/// # Operating on other members
+/// # Pinging and removing members
 impl Cluster {
     /// Sends a ping to another member and returns the round-trip time. Cancel safe.
     ///
