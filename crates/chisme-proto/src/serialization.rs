@@ -1,8 +1,9 @@
 //! Serde for the values that users store. Names and enums are strings, and are validated when read.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
-use serde::de::Error;
+use serde::de::{Error, Unexpected, Visitor};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use zeroize::Zeroizing;
@@ -44,8 +45,56 @@ as_text!(
 /// secret.
 impl<'de> Deserialize<'de> for Cookie {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = Zeroizing::new(String::deserialize(deserializer)?);
-        Self::new(&text).map_err(D::Error::custom)
+        if deserializer.is_human_readable() {
+            // If asked for a string, a deserializer quotes the number that it finds instead.
+            return deserializer.deserialize_any(CookieVisitor);
+        }
+        deserializer.deserialize_str(CookieVisitor)
+    }
+}
+
+/// Keeps an unquoted, numeric secret out of the error message.
+struct CookieVisitor;
+
+impl CookieVisitor {
+    fn number<E: Error>(&self) -> E {
+        E::invalid_type(Unexpected::Other("number"), self)
+    }
+}
+
+impl Visitor<'_> for CookieVisitor {
+    type Value = Cookie;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a cookie as a string in quotes")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Cookie, E> {
+        Cookie::new(text).map_err(E::custom)
+    }
+
+    fn visit_string<E: Error>(self, text: String) -> Result<Cookie, E> {
+        self.visit_str(&Zeroizing::new(text))
+    }
+
+    fn visit_u64<E: Error>(self, _: u64) -> Result<Cookie, E> {
+        Err(self.number())
+    }
+
+    fn visit_u128<E: Error>(self, _: u128) -> Result<Cookie, E> {
+        Err(self.number())
+    }
+
+    fn visit_i64<E: Error>(self, _: i64) -> Result<Cookie, E> {
+        Err(self.number())
+    }
+
+    fn visit_i128<E: Error>(self, _: i128) -> Result<Cookie, E> {
+        Err(self.number())
+    }
+
+    fn visit_f64<E: Error>(self, _: f64) -> Result<Cookie, E> {
+        Err(self.number())
     }
 }
 

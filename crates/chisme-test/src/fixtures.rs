@@ -17,6 +17,7 @@
 //! assert_eq!(owner.member.tag("zone"), Some("east"));
 //! ```
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,10 +74,11 @@ impl MemberBuilder {
 
 /// Returns an instance of `service` on `member`.
 pub fn instance(member: Member, service: Service) -> Instance {
-    Instance::new(member, service)
+    Instance::new(member.with_service(service.clone()), service)
 }
 
-/// Returns the view of the node `local`, which knows the members in `others`.
+/// Returns the view of the node `local`, which knows the members in `others`. If a name is given
+/// twice, the last member wins.
 ///
 /// ```
 /// use chisme::DownReason;
@@ -87,5 +89,9 @@ pub fn instance(member: Member, service: Service) -> Instance {
 /// assert_eq!((snapshot.members().len(), snapshot.departed().len()), (1, 1));
 /// ```
 pub fn snapshot(local: Member, others: impl IntoIterator<Item = Member>) -> Snapshot {
-    Snapshot::new(local, others)
+    let mut by_name = BTreeMap::new();
+    for member in others {
+        by_name.insert(member.name.clone(), member);
+    }
+    Snapshot::new(local, by_name.into_values())
 }

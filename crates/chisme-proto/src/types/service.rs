@@ -15,7 +15,8 @@ use super::{
 /// validated when the service is registered.
 ///
 /// With the feature `serde`, only `name` and `port` are required: `{"name": "web", "port": 80}`.
-/// The other fields have the names of the methods that read them.
+/// The other fields have the names of the methods that read them. Unknown fields are ignored, so
+/// that this release can read what a later one has written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Service {
     pub(crate) name: String,

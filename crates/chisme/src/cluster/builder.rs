@@ -12,7 +12,7 @@ use chisme_proto::{
 };
 use tokio::sync::watch;
 
-use super::cookie_cache::key_ring;
+use super::cookie_cache::{check_count, key_ring};
 use super::handle::Cluster;
 use super::node_name;
 use crate::driver::SaveCookie;
@@ -172,7 +172,7 @@ impl Builder {
     /// Adds a cookie that is accepted on incoming datagrams, so that the cookie can be rotated node
     /// by node. Its holders can gossip, but cannot change this node's keys.
     ///
-    /// At most four cookies can be added.
+    /// [`start`](Self::start) fails with more than eight such cookies.
     pub fn accept_cookie(mut self, cookie: Cookie) -> Self {
         self.accepted.push(cookie);
         self
@@ -455,6 +455,7 @@ impl Builder {
                 "no cookie: set the cluster's shared secret with Builder::cookie",
             ));
         };
+        check_count(&self.accepted).map_err(StartError::invalid)?;
         let keys = key_ring(cookie, &self.accepted, cluster);
         let mut config = Config::new(keys.encrypting(self.encryption));
         config.detector =

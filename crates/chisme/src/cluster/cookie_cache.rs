@@ -3,12 +3,24 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use chisme_proto::{ClusterName, Cookie, KeyRing, StretchedCookie};
+use chisme_proto::{ClusterName, Cookie, KeyRing, MAX_KEPT_KEYS, StretchedCookie};
+
+use crate::error::Error;
 
 /// The maximum number of cached cookies. A process rarely has more than one.
 const CACHE_CAPACITY: usize = 8;
 
 static CACHE: Mutex<Vec<(Cookie, StretchedCookie)>> = Mutex::new(Vec::new());
+
+/// Fails if a key ring cannot hold that many cookies.
+pub(super) fn check_count(accepted: &[Cookie]) -> Result<(), Error> {
+    let count = accepted.len();
+    if count > MAX_KEPT_KEYS {
+        let message = format!("a node accepts at most {MAX_KEPT_KEYS} other cookies, not {count}");
+        return Err(Error::invalid(message));
+    }
+    Ok(())
+}
 
 /// Builds a key ring that seals with `cookie` and also accepts the cookies in `accepted`. May block
 /// in [`stretch`].

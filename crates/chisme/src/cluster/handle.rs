@@ -9,8 +9,10 @@ use chisme_proto::{
     ClusterName, Contact, ContactReport, ContactResult, IpNet, MemberState, NodeName, NodeState,
     NotReady, RecordError, StopReason,
 };
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::coop::unconstrained;
 
+use crate::driver::publish_slots::PublishSlots;
 use crate::driver::request_queue::RequestSender;
 use crate::driver::{Release, Request};
 use crate::error::{Error, ErrorKind, Stopped};
@@ -18,6 +20,7 @@ use crate::platform::Platform;
 use crate::seed::{Resolver, Seed, SeedError};
 use crate::system::executor::Executor;
 use crate::system::thread::NodeThread;
+use crate::system::watchdog::Watchdog;
 use crate::view::clock::Clock;
 use crate::view::event::EventQueue;
 use crate::view::fanout::Fanout;
@@ -48,7 +51,8 @@ const CONNECT_RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 ///
 /// The node has its own thread, so its methods and streams work on any executor, without tokio. The
 /// exceptions are leader election and key ownership: they renew their leases from the caller's
-/// tokio runtime, and panic without one.
+/// tokio runtime, and panic without one. To block on a call from inside a tokio task, use
+/// `tokio::task::block_in_place`, as for any future that is built on tokio's channels.
 ///
 /// Timeouts run on the node's thread, which also writes the node's log. So a log subscriber that
 /// blocks delays all calls, except for [`leave`](Self::leave) and [`stop`](Self::stop).
@@ -89,6 +93,7 @@ pub(super) struct NodeTask {
     pub(super) stop: latest::Sender<()>,
     /// Closes once the node has released its sockets. No value is ever sent.
     pub(super) sockets: latest::Receiver<()>,
+    pub(super) watchdog: Watchdog,
     pub(super) thread: Option<NodeThread>,
 }
 
@@ -101,8 +106,7 @@ pub(crate) struct Channels {
     pub(crate) clock: Clock,
     pub(crate) events: Arc<Fanout<EventQueue>>,
     pub(crate) subscriptions: Arc<Fanout<MessageQueue>>,
-    /// Limits the number of in-flight publishes.
-    pub(crate) publishing: Semaphore,
+    pub(crate) publish_slots: Arc<PublishSlots>,
     /// Serializes tag edits. The channel closes once the node has applied the latest edit.
     pub(crate) last_tag_turn: Mutex<Option<latest::Receiver<()>>>,
 }
@@ -323,22 +327,23 @@ impl Cluster {
 
     /// Waits for `end`, but gives up with a warning if the node is stuck for [`STOP_TIMEOUT`].
     async fn wait_for_end(&self, end: impl Future<Output = StopReason>) {
-        let Some(thread) = &self.0.task.thread else {
-            if Executor::Caller.timeout(STOP_TIMEOUT, end).await.is_none() {
-                warn_stuck();
-            }
-            return;
-        };
-        // A timer on the node's thread would be stuck with the node.
-        let Some(watchdog) = thread.watchdog(STOP_TIMEOUT, warn_stuck) else {
-            end.await;
-            return;
-        };
-        tokio::select! {
-            biased;
-            _ = end => {}
-            () = watchdog => {}
+        let task = &self.0.task;
+        if task.thread.is_none() {
+            Executor::Caller.timeout(STOP_TIMEOUT, end).await;
+            return warn_unless_closed(&task.sockets);
         }
+        let sockets = task.sockets.clone();
+        let expired = task.watchdog.wait(STOP_TIMEOUT, move || warn_unless_closed(&sockets));
+        // A `Drop` may block on this call inside a task. It cannot yield, so tokio's budget for the
+        // task would not be renewed.
+        unconstrained(async {
+            tokio::select! {
+                biased;
+                _ = end => {}
+                () = expired => {}
+            }
+        })
+        .await;
     }
 
     /// Waits until the node has stopped and its port is free, and returns the reason. Cancel safe.
@@ -408,6 +413,8 @@ impl Cluster {
     }
 }
 
-fn warn_stuck() {
-    tracing::warn!("the node did not stop in time and may still hold its port");
+fn warn_unless_closed(sockets: &latest::Receiver<()>) {
+    if !sockets.is_closed() {
+        tracing::warn!("the node did not stop in time and may still hold its port");
+    }
 }

@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use chisme_proto::{
-    Cookie, Encryption, KeyChange, KeyId, KeyRing, MAX_KEPT_KEYS, MemberKeys, MemberState,
-};
+use chisme_proto::{Cookie, Encryption, KeyChange, KeyId, KeyRing, MemberKeys, MemberState};
 use tokio::sync::oneshot;
 
-use super::cookie_cache::{key_ring, stretch};
+use super::cookie_cache::{check_count, key_ring, stretch};
 use super::handle::Cluster;
 use crate::driver::Request;
 use crate::error::{Error, ErrorKind, Stopped};
@@ -261,15 +259,6 @@ impl Keyring<'_> {
             }
         }
     }
-}
-
-fn check_count(accepted: &[Cookie]) -> Result<(), Error> {
-    let count = accepted.len();
-    if count > MAX_KEPT_KEYS {
-        let message = format!("a node accepts at most {MAX_KEPT_KEYS} other cookies, not {count}");
-        return Err(Error::invalid(message));
-    }
-    Ok(())
 }
 
 fn expect_all_accept(members: &[MemberKeys], key: KeyId) -> Result<(), Error> {

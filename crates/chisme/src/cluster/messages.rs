@@ -15,10 +15,7 @@ use crate::driver::Request;
 use crate::view::fanout::Reader;
 use crate::view::message_queue::MessageQueue;
 
-/// The maximum number of in-flight publishes.
-pub(super) const MAX_IN_FLIGHT: usize = 64;
-
-/// How long a publish waits for one of the [`MAX_IN_FLIGHT`] slots.
+/// How long a publish waits while too many messages are in flight.
 const SLOT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// # Messages
@@ -58,14 +55,13 @@ impl Cluster {
     /// waits for up to 5 s.
     pub async fn publish(&self, topic: &str, data: impl Into<Vec<u8>>) -> Result<(), PublishError> {
         let data = data.into();
-        let slot = self.channels().publishing.acquire();
-        let _slot = match self.executor().timeout(SLOT_TIMEOUT, slot).await {
-            Some(Ok(slot)) => slot,
-            None if self.state() != NodeState::Stopped => return Err(PublishError::Busy),
-            None | Some(Err(_)) => return Err(PublishError::Stopped),
+        let slot = self.channels().publish_slots.acquire();
+        let Some(slot) = self.executor().timeout(SLOT_TIMEOUT, slot).await else {
+            let has_stopped = self.state() == NodeState::Stopped;
+            return Err(if has_stopped { PublishError::Stopped } else { PublishError::Busy });
         };
         let (answer, result) = oneshot::channel();
-        let request = Request::Publish { topic: topic.to_owned(), data, answer };
+        let request = Request::Publish { topic: topic.to_owned(), data, slot, answer };
         self.request(request).await.map_err(|_| PublishError::Stopped)?;
         // If the node stops without answering, it may already have sent the message, so report
         // `NotConfirmed` rather than `Stopped`.

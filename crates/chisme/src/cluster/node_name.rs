@@ -1,5 +1,7 @@
 //! Completes a short node name with the host's name.
 
+use std::net::Ipv4Addr;
+
 use chisme_proto::NodeName;
 
 use crate::platform::Platform;
@@ -17,7 +19,9 @@ pub(crate) fn parse(text: &str, platform: &dyn Platform) -> Result<NodeName, Str
 
 /// Unless the host is at fault, the error quotes only `text`, since that is what the user typed.
 fn with_host(text: &str, host_name: &str) -> Result<NodeName, String> {
-    let host = host_name.split('.').next().unwrap_or_default();
+    // The first number of an address would be the same on all hosts.
+    let is_address = host_name.parse::<Ipv4Addr>().is_ok();
+    let host = if is_address { host_name } else { host_name.split('.').next().unwrap_or_default() };
     if NodeName::parse(&format!("node@{host}")).is_err() {
         return Err(format!(
             "this host's name {host_name:?} cannot be part of a node name: use {text}@HOST"
@@ -35,6 +39,7 @@ mod tests {
     #[test]
     fn short_name_gets_the_first_label_of_the_host_name() {
         assert_eq!(with_host("node1", "db.example.com").expect("valid").as_str(), "node1@db");
+        assert_eq!(with_host("node1", "10.0.0.7").expect("valid").as_str(), "node1@10.0.0.7");
     }
 
     #[test]

@@ -6,12 +6,12 @@ use std::sync::{Arc, Mutex};
 
 use chisme_proto::{Command, DEFAULT_PORT, Identity, Input, Node, PORT_SPAN, Session, is_allowed};
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use tracing::Instrument;
 
 use super::builder::{Builder, StartError, check_bind};
 use super::handle::{Channels, Cluster, FixedSettings, NodeTask};
-use super::messages::MAX_IN_FLIGHT;
+use crate::driver::publish_slots::PublishSlots;
 use crate::driver::request_queue::{self, RequestReceiver};
 use crate::driver::{Driver, Inbox, Parts, Publisher, Release, RuntimeWatch};
 use crate::net::lifelines::Lifelines;
@@ -19,6 +19,7 @@ use crate::net::transport::{Addresses, Transport};
 use crate::platform::Platform;
 use crate::seed::{FileSeeds, Seeds, dns_sources};
 use crate::system::os;
+use crate::system::watchdog::Watchdog;
 use crate::view::clock::Clock;
 use crate::view::context::NodeContext;
 use crate::view::published::Published;
@@ -55,7 +56,7 @@ impl Builder {
         let watched = if self.watch_runtime { platform.application_runtime() } else { None };
         let node = Box::pin(self.run(session, watched, stop_signal, sender));
         let thread = platform.spawn(node, Box::new(on_end)).map_err(StartError::System)?;
-        let task = NodeTask { stop, sockets, thread };
+        let task = NodeTask { stop, sockets, watchdog: Watchdog::default(), thread };
         let Ok(opened) = opened.await else {
             return Err(StartError::System(io::Error::other("its event loop has exited")));
         };
@@ -189,7 +190,7 @@ fn connect(
         clock: clock.clone(),
         events: event_readers,
         subscriptions,
-        publishing: Semaphore::new(MAX_IN_FLIGHT),
+        publish_slots: PublishSlots::new(),
         last_tag_turn: Mutex::default(),
     };
     (channels, requests, publisher)

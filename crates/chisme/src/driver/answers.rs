@@ -6,6 +6,7 @@ use std::time::Duration;
 use chisme_proto::{ContactReport, MemberKeys, PublishError, RecordError, RequestId};
 use tokio::sync::oneshot::Sender;
 
+use super::publish_slots::PublishSlot;
 use crate::error::Error;
 
 /// Where the answer to a call goes. A send fails only if the caller has dropped its future.
@@ -13,7 +14,7 @@ pub(super) enum Answer {
     Connect(Sender<Result<Vec<ContactReport>, Error>>),
     Ping(Sender<Result<Option<Duration>, Error>>),
     Edit(Sender<Result<(), RecordError>>),
-    Publish(Sender<Result<(), PublishError>>),
+    Publish { answer: Sender<Result<(), PublishError>>, _slot: PublishSlot },
     ChangeKeys(Sender<Result<Vec<MemberKeys>, Error>>),
 }
 
@@ -46,7 +47,7 @@ impl Answers {
                 Answer::Connect(answer) => _ = answer.send(Err(Error::stalled())),
                 Answer::Ping(answer) => _ = answer.send(Err(Error::stalled())),
                 Answer::ChangeKeys(answer) => _ = answer.send(Err(Error::stalled())),
-                Answer::Publish(answer) => _ = answer.send(Err(PublishError::NotConfirmed)),
+                Answer::Publish { answer, .. } => _ = answer.send(Err(PublishError::NotConfirmed)),
                 Answer::Edit(_) => self.insert(request, answer),
             }
         }

@@ -23,6 +23,7 @@ mod inbox;
 mod outputs;
 mod probe_waits;
 mod probes;
+pub(crate) mod publish_slots;
 mod publishing;
 pub(crate) mod request_queue;
 mod requests;

@@ -60,7 +60,7 @@ impl Driver {
                 }
             }
             Output::Published { request, result } => {
-                if let Some(Answer::Publish(answer)) = self.answers.take(request) {
+                if let Some(Answer::Publish { answer, .. }) = self.answers.take(request) {
                     _ = answer.send(result);
                 }
             }

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use super::Driver;
 use super::answers::Answer;
 use super::grants::{Granted, LivenessCheck};
+use super::publish_slots::PublishSlot;
 use crate::driver::service_guards::GuardId;
 use crate::error::Error;
 use crate::net::transport::Addresses;
@@ -42,6 +43,7 @@ pub(crate) enum Request {
     Publish {
         topic: String,
         data: Vec<u8>,
+        slot: PublishSlot,
         answer: oneshot::Sender<Result<(), PublishError>>,
     },
     /// Starts a candidacy. `command` must be [`CandidacyCommand::Begin`].
@@ -128,8 +130,8 @@ impl Driver {
                 // The snapshot now has the tags from which the next edit starts.
                 return drop(turn);
             }
-            Request::Publish { topic, data, answer } => {
-                self.answers.insert(id, Answer::Publish(answer));
+            Request::Publish { topic, data, slot, answer } => {
+                self.answers.insert(id, Answer::Publish { answer, _slot: slot });
                 Command::Publish { request: id, topic, data }
             }
             // Skip the request if the caller has cancelled it. The matching withdrawal may already

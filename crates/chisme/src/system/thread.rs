@@ -1,13 +1,12 @@
 //! Runs the node on a dedicated thread, so that a busy application does not delay its probes.
 
 use std::io;
-use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread::ThreadId;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 use tracing::subscriber::NoSubscriber;
 
 use super::BoxFuture;
@@ -17,9 +16,6 @@ use super::executor::Executor;
 /// within a millisecond.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The maximum number of watchdog threads per node. Further callers wait without a deadline.
-const MAX_WATCHDOGS: usize = 8;
-
 /// A handle to a node's thread. Dropping it blocks until the node has closed its sockets, so tell
 /// the node to stop first.
 #[derive(Debug)]
@@ -27,7 +23,6 @@ pub struct NodeThread {
     id: ThreadId,
     /// Keeps two descriptors of the runtime open, even after the thread has ended.
     runtime: Handle,
-    watchdogs: Arc<Semaphore>,
     /// A channel that disconnects once the thread has closed its sockets.
     ended: Mutex<mpsc::Receiver<()>>,
 }
@@ -40,41 +35,11 @@ impl NodeThread {
     pub(crate) fn spawn(node: BoxFuture<'static, ()>, on_end: Box<dyn Send>) -> io::Result<Self> {
         let (running, ended) = mpsc::channel();
         let (id, runtime) = spawn_runtime("chisme", node, Box::new((on_end, running)))?;
-        let watchdogs = Arc::new(Semaphore::new(MAX_WATCHDOGS));
-        Ok(Self { id, runtime, watchdogs, ended: Mutex::new(ended) })
+        Ok(Self { id, runtime, ended: Mutex::new(ended) })
     }
 
     pub(crate) fn executor(&self) -> Executor {
         Executor::NodeThread(self.runtime.clone())
-    }
-
-    /// Returns a future that completes after `time`, even if the node's thread is stuck. Dropping
-    /// the future cancels the watchdog. Returns `None` if no watchdog thread is available.
-    ///
-    /// `on_expiry` runs on that thread after the future has completed, so it may block: a log
-    /// subscriber that holds up the node holds up every thread that logs.
-    pub(crate) fn watchdog(
-        &self,
-        time: Duration,
-        on_expiry: fn(),
-    ) -> Option<impl Future<Output = ()> + use<>> {
-        let slot = Arc::clone(&self.watchdogs).try_acquire_owned().ok()?;
-        let (cancel, cancelled) = mpsc::channel::<()>();
-        let (expire, expired) = oneshot::channel::<()>();
-        let log = tracing::dispatcher::get_default(Clone::clone);
-        let thread = std::thread::Builder::new().name("chisme-watchdog".to_owned());
-        let spawned = thread.spawn(move || {
-            let _slot = slot;
-            if cancelled.recv_timeout(time) == Err(RecvTimeoutError::Timeout) {
-                drop(expire);
-                tracing::dispatcher::with_default(&log, on_expiry);
-            }
-        });
-        spawned.ok()?;
-        Some(async move {
-            let _cancel = cancel;
-            _ = expired.await;
-        })
     }
 }
 

@@ -148,6 +148,8 @@ mod tests {
         let cookie: crate::Cookie = serde_json::from_value(json!("secret\n")).expect("valid");
         assert_eq!(Ok(cookie), "secret".parse());
         assert!(serde_json::from_value::<crate::Cookie>(json!("")).is_err());
+        let error = serde_json::from_str::<crate::Cookie>("8675309").expect_err("a number");
+        assert!(!error.to_string().contains("8675309"), "{error}");
     }
 
     #[test]

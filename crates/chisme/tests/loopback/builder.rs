@@ -1,4 +1,6 @@
-//! Tests the short forms of the builder's settings.
+//! Tests the builder's settings.
+
+use chisme::Cookie;
 
 use crate::{TIMEOUT, node, started};
 
@@ -15,4 +17,15 @@ async fn short_name_gets_a_host() {
     let cluster = started("web").await;
     assert_eq!(cluster.name().local(), "web");
     assert!(!cluster.name().host().contains('.'));
+}
+
+#[test]
+fn ninth_accepted_cookie_is_an_error() {
+    let mut builder = node("a@h", "127.0.0.1");
+    for _ in 0..8 {
+        builder = builder.accept_cookie(Cookie::random());
+    }
+    builder.check().expect("eight cookies fit");
+    let error = builder.accept_cookie(Cookie::random()).check().expect_err("too many");
+    assert!(error.to_string().contains("at most 8"), "{error}");
 }

@@ -81,6 +81,27 @@ fn calls_on_a_stopped_node_fail_at_once() {
     assert_eq!([waited.kind(), connected.kind()], [ErrorKind::Stopped; 2]);
 }
 
+#[test]
+fn publishers_that_are_not_polled_do_not_block_another_thread() {
+    let (a, b) = (start("a@h"), start("b@h"));
+    block_on(a.connect(&b.local_addrs()[0].to_string())).expect("join");
+    let mut stalled = Vec::new();
+    for _ in 0..200 {
+        let mut call = Box::pin(a.publish("jobs", "stalled"));
+        _ = call.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        stalled.push(call);
+    }
+    assert_ne!(block_on(a.publish("jobs", "next")), Err(PublishError::Busy));
+}
+
+#[tokio::test]
+async fn task_that_has_used_up_its_budget_can_block_on_leave() {
+    let cluster = start("a@h");
+    let mut context = Context::from_waker(Waker::noop());
+    while pin!(tokio::task::coop::consume_budget()).poll(&mut context).is_ready() {}
+    block_on(cluster.leave());
+}
+
 /// A log that blocks its writer, like a full pipe, from the first line that contains "member".
 struct BlockedLog {
     blocked: mpsc::Sender<()>,
