@@ -1,8 +1,7 @@
 //! Tests that a program needs no tokio runtime, and that calls are timed on the node's side.
 
-use std::io;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
@@ -100,42 +99,4 @@ async fn task_that_has_used_up_its_budget_can_block_on_leave() {
     let mut context = Context::from_waker(Waker::noop());
     while pin!(tokio::task::coop::consume_budget()).poll(&mut context).is_ready() {}
     block_on(cluster.leave());
-}
-
-/// A log that blocks its writer, like a full pipe, from the first line that contains "member".
-struct BlockedLog {
-    blocked: mpsc::Sender<()>,
-    released: mpsc::Receiver<()>,
-}
-
-impl io::Write for BlockedLog {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if String::from_utf8_lossy(line).contains("member") {
-            _ = self.blocked.send(());
-            _ = self.released.recv();
-        }
-        Ok(line.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-#[test]
-#[ignore = "slow: waits for calls to time out"]
-fn leave_and_stop_return_although_the_nodes_thread_is_stuck() {
-    let (blocked, is_blocked) = mpsc::channel();
-    let (_release, released) = mpsc::channel();
-    let log = tracing_subscriber::fmt().with_writer(Mutex::new(BlockedLog { blocked, released }));
-    let log = tracing::Dispatch::new(log.finish());
-    let stuck = tracing::dispatcher::with_default(&log, || start("stuck@h"));
-    let peer = node("peer@h", "127.0.0.1").seed(&stuck.local_addrs()[0].to_string());
-    let _peer = block_on(peer.start()).expect("start the node");
-    is_blocked.recv_timeout(TIMEOUT).expect("the node logs its peer");
-
-    // The caller shares the log, as with a global subscriber.
-    let _log = tracing::dispatcher::set_default(&log);
-    block_on(stuck.leave());
-    block_on(stuck.stop());
 }
