@@ -25,7 +25,7 @@ pub struct TcpListener {
 #[derive(Debug)]
 pub struct TcpStream {
     process: Process,
-    id: SocketId,
+    pub(crate) id: SocketId,
 }
 
 impl TcpListener {
@@ -121,14 +121,7 @@ impl TcpStream {
         tokio::io::split(self)
     }
 
-    /// Sets the options for keepalive, as Postgres does on its side of a connection.
-    #[cfg(feature = "postgres")]
-    pub(crate) fn configure(&self, settings: crate::world::tcp::Settings) -> io::Result<()> {
-        self.tcp().socket(self.id)?.settings = settings;
-        Ok(())
-    }
-
-    fn tcp(&self) -> MutexGuard<'_, Tcp> {
+    pub(crate) fn tcp(&self) -> MutexGuard<'_, Tcp> {
         lock(&self.process.world.tcp)
     }
 }

@@ -110,7 +110,10 @@ impl Bridge {
         }
         for (client, session) in &self.connections {
             // A connection from before a restart has no socket any more.
-            _ = client.configure(keepalive(session));
+            let settings = keepalive(session);
+            if let Ok(socket) = client.tcp().socket(client.id) {
+                socket.settings = settings;
+            }
         }
         let timers = self.sessions().filter_map(next_timer);
         Ok(timers.min().map_or(Duration::MAX, |(due, _)| due))
