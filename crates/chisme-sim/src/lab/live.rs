@@ -5,10 +5,11 @@ use std::time::Duration;
 use chisme_proto::Instant;
 
 use super::error_log::Errors;
+use super::formation::{form, observed};
 use super::outcome::{
     Answers, Change, Flight, Impact, JobFigures, ProcessChange, Receipt, Verdict,
 };
-use super::run::{form, observed, verdict_of};
+use super::run::verdict_of;
 use crate::faults::FaultSpan;
 use crate::observers::{Invariants, Judge, Leadership, Lookups, Recorder, TrafficMeter, Truth};
 use crate::scenario::{Scenario, ScenarioError};

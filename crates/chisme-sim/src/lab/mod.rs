@@ -3,7 +3,7 @@
 //! - `run` runs a scenario once and returns its `outcome`. `expect` compares the figures with the
 //!   expectations, and `error_log` collects errors that nodes log.
 //! - `sentences` describes the figures of the job and the service.
-//! - `topology` builds the subnets of a scenario.
+//! - `formation` starts the cluster of a scenario, and `topology` builds its subnets.
 //! - `live` advances a run step by step and records its history.
 //! - `sweep` runs many seeds and grid points. `summary` aggregates their measurements, and
 //!   `targets` compares the result with the scenario's targets.
@@ -12,6 +12,7 @@
 
 mod error_log;
 mod expect;
+mod formation;
 mod live;
 #[cfg(test)]
 mod nat_tests;

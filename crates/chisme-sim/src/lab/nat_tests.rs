@@ -1,7 +1,7 @@
 //! Tests failure detection for a member behind a NAT without port forwarding. Other members can
 //! reach it only after it has sent to them.
 
-use super::run::{form, observed};
+use super::formation::{form, observed};
 use crate::scenario::Scenario;
 use crate::{few_seeds, secs};
 

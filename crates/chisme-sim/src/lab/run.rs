@@ -1,31 +1,27 @@
 //! Runs a scenario once: starts the nodes, injects the faults and evaluates the result.
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use chisme_proto::{Event, Instant, LeaseTime};
-use rand::SeedableRng;
-use rand::rngs::ChaCha8Rng;
+use chisme_proto::{Event, Instant};
 
 use super::error_log::Errors;
 use super::expect;
+use super::formation::{figures, form, observed, wait_for_leader, wait_for_views};
 use super::outcome::{Figures, Outcome, Point, Verdict};
-use super::topology;
-use crate::conditions::Link;
-use crate::faults::{FaultSpan, needs_recordings};
+use crate::faults::FaultSpan;
 use crate::observers::convergence::{self, NodeEvent};
 use crate::observers::{
-    DownsByFault, Effect, Invariants, Judge, Leadership, LonePublishes, Lookups, TrafficMeter,
-    UsageLimits, Window, check_all_queues,
+    DownsByFault, Effect, Judge, Leadership, Lookups, TrafficMeter, UsageLimits, Window,
+    check_all_queues,
 };
 use crate::scenario::{AllowedEvent, CONVERGED, Fault, Group, QUIET, Scenario, ScenarioError};
 use crate::secs;
 use crate::simulation::SimCluster;
 use crate::world::panics::{self, Cause};
-use crate::world::{End, NodeSet, Observer, RuleId, Scheduled, Scope, World, describe, seconds};
+use crate::world::{End, Observer, RuleId, Scheduled, World, describe, seconds};
 
 /// The quiet phase starts at least `AFTER_FAULTS` after the last fault and `AFTER_VIEWS` after the
 /// views converge. This allows time for any remaining suspicions to resolve.
@@ -103,20 +99,6 @@ pub(super) fn verdict_of(cause: Cause) -> Verdict {
     }
 }
 
-/// Creates an empty cluster with the observers that check invariants and collect metrics.
-pub(super) fn observed(seed: u64) -> SimCluster {
-    let mut cluster = SimCluster::new(seed);
-    cluster.world.observe(UsageLimits::default());
-    cluster.world.observe(Invariants::default());
-    cluster.world.observe(LonePublishes::default());
-    cluster.world.observe(Judge::default());
-    cluster.world.observe(DownsByFault::default());
-    cluster.world.observe(TrafficMeter::default());
-    cluster.world.keeps_events = false;
-    cluster.world.ends_on_violation = true;
-    cluster
-}
-
 /// How long to wait for outstanding messages at the end of a run.
 const DELIVERY_TIMEOUT: Duration = secs(15);
 
@@ -152,118 +134,6 @@ impl Load {
             datagrams: (self.datagrams - before.datagrams) as f64 / node_seconds,
             bytes: (self.bytes - before.bytes) as f64 / node_seconds,
         })
-    }
-}
-
-/// Returns the run's metrics, which the `Invariants` observer owns.
-fn figures(cluster: &mut SimCluster) -> &mut Figures {
-    &mut cluster.world.observer_mut::<Invariants>().expect("every run has this observer").figures
-}
-
-/// Starts the nodes, waits up to `formed_within` for the cluster to form, and then runs it for
-/// `age`. Returns the link rule for the scenario's `[network]` table, or `None` for the default
-/// network.
-pub(super) fn form(cluster: &mut SimCluster, scenario: &Scenario) -> Option<RuleId> {
-    let nodes = &scenario.nodes;
-    // Resolve node groups with a dedicated RNG, so that other random choices cannot change them.
-    let mut rng = ChaCha8Rng::seed_from_u64(cluster.rng_seed());
-    let seeds = nodes.seeds.resolve(nodes.count, &nodes.zones, &[], &mut rng);
-    cluster.world.seeds = seeds.iter().map(|n| format!("n{n}")).collect();
-    let mut network = None;
-    if scenario.network != Link::default() {
-        let everywhere = Scope::Between(NodeSet::all(), NodeSet::all());
-        network = Some(cluster.world.rule(everywhere, scenario.network.clone(), None));
-    }
-    configure(cluster, scenario, &mut rng);
-    if !scenario.subnets.is_empty() || nodes.virtual_seed {
-        let topology = topology::of(scenario, &seeds, cluster.rng_seed());
-        cluster.world.set_topology(topology);
-    }
-    cluster.faults.zones.clone_from(&nodes.zones);
-    // Start recording now, because attacks may replay datagrams sent during cluster formation.
-    if scenario.faults.iter().any(|timed| needs_recordings(&timed.fault)) {
-        cluster.record_datagrams();
-    }
-    start_all(cluster, scenario);
-    let started = cluster.now();
-    let has_formed = !nodes.formed_within.is_zero()
-        && cluster.run_until(nodes.formed_within, SimCluster::is_complete);
-    if has_formed {
-        figures(cluster).formed = Some(seconds(cluster.now()) - seconds(started));
-    }
-    if nodes.former_members > 0 {
-        cluster.faults.machines = Some(nodes.count);
-        cluster.add_former_members(nodes.former_members);
-    }
-    if !nodes.age.is_zero() {
-        cluster.run_for(nodes.age);
-    }
-    if has_formed || nodes.acquainted {
-        wait_for_application(cluster, scenario);
-    }
-    network
-}
-
-/// Waits until all nodes know the instances and the job has a leader, so that the results show only
-/// what the faults do.
-fn wait_for_application(cluster: &mut SimCluster, scenario: &Scenario) {
-    if scenario.has_service() {
-        wait_for_views(cluster, scenario);
-    }
-    wait_for_leader(cluster, scenario);
-}
-
-/// Waits until all views are correct. Returns `false` after the scenario's timeout.
-fn wait_for_views(cluster: &mut SimCluster, scenario: &Scenario) -> bool {
-    let laggard = Cell::new(0);
-    cluster.run_until(scenario.convergence_timeout(), |cluster| {
-        convergence::has_converged(&cluster.world, &laggard)
-    })
-}
-
-fn wait_for_leader(cluster: &mut SimCluster, scenario: &Scenario) {
-    if scenario.has_job() {
-        cluster.run_until(scenario.election_timeout(), |cluster| cluster.world.has_leader());
-    }
-}
-
-/// Creates the machines and configures their nodes.
-fn configure(cluster: &mut SimCluster, scenario: &Scenario, rng: &mut ChaCha8Rng) {
-    let nodes = &scenario.nodes;
-    let mut tunings = vec![scenario.config.clone(); nodes.count];
-    let trial = cluster.setup("n0").config.clone();
-    for one in &scenario.overrides {
-        for n in one.nodes.resolve(nodes.count, &nodes.zones, &[], rng) {
-            tunings[n] = one.config.or(&tunings[n]);
-            // Overrides are only validated individually. If the combination is invalid, keep just
-            // the latest override.
-            if tunings[n].apply(&mut trial.clone()).is_err() {
-                tunings[n] = one.config.or(&scenario.config);
-            }
-        }
-    }
-    for (n, tuning) in tunings.iter().enumerate() {
-        let setup = cluster.setup(&format!("n{n}"));
-        tuning.apply(&mut setup.config).expect("the scenario was validated");
-        setup.max_candidates = tuning.max_candidates;
-        setup.lease = tuning.lease.and_then(LeaseTime::new).unwrap_or(LeaseTime::DEFAULT);
-        setup.zone = n % nodes.zones.len().max(1);
-        setup.prefers_zone = tuning.prefer_zone == Some(true);
-        cluster.world.hosts[n].max_freeze = tuning.tolerated_freeze();
-    }
-}
-
-fn start_all(cluster: &mut SimCluster, scenario: &Scenario) {
-    let nodes = &scenario.nodes;
-    let count = u32::try_from(nodes.count).expect("the node count fits in a u32");
-    for n in 0..count {
-        cluster.start(&format!("n{n}"));
-        // Avoid `run_for`, which would repeat its snapshot check after every node start.
-        let next = cluster.now() + nodes.spread / count;
-        cluster.run_to(next);
-    }
-    if nodes.acquainted {
-        cluster.world.preform();
     }
 }
 

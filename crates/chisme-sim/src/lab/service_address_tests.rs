@@ -7,7 +7,7 @@ use chisme_proto::{MemberView, Reachability, Record, Service};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use super::run::{form, observed};
+use super::formation::{form, observed};
 use crate::scenario::Scenario;
 use crate::simulation::SimCluster;
 use crate::world::Route;
