@@ -21,7 +21,6 @@ use crate::description::Simulation;
 use crate::kernel::thread;
 
 const DEFAULT_PORT: u16 = 5432;
-const PSQL_COMMANDS: [&str; 2] = ["\\restrict ", "\\unrestrict "];
 
 /// The SQL that prepares a database: a string, or a folder of [migrations](Self::migrations).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,11 +50,15 @@ impl Schema {
 
 impl From<&str> for Schema {
     fn from(sql: &str) -> Self {
-        // pg_dump encloses its output in two commands that only psql knows.
         let lines = sql.split_inclusive('\n');
-        let sql = lines.filter(|line| !PSQL_COMMANDS.iter().any(|name| line.starts_with(name)));
-        Self { steps: vec![("the schema".to_owned(), sql.collect())] }
+        let sql: String = lines.filter(|line| !is_psql_command(line)).collect();
+        Self { steps: vec![("the schema".to_owned(), sql)] }
     }
+}
+
+/// Recognises the two commands in which pg_dump encloses its output. Only psql knows them.
+fn is_psql_command(line: &str) -> bool {
+    line.starts_with("\\restrict ") || line.starts_with("\\unrestrict ")
 }
 
 impl Simulation {
