@@ -76,10 +76,15 @@ pub(crate) fn compared<'a>(results: &'a [Results], targets: &[Judged]) -> Vec<&'
     let mut runs: Vec<&Outcome> = results.iter().filter_map(|point| worst(&point.runs)).collect();
     let best = runs.iter().copied().rev().min_by(|one, other| compare_severity(one, other));
     let missed = targets.iter().filter(|target| target.verdict() != Verdict::Passed);
-    let wanted = worst(runs.iter().copied()).map(|run| &run.point).into_iter();
-    let wanted = wanted.chain(missed.map(|target| &target.point));
+
+    let mut by_priority = Vec::new();
+    by_priority.extend(worst(runs.iter().copied()).map(|run| &run.point));
+    by_priority.extend(missed.map(|target| &target.point));
+    by_priority.extend(best.map(|run| &run.point));
+    by_priority.extend(runs.iter().map(|&run| &run.point));
+
     let mut kept = Vec::new();
-    for point in wanted.chain(best.iter().chain(&runs).map(|&run| &run.point)) {
+    for point in by_priority {
         if kept.len() < MAX_COMPARED && !kept.contains(&point) {
             kept.push(point);
         }
