@@ -129,7 +129,7 @@ fn read_migrations(folder: &Path) -> std::io::Result<Vec<(String, String)>> {
     for entry in std::fs::read_dir(folder)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        let number = name.split(|char: char| !char.is_ascii_digit()).find_map(|n| n.parse().ok());
+        let number = first_number(&name);
         if entry.path().join("up.sql").exists() {
             files.push((number, entry.path().join("up.sql")));
         } else if name.ends_with(".sql") && !name.ends_with(".down.sql") {
@@ -142,4 +142,10 @@ fn read_migrations(folder: &Path) -> std::io::Result<Vec<(String, String)>> {
         steps.push((file.display().to_string(), std::fs::read_to_string(file)?));
     }
     Ok(steps)
+}
+
+/// Returns the first number in a file name, such as 12 for `V12__add_index.sql`.
+fn first_number(name: &str) -> Option<u64> {
+    let mut digit_groups = name.split(|char: char| !char.is_ascii_digit());
+    digit_groups.find_map(|digits| digits.parse().ok())
 }
